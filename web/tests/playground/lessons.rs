@@ -4,7 +4,7 @@ use ottla_web::i18n::Lang;
 use ottla_web::lessons::{all, steps};
 use ottla_web::playground::{Session, type_slowly};
 
-use crate::{lesson, screens};
+use crate::{chosen_lessons, lesson, screens};
 
 /// Pauses after each line: reading takes longer than pressing buttons.
 const PACES_US: [u64; 2] = [0, 3_000_000];
@@ -17,9 +17,8 @@ fn reached(session: &Session) -> usize {
 
 #[test]
 fn the_solution_of_each_lesson_solves_it_and_the_wrong_answer_does_not() {
-    let only = std::env::var("OTTLA_TEST_LESSON").ok().map(|number| number.parse::<u8>().unwrap());
     let mut faults = Vec::new();
-    for (number, _) in all(Lang::Ko).filter(|(number, _)| only.is_none_or(|only| only == *number)) {
+    for number in chosen_lessons() {
         let lesson = lesson(number);
         let (start, goals) = (lesson.begin(), lesson.goals.len());
         assert!(reached(&start) < goals, "lesson {number} begins solved");
@@ -57,7 +56,7 @@ fn the_solution_of_each_lesson_solves_it_and_the_wrong_answer_does_not() {
 #[test]
 fn the_second_hints_solve_each_lesson_as_the_page_shows_them() {
     let mut faults = Vec::new();
-    for (number, _) in all(Lang::Ko) {
+    for number in chosen_lessons() {
         let lesson = lesson(number);
         let mut session = lesson.begin();
         for goal in 0..lesson.goals.len() {

@@ -1,16 +1,27 @@
 //! The page's lessons and sentences against the real engine, without a browser.
 #![cfg(not(target_arch = "wasm32"))]
 
+mod answers;
 mod lessons;
 mod story;
 mod typing;
 
+use ottla_web::i18n::Lang;
 use ottla_web::playground::{Lesson, Session, type_lines};
 
+/// All, or the one that `OTTLA_TEST_LESSON` names.
+fn chosen_lessons() -> impl Iterator<Item = u8> {
+    let only = std::env::var("OTTLA_TEST_LESSON").ok().map(|number| number.parse::<u8>().unwrap());
+    let all = ottla_web::lessons::all(Lang::Ko).map(|(number, _)| number);
+    all.filter(move |number| only.is_none_or(|only| only == *number))
+}
+
+fn file(number: u8) -> String {
+    std::fs::read_to_string(format!("{}/../www/lessons/{number}.json", env!("CARGO_MANIFEST_DIR"))).unwrap()
+}
+
 fn lesson(number: u8) -> Lesson {
-    let file = format!("{}/../www/lessons/{number}.json", env!("CARGO_MANIFEST_DIR"));
-    let text = std::fs::read_to_string(file).unwrap();
-    Lesson::parse(&text).unwrap_or_else(|error| panic!("lesson {number}: {error}"))
+    Lesson::parse(&file(number)).unwrap_or_else(|error| panic!("lesson {number}: {error}"))
 }
 
 fn say(session: &mut Session, lines: &[&str]) {
