@@ -1,14 +1,18 @@
 // Every lesson is solved in the page by the lines of its solution, with three seconds of its clock
 // between them: by the keyboard alone, or with TOUCH=1 by tapping them on a phone.
+// With SHOTS=FOLDER each goal leaves screenshots, to be looked at: does one see what the title says?
 //
 //   node tests/browser/lessons.mjs [DIST] [NUMBER…]
 import assert from "node:assert/strict";
 import { DIST, HANGS, LAPTOP, LESSONS, PHONE, launch, open, reach, solutionOf } from "./page.mjs";
 import { serve } from "./serve.mjs";
 
+const { SHOTS, PAGE_LANG = "ko", THEME = "light" } = process.env;
 const TOUCH = Boolean(process.env.TOUCH);
 /** Virtual seconds that a line has time for, as natively. */
 const LINE_S = 3;
+/** The picture follows a new size after a moment. */
+const DRAWN_MS = 600;
 
 const keyboard = (page) => ({
   async answer() {
@@ -45,7 +49,7 @@ const finger = (page) => ({
 
 async function solve(browser, url, number) {
   const viewport = TOUCH ? PHONE : LAPTOP;
-  const { page, complaints } = await open(browser, url, { lang: "ko", viewport, touch: TOUCH, query: `&lesson=${number}` });
+  const { page, complaints } = await open(browser, url, { lang: PAGE_LANG, theme: THEME, viewport, touch: TOUCH, query: `&lesson=${number}` });
   page.setDefaultTimeout(HANGS);
   await page.locator(".app:not(.awaited) .goals li").first().waitFor();
   const isSolved = async () => (await page.locator(".solved").count()) > 0;
@@ -69,17 +73,31 @@ async function solve(browser, url, number) {
     }
   };
 
+  let shown = 0;
+  const shoot = async () => {
+    const reached = await page.locator(":is(.goals, .met) .done").count();
+    if (!SHOTS || reached === shown) return;
+    shown = reached;
+    for (const size of new Set([PHONE, viewport])) {
+      await page.setViewportSize(size);
+      await page.waitForTimeout(DRAWN_MS);
+      await page.screenshot({ path: `${SHOTS}/${number}-${reached}-${size.width}.png` });
+    }
+  };
+
   let terminal = 0;
   for (const line of solutionOf(number)) {
     if (await isSolved()) break;
     if (/^#\d$/.test(line)) terminal = Number(line.slice(1)) - 1;
     else if (/^\+\d+$/.test(line)) await pass(Number(line.slice(1)));
     else await hand.enter(line, terminal).then(() => pass(LINE_S));
+    await shoot();
   }
   await page.locator(".solved").waitFor({ timeout: 30_000 }).catch(async () => {
     const screens = (await page.locator(".log").allInnerTexts()).join("\n---\n");
     throw new Error(`lesson ${number} is not solved: ${await page.locator(".goals").innerText()}\n${screens}`);
   });
+  await shoot();
   assert.deepEqual(complaints, []);
   await page.context().close();
 }

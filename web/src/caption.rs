@@ -3,7 +3,7 @@
 use crate::clients;
 use crate::draw::shorten;
 use crate::i18n::{Lang, Text};
-use crate::playground::{Event, Fate, Moment, MomentKind, PartitionView, TopicView, View};
+use crate::playground::{Event, Fate, Headline, Moment, MomentKind, PartitionView, TopicView, View, Wording};
 use crate::quorum;
 
 /// An event is told for so long before a lesser one takes its place, virtual µs.
@@ -26,7 +26,7 @@ pub fn told(moments: &[Moment], since_us: u64, now_us: u64) -> Option<&Event> {
             continue;
         };
         let wins = told.is_none_or(|(at_us, last)| match (last, event) {
-            (_, Event::Unwell(_) | Event::Healed(_)) => true,
+            (_, Event::Unwell(_) | Event::Healed(_) | Event::Link(_)) => true,
             _ if moment.at_us == at_us => rank(event) < rank(last),
             (Event::Healed(_), Event::Isr { .. }) => now_us >= at_us + STAYS_US,
             (Event::Elected { .. }, Event::Elected { .. }) => true,
@@ -44,14 +44,19 @@ pub fn told(moments: &[Moment], since_us: u64, now_us: u64) -> Option<&Event> {
 /// The lower, the more important.
 fn rank(event: &Event) -> u8 {
     match event {
-        Event::Lost(_) => 0,
+        Event::Lost(_) | Event::Notice(_) => 0,
         Event::Elected { leader: -1, .. } => 1,
         Event::Elected { .. } => 2,
         Event::Isr { .. } => 3,
         Event::Controls(_) => 4,
-        Event::Unwell(_) | Event::Healed(_) => 5,
+        Event::Unwell(_) | Event::Healed(_) | Event::Link(_) => 5,
         Event::Rebalanced { .. } | Event::Committed { .. } => 6,
     }
+}
+
+/// The engine's words in the page's language.
+pub(crate) fn wording(lang: Lang, headline: &Headline) -> &Wording {
+    if lang == Lang::Ko { &headline.ko } else { &headline.en }
 }
 
 impl Caption {
@@ -101,6 +106,9 @@ fn of_event(lang: Lang, view: &View, event: &Event) -> (String, String) {
             (sentence, numbers.into_iter().flatten().collect::<Vec<_>>().join(" · "))
         }
         Event::Committed { .. } => of_topics(lang, view),
+        Event::Notice(it) | Event::Link(it) => {
+            (wording(lang, it).sentence.clone(), wording(lang, it).detail.clone())
+        }
         Event::Controls(id) => (lang.fill(Text::Controls, &[id]), String::new()),
         Event::Unwell(id) => {
             let text = match broker(*id) {
@@ -152,10 +160,24 @@ fn of_topics(lang: Lang, view: &View) -> (String, String) {
     let Some(topic) = own_topics(view).find(is_used).or(own_topics(view).next()) else {
         return (lang.fill(Text::NoTopic, &[]), String::new());
     };
-    let start = topic.partitions.iter().filter_map(|one| Some(one.led()?.log_start_offset)).min();
-    let start = start.filter(|start| *start > 0).map(|start| lang.fill(Text::BeginsAt, &[&start]));
-    let text = if written(topic) == 0 { Text::StillEmpty } else { Text::Holds };
-    (lang.fill(text, &[&shorten(&topic.name, 24), &written(topic)]), start.unwrap_or_default())
+    let name = shorten(&topic.name, 24);
+    if let Some(offline) = topic.partitions.iter().find(|partition| partition.leader < 0) {
+        let name = format!("{name} P{}", offline.index);
+        return (lang.fill(Text::Offline, &[&name]), lang.fill(Text::OfflineWhy, &[]));
+    }
+    let logs = || topic.partitions.iter().filter_map(PartitionView::led);
+    let start = logs().map(|log| log.log_start_offset).min().filter(|start| *start > 0);
+    // Only the newest records are known one by one, and so are the gaps that compaction has left.
+    let held: i64 = logs()
+        .map(|log| log.cells_from.min(log.log_end_offset) - log.log_start_offset + log.cells.len() as i64)
+        .sum();
+    let text = match written(topic) {
+        0 => Text::StillEmpty,
+        written if written == held => Text::Holds,
+        _ => Text::Keeps,
+    };
+    let start = start.map(|start| lang.fill(Text::BeginsAt, &[&start]));
+    (lang.fill(text, &[&name, &held]), start.unwrap_or_default())
 }
 
 /// A log that ends with a transaction. Its offsets count markers too, so no records are counted.

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::clients;
-use crate::playground::{CellView, LossView, PartitionView, ReplicaView, View};
+use crate::playground::{CellView, LogAnnotation, LossView, PartitionView, ReplicaView, View};
 use crate::readers::Reader;
 
 /// From one narrow cell to the next.
@@ -15,6 +15,8 @@ const STRIP_ROOM: f64 = 36.0;
 const NO_STRIP_ROOM: f64 = 15.0;
 /// Room at the end of a lane for the lag and the tag of the high watermark.
 const END_ROOM: f64 = 54.0;
+/// The widest cell.
+const WIDE_CELL: f64 = 58.0;
 const BARS_MAX: i64 = 12;
 
 /// A number as text, to two decimals. Formatting an `f64` itself adds much code to the shell.
@@ -131,6 +133,11 @@ pub fn shows_value(cell: &CellView) -> bool {
     cell.key.as_ref().is_none_or(|key| cell.transactional.is_some() && cell.value.starts_with(key.as_str()))
 }
 
+/// `A:100`, or `A:∅` for a tombstone.
+pub(crate) fn pair(cell: &CellView, is_tombstone: bool) -> String {
+    format!("{}:{}", cell.key.as_deref().unwrap_or_default(), if is_tombstone { "∅" } else { &cell.value })
+}
+
 /// The one or two letters of a key inside its cell.
 pub fn letters(key: Option<&str>) -> String {
     let Some(key) = key else { return "–".to_owned() };
@@ -223,20 +230,32 @@ pub struct Scale {
     first: i64,
     end: i64,
     has_strip: bool,
-    /// Offsets in the window that any replica has.
+    /// Cells have room for their keys together with their values.
+    pub(crate) shows_pairs: bool,
+    /// Offsets in the window that any replica has, and gaps.
     offsets: Vec<i64>,
 }
 
 impl Scale {
     /// On lanes of `width`, with room for the ghosts of the partition's `losses`.
     pub fn new(partition: &PartitionView, losses: &[LossView], width: f64) -> Self {
+        Self::annotated(partition, losses, width, &LogAnnotation::default())
+    }
+
+    /// The same with room for the gaps of its log.
+    pub(crate) fn annotated(
+        partition: &PartitionView,
+        losses: &[LossView],
+        width: f64,
+        log: &LogAnnotation,
+    ) -> Self {
         let replicas = || partition.replicas.iter().filter(|replica| replica.log_end_offset > 0);
         let start = replicas().map(|replica| replica.log_start_offset).min().unwrap_or(0);
         let end = replicas().map(|replica| replica.log_end_offset).max().unwrap_or(0);
         let cells = || replicas().flat_map(|replica| &replica.cells);
         let mut offsets: Vec<i64> = Vec::new();
-        for cell in cells() {
-            insert_sorted(&mut offsets, cell.offset);
+        for offset in cells().map(|cell| cell.offset).chain(log.gaps.iter().copied()) {
+            insert_sorted(&mut offsets, offset);
         }
         let ghosts = || losses.iter().flat_map(|loss| &loss.cells);
         let behind = ghosts().filter(|ghost| cells().all(|cell| cell != *ghost)).count();
@@ -246,12 +265,18 @@ impl Scale {
         // Offsets are never shortened. Values are, unless the whole log fits in wider cells.
         let values = cells().filter(|cell| shows_value(cell)).chain(ghosts());
         let wanted = values.map(|cell| text_width(&cell.value) + 4.0).fold(0.0, f64::max);
-        let wider = [(58.0, 44.0), (44.0, CELL)]
+        let wider = [(WIDE_CELL, 44.0), (44.0, CELL)]
             .into_iter()
             .find(|(cell, above)| wanted > *above && offsets.len().max(1) <= count(NO_STRIP_ROOM, *cell));
         // A ghost is there for its value.
         let narrow = if losses.is_empty() { CELL } else { 44.0 };
         let cell = wider.map_or(narrow, |(cell, _)| cell).max(8.0 * (end - 1).to_string().len() as f64);
+        let keyed = cells().filter(|cell| !shows_value(cell) && !cell.value.is_empty());
+        let wanted = keyed.map(|cell| text_width(&pair(cell, false)) + 5.0).fold(0.0, f64::max).ceil();
+        // In a log that is cleaned, values count for more than its older records.
+        let has_room = !log.segments.is_empty() || offsets.len() <= count(NO_STRIP_ROOM, wanted);
+        let shows_pairs = wanted > 0.0 && wanted <= WIDE_CELL && has_room;
+        let cell = if shows_pairs { cell.max(wanted) } else { cell };
         let fits = |room: f64| count(room, cell).max(1);
         // What compaction took is not older: it is gone.
         let is_known = replicas().all(|replica| replica.cells_from <= replica.log_start_offset);
@@ -265,7 +290,13 @@ impl Scale {
         let origin = if has_strip { STRIP_ROOM } else { NO_STRIP_ROOM };
         // A former leader may have more than the leader: that is lost, and no replica misses it.
         let end = partition.led().filter(|_| partition.leader >= 0).map_or(end, |led| led.log_end_offset);
-        Self { cell, losses: losses.to_vec(), origin, start, first, end, has_strip, offsets }
+        Self { cell, losses: losses.to_vec(), origin, start, first, end, has_strip, shows_pairs, offsets }
+    }
+
+    /// Whether an offset is not before the window.
+    #[doc(hidden)]
+    pub fn shows(&self, offset: i64) -> bool {
+        offset >= self.first
     }
 
     /// The left edge of an offset's cell, or the place where it would be.

@@ -14,7 +14,7 @@ use crate::lessons::lesson_start_us;
 use crate::link::{Command, Look, Report, Tempo};
 use crate::pace::{Debt, ELECTION_US_MAX};
 use crate::playground::parts::Parts;
-use crate::playground::{Input, Lesson, MomentKind, Recorded, Session, TerminalView, type_lines};
+use crate::playground::{Input, Lesson, MomentKind, Recorded, Session, Sheet, TerminalView, type_lines};
 use crate::reporter::Reporter;
 
 /// How much of a tick the world may use, so that commands and reports keep flowing at any speed.
@@ -89,6 +89,7 @@ struct Engine {
     ticks: u32,
     is_dirty: bool,
     look: Look,
+    sheet: Sheet,
     reporter: Reporter,
     /// As a new world gets them. Only the larger engine has any.
     parts: Option<Box<dyn Parts>>,
@@ -121,6 +122,7 @@ impl Engine {
             parts: None,
             missed_parts: 0,
             is_away: Rc::default(),
+            sheet: Sheet::default(),
         }
     }
 
@@ -290,6 +292,7 @@ impl Engine {
         self.reporter.date(session.revision(), || session.timeline());
         let view = session.view();
         self.reporter.draw(session.playground().boards(&view));
+        self.reporter.annotate(session.playground().annotations(&view, self.sheet));
         self.reporter.show(view, is_awaited);
     }
 }
@@ -307,6 +310,7 @@ impl Work for Engine {
             Command::Seek(at_us) => (self.sought_us, self.stretch) = (Some(at_us), None),
             Command::Speed(speed) => (self.speed, self.stretch) = (speed, None),
             Command::Look(look) => self.look = look,
+            Command::Sheet(sheet) => self.sheet = sheet,
             Command::Input(input) => self.input(input),
             other => self.do_in_world(other),
         }

@@ -94,6 +94,11 @@ pub struct Layout {
 
 impl Layout {
     pub fn new(view: &View, room: &Room) -> Self {
+        Self::without(view, room, &[])
+    }
+
+    /// The `spare` brokers get no column.
+    pub(crate) fn without(view: &View, room: &Room, spare: &[i32]) -> Self {
         let mut layout = Self { is_stacked: room.width < NARROW, foot: TOP, ..Self::default() };
         for internal in [false, true].into_iter().take(1 + usize::from(room.shows_all)) {
             for (at, topic) in view.topics.iter().enumerate().filter(|(_, topic)| topic.internal == internal)
@@ -108,7 +113,7 @@ impl Layout {
         let readers = Reader::all(view).count();
         let has_band = readers == 0 || view.clients.iter().filter(|it| clients::reads(it)).count() > readers;
         layout.height = layout.foot + if has_band { FOOT } else { 8.0 } + READER * readers as f64;
-        layout.add_columns(view, room);
+        layout.add_columns(view, room, spare);
         if layout.is_stacked {
             (layout.zoom, layout.width, layout.lane) = (1.0, room.width, room.width - 32.0);
         }
@@ -130,7 +135,8 @@ impl Layout {
         }
     }
 
-    fn add_columns(&mut self, view: &View, room: &Room) {
+    fn add_columns(&mut self, view: &View, room: &Room, spare: &[i32]) {
+        let brokers = || view.brokers.iter().filter(|broker| !spare.contains(&broker.id));
         let topics: Vec<&TopicView> = self.topics.iter().map(|(at, _)| &view.topics[*at]).collect();
         let is_folded = |id: i32| {
             let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
@@ -140,8 +146,8 @@ impl Layout {
         let least = if Reader::all(view).next().is_some() { 14 } else { 10 };
         let letters = topics.iter().map(|topic| topic.name.len()).max().unwrap_or(0).clamp(least, NAME_MAX);
         let mut x = (LEFT + mono_width(letters) * 13.0 / 12.0 + 12.0).ceil();
-        let all = view.brokers.len() as f64;
-        let folded = view.brokers.iter().filter(|broker| is_folded(broker.id)).count() as f64;
+        let all = brokers().count() as f64;
+        let folded = brokers().filter(|broker| is_folded(broker.id)).count() as f64;
         let (open, fixed) = ((all - folded).max(1.0), x + GAP * (all - 1.0) + FOLDED_COLUMN * folded);
 
         let zoom_max = if room.is_presented { 2.4 } else { 1.4 };
@@ -152,7 +158,7 @@ impl Layout {
         let zoom = (width / (fixed + (COLUMN * open).max(only))).min(room.height / self.height);
         self.zoom = (zoom.clamp(1.0, zoom_max) * 50.0).floor() / 50.0;
         let column = ((width / self.zoom - fixed) / open).max(COLUMN_MIN).floor();
-        for broker in &view.brokers {
+        for broker in brokers() {
             let is_folded = is_folded(broker.id);
             let width = if is_folded { FOLDED_COLUMN } else { column };
             self.columns.push(Column { broker: broker.id, x, width, is_folded });

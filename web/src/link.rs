@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::playground::parts::Boards;
 use crate::playground::{
-    Detail, EdgeView, FlightView, GroupPast, HistoryView, Input, Lesson, LessonFault, Recorded, Recording,
-    Subject, TimelineView, View,
+    Annotations, Detail, EdgeView, FlightView, GroupPast, HistoryView, Input, Lesson, LessonFault, Recorded,
+    Recording, Sheet, Subject, TimelineView, View,
 };
 
 /// What the page looks at besides the cluster.
@@ -70,6 +70,9 @@ pub enum Command {
     Speed(f64),
     /// From now on wants a [`Report::Looked`] whenever there is news of this.
     Look(Look),
+    /// From now on [`Report::Annotations`] are for this language and width.
+    #[doc(hidden)]
+    Sheet(Sheet),
 }
 
 /// Why the clock does not run at the visitor's speed.
@@ -115,6 +118,9 @@ pub enum Report {
     /// The pictures of Connect and SQL.
     #[doc(hidden)]
     Boards(Box<Boards>),
+    /// They have changed. The view that they belong to follows.
+    #[doc(hidden)]
+    Annotations(Box<Annotations>),
 }
 
 /// A hash of the sources that define the messages.
@@ -137,6 +143,9 @@ pub const SCHEMA: u64 = feed::schema(&[
     include_bytes!("../../core/playground/src/parts/board.rs"),
     include_bytes!("../../core/playground/src/session/handover.rs"),
     include_bytes!("engine/handover.rs"),
+    include_bytes!("../../core/playground/src/annotations.rs"),
+    include_bytes!("../../core/playground/src/headline.rs"),
+    include_bytes!("../../core/playground/src/sketch.rs"),
     include_bytes!("link.rs"),
 ]);
 

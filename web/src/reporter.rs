@@ -9,7 +9,7 @@ use web_sys::DedicatedWorkerGlobalScope;
 use crate::infra::scope::wall_ms;
 use crate::link::{Look, Looked, Report, encode};
 use crate::playground::parts::Boards;
-use crate::playground::{TimelineView, View};
+use crate::playground::{Annotations, Detail, HistoryView, MessageKind, Subject, TimelineView, View};
 
 /// How long a picture is reused, in ms per record in it. Frames in flight still move meanwhile.
 const ENOUGH_MS: f64 = 0.15;
@@ -25,6 +25,7 @@ pub struct Reporter {
     revision: Option<u32>,
     looked: Looked,
     boards: Boards,
+    annotations: Option<Annotations>,
 }
 
 impl Reporter {
@@ -37,6 +38,7 @@ impl Reporter {
             revision: None,
             looked: Looked::default(),
             boards: Boards::default(),
+            annotations: None,
         }
     }
 
@@ -62,6 +64,14 @@ impl Reporter {
     pub fn date(&mut self, revision: u32, timeline: impl FnOnce() -> TimelineView) {
         if self.revision.replace(revision) != Some(revision) {
             self.post(&Report::Timeline(timeline()));
+        }
+    }
+
+    /// Reports annotations that have changed, and lets no view of before stand with them.
+    pub fn annotate(&mut self, annotations: Annotations) {
+        if self.annotations.as_ref() != Some(&annotations) {
+            (self.annotations, self.enough_until_ms) = (Some(annotations.clone()), 0.0);
+            self.post(&Report::Annotations(Box::new(annotations)));
         }
     }
 
@@ -94,15 +104,28 @@ impl Reporter {
     /// What the page looks at besides.
     pub fn look(&mut self, playground: &Playground, look: &Look) {
         let Look { has_history, has_groups, subject } = look;
+        let history = if *has_history { playground.history() } else { Default::default() };
+        let detail = match subject {
+            Some(subject) => playground.inspect(subject),
+            None => self.first_frame(playground, &history),
+        };
         let looked = Looked {
-            history: if *has_history { playground.history() } else { Default::default() },
+            history,
             groups: if *has_groups { playground.group_pasts() } else { Vec::new() },
-            detail: subject.as_ref().and_then(|subject| playground.inspect(subject)),
+            detail,
         };
         if looked != self.looked {
             self.looked = looked.clone();
             self.post(&Report::Looked(Box::new(looked)));
         }
+    }
+
+    /// The frame that is open until the visitor chooses one: the last write, if there is any.
+    fn first_frame(&self, playground: &Playground, history: &HistoryView) -> Option<Detail> {
+        let flights = history.frames.iter().map(|said| &said.flight);
+        let best = flights.max_by_key(|flight| flight.kind == MessageKind::Produce && !flight.is_response)?;
+        let open = self.looked.detail.clone().filter(|detail| detail.frame.is_some());
+        open.or_else(|| playground.inspect(&Subject::Frame(best.number)))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Where moments stand on a timeline, and which of them have room for their names.
 
+use crate::caption::wording;
 use crate::draw::{Labels, shorten, text_width};
 use crate::i18n::{Lang, Text};
 use crate::playground::{Event, Moment, MomentKind, TimelineView};
@@ -131,7 +132,7 @@ const RANKS: u8 = 9;
 fn rank(moment: &Moment) -> u8 {
     match moment.kind {
         MomentKind::Broken => 0,
-        MomentKind::Error => 1,
+        MomentKind::Error | MomentKind::Notice => 1,
         MomentKind::Fault => 2,
         MomentKind::Election => 3,
         MomentKind::Healed => 4,
@@ -153,6 +154,7 @@ fn name(lang: Lang, moment: &Moment) -> String {
         Some(Event::Isr { from, to, .. }) => format!("ISR {from} → {to}"),
         Some(Event::Rebalanced { .. }) => "rebalance".to_owned(),
         Some(Event::Committed { .. }) => "commit".to_owned(),
+        Some(Event::Notice(it) | Event::Link(it)) => wording(lang, it).mark.clone(),
         None if moment.kind == MomentKind::Broken => lang.fill(Text::MarkBroken, &[]),
         None if moment.what.contains("--create") => lang.fill(Text::MarkTopic, &[]),
         None if moment.what.starts_with("sim add broker") => lang.fill(Text::MarkAdded, &[]),

@@ -1,6 +1,8 @@
 //! [`Goal`]: a lesson's condition, written in a few words: `log-end exam-topic 5`.
 
-use std::cmp::Ordering;
+mod cause;
+pub mod headline;
+
 use std::fmt;
 use std::str::{FromStr, SplitWhitespace};
 
@@ -9,10 +11,16 @@ use ottla_base::tree::IntoTree as _;
 use ottla_tools::FIRST_READ_MAX;
 use serde::{Deserialize, Serialize};
 
+use self::cause::Cause;
+pub use self::cause::Causes;
 use super::receipts::{Reading, Receipts};
 use super::shell::Terminal;
 use super::streams::view::ApplicationView;
 use super::view::{CellView, Fate, GroupView, LineKind, OffsetView, TopicView};
+use super::{Machines, clients};
+
+/// A leader that has not answered for so long holds its answer back, virtual µs.
+const WITHHELD_US: u64 = 1_000_000;
 
 /// Something that is true of a cluster, or is not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,7 +94,7 @@ pub enum Goal {
     Transacted { topic: String, records: usize },
     /// `read-aborted TOPIC`: a console consumer has printed a record of an aborted transaction.
     ReadAborted { topic: String },
-    /// `passed-aborted TOPIC`: one has printed records before and after such a record, and not it.
+    /// `passed-aborted TOPIC`: one has printed a record before such a record, and passed over it.
     PassedAborted { topic: String },
     /// `copied TOPIC COPY`: committed transactions hold the same values in both, in the same order.
     Copied { topic: String, copy: String },
@@ -94,6 +102,10 @@ pub enum Goal {
     Stored { store: String, values: Vec<String> },
     /// A goal about Connect or SQL, in its words. Only a playground with those parts can meet it.
     Part(String),
+    /// `withheld TOPIC`: a leader has written a record with `acks=all`, and does not acknowledge it.
+    Withheld { topic: String },
+    /// `GOAL by CAUSE`, as it was written: the goal has come true in that way.
+    By(String),
 }
 
 /// What a goal looks at.
@@ -110,12 +122,14 @@ pub struct Sight<'a> {
     pub receipts: &'a Receipts,
     /// All, closed ones too.
     pub terminals: &'a [Terminal],
+    pub world: &'a Machines,
+    pub causes: &'a Causes,
 }
 
 impl Goal {
     /// Whether it is true now.
     pub fn holds(&self, sight: &Sight<'_>) -> bool {
-        let topic = |name: &String| sight.topics.iter().find(|topic| topic.name == *name);
+        let topic = |name: &String| sight.topic(name);
         let group = |name: &String| sight.groups.iter().find(|group| group.id == *name);
         let stable = |name: &String| group(name).filter(|group| group.state == "Stable");
         let mut read = sight.readings.iter().map(|reading| &reading.records);
@@ -134,13 +148,7 @@ impl Goal {
             Self::Read { topic, records } => {
                 read.any(|read| read.iter().filter(|(of, ..)| of == topic).count() >= *records)
             }
-            Self::Reordered { topic: name } => topic(name).is_some_and(|topic| {
-                read.any(|read| {
-                    let written = read.iter().filter(|(of, ..)| of == name);
-                    let written = written.filter_map(|(_, index, offset)| written_at(topic, *index, *offset));
-                    !written.is_sorted()
-                })
-            }),
+            Self::Reordered { topic } => sight.reordered(topic).is_some(),
             Self::KeyTogether { topic: name, records } => topic(name).is_some_and(|topic| {
                 places(topic).into_values().any(|places| places.len() == 1 && places[0].1 >= *records)
             }),
@@ -171,23 +179,8 @@ impl Goal {
             Self::Committed { group: name, offset } => group(name).is_some_and(|group| {
                 !group.offsets.is_empty() && group.offsets.iter().all(|one| one.committed == *offset)
             }),
-            Self::Twice { group, records } => {
-                let mut printed: Vec<_> = sight.printed_by(group).collect();
-                printed.sort_unstable();
-                let again = printed.chunk_by(|a, b| a == b).filter(|same| same.len() > 1);
-                again.count() >= *records
-            }
-            Self::Skipped { group: name } => group(name).is_some_and(|group| {
-                group.offsets.iter().any(|one| {
-                    let printed = sight.printed_by(name).filter_map(|(topic, index, offset)| {
-                        (topic == one.topic && index == one.partition).then_some(offset)
-                    });
-                    let printed = printed.into_set();
-                    // What comes after the last of them may be on its way.
-                    let last = printed.last().copied().unwrap_or(0);
-                    sight.knows_all_of(name) && (0..last).any(|offset| !printed.contains(&offset))
-                })
-            }),
+            Self::Twice { group, records } => sight.printed_twice(group).len() >= *records,
+            Self::Skipped { group } => sight.left_out(group).is_some(),
             Self::Offline { topic: name } => {
                 topic(name).is_some_and(|topic| topic.partitions.iter().any(|one| one.leader < 0))
             }
@@ -197,13 +190,7 @@ impl Goal {
             Self::Kept { topic: name, records } => {
                 topic(name).is_some_and(|topic| sight.receipts.kept(topic) >= *records)
             }
-            Self::Resent { topic: name, copies } => topic(name).is_some_and(|topic| {
-                cells(topic).filter(|(_, cell)| sight.receipts.is_resent(name, cell)).any(|(_, resent)| {
-                    let is_copy =
-                        |cell: &CellView| (cell.timestamp, &cell.value) == (resent.timestamp, &resent.value);
-                    cells(topic).filter(|(_, cell)| is_copy(cell)).count() == *copies
-                })
-            }),
+            Self::Resent { topic, copies } => sight.resent(topic, *copies).is_some(),
             Self::KeyCount { topic: name, key, records } => topic(name).is_some_and(|topic| {
                 ends(topic) > 0
                     && cells(topic).filter(|(_, cell)| cell.key.as_ref() == Some(key)).count() == *records
@@ -226,17 +213,12 @@ impl Goal {
             Self::Transacted { topic: name, records } => {
                 fated(topic(name), Fate::Committed).count() >= *records
             }
-            Self::ReadAborted { topic: name } | Self::PassedAborted { topic: name } => read.any(|read| {
-                fated(topic(name), Fate::Aborted).any(|(index, cell)| {
-                    let has = |side| {
-                        read.iter().any(|it| it.0 == *name && it.1 == index && it.2.cmp(&cell.offset) == side)
-                    };
-                    match self {
-                        Self::ReadAborted { .. } => has(Ordering::Equal),
-                        _ => has(Ordering::Less) && !has(Ordering::Equal) && has(Ordering::Greater),
-                    }
-                })
+            Self::ReadAborted { topic: name } => read.flatten().any(|(of, index, offset)| {
+                of == name
+                    && fated(topic(name), Fate::Aborted).any(|it| (it.0, it.1.offset) == (*index, *offset))
             }),
+            Self::PassedAborted { topic: name } => fated(topic(name), Fate::Aborted)
+                .any(|(index, cell)| sight.has_passed(name, index, cell.offset)),
             Self::Copied { topic: name, copy } => {
                 let values = |name| fated(topic(name), Fate::Committed).map(|(_, cell)| &cell.value);
                 values(name).next().is_some() && values(name).eq(values(copy))
@@ -248,7 +230,11 @@ impl Goal {
                 stores.any(|it| it.name == *store && it.rows.iter().map(|row| &row.value).eq(values))
             }
             Self::Part(_) => false,
-            Self::Accepted { topic, isr } => sight.receipts.is_accepted_by(topic, *isr),
+            Self::Accepted { topic, isr } => sight.receipts.of_topic(topic).any(|it| it.isr == *isr),
+            Self::Withheld { topic } => sight.withheld(topic).is_some(),
+            Self::By(text) => {
+                Cause::split(text).is_ok_and(|(goal, name, cause)| cause.has_led_to(&goal, name, sight))
+            }
             Self::Refused { topic, error } => sight.receipts.is_refused(topic, error),
             Self::Preferred { topic: name } => topic(name).is_some_and(|topic| {
                 let first = |replicas: &[super::ReplicaView]| replicas.first().map(|replica| replica.broker);
@@ -256,9 +242,93 @@ impl Goal {
             }),
         }
     }
+
+    /// Whether it wants a consumer that takes its time.
+    pub(crate) fn is_about_work(&self) -> bool {
+        matches!(self, Self::By(text) if matches!(Cause::split(text), Ok((.., Cause::Work(1..)))))
+    }
 }
 
 impl Sight<'_> {
+    fn topic(&self, name: &str) -> Option<&TopicView> {
+        self.topics.iter().find(|topic| topic.name == name)
+    }
+
+    /// The records of a console consumer that has printed a newer one before an older one.
+    fn reordered(&self, name: &str) -> Option<Vec<&CellView>> {
+        let topic = self.topic(name)?;
+        let mut reads = self.readings.iter().map(|reading| {
+            let printed = reading.records.iter().filter(|(of, ..)| **of == *name);
+            let found =
+                printed.filter_map(|it| cells(topic).find(|(of, cell)| (*of, cell.offset) == (it.1, it.2)));
+            found.map(|(_, cell)| cell).collect::<Vec<_>>()
+        });
+        reads.find(|read| !read.is_sorted_by_key(|cell| cell.timestamp))
+    }
+
+    /// The records that members of a group have printed more than once.
+    fn printed_twice(&self, group: &str) -> Vec<(&str, i32, i64)> {
+        let mut printed: Vec<_> = self.printed_by(group).collect();
+        printed.sort_unstable();
+        printed.chunk_by(|a, b| a == b).filter(|same| same.len() > 1).map(|same| same[0]).collect()
+    }
+
+    /// A record that no member of a group has printed, though a later one was.
+    fn left_out(&self, name: &str) -> Option<(&str, i32, i64)> {
+        let group = self.groups.iter().find(|group| group.id == name && self.knows_all_of(name))?;
+        group.offsets.iter().find_map(|one| {
+            let printed = self.printed_by(name).filter(|it| it.0 == one.topic && it.1 == one.partition);
+            let printed = printed.map(|(.., offset)| offset).into_set();
+            // What comes after the last of them may be on its way.
+            let offset = (0..*printed.last()?).find(|offset| !printed.contains(offset))?;
+            Some((one.topic.as_str(), one.partition, offset))
+        })
+    }
+
+    /// The copies of a record that was sent again and is there so often, with their partitions.
+    fn resent(&self, name: &str, copies: usize) -> Option<Vec<(i32, &CellView)>> {
+        let topic = self.topic(name)?;
+        let resent = cells(topic).filter(|(_, cell)| self.receipts.is_resent(name, cell));
+        let mut stored = resent.map(|(_, resent)| {
+            let is_copy =
+                |cell: &CellView| (cell.timestamp, &cell.value) == (resent.timestamp, &resent.value);
+            cells(topic).filter(|(_, cell)| is_copy(cell)).collect::<Vec<_>>()
+        });
+        stored.find(|stored| stored.len() == copies)
+    }
+
+    /// The broker and the partition of a record whose producer waits for the followers.
+    fn withheld(&self, name: &str) -> Option<(i32, i32, &CellView)> {
+        let before_us = self.world.now().monotonic.0.saturating_sub(WITHHELD_US);
+        let partitions = self.topic(name)?.partitions.iter();
+        partitions.flat_map(|one| one.replicas.iter().map(move |log| (one.index, log))).find_map(
+            |(index, log)| {
+                let mut open = log.cells.iter().filter(|cell| cell.offset >= log.high_watermark);
+                let cell =
+                    open.find(|cell| self.receipts.has_asked_all(name, log.broker, cell, before_us))?;
+                Some((log.broker, index, cell))
+            },
+        )
+    }
+
+    /// Whether a console consumer has printed a record before this one, and passed over it.
+    fn has_passed(&self, topic: &str, index: i32, offset: i64) -> bool {
+        let running =
+            self.terminals.iter().filter_map(|it| Some((it.process()?, clients::of(self.world, it)?)));
+        let positions =
+            running.flat_map(|(process, it)| it.positions.into_iter().map(move |at| (process, at)));
+        // Markers are not printed, so only its position tells of a consumer that waits behind one.
+        let behind =
+            positions.filter(|(_, at)| at.topic == topic && at.partition == index && at.next > offset);
+        let behind: Vec<_> = behind.map(|(process, _)| process).collect();
+        self.readings.iter().any(|reading| {
+            let printed =
+                || reading.records.iter().filter(|it| *it.0 == *topic && it.1 == index).map(|it| it.2);
+            let is_behind = behind.contains(&reading.process) || printed().any(|it| it > offset);
+            is_behind && printed().any(|it| it < offset) && printed().all(|it| it != offset)
+        })
+    }
+
     /// Whether none of its members has printed more than is remembered.
     fn knows_all_of(&self, group: &str) -> bool {
         let mut readings = self.readings.iter().filter(|reading| *reading.group == *group);
@@ -308,11 +378,6 @@ fn fated(topic: Option<&TopicView>, fate: Fate) -> impl Iterator<Item = (i32, &C
             replica.cells.iter().filter(move |cell| !cell.is_marker() && replica.fate(cell) == Some(fate));
         meant.map(move |cell| (index, cell))
     })
-}
-
-fn written_at(topic: &TopicView, index: i32, offset: i64) -> Option<i64> {
-    let cell = cells(topic).find(|(of, cell)| *of == index && cell.offset == offset);
-    cell.map(|(_, cell)| cell.timestamp)
 }
 
 /// The partitions that a key's records are in, and how many there.
@@ -369,6 +434,8 @@ impl fmt::Display for Goal {
             Self::LogStart { topic, offset } => ("log-start", topic, offset.to_string()),
             Self::Warned { word } => ("warned", word, String::new()),
             Self::HostRead { topic } => ("host-read", topic, String::new()),
+            Self::Withheld { topic } => ("withheld", topic, String::new()),
+            Self::By(text) => return f.write_str(text),
         };
         f.write_str(format!("{verb} {name} {rest}").trim_end())
     }
@@ -381,6 +448,18 @@ impl FromStr for Goal {
         if let Some(goal) = crate::parts::goal(text) {
             return goal;
         }
+        // `by` may be the name of a topic, or a stored value, as well.
+        match Cause::split(text) {
+            Ok(_) => Ok(Self::By(text.to_owned())),
+            Err(error) if text.contains(" by ") => Self::plain(text).map_err(|_| error),
+            Err(_) => Self::plain(text),
+        }
+    }
+}
+
+impl Goal {
+    /// Reads a goal without a cause.
+    fn plain(text: &str) -> Result<Self, String> {
         let mut words = text.split_whitespace();
         let verb = words.next().unwrap_or_default();
         let name =
@@ -430,6 +509,7 @@ impl FromStr for Goal {
             "stored" => Self::Stored { store: name, values: words.by_ref().map(str::to_owned).collect() },
             "warned" => Self::Warned { word: name },
             "host-read" => Self::HostRead { topic: name },
+            "withheld" => Self::Withheld { topic: name },
             _ => return Err(format!("{text}: there is no goal `{verb}`")),
         };
         words.next().map_or(Ok(goal), |surplus| Err(format!("{text}: what is `{surplus}`?")))
@@ -449,10 +529,25 @@ mod tests {
         let goal: Goal = "log-end exam-topic 5".parse().unwrap();
         assert_eq!(goal, Goal::LogEnd { topic: "exam-topic".into(), records: 5 });
         assert_eq!("key-split t".parse(), Ok(Goal::KeySplit { topic: "t".into() }));
-        for words in ["log-end exam-topic 5", "key-split t", "refused t NOT_ENOUGH_REPLICAS", "idle g 1"] {
+        for words in [
+            "log-end exam-topic 5",
+            "key-split t",
+            "refused t NOT_ENOUGH_REPLICAS",
+            "empty g by crash",
+            "idle by 1",
+        ] {
             assert_eq!(words.parse::<Goal>().unwrap().to_string(), words);
         }
-        for wrong in ["", "log-end", "log-end t", "log-end t x", "log-end t 5 6", "win t"] {
+        for wrong in [
+            "",
+            "log-end",
+            "log-end t",
+            "log-end t x",
+            "log-end t 5 6",
+            "win t",
+            "empty g by luck",
+            "empty g by crash by crash",
+        ] {
             assert!(wrong.parse::<Goal>().is_err(), "{wrong}");
         }
     }

@@ -9,13 +9,19 @@ mod about;
 use std::fmt;
 
 use ottla_base::json::{Json, Unread};
+use ottla_base::small_map::SmallSet;
+use ottla_base::time::Instant;
+use ottla_base::trace::TraceEvent;
 use serde::{Deserialize, Serialize};
 
 pub use self::about::About;
-use super::goal::{Goal, Sight};
+use super::goal::{Causes, Goal, Sight, headline};
+use super::moments::Watcher;
 use super::receipts::Receipts;
 use super::shell::Terminal;
-use super::{Input, Session, View};
+use super::sketch::Polls;
+use super::view::replica_holders;
+use super::{Input, Machines, MomentKind, Session, View};
 
 /// What a line has time for before the next one, virtual µs.
 const LINE_US: u64 = 3_000_000;
@@ -334,7 +340,12 @@ fn seconds_to_wait(line: &str) -> Option<u64> {
 #[derive(Clone, Debug, Default)]
 pub struct Progress {
     /// What producers were told since it began.
-    pub receipts: Receipts,
+    receipts: Receipts,
+    causes: Causes,
+    /// Brokers that have had a replica since it began.
+    pub holders: SmallSet<i32>,
+    /// Only in a lesson about the time that a consumer takes.
+    pub polls: Option<Polls>,
     goals: Vec<Goal>,
     forbid: Vec<Goal>,
     reached: ProgressView,
@@ -355,7 +366,8 @@ pub struct ProgressView {
 impl Progress {
     /// At the beginning.
     pub fn new(goals: Vec<Goal>, forbid: Vec<Goal>) -> Self {
-        Self { goals, forbid, ..Self::default() }
+        let polls = goals.iter().any(Goal::is_about_work).then(Polls::default);
+        Self { goals, forbid, polls, ..Self::default() }
     }
 
     pub fn view(&self) -> &ProgressView {
@@ -365,6 +377,23 @@ impl Progress {
     /// A line was typed.
     pub fn typed(&mut self) {
         self.reached.lines += usize::from(self.reached.done_us.len() < self.goals.len());
+    }
+
+    /// The program in a terminal was killed.
+    pub fn killed(&mut self, terminal: &Terminal) {
+        if let Some(group) = terminal.option("--group").or_else(|| terminal.option("group.id")) {
+            self.causes.crash(group);
+        }
+    }
+
+    /// The brokers traced this.
+    pub fn hear(&mut self, world: &Machines, traces: &[(Instant, i32, TraceEvent)]) {
+        for (_, host, event) in traces {
+            self.causes.hear(world, *host, event);
+            if let (Some(polls), TraceEvent::OffsetCommitted { group, .. }) = (&mut self.polls, event) {
+                polls.commit(world, group);
+            }
+        }
     }
 
     /// Whether it is time to look again.
@@ -377,22 +406,28 @@ impl Progress {
         is_due
     }
 
-    /// Checks the goals against the cluster. Returns a forbidden condition if one has come true.
+    /// Checks the goals against the cluster, and tells `watcher` of those that have come true.
     pub fn look(
         &mut self,
-        now_us: u64,
+        world: &Machines,
         view: &View,
         terminals: &[Terminal],
         of_parts: &dyn Fn(&str) -> bool,
-    ) -> Option<&Goal> {
-        let readings = terminals.iter().flat_map(Terminal::readings).collect();
+        watcher: &mut Watcher,
+    ) {
+        let now_us = view.now_us;
+        self.receipts.gather(world, &view.topics);
+        self.polls.iter_mut().for_each(|polls| polls.look(world));
+        replica_holders(view).for_each(|broker| _ = self.holders.insert(broker));
         let sight = &Sight {
             topics: &view.topics,
             groups: &view.groups,
             applications: &view.applications,
-            readings,
+            readings: terminals.iter().flat_map(Terminal::readings).collect(),
             receipts: &self.receipts,
             terminals,
+            world,
+            causes: &self.causes,
         };
         let holds = |goal: &Goal| match goal {
             Goal::Part(words) => of_parts(words),
@@ -400,12 +435,14 @@ impl Progress {
         };
         if let Some(broken) = self.forbid.iter().position(holds) {
             self.reached.broken = Some((broken, now_us));
-            return self.forbid.get(broken);
+            return watcher.note(now_us, MomentKind::Broken, self.forbid[broken].to_string());
         }
-        while self.goals.get(self.reached.done_us.len()).is_some_and(holds) {
+        let mut news = None;
+        while let Some(goal) = self.goals.get(self.reached.done_us.len()).filter(|goal| holds(goal)) {
             self.reached.done_us.push(now_us);
+            news = headline::of(goal, sight).or(news);
         }
-        None
+        news.into_iter().for_each(|headline| watcher.announce(now_us, headline));
     }
 }
 

@@ -3,14 +3,17 @@
 //! Everything a user does is an [`Input`] at an instant, so that a session is its seed and its
 //! inputs.
 
+mod annotations;
 mod attached;
 mod clients;
 #[cfg(test)]
 mod consumer_tests;
+mod cuts;
 mod files;
 mod frames;
 mod goal;
 mod groups;
+mod headline;
 mod history;
 mod inspect;
 mod job;
@@ -25,19 +28,25 @@ pub mod parts;
 mod program;
 mod receipts;
 mod recording;
+mod removals;
 mod session;
 mod shell;
 mod sim_command;
+mod sketch;
 mod streams;
 mod transactor;
 mod view;
 pub mod visitor;
 
+#[doc(hidden)]
+pub use annotations::{Annotations, LogAnnotation};
 pub use attached::{Attached, Line};
 pub use clients::{ClientView, PositionView};
 pub use frames::FieldView;
 pub use goal::Goal;
 pub use groups::{GroupPast, ShareView};
+#[doc(hidden)]
+pub use headline::{Headline, Wording};
 pub use history::{HistoryView, SaidView};
 pub use inspect::{Detail, FileView, FrameView, Subject};
 pub use lesson::{About, Lesson, LessonFault, LessonText, Prediction, ProgressView, type_lines, type_slowly};
@@ -55,6 +64,8 @@ use serde::{Deserialize, Serialize};
 #[doc(hidden)]
 pub use session::Handover;
 pub use session::{Session, TimelineView};
+#[doc(hidden)]
+pub use sketch::{Shape, Sheet, Sketch};
 pub use streams::view::{ApplicationView, RowView, StoreView, SubtopologyView, TaskView};
 pub use view::{
     BrokerView, CellView, EdgeView, EditorView, Fate, FlightView, GroupView, LineKind, LineView, MemberView,
@@ -73,6 +84,8 @@ use self::shell::{Dialect, Terminal};
 const TERMINALS_MAX: usize = 8;
 /// The exit code of an interrupted program.
 const INTERRUPTED: i32 = 130;
+/// That of a killed one.
+const KILLED: i32 = 137;
 /// Letters of a command that a timeline remembers.
 const COMMAND_MAX: usize = 100;
 
@@ -268,6 +281,9 @@ impl Playground {
                 .filter(|(_, code)| ![0, INTERRUPTED].contains(code))
             {
                 let what = format!("{tool} · exit code {code}");
+                if let Some(progress) = self.progress.as_mut().filter(|_| code == KILLED) {
+                    progress.killed(terminal);
+                }
                 self.watcher.note(self.world.now().monotonic.0, MomentKind::Error, what);
             }
         }
@@ -276,6 +292,7 @@ impl Playground {
         self.files.logs.hear(&mut self.world, &traces);
         let has_new_metadata =
             traces.iter().any(|(.., event)| matches!(event, TraceEvent::MetadataPublished { .. }));
+        self.progress.iter_mut().for_each(|progress| progress.hear(&self.world, &traces));
         self.watcher.hear(&self.world, traces);
         let now_us = self.now_us();
         if let Some(loss) = self.losses.look(&self.world, has_new_metadata) {
@@ -285,12 +302,9 @@ impl Playground {
             && progress.is_due(now_us)
         {
             let view = view::of_cluster(&self.world, |topic| !is_internal(topic));
-            progress.receipts.gather(&self.world, &view.topics);
             let sight = parts::Sight { world: &self.world, files: &self.files };
             let of_parts = |goal: &str| self.parts.holds(sight, &view, goal);
-            if let Some(broken) = progress.look(now_us, &view, &self.terminals, &of_parts) {
-                self.watcher.note(now_us, MomentKind::Broken, broken.to_string());
-            }
+            progress.look(&self.world, &view, &self.terminals, &of_parts, &mut self.watcher);
         }
         if self.group_pasts.is_due(now_us) {
             let groups = match &self.elsewhere {

@@ -10,7 +10,9 @@ use ottla_node::broker::cluster_view::is_internal;
 use ottla_protocol::Str;
 use serde::{Deserialize, Serialize};
 
-use super::{LossView, Machines, View};
+use super::cuts::{self, Cut};
+use super::removals::Removal;
+use super::{Headline, LossView, Machines, View};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MomentKind {
@@ -30,6 +32,8 @@ pub enum MomentKind {
     Error,
     /// What must not come true has.
     Broken,
+    /// Records have left a log, or the event of a lesson has happened.
+    Notice,
 }
 
 /// Something that happened.
@@ -63,6 +67,12 @@ pub enum Event {
     Rebalanced { group: String, generation: i32 },
     /// A Streams application has committed: for the first time since a rebalance or a pause.
     Committed { application: String },
+    /// Records have left a log, or the event of a lesson has happened.
+    #[doc(hidden)]
+    Notice(Box<Headline>),
+    /// A link was cut, or is whole again.
+    #[doc(hidden)]
+    Link(Box<Headline>),
 }
 
 /// Commits that follow each other sooner are one run, virtual µs. A busy application commits every
@@ -105,6 +115,7 @@ pub struct Watcher {
     controller: Option<i32>,
     /// Brokers that are not well.
     unwell: Vec<i32>,
+    cuts: Vec<Cut>,
     generations: SmallMap<Str, i32>,
     /// When each Streams application last committed in its current generation.
     commits: SmallMap<Str, u64>,
@@ -147,8 +158,14 @@ impl Watcher {
             Event::Isr { .. } => MomentKind::Isr,
             Event::Rebalanced { .. } => MomentKind::Rebalance,
             Event::Committed { .. } => MomentKind::Command,
+            Event::Notice(_) => MomentKind::Notice,
+            Event::Link(_) => MomentKind::Fault,
         };
         self.add(Moment { at_us, kind, what, event: Some(event) });
+    }
+
+    pub fn announce(&mut self, at_us: u64, headline: Headline) {
+        self.tell(at_us, headline.en.sentence.clone(), Event::Notice(Box::new(headline)));
     }
 
     /// One move of the cluster is one moment, however many partitions it is of.
@@ -199,7 +216,11 @@ impl Watcher {
                 {
                     self.did(at.0, host, DeedKind::Committed { high_watermark }, partition.to_string());
                 }
-                _ => {}
+                other => {
+                    if let Some((.., headline)) = Removal::of(world, host, &other) {
+                        self.announce(at.0, headline);
+                    }
+                }
             }
         }
     }
@@ -223,6 +244,18 @@ impl Watcher {
             .map(|(id, _)| id)
             .collect();
         self.are_unwell(at, unwell);
+        self.look_at_links(world, at);
+    }
+
+    fn look_at_links(&mut self, world: &Machines, at_us: u64) {
+        let before = std::mem::replace(&mut self.cuts, cuts::of(world));
+        let (kind, headline) = match self.cuts.iter().find(|cut| !before.contains(cut)) {
+            Some(cut) => (MomentKind::Fault, cuts::headline(&self.cuts, *cut)),
+            None if before.iter().all(|(from, to)| world.is_cut(*from, *to)) => return,
+            None => (MomentKind::Healed, cuts::restored(self.cuts.len())),
+        };
+        let what = headline.en.sentence.clone();
+        self.add(Moment { at_us, kind, what, event: Some(Event::Link(Box::new(headline))) });
     }
 
     fn are_unwell(&mut self, at: u64, unwell: Vec<i32>) {

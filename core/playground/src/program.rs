@@ -4,6 +4,7 @@ use ottla_base::small_map::SmallMap;
 use ottla_base::time::{Instant, Now};
 use ottla_client::{LinkEffect, LinkEvent, LinkId, Target};
 use ottla_log::record::Compressors;
+use ottla_protocol::Str;
 use ottla_sim::{Program, ProgramEvent};
 use ottla_tools::{Output, Tool, ToolCx, ToolEvent};
 
@@ -41,6 +42,20 @@ pub struct ToolProgram {
     /// Addresses that refuse, and when their warning is due. A client retries many times a second,
     /// and warns once.
     unreachable: SmallMap<Target, Option<Instant>>,
+    /// Of a `sim consumer`.
+    pub pace: Option<Pace>,
+}
+
+/// A consumer's time for a record, and its `max.poll.interval.ms`.
+#[derive(Clone, Copy, Debug)]
+pub struct Pace {
+    pub work_ms: i64,
+    pub poll_interval_ms: i64,
+}
+
+/// Whether a name resolves only inside of Docker's network.
+pub fn is_container(host: &str) -> bool {
+    host.starts_with("kafka-")
 }
 
 /// An application that drives a console tool.
@@ -65,6 +80,7 @@ impl ToolProgram {
             is_on_host,
             script: None,
             due: None,
+            pace: None,
             is_kafka_tool: false,
             connecting: SmallMap::new(),
             unreachable: SmallMap::new(),
@@ -87,6 +103,17 @@ impl ToolProgram {
         }
     }
 
+    /// The group of a console consumer.
+    pub fn group(&self) -> Option<Str> {
+        let Job::Tool(Tool::ConsoleConsumer(consumer)) = &self.job else { return None };
+        Some(consumer.group())
+    }
+
+    /// Whether it is a console consumer that has printed a record.
+    pub fn has_polled(&self) -> bool {
+        matches!(&self.job, Job::Tool(Tool::ConsoleConsumer(consumer)) if !consumer.first_read().is_empty())
+    }
+
     /// `None` while it runs.
     pub fn exit_code(&self) -> Option<i32> {
         match self.script {
@@ -98,7 +125,7 @@ impl ToolProgram {
 
     fn follow_script(&mut self, now: Now, compressors: &Compressors) {
         let is_due = self.due.take_if(|due| *due <= now.monotonic).is_some();
-        let has_polled = matches!(&self.job, Job::Tool(Tool::ConsoleConsumer(consumer)) if !consumer.first_read().is_empty());
+        let has_polled = self.has_polled();
         let cx = &mut ToolCx { now, compressors, output: &mut self.output };
         match self.script.filter(|_| self.due.is_none()) {
             Some(Script::Writes { rate, written, lines }) => {
@@ -156,7 +183,7 @@ impl Program for ToolProgram {
         let mut effects = self.job.take_effects();
         for effect in effects.iter_mut().filter(|_| self.is_on_host) {
             if let LinkEffect::Open { target, .. } = effect
-                && target.host.starts_with("kafka-")
+                && is_container(&target.host)
             {
                 // The world finds machines by their ports, and none listens on port 0.
                 let (host, port) = (&target.host, std::mem::take(&mut target.port));

@@ -19,21 +19,40 @@ const RECORDS_MAX: usize = 1_000;
 #[derive(Clone, Debug)]
 pub struct Receipt {
     topic: String,
-    partition: i32,
-    offset: i64,
-    value: String,
+    pub partition: i32,
+    pub offset: i64,
+    pub value: String,
+    /// Of its request; −1 is `all`.
+    pub acks: i16,
     /// In which its broker wrote it; another one may have led already.
     leader_epoch: i32,
     /// How many replicas were in sync.
-    isr: usize,
+    pub isr: usize,
+}
+
+/// A batch that a producer has sent, known by its first record.
+#[derive(Clone, Debug)]
+struct Sent {
+    topic: String,
+    /// Its timestamp and its value.
+    record: (i64, String),
+    to: Party,
+    at_us: u64,
+    acks: i16,
+    is_idempotent: bool,
+}
+
+impl Sent {
+    fn is_of(&self, topic: &str, cell: &CellView) -> bool {
+        self.topic == topic && (self.record.0, &self.record.1) == (cell.timestamp, &cell.value)
+    }
 }
 
 /// All that producers were told.
 #[derive(Clone, Debug, Default)]
 pub struct Receipts {
     records: Vec<Receipt>,
-    /// Timestamp and value of the first record of each batch that was sent.
-    sent: Vec<(i64, String)>,
+    sent: Vec<Sent>,
     /// Topics, and why something was not written to them.
     refusals: SmallSet<(String, &'static str)>,
     /// Answers that were read, of those that are remembered.
@@ -55,7 +74,7 @@ impl Receipts {
             .filter(|(_, flight)| is_produce(flight) && matches!(flight.from, Party::Process(_)))
         {
             if self.read.insert(number) {
-                self.note_sent(request);
+                self.note_sent(world, request);
             }
         }
         self.sent.drain(..self.sent.len().saturating_sub(RECORDS_MAX));
@@ -63,26 +82,41 @@ impl Receipts {
         self.records.drain(..surplus);
     }
 
-    fn note_sent(&mut self, request: &Flight) {
-        let topics =
-            frames::body::<ProduceRequest>(request).into_iter().flat_map(|request| request.topic_data);
-        for partition in topics.flat_map(|topic| topic.partition_data) {
-            let mut cells = Vec::new();
-            if let Records::Bytes(records) = &partition.records {
+    fn note_sent(&mut self, world: &Machines, flight: &Flight) {
+        let Some(request) = frames::body::<ProduceRequest>(flight) else { return };
+        for topic in &request.topic_data {
+            for partition in &topic.partition_data {
+                let Records::Bytes(records) = &partition.records else { continue };
+                let mut cells = Vec::new();
                 view::read_cells(records, 0, &mut cells);
+                self.sent.extend(cells.into_iter().take(1).map(|cell| Sent {
+                    topic: frames::name_of(&|id| view::name_of_topic(world, id), &topic.name, topic.topic_id),
+                    record: (cell.timestamp, cell.value),
+                    to: flight.to,
+                    at_us: flight.sent.0,
+                    acks: request.acks,
+                    is_idempotent: batches(records).flatten().any(|batch| batch.header().producer_id >= 0),
+                }));
             }
-            self.sent.extend(cells.into_iter().take(1).map(|cell| (cell.timestamp, cell.value)));
         }
     }
 
     /// Whether a record was sent more than once, and acknowledged.
     pub fn is_resent(&self, topic: &str, cell: &CellView) -> bool {
-        let sent = self
-            .sent
-            .iter()
-            .filter(|(timestamp, value)| (*timestamp, value) == (cell.timestamp, &cell.value));
-        sent.count() > 1
-            && self.records.iter().any(|receipt| receipt.topic == topic && receipt.offset == cell.offset)
+        self.sent.iter().filter(|sent| sent.is_of(topic, cell)).count() > 1
+            && self.of_topic(topic).any(|receipt| receipt.offset == cell.offset)
+    }
+
+    /// Whether a batch with a producer id was sent to a topic more than once.
+    pub fn is_resent_idempotently(&self, topic: &str) -> bool {
+        let mut seen = SmallSet::default();
+        self.sent.iter().any(|sent| sent.topic == topic && sent.is_idempotent && !seen.insert(&sent.record))
+    }
+
+    /// Whether a record was sent to a broker with `acks=all`, before `before_us`.
+    pub fn has_asked_all(&self, topic: &str, broker: i32, cell: &CellView, before_us: u64) -> bool {
+        let mut sent = self.sent.iter().filter(|sent| sent.is_of(topic, cell));
+        sent.any(|sent| sent.to == Party::Host(broker) && sent.acks == -1 && sent.at_us <= before_us)
     }
 
     fn take(&mut self, world: &Machines, answer: &Flight, topics: &[TopicView]) -> Option<()> {
@@ -117,6 +151,7 @@ impl Receipts {
                         partition: partition.index,
                         offset,
                         value,
+                        acks: request.acks,
                         leader_epoch: written.unwrap_or(seen.leader_epoch),
                         isr: seen.isr.len(),
                     },
@@ -140,7 +175,7 @@ impl Receipts {
     /// Whether each of its records is in the leader's log, and whether there was an election since
     /// it was acknowledged.
     fn of(&self, topic: &TopicView) -> impl Iterator<Item = (bool, bool)> {
-        self.records.iter().filter(|receipt| receipt.topic == topic.name).filter_map(|receipt| {
+        self.of_topic(&topic.name).filter_map(|receipt| {
             let partition = topic.partitions.iter().find(|partition| partition.index == receipt.partition)?;
             let replica = partition.led().filter(|replica| replica.broker == partition.leader)?;
             let cell = replica.cells.iter().find(|cell| cell.offset == receipt.offset);
@@ -150,9 +185,9 @@ impl Receipts {
         })
     }
 
-    /// Whether a record of a topic was taken while so many replicas were in sync.
-    pub fn is_accepted_by(&self, topic: &str, isr: usize) -> bool {
-        self.records.iter().any(|receipt| receipt.topic == topic && receipt.isr == isr)
+    /// The acknowledged records of a topic, the oldest first.
+    pub fn of_topic(&self, topic: &str) -> impl Iterator<Item = &Receipt> {
+        self.records.iter().filter(move |receipt| receipt.topic == topic)
     }
 
     /// Whether something was not written to a topic for this reason, as Kafka names it.

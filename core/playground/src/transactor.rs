@@ -68,7 +68,7 @@ impl Transactor {
         }
         let line = self.lines.pop_front()?;
         self.producer.begin_transaction();
-        match line.trim() {
+        match line.trim().to_ascii_lowercase().as_str() {
             "commit" => self.is_ending = self.producer.commit_transaction(),
             // Records that were typed reach the log first, where they are to be seen as aborted.
             "abort" if !self.producer.is_idle() => {

@@ -350,6 +350,12 @@ pub fn of(mut view: View, world: &Machines, terminals: &[Terminal]) -> View {
     view
 }
 
+/// The broker of each replica of the users' topics.
+pub fn replica_holders(view: &View) -> impl Iterator<Item = i32> {
+    let partitions = view.topics.iter().filter(|topic| !topic.internal).flat_map(|topic| &topic.partitions);
+    partitions.flat_map(|partition| &partition.replicas).map(|replica| replica.broker)
+}
+
 /// The newest metadata that a broker has.
 pub fn newest(world: &Machines) -> Option<&Arc<Published>> {
     let published = world.hosts().filter_map(|(_, host)| Some(&host.last_node()?.published));
@@ -623,20 +629,28 @@ pub fn find_replica<'a>(
 
 /// The newest records of a partition.
 fn cells(partition: &Partition<MemoryStore>, store: &MemoryStore) -> Option<Vec<CellView>> {
-    let log = partition.log();
+    let mut cells = Vec::new();
+    for bytes in tail(partition, store)? {
+        read_cells(&bytes, cells_from(partition), &mut cells);
+    }
+    Some(cells)
+}
+
+/// The batches that hold the newest records of a partition.
+pub fn tail(partition: &Partition<MemoryStore>, store: &MemoryStore) -> Option<Vec<Bytes>> {
     // Reading remembers where it stands: do it on copies, which share all that is large.
-    let (mut log, mut store) = (log.clone(), store.clone());
-    let from = cells_from(partition);
-    let (mut next, mut cells) = (from, Vec::new());
+    let (mut log, mut store) = (partition.log().clone(), store.clone());
+    let (mut next, mut reads) = (cells_from(partition), Vec::new());
     while next < log.log_end_offset() {
         let read = log.read(&mut store, next, TAIL_BYTES.into(), FetchIsolation::LogEnd, true, None).ok()?;
         let bytes = store.read_slice(&read.records?).ok()?;
-        match read_cells(&bytes, from, &mut cells) {
+        match batches(&bytes).map_while(Result::ok).last().map(|batch| batch.header().next_offset()) {
             Some(behind) if behind > next => next = behind,
             _ => break,
         }
+        reads.push(bytes);
     }
-    Some(cells)
+    Some(reads)
 }
 
 /// Adds the records of batches from an offset on; the offset behind the last one that is whole.

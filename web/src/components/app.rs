@@ -35,8 +35,8 @@ use crate::overview::Front;
 use crate::pace::{self, Rest};
 use crate::playground::parts::{Board, Boards};
 use crate::playground::{
-    Detail, EdgeView, FlightView, GroupPast, HistoryView, Input, Lesson, Recording, Subject, TimelineView,
-    View,
+    Annotations, Detail, EdgeView, FlightView, GroupPast, HistoryView, Input, Lesson, Recording, Subject,
+    TimelineView, View,
 };
 use crate::setups::Setup;
 
@@ -184,6 +184,7 @@ pub struct App {
     engine: Option<Engine>,
     /// Without frames, which come and go.
     view: Rc<View>,
+    annotations: Rc<Annotations>,
     /// The engine has no world yet, so the page shows a placeholder.
     is_awaited: bool,
     /// The newest one, while the last one rests.
@@ -297,6 +298,7 @@ impl Component for App {
             state: State::Running,
             engine: None,
             view: Rc::new(view),
+            annotations: Rc::default(),
             is_awaited: true,
             waiting: None,
             rest: Rest::default(),
@@ -362,10 +364,14 @@ impl Component for App {
                     document::blur();
                 }
                 (self.settings, self.room.is_presented) = (settings, settings.is_presented);
+                self.send_sheet();
             }
             // A pane that is not shown has no size.
             Msg::Room(0, _) => return false,
-            Msg::Room(width, height) => (self.room.width, self.room.height) = (width.into(), height.into()),
+            Msg::Room(width, height) => {
+                (self.room.width, self.room.height) = (width.into(), height.into());
+                self.send_sheet();
+            }
             Msg::ShowAll => self.room.shows_all ^= true,
             Msg::Leaf(leaf) => self.leaf = leaf,
             Msg::Help(help) => {

@@ -7,12 +7,13 @@ use super::parts::{button, element, emits, icon, words};
 use crate::i18n::Text;
 use crate::playground::{BrokerView, Operation, Subject};
 
-pub fn head(props: &ClusterProps, broker: &BrokerView) -> Html {
+/// `cut` names the broker's links that are cut.
+pub fn head(props: &ClusterProps, broker: &BrokerView, cut: Option<&str>) -> Html {
     let (lang, id) = (props.lang, broker.id);
     let name =
         button("broker-name", &format!("broker {id}"), emits(&props.on_select, Some(Subject::Broker(id))));
-    let state = match states(broker).next() {
-        Some(state) => words("span", "state fault", lang.text(state)),
+    let state = match cut.filter(|_| !is_unwell(broker)).or(states(broker).next().map(|it| lang.text(it))) {
+        Some(state) => words("span", "state fault", state),
         None if broker.controller => element(
             "span",
             "state controller",

@@ -8,12 +8,15 @@ use super::mirror::Mirror;
 use super::parts::{choice, drawing, element, emits, path, types, words};
 use super::steps::CREATE_TOPIC;
 use super::{broker, lane, reader};
+use crate::caption::wording;
 use crate::draw::{Flag, Hues, Px, Scale, readers, shorten};
 use crate::i18n::{Lang, Text};
 use crate::infra::document::set_variable;
 use crate::infra::seen::use_seen;
 use crate::layout::{Layout, NAME_MAX};
-use crate::playground::{About, Event, LossView, PartitionView, Subject, TopicView, View};
+use crate::playground::{
+    About, Annotations, Event, LogAnnotation, LossView, PartitionView, Subject, TopicView, View,
+};
 use crate::readers::Reader;
 use crate::{clients, wire};
 
@@ -43,18 +46,42 @@ pub struct ClusterProps {
     pub on_run: Callback<String>,
 }
 
+#[derive(Debug, Properties, PartialEq)]
+pub struct AnnotatedProps {
+    pub cluster: ClusterProps,
+    pub annotations: Rc<Annotations>,
+}
+
+/// The cluster as its view alone has it.
 #[component]
 pub fn Cluster(props: &ClusterProps) -> Html {
+    cluster(props, &Annotations::default())
+}
+
+#[component]
+pub fn AnnotatedCluster(props: &AnnotatedProps) -> Html {
+    cluster(&props.cluster, &props.annotations)
+}
+
+fn cluster(props: &ClusterProps, annotations: &Annotations) -> Html {
     let ClusterProps { lang, ref view, ref layout, .. } = *props;
     set_variable("--zoom", &Px(layout.zoom).to_string());
     set_variable("--below", &format!("{}px", Px(layout.height - layout.foot)));
     set_variable("--tracks", &layout.tracks());
 
-    let (mut columns, mut heads) = (Vec::new(), Vec::new());
-    for (broker, column) in view.brokers.iter().zip(&layout.columns) {
+    let (mut columns, mut heads, mut spare) = (Vec::new(), Vec::new(), String::new());
+    for broker in &view.brokers {
+        let Some(column) = layout.column(broker.id) else {
+            spare += &format!("{} {}", if spare.is_empty() { "broker" } else { "," }, broker.id);
+            continue;
+        };
         let class = if broker::is_unwell(broker) { "column unwell" } else { "column" };
         columns.push(words("div", class, if column.is_folded { lang.text(Text::NoReplica) } else { "" }));
-        heads.push(broker::head(props, broker));
+        let cut = annotations.states.iter().find(|(id, _)| *id == broker.id);
+        heads.push(broker::head(props, broker, cut.map(|(_, state)| state.as_str())));
+    }
+    if !spare.is_empty() {
+        spare += &format!("\n{}", lang.text(Text::NoReplica));
     }
     let topics = match layout.topics.is_empty() {
         true => element(
@@ -65,7 +92,11 @@ pub fn Cluster(props: &ClusterProps) -> Html {
         false => element(
             "div",
             "topics",
-            layout.topics.iter().map(|(at, is_folded)| topic(props, &view.topics[*at], *is_folded)).collect(),
+            layout
+                .topics
+                .iter()
+                .map(|(at, is_folded)| topic(props, annotations, &view.topics[*at], *is_folded))
+                .collect(),
         ),
     };
     let readers = Reader::all(view).map(|it| reader::row(props, &it)).collect();
@@ -81,6 +112,7 @@ pub fn Cluster(props: &ClusterProps) -> Html {
             element("div", "grid columns", columns),
             element("div", "grid heads", heads),
             topics,
+            words("p", "spare", &spare),
             element("div", "readers", readers),
             succession(props).unwrap_or_default(),
             html! { <Mirror {lang} view={view.clone()} /> },
@@ -100,7 +132,7 @@ fn succession(ClusterProps { view, layout, event, .. }: &ClusterProps) -> Option
     Some(drawing(classes!("succession"), layout.width, layout.foot, shapes))
 }
 
-fn topic(props: &ClusterProps, topic: &TopicView, is_folded: bool) -> Html {
+fn topic(props: &ClusterProps, annotations: &Annotations, topic: &TopicView, is_folded: bool) -> Html {
     let ClusterProps { lang, ref view, ref layout, .. } = *props;
     let rows = topic.partitions.iter().map(|partition| {
         let is_it = |name: &String, index: i32| (name, index) == (&topic.name, partition.index);
@@ -119,7 +151,14 @@ fn topic(props: &ClusterProps, topic: &TopicView, is_folded: bool) -> Html {
                 _ => None,
             },
             ringed_from: props.about.as_ref().and_then(|about| about.first_offset(&topic.name, partition)),
-            brokers: view.brokers.iter().map(|broker| broker.id).collect(),
+            told: told(props, &topic.name, partition),
+            log: annotations
+                .logs
+                .iter()
+                .find(|it| is_it(&it.topic, it.partition))
+                .cloned()
+                .unwrap_or_default(),
+            brokers: layout.columns.iter().map(|column| column.broker).collect(),
             down: view.brokers.iter().filter(|broker| !broker.is_running).map(|broker| broker.id).collect(),
             hues: props.hues.clone(),
             width: layout.lane - if layout.is_stacked { lane::GUTTER } else { 0.0 },
@@ -148,6 +187,25 @@ fn topic(props: &ClusterProps, topic: &TopicView, is_folded: bool) -> Html {
     element("section", class, vec![element("h2", "", vec![name, users]), element("div", "", rows.collect())])
 }
 
+/// The records of a partition that the caption tells of.
+#[derive(Debug, Default, PartialEq)]
+pub struct Told {
+    /// The replica that shows them.
+    pub broker: i32,
+    pub offsets: Vec<i64>,
+    pub mark: String,
+}
+
+fn told(props: &ClusterProps, topic: &str, partition: &PartitionView) -> Told {
+    let Some(Event::Notice(headline)) = &props.event else { return Told::default() };
+    let here = headline.records.iter().filter(|it| it.0 == topic && it.1 == partition.index);
+    Told {
+        broker: headline.broker.unwrap_or(partition.leader),
+        offsets: here.map(|it| it.2).collect(),
+        mark: wording(props.lang, headline).mark.clone(),
+    }
+}
+
 /// All that the drawing of a partition depends on.
 #[derive(Debug, Properties, PartialEq)]
 pub struct Row {
@@ -160,6 +218,8 @@ pub struct Row {
     pub former_leader: Option<i32>,
     /// The open question is about the records from this offset on.
     pub ringed_from: Option<i64>,
+    pub told: Told,
+    pub log: LogAnnotation,
     pub brokers: Vec<i32>,
     pub down: Vec<i32>,
     pub hues: Rc<Hues>,
@@ -180,7 +240,7 @@ fn PartitionRow(row: &Row) -> Html {
     let mut children = vec![name(row)];
     // A stack has no fixed height, so it would jump if its lanes came and went.
     if is_seen || !row.is_one_of_many || row.is_stacked {
-        let scale = Scale::new(&row.partition, &row.losses, row.width);
+        let scale = Scale::annotated(&row.partition, &row.losses, row.width, &row.log);
         for broker in &row.brokers {
             let log = row.partition.replicas.iter().find(|replica| replica.broker == *broker);
             children.push(element(

@@ -4,7 +4,9 @@ use yew::prelude::*;
 
 use super::cluster::Row;
 use super::parts::{drawing, element, emits, group, label, path, rect, target};
-use crate::draw::{Labels, Lane, Missing, Scale, Strip, fit, letters, mono_width, shows_value, text_width};
+use crate::draw::{
+    Labels, Lane, Missing, Scale, Strip, fit, letters, mono_width, pair, shows_value, text_width,
+};
 use crate::i18n::Text;
 use crate::playground::{CellView, Fate, ReplicaView, Subject};
 
@@ -169,7 +171,8 @@ impl Replica<'_> {
     fn whole(&self) -> Vec<Html> {
         let (lane, cell) = (&self.lane, self.scale.cell);
         let cells = lane.cells.iter().map(|(x, record)| self.cell(*x, record)).collect();
-        let mut shapes = vec![self.frame(LANE), element("g", "", cells), self.transactions(), self.lines()];
+        let (frame, cells) = (self.frame(LANE), element("g", "", cells));
+        let mut shapes = vec![frame, cells, self.cleanup(), self.transactions(), self.lines()];
         let mut labels = Labels::new(self.row.width - 3.0);
         labels.block(lane.high_watermark_x - 2.0, lane.high_watermark_x + 2.0);
 
@@ -210,15 +213,60 @@ impl Replica<'_> {
         if self.leads {
             shapes.push(self.flags(&mut labels));
         }
+        let told = self.told().iter().copied().filter(|offset| self.scale.shows(*offset)).min();
+        let told = told.map(|offset| (offset, &self.row.told.mark));
+        let own = self.row.log.labels.iter().filter(|_| self.leads).map(|(offset, text)| (*offset, text));
+        for (offset, text) in told.into_iter().chain(own).filter(|(offset, _)| self.scale.shows(*offset)) {
+            let (x, end, width) = (self.scale.boundary(offset), lane.high_watermark_x, text_width(text));
+            let edges = [x + 2.0, x + 8.0, (x + cell).min(end - 6.0) - width, end + 8.0];
+            let class = if told == Some((offset, text)) { "news halo" } else { "dim halo" };
+            shapes.extend(labels.place(width, &edges).map(|x| label(class, x, FOOT + 1.0, text)));
+        }
         shapes.extend(lane.strip.as_ref().map(|strip| density(strip, &mut labels)));
         shapes.extend(lane.missing.map(gap));
         shapes
     }
 
+    /// The offsets that the caption tells of.
+    fn told(&self) -> &[i64] {
+        if self.row.told.broker == self.log.broker { &self.row.told.offsets } else { &[] }
+    }
+
+    /// An outline for each record that is gone, and a bracket over each of the leader's segments.
+    fn cleanup(&self) -> Html {
+        let (Replica { log, scale, .. }, gone) = (self, &self.row.log);
+        let mut shapes = Vec::new();
+        for offset in gone.gaps.iter().filter(|it| scale.shows(**it) && **it < log.log_end_offset) {
+            let parts = vec![
+                rect("outline", [0.0, 0.0, scale.cell, 31.0], 3.0),
+                label("offset dim", scale.cell / 2.0, 12.5, &offset.to_string()),
+                path("outline", "M# 18l8 8m0-8l-8 8", &[scale.cell / 2.0 - 4.0]),
+            ];
+            // Each replica is cleaned in its own time.
+            if log.cells.iter().all(|cell| cell.offset != *offset) {
+                shapes.push(group("removed", scale.boundary(*offset) + 1.5, CELL_TOP, parts));
+            }
+        }
+        let ends = gone.segments.iter().skip(1).chain([&log.log_end_offset]);
+        for (base, end) in
+            gone.segments.iter().zip(ends).filter(|(_, end)| self.leads && scale.shows(**end - 1))
+        {
+            let (from, to) = (scale.boundary(*base.max(&log.log_start_offset)), scale.boundary(*end));
+            let class = if *end == log.log_end_offset { "segment active" } else { "segment" };
+            shapes.extend((from < to).then(|| self.bracket(class, from + 1.5, to - 1.0, "segment")));
+        }
+        element("g", "", shapes)
+    }
+
     fn cell(&self, x: f64, record: &CellView) -> Html {
         let (row, width, offset) = (self.row, self.scale.cell, record.offset);
         let (hue, is_committed) = (row.hues.hue(record.key.as_deref()), offset < self.log.high_watermark);
-        let text = cell_text(record, width);
+        let is_tombstone = row.log.tombstones.contains(&offset);
+        let text = match self.scale.shows_pairs && !shows_value(record) {
+            true => pair(record, is_tombstone),
+            false if is_tombstone => "∅".to_owned(),
+            false => cell_text(record, width),
+        };
         let subject =
             Some(Subject::Record { topic: row.topic.clone(), partition: row.partition.index, offset });
         let mut shapes = match is_committed {
@@ -232,6 +280,7 @@ impl Replica<'_> {
         };
         let is_asked_about = row.ringed_from.is_some_and(|first| offset >= first);
         shapes.extend((is_asked_about || row.selected == subject).then(|| ring(width)));
+        shapes.extend(self.told().contains(&offset).then(|| rect("told", [0.0, 0.0, width, 31.0], 3.0)));
         let is_aborted = self.log.fate(record) == Some(Fate::Aborted);
         let cell = match (record.is_marker(), is_aborted) {
             (true, _) => {
@@ -245,6 +294,7 @@ impl Replica<'_> {
             (false, true) => {
                 element("g", "cell aborted", [shapes, vec![path("strike", "M0 31L# 0", &[width])]].concat())
             }
+            _ if is_tombstone && is_committed => element("g", "cell tombstone", shapes),
             (false, false) => element("g", if is_committed { "cell" } else { "cell uncommitted" }, shapes),
         };
         target(offset as u64, classes!("place"), (x, CELL_TOP), vec![cell], emits(&row.on_select, subject))
@@ -282,8 +332,6 @@ impl Replica<'_> {
             .lane
             .cells
             .chunk_by(|(_, one), (_, next)| !one.is_marker() && producer(one) == producer(next));
-        let (tag_left, tag_width, _) = self.tag();
-        let tag_x = self.lane.high_watermark_x + tag_left;
         let bracket = |run: &[(f64, CellView)]| {
             let ((from, first), to) = (run.first()?, run.last()?.0 + self.scale.cell);
             let (class, text) = match self.log.fate(first)? {
@@ -291,15 +339,20 @@ impl Replica<'_> {
                 Fate::Committed => ("transaction", Text::WasCommitted),
                 Fate::Aborted => ("transaction", Text::WasAborted),
             };
-            let text = self.row.lang.text(text);
-            let end = from + 5.0 + text_width(text);
-            let has_room = end <= to && (end <= tag_x || *from >= tag_x + tag_width);
-            let gap = if has_room { end - from - 3.0 } else { 0.0 };
-            let mut shapes = vec![path("", "M# 15V9h2m# 0H#v6", &[from + 1.0, gap, to - 1.0])];
-            shapes.extend(has_room.then(|| label("", from + 5.0, 13.5, text)));
-            Some(element("g", class, shapes))
+            Some(self.bracket(class, *from, to, self.row.lang.text(text)))
         };
         element("g", "", runs.filter_map(bracket).collect())
+    }
+
+    /// Over the cells from one edge to the other, with a text where there is room.
+    fn bracket(&self, class: &'static str, from: f64, to: f64, text: &str) -> Html {
+        let (tag_left, tag_width, _) = self.tag();
+        let (tag_x, end) = (self.lane.high_watermark_x + tag_left, from + 5.0 + text_width(text));
+        let has_room = end <= to && (end <= tag_x || from >= tag_x + tag_width);
+        let gap = if has_room { end - from - 3.0 } else { 0.0 };
+        let mut shapes = vec![path("", "M# 15V9h2m# 0H#v6", &[from + 1.0, gap, to - 1.0])];
+        shapes.extend(has_room.then(|| label("", from + 5.0, 13.5, text)));
+        element("g", class, shapes)
     }
 
     /// Committed offsets are filled and point left, positions are hollow and point right.

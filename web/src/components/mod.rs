@@ -15,6 +15,7 @@ mod overview;
 mod parts;
 mod reader;
 mod scenes;
+mod sketch;
 mod space_time;
 mod steps;
 mod streams;

@@ -83,15 +83,16 @@ fn cut(Fold { x, seconds }: Fold) -> Html {
 fn class(kind: MomentKind) -> &'static str {
     match kind {
         MomentKind::Fault | MomentKind::Error | MomentKind::Broken => "moment fault",
-        MomentKind::Election => "moment election",
+        MomentKind::Election | MomentKind::Notice => "moment election",
         _ => "moment",
     }
 }
 
-/// ◇ command, ○ rebalance, ◐ ISR, ◆ election, ⊗ fault, ● healed.
+/// ◇ command, ○ rebalance, ◐ ISR, ◆ election, ⊗ fault, ● healed, □ notice.
 fn shape(kind: MomentKind) -> &'static str {
     match kind {
         MomentKind::Command => "M0-5L5 0 0 5-5 0z",
+        MomentKind::Notice => "M-4-4h8v8h-8z",
         MomentKind::Rebalance => "M-4 0a4 4 0 1 0 8 0 4 4 0 1 0-8 0z",
         MomentKind::Isr => "M-4.5 0a4.5 4.5 0 1 0 9 0 4.5 4.5 0 1 0-9 0zM0-4.5v9M1.5-4v8M3-3v6",
         MomentKind::Election => "M0-5L5 0 0 5-5 0zM-4 0h8M-2.5-1.5h5M-2.5 1.5h5M-1-3h2M-1 3h2",

@@ -24,16 +24,26 @@ pub struct WireProps {
     pub on_select: Callback<Option<Subject>>,
 }
 
+/// As [`Annotations::cuts`](crate::playground::Annotations::cuts) has them.
+type Cuts = [(i32, i32)];
+
+/// The wires of a cluster whose links are all whole.
 #[component]
 pub fn Wire(props: &WireProps) -> Html {
+    wires(props, &[])
+}
+
+pub fn wires(props: &WireProps, cuts: &Cuts) -> Html {
     let WireProps { lang, ref view, ref layout, clock, shows_all, .. } = *props;
     let ends = Ends::new(lang, layout, view, !clock.is_playing || clock.speed < 0.5);
     let is_cut_off = |place: Place| view.brokers.iter().any(|b| place == Place::Broker(b.id) && b.is_cut_off);
     let flights: Vec<_> = props.flights.iter().filter(|flight| shows_all || !flight.is_routine).collect();
 
-    let mut still: Vec<Html> = layout.rails.iter().map(|one| rail(layout, one)).collect();
+    let mut still: Vec<Html> = layout.rails.iter().map(|one| rail(layout, one, cuts)).collect();
     for pill in &ends.clients {
-        still.extend(pill.brokers.iter().filter_map(|broker| wire(props, &ends, &flights, pill, *broker)));
+        still.extend(
+            pill.brokers.iter().filter_map(|broker| wire(props, &ends, &flights, pill, *broker, cuts)),
+        );
         still.push(client(pill));
     }
     still.extend(group_name(props, &ends));
@@ -50,26 +60,41 @@ pub fn Wire(props: &WireProps) -> Html {
     element("div", "wire", vec![drawing(Classes::new(), layout.width, layout.height, layers)])
 }
 
-fn rail(layout: &Layout, rail: &Rail) -> Html {
+/// A cut between two of its replicas is crossed out in front of the broker that gets nothing.
+fn rail(layout: &Layout, rail: &Rail, cuts: &Cuts) -> Html {
     let columns = layout.columns.iter().filter(|column| rail.brokers.contains(&column.broker));
     let (middles, y): (Vec<f64>, _) = (columns.map(|column| column.middle()).collect(), rail.y);
     let ways = middles.windows(2).map(|two| {
         Line(vec![(two[0], y - 4.0), (two[0], y + 1.0), (two[1], y + 1.0), (two[1], y - 4.0)]).path()
     });
-    path("rail", &ways.collect::<String>(), &[])
+    let mut shapes = vec![path("rail", &ways.collect::<String>(), &[])];
+    let column = |id: &i32| layout.column(*id).filter(|_| rail.brokers.contains(id));
+    for (from, to) in cuts.iter().filter_map(|(from, to)| column(from).zip(column(to))) {
+        let x = if from.x < to.x { to.x - 12.0 } else { to.x + to.width + 12.0 };
+        shapes.push(severed(&Line(vec![(from.middle(), y + 1.0), (x, y + 1.0)]), (x, y + 1.0)));
+    }
+    element("g", "", shapes)
 }
 
-/// Faint; crossed out where its broker is gone; thick where frames are too fast or too many.
-fn wire(props: &WireProps, ends: &Ends<'_>, flights: &[&FlightView], pill: &Pill, id: i32) -> Option<Html> {
+fn severed(line: &Line, (x, y): (f64, f64)) -> Html {
+    let cross = path("cross", "M# #m-5-5l10 10m0-10l-10 10", &[x, y]);
+    element("g", "severed", vec![path("", &line.path(), &[]), cross])
+}
+
+/// Faint; crossed out if cut or its broker is gone; thick where frames are too fast or too many.
+fn wire(
+    props: &WireProps,
+    ends: &Ends<'_>,
+    flights: &[&FlightView],
+    pill: &Pill,
+    id: i32,
+    cuts: &Cuts,
+) -> Option<Html> {
     let way = (Place::Broker(id), Place::Terminal(pill.terminal));
     let line = ends.line(way.0, way.1, None)?;
-    if props.view.brokers.iter().any(|broker| broker.id == id && (!broker.is_running || broker.is_cut_off)) {
-        let (x, y) = line.0[1];
-        return Some(element(
-            "g",
-            "severed",
-            vec![path("", &line.path(), &[]), path("cross", "M# #m-5-5l10 10m0-10l-10 10", &[x, y])],
-        ));
+    let is_gone = props.view.brokers.iter().any(|it| it.id == id && (!it.is_running || it.is_cut_off));
+    if is_gone || cuts.contains(&(id, -1)) || cuts.contains(&(-1, id)) {
+        return Some(severed(&line, line.0[1]));
     }
     let is_fast = props.clock.is_playing && props.clock.speed > SPEED_MAX;
     let is_busy = (is_fast && flights.iter().any(|flight| (flight.from, flight.to) == way))

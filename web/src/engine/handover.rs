@@ -10,7 +10,7 @@ use wasm_bindgen_futures::{JsFuture, spawn_local};
 
 use super::{Engine, Errand, Stretch};
 use crate::link::{Look, Tempo, decode, encode};
-use crate::playground::{Handover, Input, Session};
+use crate::playground::{Handover, Input, Session, Sheet};
 
 /// The worker's function that takes the state, and the variable in which it keeps that.
 const LOAD_PARTS: &str = "loadParts";
@@ -26,6 +26,7 @@ struct State {
     tempo: Option<Tempo>,
     speed: f64,
     look: Look,
+    sheet: Sheet,
     setup: usize,
 }
 
@@ -35,10 +36,10 @@ impl Engine {
     pub(super) fn hands_over(&mut self) -> bool {
         let Some(session) = &self.session else { return false };
         if session.missed_parts() > std::mem::replace(&mut self.missed_parts, session.missed_parts()) {
-            let Self { is_playing, errand, stretch, tempo, speed, setup, .. } = *self;
+            let Self { is_playing, errand, stretch, tempo, speed, sheet, setup, .. } = *self;
             let (session, early, look) = (session.hand_over(), self.early.clone(), self.look.clone());
             let state =
-                encode(&State { session, early, is_playing, errand, stretch, tempo, speed, look, setup });
+                encode(&State { session, early, is_playing, errand, stretch, tempo, speed, look, sheet, setup });
             if let Ok(loaded) = self.load_parts(&state) {
                 let is_away = self.is_away.clone();
                 is_away.set(true);
@@ -61,7 +62,8 @@ impl Engine {
         let (Ok(state), Some(parts)) = (decode(&Uint8Array::new(&bytes).to_vec()), self.parts.clone()) else {
             return self.reporter.fail("The two engines of the page are of different builds.");
         };
-        let State { session, early, is_playing, errand, stretch, tempo, speed, look, setup } = state;
+        let State { session, early, is_playing, errand, stretch, tempo, speed, look, sheet, setup } = state;
+        self.sheet = sheet;
         (self.early, self.is_playing, self.errand, self.stretch) = (early, is_playing, errand, stretch);
         (self.tempo, self.speed, self.look, self.is_dirty) = (tempo, speed, look, true);
         (self.session, self.setup) = (Some(Session::take_over(session, parts)), setup);

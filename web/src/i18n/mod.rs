@@ -379,4 +379,5 @@ pub enum Text {
     AcksEndWhy,
     Connect,
     Sql,
+    Keeps,
 }

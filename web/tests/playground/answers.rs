@@ -9,9 +9,7 @@ use crate::{chosen_lessons, file, lesson, say, screens};
 /// The members of a lesson's file that only this test reads.
 #[derive(Deserialize)]
 struct Answers {
-    #[serde(default)]
     also_right: Vec<Answer>,
-    #[serde(default)]
     also_wrong: Vec<Answer>,
 }
 
@@ -74,7 +72,9 @@ fn a_second_right_answer_reaches_its_goal_and_a_second_wrong_one_does_not() {
     let mut faults = Vec::new();
     for number in chosen_lessons() {
         let lesson = lesson(number);
-        let Answers { also_right, also_wrong } = serde_json::from_str(&file(number)).unwrap();
+        let Answers { also_right, also_wrong } =
+            serde_json::from_str(&file(number)).unwrap_or_else(|error| panic!("lesson {number}: {error}"));
+        assert!(!also_right.is_empty() && !also_wrong.is_empty(), "lesson {number} lacks an answer");
         // The sessions in which each goal is the next.
         let mut starts = vec![lesson.begin()];
         for (answers, is_right) in [(also_right, true), (also_wrong, false)] {

@@ -1,8 +1,10 @@
 //! Every lesson is played: `OTTLA_TEST_LESSON=9` plays one.
 
+use std::collections::BTreeSet;
+
 use ottla_web::i18n::Lang;
 use ottla_web::lessons::{all, steps};
-use ottla_web::playground::{Session, type_slowly};
+use ottla_web::playground::{Input, Session, type_slowly};
 
 use crate::{chosen_lessons, lesson, screens};
 
@@ -41,6 +43,7 @@ fn the_solution_of_each_lesson_solves_it_and_the_wrong_answer_does_not() {
                 check(reached(&session) > goal, &format!("goal {} is open", goal + 1), &session);
             }
             check(session.view().progress.unwrap().lines == lesson.par(), "it is not at par", &session);
+            check(!screens(&session).contains("deprecated"), "an option is deprecated", &session);
             let loses = [9, 12].contains(&number);
             check(session.view().losses.is_empty() != loses, "losses are miscounted", &session);
 
@@ -77,12 +80,33 @@ fn the_second_hints_solve_each_lesson_as_the_page_shows_them() {
     assert!(faults.is_empty(), "{}", faults.join("\n\n"));
 }
 
+/// The command may fail for the state of the cluster, and not for its words.
 #[test]
-fn a_tool_in_a_hint_can_be_typed_as_it_stands() {
-    for (number, _) in all(Lang::Ko) {
-        for hint in lesson(number).texts.iter().flat_map(|(_, text)| &text.hints) {
-            let mut commands = hint.split('`').skip(1).step_by(2).filter(|code| code.contains(".sh --"));
-            assert!(commands.all(|it| it.contains("--bootstrap-server")), "lesson {number}: {hint}");
+fn a_command_in_a_hint_can_be_typed_as_it_stands() {
+    for number in chosen_lessons() {
+        let lesson = lesson(number);
+        let hints = lesson.texts.iter().flat_map(|(_, text)| &text.hints);
+        let codes = hints.flat_map(|hint| hint.split('`').skip(1).step_by(2));
+        let is_command = |code: &&str| {
+            code.contains(".sh -")
+                || code.starts_with("docker ")
+                || (code.starts_with("sim ") && code.contains("--"))
+        };
+        let start = lesson.begin();
+        for command in codes.filter(is_command).collect::<BTreeSet<_>>() {
+            let mut session = start.clone();
+            session.input(Input::OpenTerminal { terminal: 7 });
+            session.input(Input::Line { terminal: 7, text: command.to_owned() });
+            session.advance(session.now_us() + 1_000);
+            let terminal = session.view().terminals.pop().unwrap();
+            let is_usage =
+                |text: &str| ["deprecated", "Description", "supported"].iter().any(|it| text.contains(it));
+            assert!(
+                !matches!(terminal.exit_code, Some(2 | 127))
+                    && !terminal.lines.iter().any(|it| is_usage(&it.text)),
+                "lesson {number}: {}",
+                screens(&session)
+            );
         }
     }
 }

@@ -3,7 +3,7 @@
 use ottla_web::caption::{Caption, told};
 use ottla_web::draw::{Hues, Lane, Scale, readers};
 use ottla_web::i18n::Lang;
-use ottla_web::playground::{Input, Session, type_lines};
+use ottla_web::playground::{Annotations, Input, Session, Sheet, type_lines};
 use ottla_web::setups::{Setup, victim};
 
 use crate::{lesson, say};
@@ -70,4 +70,68 @@ fn a_reader_without_a_group_is_in_the_picture() {
         caption(session, 0, Lang::Ko),
         "offset 3부터 레코드 2개를 읽었습니다 · log에는 5개가 그대로 있습니다"
     );
+}
+
+/// A lesson's session once its solution has reached so many goals, and its caption then.
+fn at_goal(number: u8, goals: usize) -> (Session, String) {
+    let lesson = lesson(number);
+    let mut session = lesson.begin();
+    let begun_us = session.now_us();
+    type_lines(&mut session, &lesson.solution[..lesson.parts[goals - 1]]);
+    session.seek(session.view().progress.unwrap().done_us[goals - 1]);
+    let said = caption(&session, begun_us, Lang::En);
+    (session, said)
+}
+
+fn annotations(session: &Session) -> Annotations {
+    session.playground().annotations(&session.view(), Sheet::new(false, 800))
+}
+
+#[test]
+fn the_caption_tells_the_event_of_a_lesson() {
+    let cases = [
+        (3, 3, "Key A is split over"),
+        (6, 3, "quick-group left out offset"),
+        (10, 1, "The write was refused: NOT_ENOUGH_REPLICAS · ISR 1 < min.insync.replicas 2"),
+        (13, 1, "A retry wrote \"paid\" twice · offset 1, 2"),
+        (23, 2, "DeleteRecords deleted records of orders · the log starts at offset 3"),
+    ];
+    for (number, goals, start) in cases {
+        let said = at_goal(number, goals).1;
+        assert!(said.starts_with(start), "lesson {number}: {said}");
+    }
+}
+
+#[test]
+fn cut_links_are_told_and_drawn() {
+    let (mut session, said) = at_goal(9, 2);
+    assert!(said.starts_with("Broker 2 holds \"paid\", but sends no ack"), "{said}");
+    let Annotations { cuts, states, .. } = annotations(&session);
+    assert_eq!((cuts, states), (vec![(2, 1), (2, 3)], vec![(2, "cut → 1, 3".to_owned())]));
+    session.input(Input::Line { terminal: 1, text: "sim heal".to_owned() });
+    assert_eq!(caption(&session, 0, Lang::En), "The link is restored · ");
+    assert_eq!(annotations(&session).cuts, []);
+}
+
+#[test]
+fn compaction_leaves_gaps_and_a_tombstone_is_no_empty_value() {
+    let (mut session, said) = at_goal(15, 1);
+    assert_eq!(said, "Key A keeps only its last value · \"12\"");
+    say(&mut session, &["C:", "B:NULL"]);
+    let Annotations { logs, spare, .. } = annotations(&session);
+    assert_eq!((&logs[0].gaps[..2], &logs[0].tombstones[..], spare.len()), (&[0, 2][..], &[6][..], 2));
+}
+
+#[test]
+fn a_sketch_shows_what_the_cluster_cannot() {
+    let cases = [
+        (18, 4, "session window", "window", 2),
+        (21, 2, "2. advertised kafka-4:9095", "cross", 1),
+        (22, 4, "fails", "overrun", 1),
+    ];
+    for (number, goals, text, class, count) in cases {
+        let shapes = annotations(&at_goal(number, goals).0).sketch.shapes;
+        assert!(shapes.iter().any(|shape| shape.text == text), "lesson {number}: {shapes:?}");
+        assert_eq!(shapes.iter().filter(|shape| shape.class == class).count(), count, "lesson {number}");
+    }
 }

@@ -7,7 +7,7 @@ use super::Terminal;
 use crate::Machines;
 use crate::files::Files;
 use crate::job::Job;
-use crate::program::{KOREAN_ORDERS, ORDERS, Script};
+use crate::program::{KOREAN_ORDERS, ORDERS, Pace, Script};
 use crate::transactor::{self, Transactor};
 
 /// The default of `sim consumer --work-ms`.
@@ -83,6 +83,7 @@ impl Terminal {
             && let Job::Tool(Tool::ConsoleConsumer(consumer)) = &mut program.job
         {
             consumer.takes_time(work_ms, commits_first);
+            program.pace = Some(Pace { work_ms, poll_interval_ms });
             program.script = overruns.then_some(Script::Overruns { poll_interval_ms, work_ms });
         }
     }

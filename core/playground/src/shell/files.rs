@@ -29,7 +29,7 @@ impl Terminal {
                 || brokers.find(|config| nodes::file(config) == path).map(|config| nodes::text(config));
             files.read(path).map(str::to_owned).or_else(of_broker)
         };
-        [&self.directory, "/opt", "/opt/kafka"].into_iter().find_map(|directory| {
+        [&self.directory, "/opt", "/opt/kafka", CONFIG].into_iter().find_map(|directory| {
             let path = absolute(directory, path);
             held(&path).map(|text| (path, text))
         })

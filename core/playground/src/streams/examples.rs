@@ -14,7 +14,7 @@ sim streams copy --from T --to T [--crash]
 sim streams join --from T --table T --to T [--repartition N | --global]
 sim streams windows --from T --tumbling S | --hopping S --advance S | --sliding S | --session S
 Each takes --config KEY=VALUE.";
-const DAY_MS: i64 = 86_400_000;
+pub const DAY_MS: i64 = 86_400_000;
 /// Events may be typed out of order.
 const GRACE: Duration = Duration::from_secs(3_600);
 /// Bounds the windows of one record, too.
@@ -96,11 +96,8 @@ fn windows(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> R
     let kinds = ["--tumbling", "--hopping", "--sliding", "--session"];
     let option = kinds.into_iter().find(|kind| options.0.contains(kind)).ok_or(USAGE)?;
     let (kind, size) = (&option[2..], options.number(option, SECONDS_MAX)?.ok_or(USAGE)?);
-    // A value is a second of the day. As a second of 1970, retention would delete it at once.
-    let events = Consumed::<Option<String>, String>::from(from).timestamps(|event| {
-        let midnight = event.timestamp - event.timestamp % DAY_MS;
-        event.value.parse::<u16>().map_or(event.timestamp, |second| midnight + i64::from(second) * 1_000)
-    });
+    let events = Consumed::<Option<String>, String>::from(from)
+        .timestamps(|event| event_time(event.timestamp, &event.value));
     let events = builder.stream(events).group_by_key();
     let (length, mut name) = (Duration::from_secs(size.into()), format!("{kind}-{size}"));
     let mut advance = length;
@@ -123,6 +120,12 @@ fn windows(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> R
         }
     }
     Ok(name)
+}
+
+/// A value is a second of the day. As a second of 1970, retention would delete it at once.
+pub fn event_time(timestamp: i64, value: &str) -> i64 {
+    let midnight = timestamp - timestamp % DAY_MS;
+    value.parse::<u16>().map_or(timestamp, |second| midnight + i64::from(second) * 1_000)
 }
 
 /// The words that no option has taken yet.

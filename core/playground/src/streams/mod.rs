@@ -38,7 +38,7 @@ pub struct Instance {
     pub command: String,
     /// Counted from one within its application.
     pub number: u8,
-    threads: Vec<StreamThread>,
+    pub threads: Vec<StreamThread>,
     crashes: bool,
     pub exit_code: Option<i32>,
 }

@@ -21,9 +21,6 @@ const BARS_MAX: usize = 24;
 
 impl App {
     pub(super) fn caption(&self, event: Option<&Event>) -> Html {
-        if let Some(lesson) = self.lesson.as_ref().filter(|_| self.is_solved()) {
-            return self.ending(lesson);
-        }
         let (lang, view) = (self.settings.lang, &*self.view);
         let is_free = self.settings.lesson == 0 && !self.settings.is_attached && !self.is_awaited;
         let is_first = is_free && self.settings.setup == Setup::Group && self.recording.is_none();
@@ -38,12 +35,16 @@ impl App {
         let caption = match event {
             _ if self.is_awaited => plain(Text::Starting, Text::Crumb),
             _ if self.is_quiet => plain(Text::Quiet, Text::QuietWhy),
+            Some(Event::Notice(_)) => Caption::new(lang, view, event),
             _ if shows_streams => streams::caption(lang, view),
             _ if let Some(part) = part => board::caption(lang, part),
             _ if is_welcome => plain(Text::Alive, Text::Dare),
             _ => Caption::new(lang, view, event),
         };
         let mut caption = self.attached_caption(event).unwrap_or(caption);
+        if let Some(lesson) = self.lesson.as_ref().filter(|_| self.is_solved()) {
+            return self.ending(lesson, &caption);
+        }
 
         let run = |class, name: &str, command: String| button(class, name, self.click(Msg::Run(command)));
         let next = match (dead, own_topics(view).next(), victim(view)) {
@@ -146,8 +147,8 @@ impl App {
         Some(button("next slowly", self.text(Text::Slowly), self.click(Msg::Slowly(fault.at_us))))
     }
 
-    /// The end of a lesson: its goals, the commands that it took, and the ways on.
-    fn ending(&self, lesson: &Lesson) -> Html {
+    /// The end of a lesson: its goals, the commands that it took, the ways on, and its last event.
+    fn ending(&self, lesson: &Lesson, caption: &Caption) -> Html {
         let (lang, number) = (self.settings.lang, self.settings.lesson);
         let title = lang.fill(if number == OWN_LESSON { Text::OwnSolved } else { Text::Solved }, &[&number]);
         let (next, name) = match lessons::after(lang, number) {
@@ -171,11 +172,13 @@ impl App {
             met.push(element("li", "par", bars));
         }
         let title = sentence(&Caption { sentence: title, numbers: String::new() }, true);
-        element(
-            "div",
-            "say solved",
-            vec![title, element("div", "actions", actions), element("ul", "met", met)],
-        )
+        let (actions, met) = (element("div", "actions", actions), element("ul", "met", met));
+        let last = element(
+            "p",
+            "last",
+            vec![words("b", "", &caption.sentence), words("span", "", &caption.numbers)],
+        );
+        element("div", "say solved", vec![title, actions, met, last])
     }
 }
 

@@ -8,11 +8,14 @@ use super::header::tab_name;
 use super::{App, Msg, Pane, REDUCED_MOTION};
 use crate::caption::told;
 use crate::components::board::board;
+use crate::components::cluster::AnnotatedCluster;
 use crate::components::inspector::inspector;
 use crate::components::parts::{element, may_emit, region, words};
 use crate::components::scenes::scene;
+use crate::components::sketch::{self, sketch};
 use crate::components::streams::Streams;
-use crate::components::{Cluster, Frames, Lag, SpaceTime, Wire};
+use crate::components::wire::wires;
+use crate::components::{ClusterProps, Frames, Lag, SpaceTime, WireProps};
 use crate::i18n::Text;
 use crate::infra::address::{Tab, media};
 use crate::infra::document::close_menus;
@@ -34,10 +37,15 @@ impl App {
         let stage = vec![
             scene(lang, &self.state, &self.calls.on_message),
             alert.unwrap_or_default(),
+            if tab == self.home_tab() || tab == Tab::Streams {
+                sketch(&self.annotations.sketch)
+            } else {
+                Html::default()
+            },
             if is_drawn { self.picture(event) } else { Html::default() },
         ];
         // The picture of frames has the details of a frame itself.
-        let detail = self.detail.as_ref().filter(|_| tab != Tab::Wire);
+        let detail = self.detail.as_ref().filter(|_| tab != Tab::Wire && self.selected.is_some());
         let side = detail
             .map(|detail| inspector(lang, detail, self.click(Msg::Select(None)), &self.calls.on_command));
         let main = element(
@@ -90,25 +98,37 @@ impl App {
         let (lang, view, now_us) = (self.settings.lang, self.view.clone(), self.now_us);
         let (on_select, on_type) = (self.calls.on_select.clone(), self.calls.on_type.clone());
         let (selected, history) = (self.selected.clone(), self.history.clone());
+        let (annotations, mut room) = (self.annotations.clone(), self.room.clone());
+        room.height -= annotations.sketch.height as f64 * sketch::ZOOM;
         match self.settings.tab {
             Tab::Cluster => {
-                let layout = Rc::new(Layout::new(&view, &self.room));
+                let spare = if room.shows_all { &[][..] } else { &annotations.spare };
+                let layout = Rc::new(Layout::without(&view, &room, spare));
                 let clock = Clock {
                     now_us,
                     is_playing: self.is_playing,
                     speed: self.speed(),
                     is_still: media(REDUCED_MOTION),
                 };
-                let cluster = html! {
-                    <Cluster {lang} view={view.clone()} layout={layout.clone()} hues={self.hues.clone()}
-                        event={event.cloned()} about={self.asked_about()} is_awaited={self.is_awaited} {selected}
-                        on_select={on_select.clone()} {on_type} on_fold={self.calls.on_fold.clone()}
-                        on_run={self.calls.on_run.clone()} />
+                let cluster = ClusterProps {
+                    lang,
+                    view: view.clone(),
+                    layout: layout.clone(),
+                    hues: self.hues.clone(),
+                    event: event.cloned(),
+                    about: self.asked_about(),
+                    is_awaited: self.is_awaited,
+                    selected,
+                    on_select: on_select.clone(),
+                    on_fold: self.calls.on_fold.clone(),
+                    on_type,
+                    on_run: self.calls.on_run.clone(),
                 };
-                let wire = (!layout.is_stacked).then(|| html! {
-                    <Wire {lang} {view} {layout} flights={self.flights.clone()} edges={self.edges.clone()} {clock}
-                        shows_all={self.room.shows_all || self.is_stepping} {on_select} />
-                });
+                let (flights, edges) = (self.flights.clone(), self.edges.clone());
+                let shows_all = room.shows_all || self.is_stepping;
+                let wire = WireProps { lang, view, layout, flights, edges, clock, shows_all, on_select };
+                let wire = (!wire.layout.is_stacked).then(|| wires(&wire, &annotations.cuts));
+                let cluster = html! { <AnnotatedCluster {cluster} {annotations} /> };
                 element("div", "picture", vec![cluster, wire.unwrap_or_default()])
             }
             Tab::SpaceTime => html! { <SpaceTime {lang} {view} {history} {now_us} {selected} {on_select} /> },
@@ -118,7 +138,7 @@ impl App {
                 html! { <Lag {key} {lang} {view} pasts={self.group_pasts.clone()} {now_us} {on_select} {on_type} /> }
             }
             Tab::Streams => {
-                html! { <Streams {lang} {view} room={self.room.clone()} hues={self.hues.clone()} {on_select} /> }
+                html! { <Streams {lang} {view} {room} hues={self.hues.clone()} {on_select} /> }
             }
             Tab::Connect | Tab::Sql => self.board().map(|it| board(lang, it)).unwrap_or_default(),
             Tab::Wire => html! { <Frames {lang} {history} detail={self.detail.clone()} {on_select} /> },

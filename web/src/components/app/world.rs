@@ -9,20 +9,22 @@ use yew::platform::time::sleep;
 use yew::prelude::*;
 
 use super::{App, Help, Msg, Pane, REDUCED_MOTION, State};
-use crate::i18n::Text;
+use crate::components::sketch;
+use crate::i18n::{Lang, Text};
 use crate::infra::address::{self, OWN_LESSON, Tab, media};
 use crate::infra::frame::{after_frame, now_ms};
 use crate::infra::worker::{Arrival, Engine};
 use crate::infra::{files, work};
+use crate::layout::NARROW;
 use crate::lessons::lesson_start_us;
 use crate::link::{Command, Look, Looked, Report};
-use crate::playground::{EdgeView, FlightView, View};
+use crate::playground::{EdgeView, FlightView, Sheet, View};
 use crate::{attached, pace};
 
 impl App {
     /// A new worker; the one before it ends.
     pub(super) fn start(&mut self, ctx: &Context<Self>) {
-        self.state = State::Loading { received: 0, total: None };
+        (self.state, self.annotations) = (State::Loading { received: 0, total: None }, Rc::default());
         let query = if self.settings.is_attached { attached::QUERY } else { "" };
         match Engine::start(query, ctx.link().callback(Msg::Arrived)) {
             Ok(engine) => self.engine = Some(engine),
@@ -87,6 +89,13 @@ impl App {
         self.send(&Command::Look(Look { has_history, has_groups, subject: self.selected.clone() }));
     }
 
+    /// Says for which language and width the engine is to draw.
+    pub(super) fn send_sheet(&self) {
+        let width = self.room.width;
+        let width = if width < NARROW { width - 32.0 } else { (width - 60.0) / sketch::ZOOM };
+        self.send(&Command::Sheet(Sheet::new(self.settings.lang == Lang::Ko, width as u16)));
+    }
+
     pub(super) fn send(&self, command: &Command) {
         if let Some(engine) = &self.engine {
             engine.send(command);
@@ -134,6 +143,7 @@ impl App {
                     });
                 }
             }
+            Arrival::Report(Report::Annotations(annotations)) => self.annotations = Rc::new(*annotations),
             Arrival::Report(Report::Timeline(timeline)) => {
                 self.timeline = Rc::new(timeline);
                 self.has_copied = false;
@@ -265,6 +275,7 @@ impl App {
     /// The engine has its world: this is how it is looked at, and whether it runs.
     fn go_on(&self) {
         self.look();
+        self.send_sheet();
         if self.is_playing {
             self.send(&Command::Play);
         }

@@ -1,0 +1,109 @@
+//! [`Annotations`]: the marks that the picture has besides its [`View`].
+
+use ottla_log::record::{Compressors, batches};
+use serde::{Deserialize, Serialize};
+
+use crate::lesson::Progress;
+use crate::sketch::{self, Sheet, Sketch};
+use crate::view::{self, PartitionView, View};
+use crate::{Machines, Playground, cuts};
+
+/// Deleted offsets that are still drawn before the start of a log.
+const DELETED_MAX: i64 = 4;
+
+/// Cut links, the inner life of logs, and a drawing for what the cluster's picture cannot show.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Annotations {
+    /// Links by their ends, from and to: brokers by id, and −1 for the clients.
+    pub cuts: Vec<(i32, i32)>,
+    /// The words for them on the cards of brokers.
+    pub states: Vec<(i32, String)>,
+    /// Brokers that play no part in the lesson, and get no card.
+    pub spare: Vec<i32>,
+    pub logs: Vec<LogAnnotation>,
+    pub sketch: Sketch,
+}
+
+/// Of a partition that is compacted or trimmed, or holds a tombstone. All numbers are offsets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LogAnnotation {
+    pub topic: String,
+    pub partition: i32,
+    /// Records that are gone.
+    pub gaps: Vec<i64>,
+    pub tombstones: Vec<i64>,
+    /// Where the leader's segments begin.
+    pub segments: Vec<i64>,
+    /// Words under the leader's log, the most important first.
+    pub labels: Vec<(i64, String)>,
+}
+
+impl Playground {
+    /// The annotations of `view`, which is the present one.
+    #[doc(hidden)]
+    pub fn annotations(&self, view: &View, sheet: Sheet) -> Annotations {
+        let cuts = cuts::of(&self.world);
+        let states = view.brokers.iter().filter_map(|broker| {
+            let ends = cuts::at_broker(&cuts, broker.id, broker.is_fenced)?;
+            Some((broker.id, format!("{} {ends}", sheet.say("끊김", "cut"))))
+        });
+        let topics = view.topics.iter().filter(|topic| !topic.internal);
+        let partitions = topics.flat_map(|topic| topic.partitions.iter().map(move |one| (&topic.name, one)));
+        Annotations {
+            states: states.collect(),
+            spare: self.progress.as_ref().map(|progress| spare(progress, view, &cuts)).unwrap_or_default(),
+            logs: partitions.filter_map(|(topic, partition)| log(&self.world, topic, partition)).collect(),
+            sketch: sketch::of(self, view, sheet).unwrap_or_default(),
+            cuts,
+        }
+    }
+}
+
+/// A broker that was added or drained, or that is not well, is part of the story.
+fn spare(progress: &Progress, view: &View, cuts: &[cuts::Cut]) -> Vec<i32> {
+    let holders: Vec<i32> = view::replica_holders(view).chain(progress.holders.iter().copied()).collect();
+    let spare = view.brokers.iter().filter(|broker| {
+        let is_well = broker.is_running && !broker.is_paused && !broker.is_cut_off;
+        let is_cut = cuts.iter().any(|(from, to)| [*from, *to].contains(&broker.id));
+        broker.is_voter && is_well && !is_cut && !holders.is_empty() && !holders.contains(&broker.id)
+    });
+    spare.map(|broker| broker.id).collect()
+}
+
+fn log(world: &Machines, topic: &str, partition: &PartitionView) -> Option<LogAnnotation> {
+    let (image, led) = (&view::newest(world)?.image, partition.led()?);
+    let (start, end) = (led.log_start_offset, led.log_end_offset);
+    let is_about_cleanup = |key: &str| key == "cleanup.policy" || key.contains("retention.");
+    let is_cleaned = start > 0 || image.topic_configs(topic).keys().any(|key| is_about_cleanup(key));
+    let may_have_tombstone = led.cells.iter().any(|cell| cell.key.is_some() && cell.value.is_empty());
+    (is_cleaned || may_have_tombstone).then_some(())?;
+
+    let (replica, store) = view::find_replica(world, image.topic(topic)?, partition.index, led.broker)?;
+    let mut tombstones = Vec::new();
+    if may_have_tombstone {
+        for bytes in view::tail(replica, store)? {
+            let records = batches(&bytes).flatten().filter_map(|it| it.records(&Compressors::default()).ok());
+            let nulls = records.flatten().flatten().filter(|it| it.key.is_some() && it.value.is_none());
+            tombstones.extend(nulls.map(|record| record.offset));
+        }
+    }
+    let first = if led.cells_from > start { led.cells_from } else { (start - DELETED_MAX).max(0) };
+    let gaps = (first..end).filter(|offset| led.cells.iter().all(|cell| cell.offset != *offset));
+    let bases = replica.log().segments().iter().map(|segment| segment.base_offset);
+    let segments: Vec<i64> = bases.filter(|_| is_cleaned).collect();
+
+    let mut labels: Vec<_> = tombstones.last().map(|at| (*at, "tombstone".to_owned())).into_iter().collect();
+    labels.extend((start > 0).then(|| (start, format!("log start {start}"))));
+    let active = segments.last().filter(|base| **base < end && start == 0);
+    labels.extend(active.map(|base| (*base, "active segment".to_owned())));
+    Some(LogAnnotation {
+        topic: topic.to_owned(),
+        partition: partition.index,
+        gaps: gaps.collect(),
+        tombstones,
+        segments,
+        labels,
+    })
+}

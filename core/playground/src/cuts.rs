@@ -1,0 +1,57 @@
+//! The links that `sim cut` has cut, and the words for them.
+
+use ottla_sim::world::CLIENTS;
+
+use crate::Machines;
+use crate::headline::{Headline, listed};
+
+/// From where to where nothing comes through: brokers by id, and [`CLIENTS`].
+pub type Cut = (i32, i32);
+
+/// Without those of a broker that is cut off altogether, which is a state of its own.
+pub fn of(world: &Machines) -> Vec<Cut> {
+    let brokers = world.hosts().map(|(id, _)| id).filter(|id| !world.is_cut_off(*id));
+    let ends: Vec<i32> = brokers.chain([CLIENTS]).collect();
+    let links = ends.iter().flat_map(|from| ends.iter().map(|to| (*from, *to)));
+    links.filter(|(from, to)| from != to && world.is_cut(*from, *to)).collect()
+}
+
+/// `→ 2, 3` or `← clients`: the cuts that a broker's card names.
+pub fn at_broker(cuts: &[Cut], id: i32, is_fenced: bool) -> Option<String> {
+    let name = |end: i32| if end == CLIENTS { "clients".to_owned() } else { end.to_string() };
+    let outgoing = listed(cuts.iter().filter(|cut| cut.0 == id).map(|cut| name(cut.1)));
+    // A cut between brokers is named at its start, unless it has got its end fenced.
+    let incoming = cuts.iter().filter(|cut| cut.1 == id && (cut.0 == CLIENTS || is_fenced));
+    match (outgoing.as_str(), listed(incoming.map(|cut| name(cut.0))).as_str()) {
+        ("", "") => None,
+        ("", from) => Some(format!("← {from}")),
+        (to, _) => Some(format!("→ {to}")),
+    }
+}
+
+/// Tells of a new cut, together with the earlier ones from the same end.
+pub fn headline(cuts: &[Cut], (from, to): Cut) -> Headline {
+    let name = |end: i32| if end == CLIENTS { "clients".to_owned() } else { format!("broker {end}") };
+    let ends = listed(cuts.iter().filter(|cut| cut.0 == from).map(|cut| name(cut.1)));
+    let (ko, en) = match cuts.contains(&(to, from)) {
+        true => ("", ""),
+        false => ("반대 방향은 그대로입니다", "the other direction still works"),
+    };
+    let from = name(from);
+    Headline::new(
+        ["연결 끊김", &format!("{from} → {ends} 연결이 끊겼습니다"), ko],
+        ["link cut", &format!("Nothing gets through from {from} to {ends}"), en],
+    )
+}
+
+/// Tells that a link is whole again, while `left` are still cut.
+pub fn restored(left: usize) -> Headline {
+    let (ko, en) = match left {
+        0 => (String::new(), String::new()),
+        _ => (format!("아직 끊긴 연결 {left}개"), format!("still cut: {left}")),
+    };
+    Headline::new(
+        ["연결 복구", "끊겼던 연결이 복구되었습니다", &ko],
+        ["restored", "The link is restored", &en],
+    )
+}

@@ -1,0 +1,313 @@
+//! The sentence for a goal that has just come true, with the records that made it so.
+//!
+//! A goal has none if its event is told anyway, as elections and rebalances are.
+
+use super::cause::Cause;
+use super::{Goal, Sight, cells, fated, lag, places};
+use crate::headline::{Headline, counted, listed, short};
+use crate::view::{self, CellView, Fate, TopicView};
+
+/// Values that a sentence lists at most.
+const VALUES_MAX: usize = 12;
+
+pub fn of(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
+    match goal {
+        Goal::By(text) => {
+            let (goal, _, cause) = Cause::split(text).ok()?;
+            of_cause(&goal, &cause, sight).or_else(|| of(&goal, sight))
+        }
+        Goal::Warned { word } => of_warning(word),
+        Goal::Stored { store, values } => {
+            let (count, values) = (values.len(), listed(values.iter().take(VALUES_MAX)));
+            let tasks = sight.applications.iter().flat_map(|it| &it.subtopologies).flat_map(|it| &it.tasks);
+            let stores = tasks.flat_map(|task| &task.stores).filter(|it| it.name == *store);
+            stores.flat_map(|it| &it.rows).find(|row| !row.window.is_empty())?;
+            Some(Headline::new(
+                [store, &format!("{store} window {count}개로 셌습니다"), &values],
+                [store, &format!("Counted in {}", counted(&count, &format!("{store} window"))), &values],
+            ))
+        }
+        _ => of_keys(goal, sight)
+            .or_else(|| of_group(goal, sight))
+            .or_else(|| of_write(goal, sight))
+            .or_else(|| of_read(goal, sight)),
+    }
+}
+
+fn of_cause(goal: &Goal, cause: &Cause, sight: &Sight<'_>) -> Option<Headline> {
+    Some(match (goal, cause) {
+        (Goal::Empty { group }, Cause::Crash) => Headline::new(
+            [
+                "만료",
+                &format!("heartbeat가 끊긴 member가 {}에서 빠졌습니다", short(group)),
+                "session.timeout.ms",
+            ],
+            ["expired", &format!("{} dropped its silent member", short(group)), "session.timeout.ms"],
+        ),
+        (Goal::CaughtUp { group }, Cause::Work(1..)) => Headline::new(
+            [
+                "commit",
+                &format!("{}의 commit이 성공했습니다", short(group)),
+                "다음 poll이 한도 안에 왔습니다",
+            ],
+            ["commit", &format!("{} committed its job", short(group)), "the next poll came in time"],
+        ),
+        (Goal::Lag { group, .. }, Cause::Processing) => {
+            let at = sight.groups.iter().find(|it| it.id == *group)?.offsets.first()?;
+            let printed = sight.printed_by(group).filter(|it| it.0 == at.topic && it.1 == at.partition);
+            let open = printed.filter(|it| it.2 >= at.committed).map(|it| (it.1, it.2));
+            let detail = format!("committed offset {}", at.committed);
+            Headline::new(
+                ["commit 전", "처리는 했지만 아직 commit하지 않았습니다", &detail],
+                ["not committed", "Processed, but not committed yet", &detail],
+            )
+            .about(&at.topic, open)
+        }
+        _ => return None,
+    })
+}
+
+fn of_warning(word: &str) -> Option<Headline> {
+    Some(match word {
+        "UnknownHostException" => Headline::new(
+            ["UnknownHost", "호스트는 broker가 알려 준 이름을 모릅니다", word],
+            ["UnknownHost", "The host cannot resolve the advertised name", word],
+        ),
+        "CommitFailedException" => Headline::new(
+            ["commit 실패", "poll이 늦어 그룹에서 빠졌고 commit이 실패했습니다", word],
+            ["commit fails", "The poll came too late, so the commit failed", word],
+        ),
+        "partitions:" => Headline::new(
+            ["join 거부", "파티션 수가 달라 join할 수 없습니다", "co-partitioning"],
+            ["join refused", "The topics differ in partitions, so they cannot be joined", "co-partitioning"],
+        ),
+        _ => return None,
+    })
+}
+
+fn of_keys(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
+    let marked = |topic: &TopicView, key: &str, ko: [&str; 2], en: [&str; 2]| {
+        let (mark, keyed) = (format!("key {}", short(key)), cells(topic));
+        let keyed = keyed.filter(|(_, cell)| cell.key.as_deref() == Some(key));
+        Headline::new(
+            [&mark, &format!("{mark}{}", ko[0]), ko[1]],
+            [&mark, &format!("K{}{}", &mark[1..], en[0]), en[1]],
+        )
+        .about(&topic.name, keyed.map(|(index, cell)| (index, cell.offset)))
+    };
+    Some(match goal {
+        Goal::KeyTogether { topic, records } => {
+            let topic = sight.topic(topic)?;
+            let (key, at) = places(topic).into_iter().find(|(_, at)| at.len() == 1 && at[0].1 >= *records)?;
+            let (index, count) = at[0];
+            let (ko, en) = (
+                format!("의 레코드 {count}개가 모두 P{index}에 있습니다"),
+                format!(" always goes to P{index}"),
+            );
+            marked(topic, key, [&ko, ""], [&en, &counted(&count, "record")])
+        }
+        Goal::KeySplit { topic } => {
+            let topic = sight.topic(topic)?;
+            let (key, at) = places(topic).into_iter().find(|(_, at)| at.len() > 1)?;
+            let all = listed(at.iter().map(|(index, _)| format!("P{index}")));
+            let ko = [&*format!("의 레코드가 {all}에 나뉘어 있습니다"), "둘 사이의 순서는 보장되지 않습니다"];
+            marked(topic, key, ko, [&format!(" is split over {all}"), "no order holds between them"])
+        }
+        Goal::KeyCount { topic, key, records: 0 } => marked(
+            sight.topic(topic)?,
+            key,
+            ["의 레코드가 모두 사라졌습니다", ""],
+            [" is gone altogether", ""],
+        ),
+        Goal::KeyCount { topic, key, records: 1 } => {
+            let topic = sight.topic(topic)?;
+            let (_, last) = cells(topic).find(|(_, cell)| cell.key.as_ref() == Some(key))?;
+            let value = quoted(last);
+            marked(
+                topic,
+                key,
+                ["에는 마지막 값만 남았습니다", &value],
+                [" keeps only its last value", &value],
+            )
+        }
+        Goal::Partitions { topic, count } => {
+            let (topic, all) = (short(topic), counted(count, "partition"));
+            Headline::new(
+                ["파티션", &format!("{topic}의 파티션은 이제 {count}개입니다"), ""],
+                ["partitions", &format!("{topic} has {all} now"), ""],
+            )
+        }
+        _ => return None,
+    })
+}
+
+fn of_group(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
+    Some(match goal {
+        Goal::Lag { group, .. } | Goal::CaughtUp { group } => {
+            // The Streams tab has a sentence of its own for an application.
+            let is_it = |id: &String| id == group && sight.applications.iter().all(|it| it.id != *id);
+            let lag = lag(sight.groups.iter().find(|it| is_it(&it.id))?, sight.topics);
+            let (mark, group) = (format!("lag {lag}"), short(group));
+            Headline::new(
+                [&mark, &format!("{group}의 lag는 {lag}입니다"), "log의 끝 − committed offset"],
+                [&mark, &format!("The lag of {group} is {lag}"), "end of the log − committed offset"],
+            )
+        }
+        Goal::Empty { group } => Headline::new(
+            ["빈 그룹", &format!("{}에 member가 없습니다", short(group)), "committed offset은 남아 있습니다"],
+            ["empty", &format!("{} has no members", short(group)), "its committed offsets stay"],
+        ),
+        Goal::Committed { group, offset } => Headline::new(
+            ["commit", &format!("{}의 committed offset은 이제 {offset}입니다", short(group)), ""],
+            ["commit", &format!("The committed offset of {} is now {offset}", short(group)), ""],
+        ),
+        Goal::Twice { group, .. } => {
+            let twice = sight.printed_twice(group);
+            let (count, records) = (twice.len(), counted(&twice.len(), "record"));
+            Headline::new(
+                ["두 번 처리", &format!("{}에서 레코드 {count}개를 두 번 처리했습니다", short(group)), ""],
+                ["twice", &format!("{} processed {records} twice", short(group)), ""],
+            )
+            .about(twice.first()?.0, twice.iter().map(|it| (it.1, it.2)))
+        }
+        Goal::Skipped { group } => {
+            let (topic, partition, offset) = sight.left_out(group)?;
+            Headline::new(
+                [
+                    "빠뜨림",
+                    &format!("{}에서 offset {offset}의 레코드를 빠뜨렸습니다", short(group)),
+                    "commit만 하고 처리하지 않았습니다",
+                ],
+                [
+                    "left out",
+                    &format!("{} left out offset {offset}", short(group)),
+                    "committed, but never processed",
+                ],
+            )
+            .about(topic, [(partition, offset)])
+        }
+        _ => return None,
+    })
+}
+
+fn of_write(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
+    Some(match goal {
+        Goal::Withheld { topic } => {
+            let (broker, partition, cell) = sight.withheld(topic)?;
+            let value = quoted(cell);
+            let headline = Headline::new(
+                [
+                    "ack 없음",
+                    &format!("broker {broker}에 기록된 {value}에 ack이 오지 않습니다"),
+                    "acks=all은 ISR 전체를 기다립니다",
+                ],
+                [
+                    "no ack",
+                    &format!("Broker {broker} holds {value}, but sends no ack"),
+                    "acks=all waits for the whole ISR",
+                ],
+            );
+            Headline { broker: Some(broker), ..headline.about(topic, [(partition, cell.offset)]) }
+        }
+        Goal::Refused { topic, error } => {
+            let isr = sight.topic(topic)?.partitions.first()?.isr.len();
+            let configs = view::newest(sight.world)?.image.topic_configs(topic);
+            let least = configs.get("min.insync.replicas").filter(|_| error == "NOT_ENOUGH_REPLICAS");
+            let detail =
+                least.map(|least| format!("ISR {isr} < min.insync.replicas {least}")).unwrap_or_default();
+            Headline::new(
+                ["거절", &format!("쓰기가 거절되었습니다: {error}"), &detail],
+                ["refused", &format!("The write was refused: {error}"), &detail],
+            )
+        }
+        Goal::Accepted { topic, isr } => {
+            let receipt = sight.receipts.of_topic(topic).filter(|it| it.isr == *isr).last()?;
+            let mark = if receipt.acks == 1 { "acks=1" } else { "acks=all" };
+            let (value, detail) = (short(&receipt.value), format!("{mark} · ISR {isr}"));
+            Headline::new(
+                [mark, &format!("\"{value}\" 레코드는 ack을 받았습니다"), &detail],
+                [mark, &format!("\"{value}\" was acknowledged"), &detail],
+            )
+            .about(topic, [(receipt.partition, receipt.offset)])
+        }
+        Goal::Resent { topic, copies } => {
+            let stored = sight.resent(topic, *copies)?;
+            let value = quoted(stored.first()?.1);
+            let offsets = format!("offset {}", listed(stored.iter().map(|(_, cell)| cell.offset)));
+            let times = if *copies == 2 { "twice".to_owned() } else { format!("{copies} times") };
+            let headline = match copies {
+                1 => Headline::new(
+                    ["한 번만", &format!("다시 보낸 {value} 레코드가 한 번만 기록되었습니다"), &offsets],
+                    ["once", &format!("{value} was sent again, and written once"), &offsets],
+                ),
+                _ => Headline::new(
+                    ["중복", &format!("재전송으로 {value} 레코드가 {copies}번 기록되었습니다"), &offsets],
+                    ["duplicate", &format!("A retry wrote {value} {times}"), &offsets],
+                ),
+            };
+            headline.about(topic, stored.iter().map(|(index, cell)| (*index, cell.offset)))
+        }
+        _ => return None,
+    })
+}
+
+fn of_read(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
+    Some(match goal {
+        Goal::Reordered { topic } => {
+            let read = sight.reordered(topic)?;
+            let values = listed(read.iter().take(VALUES_MAX).map(|cell| short(&cell.value)));
+            Headline::new(
+                ["순서", &format!("읽은 순서: {values}"), "순서는 파티션 안에서만 지켜집니다"],
+                ["order", &format!("Read in the order {values}"), "order holds only within a partition"],
+            )
+        }
+        Goal::FirstRead { topic, offset } => {
+            let log = sight.topic(topic)?.partitions.first()?.led()?;
+            (log.log_start_offset == *offset && *offset > 0).then_some(())?;
+            Headline::new(
+                [
+                    "여기부터",
+                    &format!("consumer가 offset {offset}부터 이어 읽습니다"),
+                    "그 앞은 지워졌습니다",
+                ],
+                [
+                    "goes on here",
+                    &format!("The consumer goes on at offset {offset}"),
+                    "all before it is deleted",
+                ],
+            )
+            .about(topic, [(0, *offset)])
+        }
+        Goal::HostRead { topic } => Headline::new(
+            ["호스트", &format!("호스트의 consumer가 {} 토픽을 읽었습니다", short(topic)), ""],
+            ["host", &format!("A consumer on the host has read {}", short(topic)), ""],
+        ),
+        Goal::ReadAborted { topic } | Goal::PassedAborted { topic } => {
+            let value = quoted(fated(sight.topic(topic), Fate::Aborted).next()?.1);
+            let (level, ko, en) = match goal {
+                Goal::ReadAborted { .. } => ("read_uncommitted", "도 읽었습니다", "got"),
+                _ => ("read_committed", "를 건너뛰었습니다", "skipped"),
+            };
+            Headline::new(
+                [level, &format!("abort된 {value} 레코드{ko}"), level],
+                [level, &format!("The consumer {en} the aborted {value}"), level],
+            )
+        }
+        Goal::Copied { topic, copy } => {
+            let (topic, copy) = (short(topic), short(copy));
+            Headline::new(
+                ["exactly once", &format!("{topic}, {copy}의 commit된 레코드가 같습니다"), "exactly once"],
+                [
+                    "exactly once",
+                    &format!("{topic} and {copy} have committed the same records"),
+                    "exactly once",
+                ],
+            )
+        }
+        _ => return None,
+    })
+}
+
+fn quoted(cell: &CellView) -> String {
+    format!("\"{}\"", short(&cell.value))
+}

@@ -1,0 +1,65 @@
+//! [`Headline`]: an event that the engine puts into words itself, so that the page stays small.
+
+use serde::{Deserialize, Serialize};
+
+/// Letters of a name or a value in a sentence.
+const NAME_MAX: usize = 24;
+
+/// An event in both languages, and the records that it is about.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Headline {
+    pub ko: Wording,
+    pub en: Wording,
+    /// Topic, partition and offset.
+    pub records: Vec<(String, i32, i64)>,
+    /// The replica in which they are marked, if not the leader's.
+    pub broker: Option<i32>,
+}
+
+/// A [`Headline`] in one language.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Wording {
+    /// A word or two, for the timeline and under the records.
+    pub mark: String,
+    pub sentence: String,
+    /// Stands behind the sentence, in smaller type.
+    pub detail: String,
+}
+
+impl Headline {
+    /// Each language gives its mark, its sentence and its detail.
+    pub(crate) fn new(ko: [&str; 3], en: [&str; 3]) -> Self {
+        let wording = |words: [&str; 3]| {
+            let [mark, sentence, detail] = words.map(str::to_owned);
+            Wording { mark, sentence, detail }
+        };
+        Self { ko: wording(ko), en: wording(en), ..Self::default() }
+    }
+
+    /// Marks records of a topic, by partition and offset.
+    pub(crate) fn about(self, topic: &str, records: impl IntoIterator<Item = (i32, i64)>) -> Self {
+        let records = records.into_iter().map(|(partition, offset)| (topic.to_owned(), partition, offset));
+        Self { records: records.collect(), ..self }
+    }
+}
+
+/// The start of a user's text.
+pub(crate) fn short(text: &str) -> String {
+    match text.chars().nth(NAME_MAX) {
+        Some(_) => text.chars().take(NAME_MAX - 1).chain(['…']).collect(),
+        None => text.to_owned(),
+    }
+}
+
+/// `1, 2, 3`
+pub(crate) fn listed<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+/// `1 record`, `2 records`
+pub(crate) fn counted<T: ToString>(count: &T, noun: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}

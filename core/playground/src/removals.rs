@@ -1,0 +1,72 @@
+//! [`Removal`]: records leave a log, as the traces of its leader tell.
+
+use ottla_base::ids::TopicPartition;
+use ottla_base::trace::TraceEvent;
+use ottla_protocol::ApiKey;
+
+use crate::headline::{Headline, counted, short};
+use crate::{Machines, view};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Removal {
+    Compaction,
+    Retention,
+    DeleteRecords,
+}
+
+impl Removal {
+    /// The removal that a broker's trace stands for, with its topic and its words.
+    pub fn of<'a>(world: &Machines, host: i32, event: &'a TraceEvent) -> Option<(Self, &'a str, Headline)> {
+        let (partition, (removal, headline)) = match event {
+            TraceEvent::LogCleaned { partition, records_before, records_after, .. }
+                if records_after < records_before =>
+            {
+                (partition, (Self::Compaction, compacted(partition, records_before - records_after)))
+            }
+            TraceEvent::LogStartOffsetAdvanced { partition, log_start_offset } => {
+                (partition, trimmed(world, partition, *log_start_offset))
+            }
+            _ => return None,
+        };
+        let topic = view::newest(world)?.image.topic(&partition.topic)?;
+        let leads = topic.partitions.get(&partition.partition)?.leader == host;
+        (leads && !is_housekeeping(&partition.topic)).then_some((removal, &partition.topic, headline))
+    }
+}
+
+/// Brokers, Streams and Connect clean their own topics all the time.
+fn is_housekeeping(topic: &str) -> bool {
+    ["_", "connect-"].iter().any(|start| topic.starts_with(start))
+        || ["-changelog", "-repartition"].iter().any(|end| topic.ends_with(end))
+}
+
+fn compacted(partition: &TopicPartition, count: u64) -> Headline {
+    let (topic, records) = (short(&partition.topic), counted(&count, "record"));
+    Headline::new(
+        ["compaction", &format!("compaction이 {topic}에서 레코드 {count}개를 지웠습니다"), ""],
+        ["compaction", &format!("Compaction removed {records} from {topic}"), ""],
+    )
+}
+
+fn trimmed(world: &Machines, partition: &TopicPartition, start: i64) -> (Removal, Headline) {
+    let mut requests = world.present_flights().filter(|(_, flight)| !flight.is_response);
+    let is_asked = requests.any(|(_, it)| it.question.is_some_and(|it| it.api == ApiKey::DeleteRecords));
+    let (removal, by, subject) = match is_asked {
+        true => (Removal::DeleteRecords, "DeleteRecords 요청", "DeleteRecords"),
+        false => (Removal::Retention, "retention", "Retention"),
+    };
+    let topic = short(&partition.topic);
+    let headline = Headline::new(
+        [
+            "삭제",
+            &format!("{by}으로 {topic}의 레코드가 지워졌습니다"),
+            &format!("log는 offset {start}부터 시작합니다"),
+        ],
+        [
+            "deleted",
+            &format!("{subject} deleted records of {topic}"),
+            &format!("the log starts at offset {start}"),
+        ],
+    );
+    (removal, headline.about(&partition.topic, [(partition.partition, start - 1)]))
+}

@@ -1,0 +1,128 @@
+//! [`Sketch`]: a drawing that the engine lays out, so that the page needs no code for its subject.
+//!
+//! Lengths are pixels at scale 1, and classes are those of `drawing.css`.
+
+mod networks;
+mod polls;
+mod windows;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::polls::Polls;
+use crate::{Playground, View};
+
+/// The widths that a sketch is laid out for.
+const WIDTH_MIN: u16 = 288;
+const WIDTH_MAX: u16 = 860;
+/// From this width on labels are written in full.
+const WIDE: i64 = 560;
+/// The room for a number on an axis.
+const TICK_MIN: i64 = 34;
+
+/// The language and the width that the page has for a sketch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Sheet {
+    is_korean: bool,
+    width: u16,
+}
+
+/// Without shapes there is nothing to draw.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Sketch {
+    pub width: i64,
+    pub height: i64,
+    /// From the back to the front.
+    pub shapes: Vec<Shape>,
+}
+
+/// A text at a place, or else a path.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Shape {
+    pub class: String,
+    pub x: i64,
+    pub y: i64,
+    pub text: String,
+    /// SVG's path data.
+    pub path: String,
+}
+
+/// The sketch that the present calls for.
+pub(crate) fn of(playground: &Playground, view: &View, sheet: Sheet) -> Option<Sketch> {
+    let Playground { world, terminals, progress, .. } = playground;
+    windows::draw(world, view, sheet)
+        .or_else(|| networks::draw(world, terminals, sheet))
+        .or_else(|| progress.as_ref()?.polls.as_ref()?.draw(sheet))
+}
+
+impl Sheet {
+    pub fn new(is_korean: bool, width: u16) -> Self {
+        Self { is_korean, width }
+    }
+
+    pub(crate) fn say<'a>(self, ko: &'a str, en: &'a str) -> &'a str {
+        if self.is_korean { ko } else { en }
+    }
+}
+
+impl Sketch {
+    fn on(sheet: Sheet) -> Self {
+        Self { width: sheet.width.clamp(WIDTH_MIN, WIDTH_MAX).into(), ..Self::default() }
+    }
+
+    fn is_wide(&self) -> bool {
+        self.width >= WIDE
+    }
+
+    fn text(&mut self, class: &str, x: i64, y: i64, text: &str) {
+        self.shapes.push(Shape { class: class.to_owned(), x, y, text: text.to_owned(), ..Shape::default() });
+    }
+
+    fn path(&mut self, class: &str, path: String) {
+        self.shapes.push(Shape { class: class.to_owned(), path, ..Shape::default() });
+    }
+
+    /// With round corners.
+    fn rect(&mut self, class: &str, [x, y, width, height]: [i64; 4]) {
+        let (across, down) = ((width - 8).max(0), height - 8);
+        let sides = format!("h{across}q4 0 4 4v{down}q0 4-4 4h-{across}q-4 0-4-4v-{down}q0-4 4-4z");
+        self.path(class, format!("M{} {y}{sides}", x + 4));
+    }
+
+    fn dot(&mut self, class: &str, x: i64, y: i64) {
+        self.path(class, format!("M{} {y}a4 4 0 1 0 8 0 4 4 0 1 0-8 0", x - 4));
+    }
+
+    /// Draws an axis at the height `y`, with its numbers below it.
+    fn axis(&mut self, axis: Axis, y: i64) {
+        self.path("axis", format!("M0 {y}H{}", self.width));
+        let least_ms = (axis.to_ms - axis.from_ms) * TICK_MIN / axis.length;
+        let steps = (3..18).flat_map(|power| [1, 2, 5].map(|step| step * 10_i64.pow(power)));
+        let Some(step_ms) = steps.into_iter().find(|step_ms| *step_ms >= least_ms) else { return };
+        let steps = axis.from_ms.div_euclid(step_ms)..=axis.to_ms.div_euclid(step_ms);
+        for at_ms in steps.map(|step| step * step_ms).filter(|at_ms| *at_ms >= axis.from_ms) {
+            self.path("axis", format!("M{} {y}v4", axis.x(at_ms)));
+            self.text("number dim middle", axis.x(at_ms), y + 17, &(at_ms / 1_000).to_string());
+        }
+    }
+}
+
+/// Time from left to right, with room for half a number at each end.
+#[derive(Clone, Copy)]
+struct Axis {
+    from_ms: i64,
+    to_ms: i64,
+    length: i64,
+}
+
+impl Axis {
+    fn new(sketch: &Sketch, from_ms: i64, to_ms: i64) -> Self {
+        Self { from_ms, to_ms: to_ms.max(from_ms + 1_000), length: sketch.width - TICK_MIN }
+    }
+
+    fn x(self, at_ms: i64) -> i64 {
+        TICK_MIN / 2 + (at_ms - self.from_ms) * self.length / (self.to_ms - self.from_ms)
+    }
+}

@@ -1,0 +1,106 @@
+//! Docker's network beside its host: the listeners of a broker that advertises the name of its
+//! container, and the two connections of a client.
+
+use ottla_node::config::{BrokerConfig, Listener};
+
+use super::{Sheet, Sketch};
+use crate::Machines;
+use crate::headline::short;
+use crate::program::is_container;
+use crate::shell::Terminal;
+
+/// The upper edge of the broker, and of its first listener.
+const BROKER: i64 = 62;
+const LISTENERS: i64 = 90;
+const ROW: i64 = 52;
+const LISTENERS_MAX: usize = 3;
+
+/// A console tool that runs.
+struct Client {
+    name: &'static str,
+    is_on_host: bool,
+    /// Its first `--bootstrap-server`.
+    host: String,
+    port: u16,
+}
+
+pub fn draw(world: &Machines, terminals: &[Terminal], sheet: Sheet) -> Option<Sketch> {
+    let is_inside =
+        |config: &BrokerConfig| config.advertised_listeners.iter().any(|it| is_container(&it.host));
+    let (id, broker) = world.hosts().find(|(_, host)| is_inside(&host.config))?;
+    let listeners: Vec<&Listener> = broker.config.advertised_listeners.iter().take(LISTENERS_MAX).collect();
+    let mut sketch = Sketch::on(sheet);
+    let (edge, rows) = (sketch.width / 2, ROW * listeners.len() as i64);
+    sketch.height = LISTENERS + rows + 14;
+
+    sketch.rect("network", [1, 1, edge - 1, sketch.height - 2]);
+    sketch.text("strong", 10, 20, sheet.say("Docker 네트워크", "Docker network"));
+    sketch.text("strong", edge + 12, 20, sheet.say("호스트", "host"));
+    let class = if broker.node().is_some() { "machine" } else { "severed" };
+    sketch.rect(class, [8, BROKER, edge - 18, LISTENERS - BROKER + rows + 4]);
+    sketch.text("strong", 16, BROKER + 19, &format!("broker {id}"));
+    for (listener, y) in listeners.iter().zip((LISTENERS..).step_by(ROW as usize)) {
+        let bound = broker.config.listeners.iter().find(|it| it.name == listener.name).unwrap_or(listener);
+        let words = if sketch.is_wide() { ["listeners: ", "advertised.listeners: "] } else { ["", "→ "] };
+        sketch.path("guide", format!("M8 {y}H{}", edge - 10));
+        sketch.text("number", 16, y + 20, &format!("{}{} :{}", words[0], short(&listener.name), bound.port));
+        sketch.text("number news", 16, y + 42, &format!("{}{}", words[1], address(listener)));
+    }
+
+    let clients = || terminals.iter().filter_map(|terminal| client(world, terminal));
+    if let Some(client) = clients().find(|client| !client.is_on_host) {
+        sketch.text("group", 16, 44, client.name);
+        sketch.path("trail", format!("M96 40h14V{}m-4-6l4 6 4-6", BROKER - 1));
+    }
+    if let Some(client) = clients().find(|client| client.is_on_host) {
+        // The listener of the first connection decides which address the metadata names.
+        let running = world.hosts().filter(|(_, host)| host.node().is_some());
+        let mut all = running.flat_map(|(id, host)| host.config.listeners.iter().map(move |it| (id, it)));
+        let first = all.find(|(_, it)| it.port == client.port && !is_container(&client.host));
+        let row = first.and_then(|(_, first)| listeners.iter().position(|it| it.name == first.name));
+        let y = LISTENERS + ROW * row.unwrap_or(0) as i64;
+        let bootstrap = format!("{}:{}", short(&client.host), client.port);
+        // Another broker's port leads into the network, and not to this one.
+        let end = first.map(|(to, _)| if to == id { edge - 9 } else { edge });
+        sketch.text("group end", sketch.width, 44, client.name);
+        connection(&mut sketch, ["1.", "bootstrap", &bootstrap], y + 19, end);
+        if let Some(second) = row.map(|row| listeners[row]) {
+            let end = (broker.node().is_some() && !is_container(&second.host)).then_some(edge - 9);
+            connection(&mut sketch, ["2.", "advertised", &address(second)], y + 43, end);
+        }
+    }
+    Some(sketch)
+}
+
+fn address(listener: &Listener) -> String {
+    format!("{}:{}", short(&listener.host), listener.port)
+}
+
+fn client(world: &Machines, terminal: &Terminal) -> Option<Client> {
+    let name = ["consumer", "producer"]
+        .into_iter()
+        .find(|it| terminal.running().is_some_and(|tool| tool.ends_with(it)))?;
+    let servers = terminal.option("--bootstrap-server")?;
+    let (host, port) = servers.split(',').next()?.rsplit_once(':')?;
+    let is_on_host = world.program(terminal.process()?)?.is_on_host;
+    Some(Client { name, is_on_host, host: host.to_owned(), port: port.parse().ok()? })
+}
+
+/// From the host's client to `end`. Without an end it fails before the network.
+fn connection(sketch: &mut Sketch, [number, purpose, address]: [&str; 3], y: i64, end: Option<i64>) {
+    let (x, edge) = (sketch.width - 8, sketch.width / 2);
+    let text =
+        if sketch.is_wide() { format!("{number} {purpose} {address}") } else { format!("{number}{address}") };
+    let class = match end {
+        Some(end) => {
+            sketch.path("trail", format!("M{x} 52V{y}H{end}m6-4l-6 4 6 4"));
+            "number end"
+        }
+        None => {
+            sketch.path("severed", format!("M{x} 52V{y}H{}", edge + 12));
+            sketch.path("cross", format!("M{} {}l10 10m0-10l-10 10", edge + 7, y - 5));
+            "number end fault"
+        }
+    };
+    sketch.text(class, x - 6, y - 5, &text);
+}

@@ -1,0 +1,123 @@
+//! [`Polls`]: the first record of each `sim consumer`, against its `max.poll.interval.ms`.
+
+use ottla_protocol::{ApiKey, Str};
+use ottla_sim::ProcessId;
+use ottla_sim::world::Party;
+
+use super::{Axis, Sheet, Sketch};
+use crate::Machines;
+use crate::headline::short;
+use crate::program::{Pace, Script};
+
+/// Consumers that are drawn; the oldest goes first.
+const POLLS_MAX: usize = 3;
+const HEARTBEATS_MAX: usize = 60;
+const TOP: i64 = 22;
+const ROW: i64 = 46;
+
+#[derive(Clone, Debug, Default)]
+pub struct Polls(Vec<Poll>);
+
+#[derive(Clone, Debug)]
+struct Poll {
+    process: ProcessId,
+    group: Str,
+    pace: Pace,
+    at_us: u64,
+    /// Since the poll: how long its process has worked, and when it sent heartbeats.
+    worked_ms: i64,
+    heartbeats_ms: Vec<i64>,
+    is_committed: Option<bool>,
+}
+
+impl Polls {
+    pub fn look(&mut self, world: &Machines) {
+        let now_us = world.now().monotonic.0;
+        for (process, program) in world.programs().filter(|(_, program)| program.has_polled()) {
+            let is_new = self.0.iter().all(|poll| poll.process < process);
+            if let Some((pace, group)) = program.pace.zip(program.group()).filter(|_| is_new) {
+                let (worked_ms, heartbeats_ms, is_committed) = (0, Vec::new(), None);
+                self.0.push(Poll {
+                    process,
+                    group,
+                    pace,
+                    at_us: now_us,
+                    worked_ms,
+                    heartbeats_ms,
+                    is_committed,
+                });
+            }
+        }
+        self.0.drain(..self.0.len().saturating_sub(POLLS_MAX));
+        self.0.iter_mut().filter(|poll| poll.is_committed.is_none()).for_each(|poll| poll.look(world));
+    }
+
+    /// The coordinator has taken a commit of this group.
+    pub fn commit(&mut self, world: &Machines, group: &str) {
+        let running = self.0.iter_mut().filter(|poll| world.program(poll.process).is_some());
+        for poll in running.filter(|poll| *poll.group == *group) {
+            poll.is_committed.get_or_insert(true);
+        }
+    }
+
+    pub(super) fn draw(&self, sheet: Sheet) -> Option<Sketch> {
+        let mut sketch = Sketch::on(sheet);
+        let work_ms = self.0.iter().map(|poll| poll.pace.work_ms).max()?;
+        // A limit far behind the work would leave no room for that.
+        let limits = self.0.iter().map(|poll| poll.pace.poll_interval_ms).filter(|ms| *ms <= 3 * work_ms);
+        let axis = Axis::new(&sketch, 0, limits.fold(work_ms * 5 / 4, i64::max));
+        sketch.text("dim", 0, 14, sheet.say("poll한 뒤의 시간(초)", "seconds since the poll"));
+        sketch.text("group end", sketch.width, 14, "● heartbeat");
+        let mut y = TOP;
+        for poll in &self.0 {
+            poll.draw(&mut sketch, sheet, axis, y);
+            y += ROW;
+        }
+        sketch.axis(axis, y);
+        sketch.height = y + 22;
+        Some(sketch)
+    }
+}
+
+impl Poll {
+    fn look(&mut self, world: &Machines) {
+        let since_ms = |us: u64| (us.saturating_sub(self.at_us) / 1_000) as i64;
+        let Some(program) = world.program(self.process) else {
+            // A member that has left its group ends with the failure of its commit.
+            self.is_committed = (self.worked_ms > self.pace.poll_interval_ms).then_some(false);
+            return;
+        };
+        if program.exit_code().is_none() || matches!(program.script, Some(Script::Failed)) {
+            self.worked_ms = since_ms(world.now().monotonic.0).min(self.pace.work_ms);
+        }
+        for (_, flight) in world.present_flights().filter(|(_, it)| it.from == Party::Process(self.process)) {
+            let (api, at_ms) = (flight.question.map(|it| it.api), since_ms(flight.sent.0));
+            let is_new = at_ms > self.heartbeats_ms.last().copied().unwrap_or(0);
+            if api == Some(ApiKey::Heartbeat) && is_new && self.heartbeats_ms.len() < HEARTBEATS_MAX {
+                self.heartbeats_ms.push(at_ms);
+            }
+        }
+    }
+
+    fn draw(&self, sketch: &mut Sketch, sheet: Sheet, axis: Axis, y: i64) {
+        let (start, limit_ms) = (axis.x(0), self.pace.poll_interval_ms);
+        let group = short(&self.group);
+        sketch.text("", start, y + 15, &format!("{group} · max.poll.interval.ms={limit_ms}"));
+        let (end, limit) = (axis.x(self.worked_ms), axis.x(limit_ms));
+        sketch.rect("window", [start, y + 21, end.min(limit) - start, 18]);
+        if end > limit {
+            sketch.rect("overrun", [limit, y + 21, end - limit, 18]);
+        }
+        if limit_ms <= axis.to_ms {
+            sketch.path("cross", format!("M{limit} {}v24", y + 18));
+        }
+        for at_ms in self.heartbeats_ms.iter().filter(|at_ms| **at_ms <= self.worked_ms) {
+            sketch.dot("banner", axis.x(*at_ms), y + 30);
+        }
+        match self.is_committed {
+            Some(true) => sketch.text("news", end + 6, y + 35, "commit"),
+            Some(false) => sketch.text("fault", end + 6, y + 35, sheet.say("실패", "fails")),
+            None => {}
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The records of `sim streams windows` on a time axis, and the windows of its store under them.
+
+use ottla_streams::runtime::watch::Row;
+
+use super::{Axis, Sheet, Sketch};
+use crate::Machines;
+use crate::headline::short;
+use crate::streams::examples::{DAY_MS, event_time};
+use crate::view::{self, View};
+
+const WINDOWS_MAX: usize = 24;
+/// Records of one instant that are drawn on top of each other.
+const STACK_MAX: usize = 4;
+/// Windows that overlap stand in so many rows at most.
+const ROWS_MAX: usize = 6;
+const AXIS: i64 = 66;
+const FIRST_ROW: i64 = 90;
+const ROW: i64 = 24;
+/// The session of a single record has no length, and still needs room for its count.
+const BAR_MIN: i64 = 18;
+
+pub fn draw(world: &Machines, view: &View, sheet: Sheet) -> Option<Sketch> {
+    let application = view.applications.first().filter(|it| it.command.starts_with("sim streams windows"))?;
+    let source = application.subtopologies.first()?.sources.first()?;
+    let logs = view.topics.iter().find(|topic| topic.name == *source)?.partitions.iter();
+    let cells = logs.filter_map(|partition| partition.led()).flat_map(|log| &log.cells);
+    let times: Vec<i64> = cells.map(|cell| event_time(cell.timestamp, &cell.value)).collect();
+    let midnight = times.iter().max().map(|last| last - last % DAY_MS)?;
+    let times: Vec<i64> = times.iter().map(|time| time - midnight).collect();
+    let (kind, rows) = stored(world, &application.id);
+    let windows = rows.iter().filter_map(|row| Some((row.window?, row)));
+    let mut windows: Vec<_> =
+        windows.map(|((from, to), row)| (from - midnight, to - midnight, row)).collect();
+    windows.sort_by_key(|(from, to, _)| (*from, *to));
+
+    let mut sketch = Sketch::on(sheet);
+    let instants = || windows.iter().flat_map(|(from, to, _)| [*from, *to]).chain(times.iter().copied());
+    let axis = Axis::new(&sketch, instants().min()? - 1_000, instants().max()? + 1_000);
+    let has_keys = rows.iter().any(|row| row.key != rows[0].key);
+    let mut ends: Vec<i64> = Vec::new();
+    for (from, to, row) in windows {
+        let (left, right) = (axis.x(from), axis.x(to));
+        let width = (right - left).max(BAR_MIN);
+        let left = (left + right - width) / 2;
+        let at = ends.iter().position(|end| *end <= left).unwrap_or(ends.len());
+        match ends.get_mut(at) {
+            Some(end) => *end = left + width,
+            None if at == ROWS_MAX => continue,
+            None => ends.push(left + width),
+        }
+        let (y, count) = (FIRST_ROW + ROW * at as i64, view::text(&row.value));
+        let key = view::text(&row.key).chars().take(1).filter(|_| has_keys).collect::<String>();
+        sketch.rect("window", [left, y, width, ROW - 4]);
+        sketch.text("news middle", left + width / 2, y + 15, format!("{key} {count}").trim());
+    }
+    sketch.height = FIRST_ROW + ROW * ends.len().max(1) as i64;
+
+    let bars = std::mem::take(&mut sketch.shapes);
+    for (at, time) in times.iter().enumerate() {
+        let (x, below) = (axis.x(*time), times[..at].iter().filter(|other| *other == time).count());
+        if below == 0 {
+            sketch.path("guide", format!("M{x} {}V{}", FIRST_ROW - 4, sketch.height));
+        }
+        if below < STACK_MAX {
+            sketch.dot("record", x, AXIS - 8 - 10 * below as i64);
+        }
+    }
+    sketch.shapes.extend(bars);
+    sketch.axis(axis, AXIS);
+    let about = sheet.say("레코드의 시각(초)", "by event time (s)");
+    sketch.text("dim", 0, 14, &format!("● {} {about}", short(source)));
+    sketch.text("news end", sketch.width, 14, &format!("{kind} window"));
+    Some(sketch)
+}
+
+/// The name of the application's store, which is its kind of window, and its first rows.
+fn stored(world: &Machines, application: &str) -> (String, Vec<Row>) {
+    let instances = world.programs().filter_map(|(_, program)| program.job.instance());
+    let threads = instances.filter(|it| it.application_id() == application).flat_map(|it| &it.threads);
+    let (mut kind, mut all) = (String::new(), Vec::new());
+    for thread in threads {
+        for (task, _) in thread.tasks() {
+            for (name, rows) in thread.rows(task) {
+                name.clone_into(&mut kind);
+                all.extend(rows.take(WINDOWS_MAX - all.len()).flatten());
+            }
+        }
+    }
+    (kind, all)
+}

@@ -1,0 +1,20 @@
+//! A drawing that the engine has laid out.
+
+use yew::prelude::*;
+
+use super::parts::{drawing, px};
+use crate::playground::{Shape, Sketch};
+
+/// Beside the picture that it explains, in `drawing.css`, a sketch is so much larger.
+pub const ZOOM: f64 = 1.25;
+
+pub fn sketch(sketch: &Sketch) -> Html {
+    let shapes = sketch.shapes.iter().map(|Shape { class, x, y, text, path, .. }| {
+        let (tag, x, y) = (if path.is_empty() { "text" } else { "path" }, px(*x as f64), px(*y as f64));
+        html! { <@{tag} class={class.clone()} {x} {y} d={path.clone()}>{ text }</@> }
+    });
+    match sketch.height {
+        0 => Html::default(),
+        height => drawing(classes!("sketch"), sketch.width as f64, height as f64, shapes.collect()),
+    }
+}
