@@ -1,13 +1,17 @@
 //! The pages, by their addresses.
 
 mod access;
+mod cluster;
 mod connect;
 mod dialogs;
 mod groups;
-pub(crate) mod lag;
+mod lag;
+mod measures;
 mod schemas;
 mod sql;
 mod tables;
+mod topic;
+mod topics;
 
 use crate::prelude::*;
 
@@ -20,6 +24,9 @@ pub(crate) struct Page {
 }
 
 pub(crate) const PAGES: &[Page] = &[
+    Page { path: "cluster", section: "cluster", view: || html! { <cluster::ClusterPage/> } },
+    Page { path: "topics", section: "topics", view: || html! { <topics::TopicsPage/> } },
+    Page { path: "topic", section: "topics", view: || html! { <topic::TopicPage/> } },
     Page { path: "groups", section: "groups", view: || html! { <groups::Groups/> } },
     Page { path: "group", section: "groups", view: || html! { <groups::Group/> } },
     Page { path: "connect", section: "connect", view: || html! { <connect::Connect/> } },

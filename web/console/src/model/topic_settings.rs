@@ -66,6 +66,11 @@ impl NewTopic {
     }
 }
 
+/// `kafka-topics.sh` takes a topic's name for a pattern: `a.b` would also delete `a-b`.
+pub(crate) fn topics_command(action: &'static str, topic: &str) -> Command {
+    Command::tool("kafka-topics.sh").flag(action).option("--topic", topic.replace('.', r"\."))
+}
+
 /// Sets a key, or with `None` gives it its default again.
 pub(crate) fn alter_command(topic: &str, key: &str, value: Option<&str>) -> Command {
     let command = Command::tool("kafka-configs.sh").flag("--alter").option("--topic", topic);
@@ -107,6 +112,11 @@ mod tests {
         assert_eq!(topic.request(), None);
         topic.settings.push_str("oops");
         assert_eq!(topic.settings(), Err("Line 3: write key=value.".into()));
+    }
+
+    #[test]
+    fn a_deletion_matches_one_topic() {
+        assert!(topics_command("--delete", "a.b").to_string().ends_with(r"--delete --topic 'a\.b'"));
     }
 
     #[test]

@@ -178,13 +178,13 @@ pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
     digits.chunks(2).map(|pair| Some((pair[0]? << 4 | (*pair.get(1)?)?) as u8)).collect()
 }
 
-/// Lines of position, bytes and ASCII, of somewhat more than would be shown.
-pub(crate) fn hex_dump(bytes: &[u8], width: usize) -> String {
-    let mut dump = String::new();
-    for (line, bytes) in bytes[..bytes.len().min(SHOWN_BYTES_MAX / 4)].chunks(width).enumerate() {
-        let ascii: String =
-            bytes.iter().map(|&byte| if byte.is_ascii_graphic() { byte.into() } else { '.' }).collect();
+/// Lines of position, bytes and ASCII, and the number of bytes that they have room for.
+pub(crate) fn hex_dump(bytes: &[u8], width: usize) -> (String, usize) {
+    // A byte takes up to five characters.
+    let (mut dump, bytes) = (String::new(), &bytes[..bytes.len().min(SHOWN_BYTES_MAX / 8)]);
+    for (line, bytes) in bytes.chunks(width).enumerate() {
+        let ascii: String = bytes.iter().map(|&byte| if byte.is_ascii_graphic() { byte.into() } else { '.' }).collect();
         _ = writeln!(dump, "{:04x}  {:digits$}  {ascii}", line * width, hex(bytes), digits = 3 * width - 1);
     }
-    dump
+    (dump, bytes.len())
 }

@@ -243,7 +243,7 @@ fn bytes_are_read_as_what_they_are() {
         ..record(None, Some(b"1"))
     };
     assert_eq!(READING.content(&named, Side::Value).text(), Some("1"));
-    assert_eq!(hex_dump(b"ab\0", 2), "0000  61 62  ab\n0002  00     .\n");
+    assert_eq!(hex_dump(b"ab\0", 2).0, "0000  61 62  ab\n0002  00     .\n");
     assert_eq!([from_hex("00 Ff1a"), from_hex("0"), from_hex("가")], [Some(vec![0, 255, 26]), None, None]);
 }
 

@@ -1,0 +1,141 @@
+//! The first page: what is wrong, then throughput and lag, brokers, the quorum and disks.
+
+mod findings;
+mod quorum;
+
+use std::cell::RefCell;
+
+use ottla_lag::Overview;
+
+use super::lag::{group_route, use_groups};
+use super::measures::{EVERY_MS, use_storage, use_throughput};
+use crate::model::cluster::{Broker, Cluster};
+use crate::model::health::{Samples, Storage};
+use crate::prelude::*;
+
+thread_local! {
+    /// The lag of all groups together.
+    static LAG: RefCell<Samples> = RefCell::default();
+}
+
+#[component]
+pub(super) fn ClusterPage() -> Html {
+    let cluster = use_load((), EVERY_MS, |()| kafka::metadata(None));
+    let groups = use_groups();
+    let storage = use_storage();
+    let quorum = use_load((), EVERY_MS, |()| quorum::describe());
+    let connectors = use_load((), EVERY_MS, |()| http::get(Part::Connect, "connectors?expand=status"));
+    let throughput = use_throughput("");
+
+    let body = cluster.show(|cluster| {
+        let overview = groups.value();
+        let found = [
+            findings::of_partitions(cluster),
+            quorum::findings(&quorum),
+            storage.value().map(|storage| findings::of_disks(&storage)).unwrap_or_default(),
+            overview.as_deref().map(findings::of_groups).unwrap_or_default(),
+            connectors.value().map(|connectors| findings::of_connectors(&connectors)).unwrap_or_default(),
+        ];
+        all([
+            findings::view(found.into_iter().flatten().collect(), overview.is_some()),
+            numbers(cluster, overview.as_deref()),
+            el("div", "grid-2", [throughput, lag_plot(overview.as_deref())]),
+            groups.problem().as_ref().map(problem).unwrap_or_default(),
+            section(t("브로커", "Brokers"), brokers(cluster)),
+            el("div", "grid-2", [section(t("디스크", "Disks"), storage.show(|it| disks(it))), quorum::view(&quorum)]),
+        ])
+    });
+    page(t("클러스터", "Cluster"), None, Html::default(), body)
+}
+
+fn numbers(cluster: &Cluster, overview: Option<&Overview>) -> Html {
+    let count = |count: usize| words(&format::count(count as i64));
+    let mut numbers = vec![
+        (t("브로커", "Brokers"), count(cluster.brokers.len())),
+        (t("토픽", "Topics"), link(&Route::to("topics"), count(cluster.topics.len()))),
+        (t("파티션", "Partitions"), count(cluster.partitions().count())),
+    ];
+    if let Some(Overview { groups, .. }) = overview {
+        numbers.push((t("그룹", "Groups"), link(&Route::to("groups"), count(groups.len()))));
+        let behind = groups.iter().filter_map(|group| Some((group.totallag.filter(|lag| *lag > 0)?, &group.group)));
+        numbers.extend(behind.max().map(|(lag, id)| {
+            let lag = muted(&format!(" · lag {}", format::count(lag)));
+            (t("가장 뒤처진 그룹", "Furthest behind"), all([link(&group_route(id), text(id)), lag]))
+        }));
+    }
+    numbers.push((t("클러스터 ID", "Cluster id"), text(&cluster.id)));
+    facts(numbers)
+}
+
+fn lag_plot(overview: Option<&Overview>) -> Html {
+    let points = LAG.with_borrow_mut(|samples| {
+        if let Some(Overview { observed_at, groups, .. }) = overview {
+            samples.push(*observed_at, groups.iter().filter_map(|group| Some(group.totallag? as f64)).sum());
+        }
+        samples.points()
+    });
+    plot(t("모든 그룹의 lag", "Lag of all groups"), t("레코드", "records"), &[Series { name: String::new(), points }])
+}
+
+struct BrokerRow {
+    id: i32,
+    /// `None` while it is not in the cluster.
+    broker: Option<Broker>,
+    leaders: i64,
+    replicas: i64,
+    out_of_sync: i64,
+}
+
+fn brokers(cluster: &Cluster) -> Html {
+    let present = cluster.brokers.iter().map(|broker| (broker.id, Some(broker.clone())));
+    let row = |(id, broker)| {
+        let mut row = BrokerRow { id, broker, leaders: 0, replicas: 0, out_of_sync: 0 };
+        for partition in cluster.partitions().filter(|partition| partition.replicas.contains(&id)) {
+            row.replicas += 1;
+            row.leaders += i64::from(partition.leader == id);
+            row.out_of_sync += i64::from(!partition.in_sync.contains(&id));
+        }
+        row
+    };
+    let rows = cluster.missing_brokers().into_iter().map(|id| (id, None)).chain(present).map(row).collect();
+    let address = |broker: &Broker| {
+        let rack = broker.rack.as_ref().map(|rack| format!(" · rack {rack}")).unwrap_or_default();
+        format!("{}:{}{rack}", broker.host, broker.port)
+    };
+    Table::new(t("브로커", "Brokers"), &Rc::new(rows))
+        .column(t("브로커", "Broker"), |row: &BrokerRow| el("b", "", [words(&format!("broker {}", row.id))]))
+        .medium()
+        .column(t("상태", "State"), |row| match row.broker {
+            Some(_) => badge(Tone::Good, t("실행 중", "Running")),
+            None => badge(Tone::Bad, t("꺼짐", "Down")),
+        })
+        .text(t("주소", "Address"), move |row| row.broker.as_ref().map(address).unwrap_or_default())
+        .wide()
+        .minor()
+        .number("Leader", |row| Some(row.leaders))
+        .number(t("복제본", "Replicas"), |row| Some(row.replicas))
+        .minor()
+        .number(t("ISR 밖", "Out of sync"), |row| Some(row.out_of_sync))
+        .minor()
+        .view()
+}
+
+fn disks(storage: &Storage) -> Html {
+    Table::new(t("디스크", "Disks"), &Rc::new(storage.disks.clone()))
+        .column(t("디렉터리", "Directory"), |disk| {
+            all([el("b", "", [words(&format!("broker {} ", disk.broker))]), el("span", "muted", [text(&disk.path)])])
+        })
+        .bytes(t("로그", "Logs"), |disk| (!disk.is_offline).then_some(disk.log_bytes))
+        .narrow()
+        .column(t("남은 공간", "Free"), |disk| match disk.space {
+            _ if disk.is_offline => badge(Tone::Bad, t("오프라인", "Offline")),
+            Some((free, _)) if disk.is_nearly_full() => badge(Tone::Warn, format::bytes(free)),
+            Some((free, total)) => {
+                let share = format!(" {} %", (free as f64 * 100.0 / total as f64) as i64);
+                all([words(&format::bytes(free)), el("span", "muted minor", [words(&share)])])
+            }
+            None => muted("–"),
+        })
+        .class("number")
+        .view()
+}

@@ -1,0 +1,119 @@
+//! What is wrong with the cluster, the worst first, each with the way to its cause.
+
+use ottla_lag::{Overview, Status};
+
+use crate::model::cluster::{Cluster, Partition};
+use crate::model::format::counted;
+use crate::model::health::Storage;
+use crate::prelude::*;
+use crate::views::lag::{cause, group_route, tone};
+
+/// Of groups, and of connectors. Their own pages have the rest.
+const NAMED_MAX: usize = 5;
+
+pub(super) struct Finding {
+    pub tone: Tone,
+    pub sentence: String,
+    pub detail: String,
+    pub route: Option<Route>,
+}
+
+/// Before the groups are judged, it claims nothing about them.
+pub(super) fn view(mut findings: Vec<Finding>, knows_groups: bool) -> Html {
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.tone));
+    let Some(worst) = findings.first() else {
+        let sentence = match knows_groups {
+            true => t("이상이 없습니다", "Nothing is wrong"),
+            false => t("브로커와 파티션에 이상이 없습니다", "Brokers and partitions are healthy"),
+        };
+        return headline(Tone::Good, sentence, "");
+    };
+    let problems = counted(findings.len(), "문제", "problem");
+    let head = headline(worst.tone, t!("{problems}가 있습니다", "This cluster has {problems}"), "");
+    let item = |Finding { tone, sentence, detail, route }: Finding| {
+        let sentence = el("b", "", [text(sentence)]);
+        let sentence = route.map_or_else(|| sentence.clone(), |route| link(&route, sentence.clone()));
+        el("li", "", [badge(tone, ""), el("p", "", [sentence, words(" "), el("span", "", [text(detail)])])])
+    };
+    all([head, el("ul", "findings", findings.into_iter().map(item).collect::<Vec<_>>())])
+}
+
+pub(super) fn of_partitions(cluster: &Cluster) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for id in cluster.missing_brokers() {
+        let replicas = cluster.partitions().filter(|partition| partition.replicas.contains(&id)).count();
+        let replicas = counted(replicas, "복제본", "replica");
+        let sentence = t!("꺼진 브로커: broker {id}", "Broker {id} is down");
+        let detail = t!("{replicas}가 이 브로커에 있습니다.", "It holds {replicas}.");
+        findings.push(Finding { tone: Tone::Bad, sentence, detail, route: None });
+    }
+    let count = |is_it: fn(&Partition) -> bool| {
+        let count = cluster.partitions().filter(|partition| is_it(partition)).count();
+        (count > 0).then(|| counted(count, "파티션", "partition"))
+    };
+    let route = || Some(Route::to("topics").with("internal", "1"));
+    findings.extend(count(Partition::is_offline).map(|partitions| Finding {
+        tone: Tone::Bad,
+        sentence: t!("{partitions}에 leader가 없습니다", "No leader for {partitions}"),
+        detail: t!("쓰기와 읽기가 멈췄습니다.", "Writes and reads have stopped there."),
+        route: route(),
+    }));
+    findings.extend(count(Partition::is_under_replicated).map(|partitions| Finding {
+        tone: Tone::Warn,
+        sentence: t!("{partitions}의 복제가 부족합니다", "Under-replicated: {partitions}"),
+        detail: t!("ISR에서 빠진 복제본이 있습니다.", "Some replicas are not in the ISR."),
+        route: route(),
+    }));
+    findings
+}
+
+pub(super) fn of_disks(storage: &Storage) -> Vec<Finding> {
+    let troubled = storage.disks.iter().filter(|disk| disk.is_offline || disk.is_nearly_full());
+    let findings = troubled.map(|disk| {
+        let id = disk.broker;
+        let (tone, sentence) = match disk.is_offline {
+            true => (Tone::Bad, t!("broker {id}의 디스크가 오프라인입니다", "A disk of broker {id} is offline")),
+            false => (Tone::Warn, t!("broker {id}의 디스크가 거의 찼습니다", "A disk of broker {id} is nearly full")),
+        };
+        Finding { tone, sentence, detail: disk.path.clone(), route: None }
+    });
+    findings.collect()
+}
+
+pub(super) fn of_groups(overview: &Overview) -> Vec<Finding> {
+    let troubled = overview.groups.iter().filter(|group| group.status > Status::Ok).map(|group| {
+        let (id, lag) = (&group.group, group.totallag.map_or_else(|| "?".to_owned(), format::count));
+        let sentence = t!("그룹 {id} · lag {lag}", "Group {id} · lag {lag}");
+        Finding { tone: tone(group.status), sentence, detail: cause(&group.cause), route: Some(group_route(id)) }
+    });
+    shortened(troubled.collect(), "groups")
+}
+
+/// From the answer to `connectors?expand=status`.
+pub(super) fn of_connectors(connectors: &Json) -> Vec<Finding> {
+    let failed = connectors.as_object().into_iter().flatten().filter_map(|(name, connector)| {
+        let status = &connector["status"];
+        let mut states = status["tasks"].as_array().unwrap_or_default().iter().chain([&status["connector"]]);
+        let trace = states.find(|it| it["state"].as_str() == Some("FAILED"))?["trace"].as_str();
+        Some(Finding {
+            tone: Tone::Bad,
+            sentence: t!("실패한 커넥터: {name}", "The connector {name} has failed"),
+            detail: trace.unwrap_or_default().lines().next().unwrap_or_default().chars().take(200).collect(),
+            route: Some(Route::to("connector").with("name", name)),
+        })
+    });
+    shortened(failed.collect(), "connect")
+}
+
+fn shortened(mut findings: Vec<Finding>, path: &str) -> Vec<Finding> {
+    if findings.len() > NAMED_MAX + 1 {
+        let (tone, more) = (findings[NAMED_MAX].tone, format::count((findings.len() - NAMED_MAX) as i64));
+        findings.truncate(NAMED_MAX);
+        let sentence = match path {
+            "groups" => t!("그 밖의 그룹 {more}개", "{more} more groups"),
+            _ => t!("그 밖의 커넥터 {more}개", "{more} more connectors"),
+        };
+        findings.push(Finding { tone, sentence, detail: String::new(), route: Some(Route::to(path)) });
+    }
+    findings
+}

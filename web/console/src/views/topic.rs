@@ -1,0 +1,133 @@
+//! The page of one topic: its records, partitions, groups and settings.
+
+mod controls;
+mod export;
+mod produce;
+mod record;
+mod records;
+mod settings;
+
+use ottla_lag::Overview;
+
+use self::produce::{Produce, Written};
+use self::records::Records;
+use self::settings::Settings;
+use super::lag::{cause, group_route, status_badge, use_groups};
+use super::measures::{EVERY_MS, use_storage, use_throughput};
+use super::topics::{topic_route, trouble};
+use crate::model::cluster::{Partition, Topic};
+use crate::prelude::*;
+
+#[derive(PartialEq, Properties)]
+struct TopicProps {
+    topic: Rc<Topic>,
+}
+
+#[component]
+pub(super) fn TopicPage() -> Html {
+    let route = use_route();
+    let name = route.get("name").to_owned();
+    let topic = use_load(name.clone(), EVERY_MS, |name| async move { kafka::topic(&name).await });
+    let is_producing = use_state(|| false);
+    let written = use_state(|| None::<Written>);
+
+    let body = topic.show(|topic| {
+        let names = [
+            ("", t("레코드", "Records")),
+            ("partitions", t("파티션", "Partitions")),
+            ("groups", t("그룹", "Groups")),
+            ("settings", t("설정", "Settings")),
+        ];
+        let on_written = setter(&written).reform(Some);
+        let open = match route.get("tab") {
+            "partitions" => html! { <Partitions {topic}/> },
+            "groups" => html! { <Groups {topic}/> },
+            "settings" => html! { <Settings {topic}/> },
+            _ => html! { <Records {topic} written={(*written).clone()} on_written={&on_written}/> },
+        };
+        all([
+            trouble(topic).map(|(tone, sentence)| headline(tone, sentence, "")).unwrap_or_default(),
+            tabs(&route, "tab", &names),
+            html! { <div class="written" role="status">{ written.as_ref().map(Written::view) }</div> },
+            open,
+            when(*is_producing, || html! { <Produce {topic} {on_written} on_close={set(&is_producing, false)}/> }),
+        ])
+    });
+    let produce = when(topic.value().is_some(), || primary(t("레코드 쓰기", "Produce"), set(&is_producing, true)));
+    let title = if name.is_empty() { t("토픽", "Topic") } else { &name };
+    page(title, Some((Route::to("topics"), t("토픽 목록", "All topics"))), produce, body)
+}
+
+struct PartitionRow {
+    partition: Partition,
+    start: Option<i64>,
+    end: Option<i64>,
+    bytes: Option<i64>,
+}
+
+#[component]
+fn Partitions(TopicProps { topic }: &TopicProps) -> Html {
+    let throughput = use_throughput(&topic.name);
+    let storage = use_storage().value();
+    let offsets = use_load(topic.name.clone(), EVERY_MS, |name| async move {
+        let topics = [kafka::topic(&name).await?];
+        Ok([kafka::offsets(&topics, kafka::EARLIEST).await, kafka::offsets(&topics, kafka::LATEST).await])
+    });
+    let offsets = offsets.value().unwrap_or_default();
+    let rows = topic.partitions.iter().map(|partition| {
+        let [start, end] = offsets.each_ref().map(|it| it.get(&(topic.name.clone(), partition.index)).copied());
+        let bytes = storage.as_ref().and_then(|storage| storage.partition_bytes(&topic.name, partition.index));
+        PartitionRow { partition: partition.clone(), start, end, bytes }
+    });
+    let records = topic_route(&topic.name);
+    let table = Table::new(t("파티션", "Partitions"), &Rc::new(rows.collect()))
+        .column(t("파티션", "Partition"), move |row: &PartitionRow| {
+            let index = row.partition.index.to_string();
+            link(&records.with("partition", &index), words(&format!("P{index}")))
+        })
+        .narrow()
+        .column(t("Leader와 복제본", "Leader and replicas"), |row| replicas(&row.partition))
+        .number(t("첫 offset", "First offset"), |row| row.start)
+        .medium()
+        .minor()
+        .number(t("끝 offset", "End offset"), |row| row.end)
+        .medium()
+        .bytes(t("크기", "Size"), |row| row.bytes)
+        .minor();
+    all([throughput, table.view()])
+}
+
+fn replicas(partition: &Partition) -> Html {
+    let replica = |id: &i32| match (*id == partition.leader, partition.in_sync.contains(id)) {
+        (true, _) => el("b", "replica leader", [words(&format!("{id} leader"))]),
+        (_, true) => el("span", "replica", [words(&id.to_string())]),
+        _ => el("span", "replica behind", [words(&t!("{id} ISR 밖", "{id} out of sync"))]),
+    };
+    let offline = when(partition.is_offline(), || badge(Tone::Bad, t("leader 없음", "No leader")));
+    el("div", "row", partition.replicas.iter().map(replica).chain([offline]).collect::<Vec<_>>())
+}
+
+#[component]
+fn Groups(TopicProps { topic }: &TopicProps) -> Html {
+    use_groups().show(|overview| {
+        let Overview { groups, .. } = &**overview;
+        let rows = groups.iter().filter_map(|group| {
+            let own = group.topics.iter().find(|own| own.topic == topic.name)?;
+            // The group's reason is that of its worst partition, which may be of another topic.
+            let reason = group.worst.as_ref().filter(|worst| worst.topic == topic.name).map(|_| cause(&group.cause));
+            Some((group.group.clone(), own.clone(), reason.unwrap_or_default()))
+        });
+        let consumer = Command::tool("kafka-console-consumer.sh").option("--topic", &topic.name);
+        let none = t("이 토픽을 읽는 그룹이 없습니다.", "No group reads this topic.");
+        Table::new(t("그룹", "Groups"), &Rc::new(rows.collect::<Vec<_>>()))
+            .column(t("그룹", "Group"), |(id, ..)| link(&group_route(id), text(id)))
+            .column(t("상태", "Status"), |(_, own, _)| status_badge(own.status))
+            .narrow()
+            .number("Lag", |(_, own, _)| own.lag)
+            .column(t("이유", "Reason"), |(.., reason)| words(reason))
+            .wide()
+            .minor()
+            .empty(empty(none, Some(consumer.option("--group", "my-group"))))
+            .view()
+    })
+}

@@ -1,0 +1,105 @@
+//! The form above the records. All that it sets is in the address.
+
+use crate::model::cluster::Topic;
+use crate::model::records::content::Format;
+use crate::prelude::*;
+
+#[derive(PartialEq, Properties)]
+pub(super) struct ControlsProps {
+    pub topic: Rc<Topic>,
+    /// Also when the address stays the same.
+    pub on_search: Callback<()>,
+}
+
+#[component]
+pub(super) fn Controls(ControlsProps { topic, on_search }: &ControlsProps) -> Html {
+    // Whatever is changed, the records begin on their first page.
+    let route = use_route().with("at", "");
+    let [wanted, offset, time] = [use_state(String::new), use_state(String::new), use_state(String::new)];
+    let addressed = ["q", "offset", "time"].map(|name| route.get(name).to_owned());
+    let states = [&wanted, &offset, &time].map(setter);
+    use_effect_with(addressed, move |[q, offset, time]| {
+        let time = time.parse().map(|ms| clock::local(ms).replace(' ', "T")).unwrap_or_default();
+        states.iter().zip([q.clone(), offset.clone(), time]).for_each(|(state, value)| state.emit(value));
+    });
+
+    let from = ["offset", "time"].into_iter().find(|name| !route.get(name).is_empty()).unwrap_or(route.get("from"));
+    let typed_ms = clock::parse_local(&time).map(|ms| ms.max(0).to_string()).unwrap_or_default();
+    let typed = route.with("q", &*wanted).with("offset", offset.trim()).with("time", typed_ms);
+    let choice = |label, name: &'static str| {
+        let typed = typed.clone();
+        Field::new(label, route.get(name), Callback::from(move |value| typed.with(name, value).go()))
+    };
+    let unsought = typed.with("offset", "").with("time", "");
+    let start = Field::new(t("시작 위치", "From"), from, Callback::from(move |from| unsought.with("from", from).go()));
+    let place = match from {
+        "offset" => Field::of("Offset", &offset).text(),
+        "time" => Field::of(t("시각", "Time"), &time).time(),
+        _ => Html::default(),
+    };
+    let partitions = topic.partitions.iter().map(|it| (it.index.to_string(), format!("P{}", it.index)));
+    let partitions: Vec<_> = [(String::new(), t!("전체", "All"))].into_iter().chain(partitions).collect();
+    let isolation = typed.clone();
+    let on_isolation = Callback::from(move |is_on| isolation.with("isolation", if is_on { "uncommitted" } else { "" }).go());
+    let is_uncommitted = route.get("isolation") == "uncommitted";
+
+    let search = [
+        Field::of(t("찾을 내용", "Search for"), &wanted).placeholder(example(route.get("in"))).text(),
+        choice(t("찾을 곳", "Search in"), "in").select(&places()),
+        submit("button", t("찾기", "Search"), true),
+    ];
+    let options = [
+        start.select(&starts()),
+        place,
+        choice(t("파티션", "Partition"), "partition").select(&partitions),
+        choice(t("키 형식", "Key format"), "keys").select(&formats()),
+        choice(t("값 형식", "Value format"), "values").select(&formats()),
+        checkbox(t("커밋되지 않은 레코드 포함", "Include uncommitted records"), is_uncommitted, on_isolation),
+    ];
+    let on_search = on_search.clone();
+    let on_submit = Callback::from(move |()| if typed == Route::current() { on_search.emit(()) } else { typed.go() });
+    form("controls", on_submit, vec![el("div", "search", search), el("div", "options", options)])
+}
+
+fn starts() -> [(&'static str, &'static str); 5] {
+    [
+        ("", t("최신부터", "Newest")),
+        ("oldest", t("처음부터", "Oldest")),
+        ("offset", t("offset부터", "An offset")),
+        ("time", t("시각부터", "A time")),
+        ("live", t("실시간", "Live")),
+    ]
+}
+
+fn places() -> [(&'static str, &'static str); 6] {
+    [
+        ("", t("어디든", "Anywhere")),
+        ("key", t("키가 같음", "Key is")),
+        ("value", t("값에 포함", "Value contains")),
+        ("header", t("헤더에 포함", "Header contains")),
+        ("regex", t("정규식", "Regular expression")),
+        ("field", t("JSON 필드", "JSON field")),
+    ]
+}
+
+fn example(place: &str) -> &'static str {
+    match place {
+        "key" => t("키 전체", "The whole key"),
+        "value" => t("값의 일부", "A part of the value"),
+        "header" => t("이름=값", "name=value"),
+        "regex" => r"(?i)order-\d+",
+        "field" => "order.price >= 100",
+        _ => t("키, 값 또는 헤더의 일부", "A part of a key, a value or a header"),
+    }
+}
+
+fn formats() -> [(&'static str, &'static str); 6] {
+    Format::ALL.map(|(format, name)| match format {
+        Format::Auto => (name, t("자동", "Automatic")),
+        Format::Text => (name, t("텍스트", "Text")),
+        Format::Json => (name, "JSON"),
+        Format::Hex => (name, t("16진수", "Hex")),
+        Format::Integer => (name, t("정수", "Integer")),
+        Format::Registry => (name, t("스키마 레지스트리", "Schema registry")),
+    })
+}

@@ -1,0 +1,96 @@
+//! The dialog that saves records as a file.
+
+use crate::browser::clock::Turns;
+use crate::browser::records::Search;
+use crate::browser::schemas;
+use crate::model::format::counted;
+use crate::model::records::query::{Query, Start};
+use crate::model::records::scan::Limit;
+use crate::model::records::{Row, export};
+use crate::prelude::*;
+
+/// The file is made in memory.
+const EXPORT: Limit = Limit { rows: 100_000, bytes: 64 << 20 };
+
+#[derive(PartialEq, Properties)]
+pub(super) struct ExportProps {
+    pub chosen: Vec<Rc<Row>>,
+    pub shown: Rc<Vec<Rc<Row>>>,
+    pub on_close: Callback<()>,
+}
+
+#[component]
+pub(super) fn Export(ExportProps { chosen, shown, on_close }: &ExportProps) -> Html {
+    let route = use_route();
+    let task = use_task();
+    let which = use_state(|| if chosen.is_empty() { "shown" } else { "chosen" }.to_owned());
+    let kind = use_state(|| "jsonl".to_owned());
+    let report = use_state(|| Ok(String::new()));
+
+    let (on_page, by_hand) = (counted(shown.len(), "레코드", "record"), counted(chosen.len(), "레코드", "record"));
+    let mut choices = vec![("shown", t!("이 페이지의 {on_page}", "This page: {on_page}"))];
+    choices.extend((!chosen.is_empty()).then(|| ("chosen", t!("선택한 {by_hand}", "Chosen: {by_hand}"))));
+    if Query::of(&route).is_ok_and(|query| query.start != Start::Live) {
+        let (rows, bytes) = (format::count(EXPORT.rows as i64), format::bytes(EXPORT.bytes as i64));
+        choices.push(("all", t!("모든 페이지 (최대 {rows}개, {bytes})", "All pages (up to {rows}, or {bytes})")));
+    }
+    let rows = match which.as_str() {
+        "all" => None,
+        "chosen" => Some(chosen.clone()),
+        _ => Some(shown.to_vec()),
+    };
+    let (is_csv, on_report) = (*kind == "csv", setter(&report));
+    let on_submit = Callback::from(move |()| {
+        let (route, rows, on_report) = (route.with("at", ""), rows.clone(), on_report.clone());
+        task.start(async move { on_report.emit(save(&route, rows, is_csv, &on_report.reform(Ok)).await) });
+    });
+    let hint = match is_csv {
+        true => t(
+            "화면에 보이는 대로 저장합니다. 수식처럼 보이는 텍스트 앞에는 '를 붙입니다.",
+            "As the page shows them. Text that a spreadsheet would run gets a ' in front.",
+        ),
+        false => t(
+            "모든 바이트를 그대로 저장합니다. 텍스트가 아니면 Base64로 적습니다.",
+            "Every byte is kept. Bytes that are no text are written in Base64.",
+        ),
+    };
+    let body = vec![
+        Field::of(t("범위", "Which records"), &which).select(&choices),
+        Field::of(t("파일 형식", "File format"), &kind).hint(hint).select(&[("jsonl", "JSON lines"), ("csv", "CSV")]),
+        html! { <div role="status">{ report.as_ref().map_or_else(problem, text) }</div> },
+        el("div", "row end", [submit("button go", t("저장", "Save"), true)]),
+    ];
+    html! { <Dialog title={t("레코드 내보내기", "Export records")} {on_close}>{ form("stack", on_submit, body) }</Dialog> }
+}
+
+/// Without `rows` it reads all that the address asks for. The result says what the file holds.
+async fn save(route: &Route, rows: Option<Vec<Rc<Row>>>, is_csv: bool, on_progress: &Callback<String>) -> Outcome<String> {
+    let query = Query::of(route)?;
+    let (rows, gaps) = match rows {
+        Some(rows) => (rows, Vec::new()),
+        None => read_all(query.clone(), on_progress).await?,
+    };
+    let (mut file, reading, mut turns) = (export::Export::new(is_csv), schemas::reading(query.formats), Turns::new());
+    for row in &rows {
+        file.add(&query.topic, row, &reading);
+        turns.share().await;
+    }
+    let (extension, media_type, text) = file.finish();
+    files::save(&format!("{}.{extension}", query.topic), media_type, text.as_bytes());
+    let (records, gaps) = (counted(rows.len(), "레코드", "record"), gaps.join(" "));
+    Ok(t!("{records}를 저장했습니다. {gaps}", "Saved {records}. {gaps}"))
+}
+
+/// The records, and a sentence for each place where some are missing.
+async fn read_all(query: Query, on_progress: &Callback<String>) -> Outcome<(Vec<Rc<Row>>, Vec<String>)> {
+    let mut search = Search::begin(query, EXPORT).await?;
+    while search.advance().await? {
+        search.scan.merge();
+        let (read, offsets) = search.scan.progress();
+        let (read, offsets) = (format::count(read), format::count(offsets));
+        on_progress.emit(t!("offset {offsets}개 중 {read}개를 읽었습니다…", "Read {read} of {offsets} offsets…"));
+    }
+    let limit = t!("한도에 닿아 나머지는 빠져 있습니다.", "The limit was reached, so the rest is missing.");
+    search.gaps.extend(search.scan.next_page().map(|_| limit));
+    Ok((search.scan.rows(), search.gaps))
+}

@@ -1,0 +1,179 @@
+//! The dialogs that write records: a new one, or those that were read, byte for byte.
+
+use ottla_log::record::Record;
+
+use crate::browser::records::produce;
+use crate::model::cluster::Topic;
+use crate::model::format::counted;
+use crate::model::records::Row;
+use crate::model::records::draft::{Draft, Encoding, Typed, partition_of, producer_command};
+use crate::prelude::*;
+use crate::views::topics::topic_route;
+
+/// The records that the last dialog has written.
+#[derive(Clone, PartialEq)]
+pub(super) struct Written {
+    topic: String,
+    count: usize,
+    /// The partition and the first offset of the last batch.
+    place: (i32, i64),
+}
+
+impl Written {
+    pub(super) fn view(&self) -> Html {
+        let (records, (partition, offset)) = (counted(self.count, "레코드", "record"), self.place);
+        let route = topic_route(&self.topic).with("partition", partition.to_string()).with("offset", offset.to_string());
+        let place = match self.count {
+            1 => link(&route, text(format!("{} · P{partition} · {offset}", self.topic))),
+            _ => link(&topic_route(&self.topic), text(&self.topic)),
+        };
+        all([badge(Tone::Good, t!("{records}를 썼습니다:", "Wrote {records}:")), words(" "), place])
+    }
+}
+
+/// Where a record goes if its key does not decide.
+#[derive(Clone, Copy)]
+enum Placing {
+    /// Records without a key take the partition of their row.
+    ByKey,
+    AsInRow,
+}
+
+async fn write(topic: String, mut rows: Vec<Row>, placing: Placing, on_written: Callback<Written>) -> Outcome<()> {
+    let described = kafka::topic(&topic).await?;
+    let partitions = described.partitions.len().max(1) as i32;
+    for Row { partition, record } in &mut rows {
+        match placing {
+            Placing::ByKey => *partition = partition_of(record, partitions, *partition),
+            Placing::AsInRow if *partition < partitions => {}
+            Placing::AsInRow => {
+                let sentence = t!("{topic}에는 파티션 {partition}번이 없습니다.", "{topic} has no partition {partition}.");
+                return Err(Problem::Invalid(sentence));
+            }
+        }
+    }
+    let place = produce(&described, &rows).await?;
+    on_written.emit(Written { topic, count: rows.len(), place });
+    Ok(())
+}
+
+/// The command, and a note if it does less than the button.
+fn in_a_terminal(topic: &str, records: &[&Record], placing: Placing) -> (Command, Html) {
+    let (command, is_whole) = producer_command(topic, records);
+    let note = match (is_whole, placing) {
+        (true, Placing::ByKey) => return (command, Html::default()),
+        (true, Placing::AsInRow) => t("아래 명령은 파티션을 고르지 못합니다.", "The command below cannot choose the partition."),
+        (false, _) => t(
+            "아래 명령은 텍스트를 한 줄씩 읽으므로, 이 레코드는 담지 않았습니다.",
+            "The command below reads lines of text, and is shown without the records.",
+        ),
+    };
+    (command, muted(note))
+}
+
+#[derive(PartialEq, Properties)]
+pub(super) struct ProduceProps {
+    pub topic: Rc<Topic>,
+    pub on_written: Callback<Written>,
+    pub on_close: Callback<()>,
+}
+
+#[component]
+pub(super) fn Produce(ProduceProps { topic, on_written, on_close }: &ProduceProps) -> Html {
+    let draft = use_state(Draft::default);
+    let chosen = use_state(String::new);
+    let record = draft.record().ok();
+    let (partition, placing) = match chosen.parse() {
+        Ok(partition) => (partition, Placing::AsInRow),
+        Err(_) => (clock::now_ms() as i32, Placing::ByKey),
+    };
+    let (command, note) = in_a_terminal(&topic.name, &[&record.clone().unwrap_or_default()], placing);
+    let rows = Vec::from_iter(record.map(|record| Row { partition, record }));
+
+    let partitions = topic.partitions.iter().map(|it| (it.index.to_string(), format!("P{}", it.index)));
+    let partitions: Vec<_> = [(String::new(), t!("키에 따라", "By the key"))].into_iter().chain(partitions).collect();
+    let add_header = edit(&draft, |draft, ()| draft.headers.push(Default::default()));
+    let fields = all([
+        typed(t("키", "Key"), &draft.key, 0, edit(&draft, |draft, key| draft.key = key)),
+        typed(t("값", "Value"), &draft.value, 4, edit(&draft, |draft, value| draft.value = value)),
+        (0..draft.headers.len()).map(|at| header(&draft, at)).collect(),
+        el("div", "row", [small(t("헤더 추가", "Add a header"), add_header)]),
+        Field::of(t("파티션", "Partition"), &chosen).select(&partitions),
+        note,
+    ]);
+    let (name, on_written) = (topic.name.clone(), on_written.clone());
+    html! {
+        <Change title={t("레코드 쓰기", "Produce a record")} verb={t("보내기", "Send")} {command} ready={!rows.is_empty()} {on_close}
+            run={action(move || write(name.clone(), rows.clone(), placing, on_written.clone()))}>{ fields }</Change>
+    }
+}
+
+/// A field of so many rows, or of one line, and the choice of its encoding. Typing ends null.
+fn typed(label: &str, typed: &Typed, rows: usize, on_change: Callback<Typed>) -> Html {
+    let (encoding, text) = (typed.encoding, typed.text.clone());
+    let on_text = on_change.reform(move |text| Typed {
+        encoding: if encoding == Encoding::Null { Encoding::Text } else { encoding },
+        text,
+    });
+    let on_encoding = on_change.reform(move |name: String| match name.as_str() {
+        "null" => Typed { encoding: Encoding::Null, text: String::new() },
+        "hex" => Typed { encoding: Encoding::Hex, text: text.clone() },
+        _ => Typed { encoding: Encoding::Text, text: text.clone() },
+    });
+    let (name, placeholder) = match encoding {
+        Encoding::Null => ("null", "null"),
+        Encoding::Hex => ("hex", t("빈 값 (0바이트)", "empty (0 bytes)")),
+        Encoding::Text => ("text", t("빈 값 (0바이트)", "empty (0 bytes)")),
+    };
+    let field = Field::new(label, &typed.text, on_text).placeholder(placeholder).error(typed.bytes().err());
+    let encodings = [("text", t("텍스트", "Text")), ("hex", t("16진수", "Hex")), ("null", "null")];
+    let choice = Field::new(t!("{label} 형식", "{label} as"), name, on_encoding).select(&encodings);
+    el("div", "typed", [if rows > 0 { field.area(rows) } else { field.text() }, choice])
+}
+
+fn header(draft: &UseStateHandle<Draft>, at: usize) -> Html {
+    let ((name, value), number) = (&draft.headers[at], at + 1);
+    let on_name = edit(draft, move |draft, name| draft.headers[at].0 = name);
+    let on_value = edit(draft, move |draft, value| draft.headers[at].1 = value);
+    let parts = [
+        Field::new(t!("헤더 {number}", "Header {number}"), name, on_name).placeholder(t("이름", "name")).text(),
+        typed(&t!("값 {number}", "Value {number}"), value, 0, on_value),
+        small(t("빼기", "Remove"), edit(draft, move |draft, ()| _ = draft.headers.remove(at))),
+    ];
+    el("div", "header", parts)
+}
+
+#[derive(PartialEq, Properties)]
+pub(super) struct ResendProps {
+    pub topic: Rc<Topic>,
+    /// By partition and offset.
+    pub rows: Vec<Rc<Row>>,
+    pub on_written: Callback<Written>,
+    pub on_close: Callback<()>,
+}
+
+#[component]
+pub(super) fn Resend(ResendProps { topic, rows, on_written, on_close }: &ResendProps) -> Html {
+    let target = use_state(|| topic.name.clone());
+    let keeps_partition = use_state(|| false);
+    let placing = if *keeps_partition { Placing::AsInRow } else { Placing::ByKey };
+    let name = target.trim().to_owned();
+    let (command, note) = in_a_terminal(&name, &rows.iter().map(|row| &row.record).collect::<Vec<_>>(), placing);
+    let hint = t(
+        "키, 값, 헤더는 바이트 그대로 보내고, 타임스탬프는 지금 시각이 됩니다.",
+        "Keys, values and headers keep every byte. The timestamp becomes the present.",
+    );
+    let keep = t("키와 상관없이 같은 번호의 파티션으로", "To the partition of the same number, whatever the key");
+    let fields = all([
+        Field::of(t("보낼 토픽", "To the topic"), &target).required().hint(hint).text(),
+        checkbox(keep, *keeps_partition, setter(&keeps_partition)),
+        note,
+    ]);
+    let (records, rows, on_written) = (counted(rows.len(), "레코드", "record"), rows.clone(), on_written.clone());
+    let run = action(move || write(name.clone(), rows.iter().map(|row| Row::clone(row)).collect(), placing, on_written.clone()));
+    html! {
+        <Change title={t!("{records} 다시 보내기", "Resend {records}")} verb={t("보내기", "Send")} {command} {run} {on_close}>
+            { fields }
+        </Change>
+    }
+}

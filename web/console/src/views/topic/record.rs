@@ -1,0 +1,86 @@
+//! One record: on a line of the table, and in full.
+
+use ottla_log::record::Header;
+
+use crate::browser::window;
+use crate::model::records::Row;
+use crate::model::records::content::{Content, Format, Reading, Side, hex, hex_dump, indented};
+use crate::model::visible::cut;
+use crate::prelude::*;
+use crate::views::topics::topic_route;
+
+/// More than the widest cell shows.
+const BRIEF_BYTES: usize = 400;
+/// A narrower screen has room for eight bytes on a line of a dump.
+const WIDE_PX: f64 = 700.0;
+
+/// Marks in a frame are ours, so no text can be taken for null or for bytes.
+pub(super) fn brief(content: &Content<'_>) -> Html {
+    marked(content, BRIEF_BYTES)
+}
+
+fn marked(content: &Content<'_>, bytes_max: usize) -> Html {
+    let mark = |label| el("span", "mark", [words(label)]);
+    let rest = |length| when(length > bytes_max, || muted("…"));
+    match (content, content.text()) {
+        (Content::Bytes([], _), _) | (_, Some("")) => mark(t("빈 값", "empty")),
+        (Content::Bytes(bytes, _), _) => {
+            all([mark("hex"), words(" "), words(&hex(&bytes[..bytes.len().min(bytes_max / 3)])), rest(3 * bytes.len())])
+        }
+        (_, Some(own)) => all([text(cut(own, bytes_max)), rest(own.len())]),
+        (_, None) => null(),
+    }
+}
+
+pub(super) fn dialog(topic: &str, row: &Row, reading: &Reading, on_resend: Callback<()>, on_close: Callback<()>) -> Html {
+    let (partition, offset) = row.place();
+    let address = topic_route(topic).with("partition", partition.to_string()).with("offset", offset.to_string());
+    let time = all([words(&clock::local_exact(row.record.timestamp)), muted(&format!(" · {}", row.record.timestamp))]);
+    let seek = html! { <span onclick={on_close.reform(|_| ())}>{ link(&address, words(t("여기부터 읽기", "Read from here"))) }</span> };
+    let body = all([
+        facts(vec![(t("시각", "Time"), time)]),
+        side(t("키", "Key"), row, reading, Side::Key),
+        side(t("값", "Value"), row, reading, Side::Value),
+        when(!row.record.headers.is_empty(), || section(t("헤더", "Headers"), headers(&row.record.headers))),
+        el("div", "row end pager", [seek, button(t("다시 보내기", "Resend"), on_resend)]),
+    ]);
+    html! { <Dialog title={t!("파티션 {partition} · offset {offset}", "Partition {partition} · offset {offset}")} {on_close}>{ body }</Dialog> }
+}
+
+fn side(title: &str, row: &Row, reading: &Reading, side: Side) -> Html {
+    let content = reading.content(&row.record, side);
+    let length = side.of(&row.record).map_or(0, |bytes| bytes.len());
+    let mut notes = Vec::from_iter((length > 0).then(|| format::bytes(length as i64)));
+    let body = match (&content, content.text()) {
+        _ if length == 0 => el("p", "", [brief(&content)]),
+        (Content::Bytes(bytes, reason), _) => {
+            notes.extend(reason.clone());
+            let is_wide = window().inner_width().ok().and_then(|width| width.as_f64()) > Some(WIDE_PX);
+            let (dump, dumped) = hex_dump(bytes, if is_wide { 16 } else { 8 });
+            let dumped = (dumped < length).then(|| format::bytes(dumped as i64));
+            notes.extend(dumped.map(|dumped| t!("앞의 {dumped}만 보입니다.", "Only the first {dumped} are shown.")));
+            el("div", "dump", [block(dump)])
+        }
+        (_, own) => {
+            let (own, format) = (own.unwrap_or_default(), reading.format(side));
+            if let Content::Decoded(id, _) = &content {
+                notes.push(t!("스키마 {id}", "schema {id}"));
+            }
+            if let Some(error) = (format == Format::Json).then(|| Json::parse(own).err()).flatten() {
+                notes.push(t!("JSON이 아닙니다: {error}", "This is no JSON: {error}"));
+            }
+            block(indented(own).filter(|_| format != Format::Text).as_deref().unwrap_or(own))
+        }
+    };
+    let head = el("div", "row", [el("h3", "", [words(title)]), el("span", "muted", [text(notes.join(" · "))])]);
+    el("div", "side", [head, body])
+}
+
+fn headers(headers: &[Header]) -> Html {
+    Table::new(t("헤더", "Headers"), &Rc::new(headers.to_vec()))
+        .column(t("이름", "Name"), |header| brief(&Content::guess(Some(&header.key))))
+        .medium()
+        .column(t("값", "Value"), |header| marked(&Content::guess(header.value.as_ref()), usize::MAX))
+        .class("mono")
+        .view()
+}

@@ -1,0 +1,287 @@
+//! A page of records, a search that goes through the topic, or its tail.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+
+use super::controls::Controls;
+use super::export::Export;
+use super::produce::{Resend, Written};
+use super::record::{self, brief};
+use crate::browser::records::Search;
+use crate::browser::schemas;
+use crate::browser::task::Task;
+use crate::model::cluster::Topic;
+use crate::model::records::Row;
+use crate::model::records::content::{Reading, Side};
+use crate::model::records::query::{Query, Start, write_page};
+use crate::model::records::scan::{Limit, Rows};
+use crate::prelude::*;
+use crate::ui::field::bare_checkbox;
+use crate::ui::hooks::loading;
+
+const PAGE: Limit = Limit { rows: 100, bytes: 32 << 20 };
+/// A tail keeps its newest records, and counts the others.
+const TAIL: Limit = Limit { rows: 1_000, bytes: 32 << 20 };
+/// Of what a tail takes in at once.
+const TAIL_ROUND: Limit = Limit { rows: 20_000, bytes: 32 << 20 };
+/// A search pauses after fetching so much, until it is told to go on.
+const SEARCH_BYTES: i64 = 256 << 20;
+/// The pause of a tail that has found nothing, and the least time between two pictures.
+const REDRAW_MS: u32 = 250;
+
+#[derive(PartialEq, Properties)]
+pub(super) struct RecordsProps {
+    pub topic: Rc<Topic>,
+    /// The page is read again when this changes.
+    pub written: Option<Written>,
+    pub on_written: Callback<Written>,
+}
+
+/// One reading of the topic, which the page's buttons pause and resume.
+struct Browsing {
+    query: Query,
+    task: Task,
+    redraw: UseForceUpdateHandle,
+    /// The search, while it is paused.
+    paused: RefCell<Option<Search>>,
+    is_pausing: Cell<bool>,
+    shown: RefCell<Shown>,
+}
+
+#[derive(Default)]
+struct Shown {
+    rows: Rc<Vec<Rc<Row>>>,
+    /// Offsets read and in all, and bytes read; `None` before the first answer.
+    progress: Option<(i64, i64, i64)>,
+    gaps: Vec<String>,
+    /// When the page is complete: where the next begins, or why it has failed.
+    end: Option<Outcome<Option<String>>>,
+    tail: Rows,
+    dropped: usize,
+}
+
+#[derive(Clone, PartialEq)]
+enum Open {
+    Nothing,
+    Record(Rc<Row>),
+    Resend(Vec<Rc<Row>>),
+    Export,
+}
+
+type Chosen = BTreeMap<(i32, i64), Rc<Row>>;
+
+#[component]
+pub(super) fn Records(RecordsProps { topic, written, on_written }: &RecordsProps) -> Html {
+    let route = use_route();
+    let (task, redraw) = (use_task(), use_force_update());
+    let searches = use_state(|| 0);
+    let chosen = use_state(Chosen::new);
+    let open = use_state(|| Open::Nothing);
+    // For each page that was reached from another, that other.
+    let previous = use_mut_ref(BTreeMap::<String, Route>::new);
+    let written = written.clone().filter(|_| route.get("from") != "live");
+    let browsing = use_memo((route.clone(), *searches, written), |(route, ..)| {
+        task.stop();
+        Query::of(route).map(|query| Browsing::start(query, task, redraw))
+    });
+
+    let controls = html! { <Controls {topic} on_search={set(&searches, *searches + 1)}/> };
+    let browsing = match &*browsing {
+        Ok(browsing) => browsing,
+        Err(failed) => return all([controls, problem(failed)]),
+    };
+    let (shown, reading) = (browsing.shown.borrow(), schemas::reading(browsing.query.formats));
+    let chosen_rows: Vec<_> = chosen.values().cloned().collect();
+    let on_close = set(&open, Open::Nothing);
+    let dialog = match &*open {
+        Open::Nothing => Html::default(),
+        Open::Record(row) => record::dialog(&topic.name, row, &reading, set(&open, Open::Resend(vec![row.clone()])), on_close),
+        Open::Resend(rows) => html! { <Resend {topic} rows={rows.clone()} {on_written} {on_close}/> },
+        Open::Export => html! { <Export chosen={chosen_rows.clone()} shown={&shown.rows} {on_close}/> },
+    };
+    let actions = [
+        when(!chosen.is_empty(), || {
+            let count = format::count(chosen.len() as i64);
+            let resend = small(t!("선택한 {count}개 다시 보내기", "Resend {count} chosen"), set(&open, Open::Resend(chosen_rows)));
+            all([resend, small(t("선택 해제", "Choose none"), set(&chosen, Chosen::new()))])
+        }),
+        when(!shown.rows.is_empty(), || {
+            let rows = Rc::clone(&shown.rows);
+            let choose_all = edit(&chosen, move |chosen, ()| chosen.extend(rows.iter().map(|row| (row.place(), row.clone()))));
+            all([small(t("모두 선택", "Choose all"), choose_all), small(t("내보내기", "Export"), set(&open, Open::Export))])
+        }),
+    ];
+    let next = shown.end.as_ref().and_then(|end| end.as_ref().ok()?.as_ref()).map(|next| route.with("at", next));
+    previous.borrow_mut().extend(next.as_ref().map(|next| (next.to_string(), route.clone())));
+    let pager = pager(&route, previous.borrow().get(&route.to_string()), next.as_ref());
+    all([
+        controls,
+        el("div", "scan", [browsing.status(&shown), el("div", "row", actions)]),
+        shown.gaps.iter().map(|gap| el("p", "gap-note", [badge(Tone::Warn, gap)])).collect(),
+        table(&shown.rows, reading, &chosen, setter(&open).reform(Open::Record)).empty(browsing.nothing(&shown)).view(),
+        pager,
+        dialog,
+    ])
+}
+
+fn table(rows: &Rc<Vec<Rc<Row>>>, reading: Reading, chosen: &UseStateHandle<Chosen>, on_open: Callback<Rc<Row>>) -> Table<Rc<Row>> {
+    let chosen = chosen.clone();
+    let place = |row: &Row| format!("P{} · {}", row.partition, row.record.offset);
+    Table::new(t("레코드", "Records"), rows)
+        .column(t("선택", "Choose"), move |row| {
+            let own = Rc::clone(row);
+            let toggle = edit(&chosen, move |chosen, is_on| {
+                _ = if is_on { chosen.insert(own.place(), own.clone()) } else { chosen.remove(&own.place()) };
+            });
+            bare_checkbox(Some(place(row)), chosen.contains_key(&row.place()), toggle)
+        })
+        .class("choice")
+        .column(t("시각", "Time"), |row| words(&clock::local_exact(row.record.timestamp)))
+        .class("time")
+        .minor()
+        .column("Offset", move |row| words(&place(row)))
+        .class("place")
+        .column(t("키", "Key"), move |row| brief(&reading.content(&row.record, Side::Key)))
+        .class("key")
+        .column(t("값", "Value"), move |row| {
+            let own = Rc::clone(row);
+            let value = brief(&reading.content(&row.record, Side::Value));
+            html! { <button type="button" aria-haspopup="dialog" onclick={on_open.reform(move |_| own.clone())}>{ value }</button> }
+        })
+        .class("value")
+}
+
+fn pager(route: &Route, previous: Option<&Route>, next: Option<&Route>) -> Html {
+    let first = (!route.get("at").is_empty()).then(|| route.with("at", ""));
+    let links = [
+        (first.as_ref(), t("첫 페이지", "First page")),
+        (previous.filter(|previous| Some(*previous) != first.as_ref()), t("이전 페이지", "Previous page")),
+        (next, t("다음 페이지", "Next page")),
+    ];
+    el("div", "row end pager", links.map(|(route, label)| route.map(|route| link(route, words(label))).unwrap_or_default()))
+}
+
+impl Browsing {
+    fn start(query: Query, task: Task, redraw: UseForceUpdateHandle) -> Rc<Self> {
+        let (paused, is_pausing, shown) = Default::default();
+        let browsing = Rc::new(Self { query, task, redraw, paused, is_pausing, shown });
+        browsing.resume();
+        browsing
+    }
+
+    fn is_live(&self) -> bool {
+        self.query.start == Start::Live
+    }
+
+    fn resume(self: &Rc<Self>) {
+        let (this, paused) = (Rc::clone(self), self.paused.take());
+        self.is_pausing.set(false);
+        self.task.start(async move {
+            this.redraw.force_update();
+            if let Err(problem) = this.read(paused).await {
+                this.shown.borrow_mut().end = Some(Err(problem));
+            }
+            this.redraw.force_update();
+        });
+    }
+
+    /// Until the page is complete, or the search is paused.
+    async fn read(&self, paused: Option<Search>) -> Outcome<()> {
+        let mut search = match paused {
+            Some(search) => search,
+            None => Search::begin(self.query.clone(), if self.is_live() { TAIL_ROUND } else { PAGE }).await?,
+        };
+        let pause_at = if self.is_live() { i64::MAX } else { search.bytes + SEARCH_BYTES };
+        let mut drawn_ms = if self.is_live() { 0 } else { clock::now_ms() };
+        while search.bytes < pause_at && !self.is_pausing.get() {
+            let bytes_before = search.bytes;
+            if !search.advance().await? {
+                self.shown.borrow_mut().end = Some(Ok(search.scan.next_page().map(|next| write_page(&next))));
+                self.show(&search);
+                return Ok(());
+            }
+            self.take_from(&mut search);
+            if clock::now_ms() - drawn_ms >= REDRAW_MS.into() {
+                self.show(&search);
+                drawn_ms = clock::now_ms();
+            }
+            if self.is_live() && search.bytes == bytes_before {
+                clock::sleep(REDRAW_MS).await;
+            }
+        }
+        self.show(&search);
+        self.paused.replace(Some(search));
+        Ok(())
+    }
+
+    fn take_from(&self, search: &mut Search) {
+        if !self.is_live() {
+            return search.scan.merge();
+        }
+        let mut shown = self.shown.borrow_mut();
+        for row in search.scan.drain() {
+            shown.tail.push_back(row);
+            while shown.tail.pop_excess(TAIL).is_some() {
+                shown.dropped += 1;
+            }
+        }
+    }
+
+    fn show(&self, search: &Search) {
+        let mut shown = self.shown.borrow_mut();
+        let (read, offsets) = search.scan.progress();
+        shown.rows = Rc::new(if self.is_live() { shown.tail.last_first() } else { search.scan.rows() });
+        shown.progress = Some((read, offsets, search.bytes));
+        shown.gaps.clone_from(&search.gaps);
+        if search.is_failing() {
+            shown.gaps.push(t!("읽지 못한 파티션을 다시 시도하는 중입니다.", "A partition does not answer, and is tried again."));
+        }
+        drop(shown);
+        self.redraw.force_update();
+    }
+
+    /// How far it has come, and the button that pauses or resumes it.
+    fn status(self: &Rc<Self>, shown: &Shown) -> Html {
+        let records = format::counted(shown.rows.len(), "레코드", "record");
+        let (read, offsets, bytes) = match (&shown.end, shown.progress) {
+            (Some(Err(failed)), _) => return problem(failed),
+            (_, None) => return loading(),
+            (Some(Ok(_)), _) if self.query.filter.is_none() => return el("div", "row", [el("b", "", [words(&records)])]),
+            (_, Some(progress)) => progress,
+        };
+        let this = Rc::clone(self);
+        let button = match (&shown.end, self.paused.borrow().is_some()) {
+            (Some(_), _) => Html::default(),
+            (None, true) => small(t("계속", "Go on"), Callback::from(move |()| this.resume())),
+            (None, false) => small(t("일시 정지", "Pause"), Callback::from(move |()| this.is_pausing.set(true))),
+        };
+        let detail = if self.is_live() {
+            let dropped = format::count(shown.dropped as i64);
+            when(shown.dropped > 0, || muted(&t!("그 전의 {dropped}개는 목록에서 뺐습니다", "{dropped} older ones are no longer listed")))
+        } else {
+            let label = t("진행률", "Progress");
+            let bar = html! { <progress aria-label={label} value={read.to_string()} max={offsets.max(1).to_string()}/> };
+            let (read, offsets, bytes) = (format::count(read), format::count(offsets), format::bytes(bytes));
+            let sentence = t!("offset {offsets}개 중 {read}개를 찾아봤습니다 · {bytes}", "Searched {read} of {offsets} offsets · {bytes}");
+            all([when(shown.end.is_none(), || bar), muted(&sentence)])
+        };
+        el("div", "row", [el("b", "", [words(&records)]), button, detail])
+    }
+
+    /// In the place of the table while it has no rows.
+    fn nothing(&self, shown: &Shown) -> Html {
+        let query = &self.query;
+        match &shown.end {
+            None if self.is_live() && shown.progress.is_some() => empty(t("새 레코드를 기다립니다.", "Waiting for new records."), None),
+            None | Some(Err(_)) => Html::default(),
+            Some(Ok(_)) if query.filter.is_some() => empty(t("맞는 레코드가 없습니다.", "No record matches."), None),
+            Some(Ok(_)) if query.page.is_some() || matches!(query.start, Start::Offset(_) | Start::Time(_)) => {
+                empty(t("이 위치부터는 레코드가 없습니다.", "There are no records from here on."), None)
+            }
+            Some(Ok(_)) => {
+                let producer = Command::tool("kafka-console-producer.sh").option("--topic", &query.topic);
+                when(shown.gaps.is_empty(), || empty(t("아직 레코드가 없습니다.", "There are no records yet."), Some(producer)))
+            }
+        }
+    }
+}
