@@ -210,7 +210,9 @@ export const gate = {
   async "a topic is created, written to, changed and deleted by keyboard"(visitor, cluster) {
     await visitor.open("topics");
     await visitor.press("Create topic");
-    await visitor.page.keyboard.type("made.here\t2");
+    await visitor.page.keyboard.type("made.here");
+    await visitor.page.keyboard.press("Tab");
+    await visitor.page.keyboard.type("2");
     assert.match(await visitor.command(), /^kafka-topics.sh .* --create --topic made.here --partitions 2/);
     await visitor.page.keyboard.press("Enter");
     await visitor.sees("There are no records yet.");
