@@ -1,7 +1,7 @@
 """Cuts Pretendard into three fonts, each loaded when the page first shows one of its letters.
 
 ottla-sans has the first screen, ottla-more all other texts of the page and its lessons, and
-ottla-lessons the syllables that visitors bring.
+ottla-lessons the syllables that visitors bring. A fourth, ottla-console, has the console's texts.
 
     python www/subset.py FOLDER   (npm's pretendard, dist/public/variable; needs fonttools and brotli)
 
@@ -21,6 +21,7 @@ HERE = Path(__file__).parent / "fonts"
 SENTENCES = HERE.parent.parent / "web" / "src"
 LESSONS = HERE.parent / "lessons"
 ENGINE = HERE.parent.parent / "core" / "playground" / "src"
+CONSOLE = [HERE.parent.parent / "web" / "console" / "src", HERE.parent.parent / "core" / "lag" / "src"]
 # The sentences of the first screen, by their keys.
 FIRST = re.compile(
     r"Text::(?:Chapter\w+|Setup\w*|Starting\w*|About|Alive|AwaitedHint|Cluster|CopyLink|Crumb|Dare|GetIt|Groups"
@@ -44,6 +45,8 @@ def main() -> None:
         cut(font, first, HERE / "ottla-sans.woff2")
         cut(font, own - first, HERE / "ottla-more.woff2")
         cut(font, usual() - own, HERE / "ottla-lessons.woff2")
+        console = set(map(chr, range(0x20, 0x7F))).union("↑↓", *(letters(folder, "*.rs") for folder in CONSOLE))
+        cut(font, console, HERE.parent / "console" / "ottla-console.woff2")
 
 
 def letters(folder: Path, pattern: str) -> set[str]:

@@ -90,7 +90,8 @@ async function seedTyped(cluster) {
 
 /** @param {Cluster} cluster */
 export async function seed(cluster) {
-  await Promise.all([cluster.tool("kafka-topics --create --topic odd --partitions 1"), cluster.tool("kafka-topics --create --topic clicks --partitions 4")]);
+  await cluster.tool("kafka-topics --create --topic odd --partitions 1");
+  await cluster.tool("kafka-topics --create --topic clicks --partitions 4 --config retention.ms=-1");
   const began = Date.UTC(2026, 0, 1);
   const click = (/** @type {number} */ id) => ({
     partition: id % 4,
@@ -215,7 +216,7 @@ export const gate = {
     await visitor.page.keyboard.type("2");
     assert.match(await visitor.command(), /^kafka-topics.sh .* --create --topic made.here --partitions 2/);
     await visitor.page.keyboard.press("Enter");
-    await visitor.sees("There are no records yet.");
+    await visitor.sees("There are no records here.");
 
     await visitor.field("From").selectOption("live");
     await visitor.sees("Waiting for new records.");

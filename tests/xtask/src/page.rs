@@ -30,6 +30,8 @@ const CONSOLE_BYTES_MAX: u64 = 600_000;
 /// The console's program for Avro and Protobuf, which it loads when a record needs it. It is compiled
 /// alone, or its features of `ottla-schema` would come into the other programs.
 const FORMATS: &str = "formats";
+/// The fonts are for records in Hangul, on a system that has no font for them.
+const CONSOLE_LATER: [&str; 2] = [FORMATS, "fonts/"];
 
 /// What a build is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -345,7 +347,7 @@ fn weigh(document: Document) -> Outcome<u64> {
         let is_of = |names: &[&str]| names.iter().any(|of| name.starts_with(of));
         let (is_beside, is_later) = match document {
             Document::Playground => (is_of(&BESIDE), is_of(&LATER)),
-            Document::Console => (!is_of(&[FORMATS]), is_of(&[FORMATS])),
+            Document::Console => (!is_of(&CONSOLE_LATER), is_of(&CONSOLE_LATER)),
         };
         let when = match (is_beside, is_later) {
             (_, true) => "later",

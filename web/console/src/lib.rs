@@ -7,8 +7,8 @@
 //! | `ui` | the components that all views share |
 //! | `views`, `app` | one page for each address, and the frame around them |
 
-#![allow(dead_code, unused_imports)]
-
+#[doc(hidden)]
+pub mod fuzz;
 // Only the browser's build calls the model.
 #[cfg_attr(not(target_arch = "wasm32"), allow(dead_code))]
 mod model;

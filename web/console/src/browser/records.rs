@@ -1,6 +1,8 @@
 //! Fetches for a [`Scan`], and sends records. The page gets its turn every few milliseconds.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::slice;
 
 use futures_util::future::join_all;
 use ottla_log::record::Record;
@@ -13,7 +15,7 @@ use ottla_protocol::messages::{FetchRequest, FetchResponse, ProduceRequest};
 use super::clock::{self, Turns};
 use super::kafka::{self, EARLIEST, LATEST, To};
 use super::schemas;
-use crate::model::cluster::Topic;
+use crate::model::cluster::{Partition, Topic};
 use crate::model::format;
 use crate::model::problem::{Acl, Outcome, Problem, check};
 use crate::model::records::Row;
@@ -28,7 +30,7 @@ use crate::model::words::t;
 const FETCH_BYTES_MAX: i32 = 8 << 20;
 /// A page goes on without a partition that has failed so often in a row. A tail keeps trying.
 const ATTEMPTS: u32 = 5;
-const RETRY_MS: u32 = 500;
+const RETRY_MS: u32 = 300;
 /// The gaps that are named. Further ones of a damaged log would say nothing new.
 const GAPS_MAX: usize = 10;
 
@@ -49,49 +51,21 @@ pub(crate) struct Search {
 impl Search {
     pub(crate) async fn begin(query: Query, limit: Limit) -> Outcome<Self> {
         schemas::forget_failures();
-        let mut topic = kafka::topic(&query.topic).await?;
-        topic.partitions.retain(|partition| query.partition.is_none_or(|only| only == partition.index));
-        if let (Some(only), []) = (query.partition, &topic.partitions[..]) {
-            return Err(Problem::Invalid(t!("파티션 {only}번은 없습니다.", "There is no partition {only}.")));
-        }
-        let time = if let Start::Time(ms) = query.start { ms } else { LATEST };
-        // The high watermark is asked for first, so only an open transaction can end below it.
-        let asked = [(EARLIEST, false), (time, false), (LATEST, query.is_committed)];
-        let topics = std::slice::from_ref(&topic);
-        let offsets =
-            join_all(asked.map(|(at, is_committed)| kafka::isolated_offsets(topics, at, is_committed))).await;
-        let (mut ranges, mut silent, mut is_held) = (Vec::new(), Vec::new(), false);
-        for partition in &topic.partitions {
-            let key = (topic.name.clone(), partition.index);
-            if let [Some(&start), Some(&other), Some(&end)] = [0, 1, 2].map(|at| offsets[at].get(&key)) {
-                is_held |= time == LATEST && end < other;
-                ranges.push((partition.index, query.range(partition.index, start.min(end)..end, other)));
-            } else {
-                silent.push(partition.index.to_string());
+        let mut bounds = Bounds::of(&query).await?;
+        // A new topic, a new leader or a new ACL reaches the brokers one by one.
+        for _ in 1..ATTEMPTS {
+            if bounds.silent.iter().any(|partition| bounds.topic.leader_of(*partition) >= 0) {
+                clock::sleep(RETRY_MS).await;
+                bounds = Bounds::of(&query).await?;
             }
         }
-        let mut gaps = Vec::new();
-        if !silent.is_empty() {
-            let silent = silent.join(", ");
-            gaps.push(t!(
-                "leader가 응답하지 않아 파티션 {silent}의 레코드는 빠져 있습니다.",
-                "No leader answers for partition {silent}, whose records are missing here."
-            ));
-        }
-        if is_held && query.page.is_none() {
-            gaps.push(t!(
-                "열린 트랜잭션이 있어 그 뒤의 레코드는 아직 보이지 않습니다. 커밋되지 않은 레코드를 포함하면 볼 수 있습니다.",
-                "An open transaction hides the newest records. Include uncommitted records to see them."
-            ));
-        }
-        let (scan, reading) = (Scan::new(ranges, query.order(), limit), schemas::reading(query.formats));
         Ok(Self {
-            scan,
+            gaps: bounds.gaps(),
+            scan: Scan::new(bounds.ranges, query.order(), limit),
             bytes: 0,
-            gaps,
-            reading,
+            reading: schemas::reading(query.formats),
             query,
-            topic,
+            topic: bounds.topic,
             failures: BTreeMap::new(),
             turns: Turns::new(),
         })
@@ -151,6 +125,8 @@ impl Search {
         }
         if response.throttle_time_ms > 0 {
             clock::sleep(response.throttle_time_ms.unsigned_abs()).await;
+        } else if is_at_end && self.query.start != Start::Live {
+            clock::sleep(RETRY_MS).await;
         }
         failed
     }
@@ -160,7 +136,7 @@ impl Search {
         let partition = data.partition_index;
         let Some(reader) = self.scan.reader(partition) else { return Ok(()) };
         if is_at_end && self.query.start != Start::Live {
-            reader.pass_all();
+            reader.found_nothing();
         }
         let mut stuck = None;
         for step in Fetched::new(data, from) {
@@ -198,7 +174,7 @@ impl Search {
             return Err(problem);
         }
         if matches!(problem, Problem::Kafka(ErrorCode::OffsetOutOfRange, _)) {
-            let starts = kafka::offsets(std::slice::from_ref(&self.topic), EARLIEST).await;
+            let starts = kafka::offsets(slice::from_ref(&self.topic), EARLIEST).await;
             let start = starts.get(&(self.topic.name.clone(), partition));
             if start.zip(self.scan.reader(partition)).is_some_and(|(start, reader)| reader.begin_at(*start)) {
                 return Ok(());
@@ -216,6 +192,59 @@ impl Search {
             note(&mut self.gaps, gap);
         }
         Ok(())
+    }
+}
+
+/// The offsets of each partition that a query has to read.
+struct Bounds {
+    topic: Topic,
+    ranges: Vec<(i32, Range<i64>)>,
+    /// The partitions whose leader has not told them.
+    silent: Vec<i32>,
+    has_open_transaction: bool,
+}
+
+impl Bounds {
+    async fn of(query: &Query) -> Outcome<Self> {
+        let mut topic = kafka::topic(&query.topic).await?;
+        topic.partitions.retain(|partition| query.partition.is_none_or(|only| only == partition.index));
+        if let (Some(only), []) = (query.partition, &topic.partitions[..]) {
+            return Err(Problem::Invalid(t!("파티션 {only}번은 없습니다.", "There is no partition {only}.")));
+        }
+        let time = if let Start::Time(ms) = query.start { ms } else { LATEST };
+        // The high watermark is asked for before the end, so only an open transaction ends below it.
+        let asked = [(EARLIEST, false), (time, false), (LATEST, query.is_committed)];
+        let ask = |(at, is_committed)| kafka::isolated_offsets(slice::from_ref(&topic), at, is_committed);
+        let offsets = join_all(asked.map(ask)).await;
+        let mut bounds = Self { topic, ranges: Vec::new(), silent: Vec::new(), has_open_transaction: false };
+        for Partition { index, .. } in &bounds.topic.partitions {
+            let key = (query.topic.clone(), *index);
+            if let [Some(&start), Some(&at_time), Some(&end)] = [0, 1, 2].map(|at| offsets[at].get(&key)) {
+                bounds.has_open_transaction |=
+                    query.start == Start::Newest && query.page.is_none() && end < at_time;
+                bounds.ranges.push((*index, query.range(*index, start.min(end)..end, at_time)));
+            } else {
+                bounds.silent.push(*index);
+            }
+        }
+        Ok(bounds)
+    }
+
+    fn gaps(&self) -> Vec<String> {
+        let silent = self.silent.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
+        let silence = (!silent.is_empty()).then(|| {
+            t!(
+                "leader가 응답하지 않아 파티션 {silent}의 레코드는 빠져 있습니다.",
+                "No leader answers for partition {silent}, whose records are missing here."
+            )
+        });
+        let transaction = self.has_open_transaction.then(|| {
+            t!(
+                "열린 트랜잭션 때문에 최신 레코드가 아직 보이지 않습니다. 커밋되지 않은 레코드를 포함하면 볼 수 있습니다.",
+                "An open transaction hides the newest records. Include uncommitted records to see them."
+            )
+        });
+        silence.into_iter().chain(transaction).collect()
     }
 }
 

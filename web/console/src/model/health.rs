@@ -8,8 +8,8 @@ use super::cluster::{Cluster, Partition};
 
 /// A disk with less of its space left is nearly full.
 const FREE_PERCENT_MIN: i64 = 10;
-/// Ten minutes of samples, at one in five seconds.
-const SAMPLES_MAX: usize = 120;
+/// How far back a plot reaches.
+const HISTORY_MS: i64 = 10 * 60_000;
 
 /// A log directory of a broker.
 #[derive(Clone, Debug, PartialEq)]
@@ -87,7 +87,7 @@ impl Samples {
     pub(crate) fn push(&mut self, at_ms: i64, value: f64) {
         if self.0.back().is_none_or(|(last, _)| *last < at_ms) {
             self.0.push_back((at_ms, value));
-            self.0.drain(..self.0.len().saturating_sub(SAMPLES_MAX));
+            self.0.retain(|(taken_ms, _)| at_ms - taken_ms < HISTORY_MS);
         }
     }
 
@@ -130,8 +130,8 @@ mod tests {
         throughput.sample(1_000, ends(&[(0, 10), (2, 500)]));
         throughput.sample(3_000, ends(&[(0, 30), (1, 9_000), (2, 0)]));
         assert_eq!(throughput.rates.points(), [(3_000, 10.0)]);
-        (4..400).for_each(|second| throughput.sample(second * 1_000, ends(&[])));
-        assert_eq!(throughput.rates.points().len(), SAMPLES_MAX);
+        (4..1_000).for_each(|second| throughput.sample(second * 1_000, ends(&[])));
+        assert_eq!(throughput.rates.points().len(), 600);
     }
 
     #[test]

@@ -103,7 +103,11 @@ fn Labelled(field: &Field) -> Html {
     let select = use_node_ref();
     // A list that the visitor has used ignores `selected`.
     let (chosen, node) = (field.value.clone(), select.clone());
-    use_effect(move || node.cast::<HtmlSelectElement>().iter().for_each(|list| list.set_value(&chosen)));
+    use_effect(move || {
+        if let Some(list) = node.cast::<HtmlSelectElement>().filter(|list| list.value() != chosen) {
+            list.set_value(&chosen);
+        }
+    });
 
     let (id, note_id) = (AttrValue::from(id.to_string()), AttrValue::from(format!("{id}-note")));
     let (value, placeholder, required) = (field.value.clone(), field.placeholder.clone(), field.is_required);

@@ -95,10 +95,6 @@ impl<T: 'static> Load<T> {
         self.0.problem.borrow().clone()
     }
 
-    pub(crate) fn reload(&self) {
-        self.0.run();
-    }
-
     /// The last picture stays below a problem that may pass.
     pub(crate) fn show(&self, view: impl FnOnce(&Rc<T>) -> Html) -> Html {
         self.0.framed(self.value().as_ref().map(view))

@@ -1,7 +1,5 @@
 //! Values over time, as lines.
 
-use std::fmt::Write as _;
-
 use yew::prelude::*;
 
 use super::layout::{el, muted, words};
@@ -39,14 +37,15 @@ fn draw(label: &str, unit: &str, series: &[Series]) -> Html {
         let last = series.points.last().map(|(_, value)| words(&format!("{} {unit}", measured(*value))));
         let last = last.unwrap_or_else(|| muted(t("측정 중…", "Measuring…")));
         legend.push(el("span", class, [text(&series.name), el("b", "", [last])]));
-        let mut data = String::new();
-        for (at, value) in &series.points {
-            let x = ((at - start) as f64 / (end - start) as f64 * SIDE) as i32;
-            let y = (SIDE - value / top * SIDE) as i32;
-            // A line without length lets a single sample show.
-            _ = if data.is_empty() { write!(data, "M{x} {y}h0") } else { write!(data, "L{x} {y}") };
-        }
-        lines.push(html! { <path {class} d={data}/> });
+        let places = series.points.iter().map(|(at, value)| {
+            let x = (at - start) as f64 / (end - start) as f64 * SIDE;
+            format!("{} {}", x as i32, (SIDE - value / top * SIDE) as i32)
+        });
+        let places: Vec<_> = places.collect();
+        // A thick line without length is a dot, which the stretching leaves round.
+        lines.extend(places.last().map(|last| {
+            html! { <g {class}><path d={format!("M{}", places.join("L"))}/><path class="dot" d={format!("M{last}h0")}/></g> }
+        }));
     }
     let span = |label: &str| el("span", "", [words(label)]);
     let time = |ms| span(clock::local(ms).rsplit(' ').next().unwrap_or_default());

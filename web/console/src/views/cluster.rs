@@ -42,7 +42,11 @@ pub(super) fn ClusterPage() -> Html {
             el("div", "grid-2", [throughput, lag_plot(overview.as_deref())]),
             groups.problem().as_ref().map(problem).unwrap_or_default(),
             section(t("브로커", "Brokers"), brokers(cluster)),
-            el("div", "grid-2", [section(t("디스크", "Disks"), storage.show(|it| disks(it))), quorum::view(&quorum)]),
+            el(
+                "div",
+                "grid-2",
+                [section(t("디스크", "Disks"), storage.show(|it| disks(it))), quorum::view(&quorum)],
+            ),
         ])
     });
     page(t("클러스터", "Cluster"), None, Html::default(), body)
@@ -57,7 +61,8 @@ fn numbers(cluster: &Cluster, overview: Option<&Overview>) -> Html {
     ];
     if let Some(Overview { groups, .. }) = overview {
         numbers.push((t("그룹", "Groups"), link(&Route::to("groups"), count(groups.len()))));
-        let behind = groups.iter().filter_map(|group| Some((group.totallag.filter(|lag| *lag > 0)?, &group.group)));
+        let behind =
+            groups.iter().filter_map(|group| Some((group.totallag.filter(|lag| *lag > 0)?, &group.group)));
         numbers.extend(behind.max().map(|(lag, id)| {
             let lag = muted(&format!(" · lag {}", format::count(lag)));
             (t("가장 뒤처진 그룹", "Furthest behind"), all([link(&group_route(id), text(id)), lag]))
@@ -74,7 +79,11 @@ fn lag_plot(overview: Option<&Overview>) -> Html {
         }
         samples.points()
     });
-    plot(t("모든 그룹의 lag", "Lag of all groups"), t("레코드", "records"), &[Series { name: String::new(), points }])
+    plot(
+        t("모든 그룹의 lag", "Lag of all groups"),
+        t("레코드", "records"),
+        &[Series { name: String::new(), points }],
+    )
 }
 
 struct BrokerRow {
@@ -103,7 +112,9 @@ fn brokers(cluster: &Cluster) -> Html {
         format!("{}:{}{rack}", broker.host, broker.port)
     };
     Table::new(t("브로커", "Brokers"), &Rc::new(rows))
-        .column(t("브로커", "Broker"), |row: &BrokerRow| el("b", "", [words(&format!("broker {}", row.id))]))
+        .column(t("브로커", "Broker"), |row: &BrokerRow| {
+            el("b", "", [words(&format!("broker {}", row.id))])
+        })
         .medium()
         .column(t("상태", "State"), |row| match row.broker {
             Some(_) => badge(Tone::Good, t("실행 중", "Running")),
@@ -123,7 +134,10 @@ fn brokers(cluster: &Cluster) -> Html {
 fn disks(storage: &Storage) -> Html {
     Table::new(t("디스크", "Disks"), &Rc::new(storage.disks.clone()))
         .column(t("디렉터리", "Directory"), |disk| {
-            all([el("b", "", [words(&format!("broker {} ", disk.broker))]), el("span", "muted", [text(&disk.path)])])
+            all([
+                el("b", "", [words(&format!("broker {} ", disk.broker))]),
+                el("span", "muted", [text(&disk.path)]),
+            ])
         })
         .bytes(t("로그", "Logs"), |disk| (!disk.is_offline).then_some(disk.log_bytes))
         .narrow()

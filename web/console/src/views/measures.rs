@@ -24,7 +24,8 @@ pub(super) fn use_storage() -> Load<Storage> {
     use_load((), STORAGE_EVERY_MS, |()| async {
         let brokers = kafka::brokers().await?;
         let request = || DescribeLogDirsRequest { topics: None };
-        let responses = join_all(brokers.iter().map(|id| kafka::ask(To::Broker(*id), (1, 4), request()))).await;
+        let responses =
+            join_all(brokers.iter().map(|id| kafka::ask(To::Broker(*id), (1, 4), request()))).await;
         let (mut storage, mut failure) = (Storage::default(), Ok(()));
         for (broker, response) in brokers.into_iter().zip(responses) {
             match response {

@@ -50,10 +50,14 @@ pub(super) fn TopicPage() -> Html {
             tabs(&route, "tab", &names),
             html! { <div class="written" role="status">{ written.as_ref().map(Written::view) }</div> },
             open,
-            when(*is_producing, || html! { <Produce {topic} {on_written} on_close={set(&is_producing, false)}/> }),
+            when(
+                *is_producing,
+                || html! { <Produce {topic} {on_written} on_close={set(&is_producing, false)}/> },
+            ),
         ])
     });
-    let produce = when(topic.value().is_some(), || primary(t("레코드 쓰기", "Produce"), set(&is_producing, true)));
+    let produce =
+        when(topic.value().is_some(), || primary(t("레코드 쓰기", "Produce"), set(&is_producing, true)));
     let title = if name.is_empty() { t("토픽", "Topic") } else { &name };
     page(title, Some((Route::to("topics"), t("토픽 목록", "All topics"))), produce, body)
 }
@@ -75,8 +79,10 @@ fn Partitions(TopicProps { topic }: &TopicProps) -> Html {
     });
     let offsets = offsets.value().unwrap_or_default();
     let rows = topic.partitions.iter().map(|partition| {
-        let [start, end] = offsets.each_ref().map(|it| it.get(&(topic.name.clone(), partition.index)).copied());
-        let bytes = storage.as_ref().and_then(|storage| storage.partition_bytes(&topic.name, partition.index));
+        let [start, end] =
+            offsets.each_ref().map(|it| it.get(&(topic.name.clone(), partition.index)).copied());
+        let bytes =
+            storage.as_ref().and_then(|storage| storage.partition_bytes(&topic.name, partition.index));
         PartitionRow { partition: partition.clone(), start, end, bytes }
     });
     let records = topic_route(&topic.name);
@@ -99,9 +105,9 @@ fn Partitions(TopicProps { topic }: &TopicProps) -> Html {
 
 fn replicas(partition: &Partition) -> Html {
     let replica = |id: &i32| match (*id == partition.leader, partition.in_sync.contains(id)) {
-        (true, _) => el("b", "replica leader", [words(&format!("{id} leader"))]),
+        (true, _) => el("b", "replica leader", [words(&format!("{id} · leader"))]),
         (_, true) => el("span", "replica", [words(&id.to_string())]),
-        _ => el("span", "replica behind", [words(&t!("{id} ISR 밖", "{id} out of sync"))]),
+        _ => el("span", "replica behind", [words(&t!("{id} · ISR 밖", "{id} · out of sync"))]),
     };
     let offline = when(partition.is_offline(), || badge(Tone::Bad, t("leader 없음", "No leader")));
     el("div", "row", partition.replicas.iter().map(replica).chain([offline]).collect::<Vec<_>>())
@@ -114,7 +120,8 @@ fn Groups(TopicProps { topic }: &TopicProps) -> Html {
         let rows = groups.iter().filter_map(|group| {
             let own = group.topics.iter().find(|own| own.topic == topic.name)?;
             // The group's reason is that of its worst partition, which may be of another topic.
-            let reason = group.worst.as_ref().filter(|worst| worst.topic == topic.name).map(|_| cause(&group.cause));
+            let reason =
+                group.worst.as_ref().filter(|worst| worst.topic == topic.name).map(|_| cause(&group.cause));
             Some((group.group.clone(), own.clone(), reason.unwrap_or_default()))
         });
         let consumer = Command::tool("kafka-console-consumer.sh").option("--topic", &topic.name);

@@ -44,16 +44,27 @@ pub(super) fn TopicsPage() -> Html {
     let body = cluster.show(|cluster| {
         let rows = rows(cluster, has_internal, storage.value().as_deref(), groups.value().as_deref());
         let denial = storage.problem().filter(|problem| matches!(problem, Problem::Denied(_)));
-        let denial = denial.map(|denial| muted(&t!("크기를 알 수 없습니다. {denial}", "Sizes are unknown. {denial}")));
+        let denial =
+            denial.map(|denial| muted(&t!("크기를 알 수 없습니다. {denial}", "Sizes are unknown. {denial}")));
         let internal = checkbox(t("내부 토픽(_) 포함", "Include internal topics (_)"), has_internal, toggle);
         table(rows).tools(all([internal, denial.unwrap_or_default()])).view()
     });
     let dialog = when(*is_creating, || html! { <Create on_close={set(&is_creating, false)}/> });
-    page(t("토픽", "Topics"), None, primary(t("토픽 만들기", "Create topic"), set(&is_creating, true)), all([body, dialog]))
+    page(
+        t("토픽", "Topics"),
+        None,
+        primary(t("토픽 만들기", "Create topic"), set(&is_creating, true)),
+        all([body, dialog]),
+    )
 }
 
 /// Topics with a fault come first.
-fn rows(cluster: &Cluster, has_internal: bool, storage: Option<&Storage>, overview: Option<&Overview>) -> Vec<TopicRow> {
+fn rows(
+    cluster: &Cluster,
+    has_internal: bool,
+    storage: Option<&Storage>,
+    overview: Option<&Overview>,
+) -> Vec<TopicRow> {
     let mut readers = BTreeMap::<&str, Vec<_>>::new();
     for group in overview.iter().flat_map(|overview| &overview.groups) {
         for topic in &group.topics {
@@ -88,7 +99,10 @@ pub(super) fn trouble(topic: &Topic) -> Option<(Tone, String)> {
 
 fn table(rows: Vec<TopicRow>) -> Table<TopicRow> {
     let none = match server().user {
-        Some(_) => t("토픽이 없거나, 토픽을 볼 Describe 권한(ACL)이 없습니다.", "There are no topics, or none on which you have the ACL Describe."),
+        Some(_) => t(
+            "토픽이 없거나, 토픽을 볼 Describe 권한(ACL)이 없습니다.",
+            "There are no topics, or none on which you have the ACL Describe.",
+        ),
         None => t("아직 토픽이 없습니다.", "There are no topics yet."),
     };
     let example = NewTopic { name: "orders".into(), ..NewTopic::default() };

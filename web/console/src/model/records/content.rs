@@ -183,7 +183,8 @@ pub(crate) fn hex_dump(bytes: &[u8], width: usize) -> (String, usize) {
     // A byte takes up to five characters.
     let (mut dump, bytes) = (String::new(), &bytes[..bytes.len().min(SHOWN_BYTES_MAX / 8)]);
     for (line, bytes) in bytes.chunks(width).enumerate() {
-        let ascii: String = bytes.iter().map(|&byte| if byte.is_ascii_graphic() { byte.into() } else { '.' }).collect();
+        let ascii: String =
+            bytes.iter().map(|&byte| if byte.is_ascii_graphic() { byte.into() } else { '.' }).collect();
         _ = writeln!(dump, "{:04x}  {:digits$}  {ascii}", line * width, hex(bytes), digits = 3 * width - 1);
     }
     (dump, bytes.len())

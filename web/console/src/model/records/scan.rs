@@ -17,6 +17,8 @@ use super::{Row, weight};
 
 /// A partition's first fetch is small, as a topic may have a thousand. Each next one is doubled.
 const FETCH_BYTES: Range<i32> = 64 << 10..1 << 20;
+/// A new leader may not yet serve all that the old one had, so one empty answer proves no end.
+const EMPTY_FETCHES_MAX: u32 = 4;
 /// A window stops growing when its records weigh so much.
 const WINDOW_BYTES: usize = 8 << 20;
 
@@ -240,9 +242,12 @@ impl Reader {
         self.pass(record.offset.saturating_add(1))
     }
 
-    /// The log has nothing from the position on: compaction or a truncation has removed it.
-    pub(crate) fn pass_all(&mut self) {
-        self.pass(self.unread.end);
+    /// Notes a response that had room for records and brought none. If that happens again and
+    /// again, compaction or a truncation has removed all from the position on.
+    pub(crate) fn found_nothing(&mut self) {
+        if self.empty_fetches >= EMPTY_FETCHES_MAX {
+            self.pass(self.unread.end);
+        }
     }
 
     /// Retention has moved the start of the log. False if that does not explain a refused fetch.

@@ -97,7 +97,7 @@ fn read(scan: &mut Scan, logs: &[Log], filter: Option<&Filter>, rng: &mut Rng) {
             let data = logs[wanted.partition as usize].fetch(wanted.offset, rng.below(900) as usize);
             let reader = scan.reader(wanted.partition).unwrap();
             if data.records.is_empty() {
-                reader.pass_all();
+                reader.found_nothing();
             }
             Fetched::new(&data, wanted.offset).all(|step| match step {
                 Step::Passed(offset) => reader.pass(offset),
@@ -295,16 +295,12 @@ fn mutated_filters_addresses_and_batches_never_panic() {
         }
         bytes
     };
-    let record = record(Some(b"\0\0\0\0\x01[1]"), Some(br#"{"a":[1e400,"x"]}"#));
-    let fetched = log.fetch(0, 400);
+    let fetched = log.fetch(0, 400).records;
     for _ in 0..3_000 {
-        let query = mutated(b"in=field&q=value.a[0]>=1e9&offset=12&at=0-1.1-9&partition=1");
-        if let Ok(query) = Query::of(&Route::parse("topic", &String::from_utf8_lossy(&query))) {
-            query.filter.iter().for_each(|filter| _ = filter.matches(&record, &READING));
-            assert!(query.range(0, 3..5, -1).start >= 3);
-        }
-        let records = Bytes::from(mutated(fetched.records.bytes().unwrap())).into();
-        assert!(Fetched::new(&PartitionData { records, ..fetched.clone() }, 0).count() < 200);
+        crate::fuzz::search(&mutated(
+            b"in=field&q=value.a[0]>=1e9&offset=12&at=0-1.1-9\n{\"a\":[1e400,\"x\"]}",
+        ));
+        crate::fuzz::fetch(&mutated(fetched.bytes().unwrap()));
     }
 }
 

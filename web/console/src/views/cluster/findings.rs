@@ -72,8 +72,13 @@ pub(super) fn of_disks(storage: &Storage) -> Vec<Finding> {
     let findings = troubled.map(|disk| {
         let id = disk.broker;
         let (tone, sentence) = match disk.is_offline {
-            true => (Tone::Bad, t!("broker {id}의 디스크가 오프라인입니다", "A disk of broker {id} is offline")),
-            false => (Tone::Warn, t!("broker {id}의 디스크가 거의 찼습니다", "A disk of broker {id} is nearly full")),
+            true => {
+                (Tone::Bad, t!("broker {id}의 디스크가 오프라인입니다", "A disk of broker {id} is offline"))
+            }
+            false => (
+                Tone::Warn,
+                t!("broker {id}의 디스크가 거의 찼습니다", "A disk of broker {id} is nearly full"),
+            ),
         };
         Finding { tone, sentence, detail: disk.path.clone(), route: None }
     });
@@ -84,7 +89,12 @@ pub(super) fn of_groups(overview: &Overview) -> Vec<Finding> {
     let troubled = overview.groups.iter().filter(|group| group.status > Status::Ok).map(|group| {
         let (id, lag) = (&group.group, group.totallag.map_or_else(|| "?".to_owned(), format::count));
         let sentence = t!("그룹 {id} · lag {lag}", "Group {id} · lag {lag}");
-        Finding { tone: tone(group.status), sentence, detail: cause(&group.cause), route: Some(group_route(id)) }
+        Finding {
+            tone: tone(group.status),
+            sentence,
+            detail: cause(&group.cause),
+            route: Some(group_route(id)),
+        }
     });
     shortened(troubled.collect(), "groups")
 }

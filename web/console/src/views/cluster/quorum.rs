@@ -20,8 +20,10 @@ pub(super) struct Voter {
 
 /// Empty for a cluster on ZooKeeper.
 pub(super) async fn describe() -> Outcome<Vec<Voter>> {
-    let log = TopicData { topic_name: "__cluster_metadata".into(), partitions: vec![PartitionData::default()] };
-    let response = match kafka::ask(To::Controller, (1, 2), DescribeQuorumRequest { topics: vec![log] }).await {
+    let log =
+        TopicData { topic_name: "__cluster_metadata".into(), partitions: vec![PartitionData::default()] };
+    let response = match kafka::ask(To::Controller, (1, 2), DescribeQuorumRequest { topics: vec![log] }).await
+    {
         Err(Problem::Kafka(ErrorCode::UnsupportedVersion, _)) => return Ok(Vec::new()),
         response => response?,
     };
@@ -67,7 +69,10 @@ pub(super) fn view(quorum: &Load<Vec<Voter>>) -> Html {
                 _ => badge(Tone::Plain, "Follower"),
             })
             .number("Lag", |voter| voter.lag)
-            .empty(empty(t("이 클러스터는 KRaft 쿼럼을 알려 주지 않습니다.", "This cluster tells of no KRaft quorum."), None))
+            .empty(empty(
+                t("이 클러스터는 KRaft 쿼럼을 알려 주지 않습니다.", "This cluster tells of no KRaft quorum."),
+                None,
+            ))
             .view()
     });
     section(title, table)

@@ -16,6 +16,9 @@ pub(super) fn Controls(ControlsProps { topic, on_search }: &ControlsProps) -> Ht
     // Whatever is changed, the records begin on their first page.
     let route = use_route().with("at", "");
     let [wanted, offset, time] = [use_state(String::new), use_state(String::new), use_state(String::new)];
+    // A phone shows these three on demand.
+    let is_unfolded =
+        use_state(|| ["keys", "values", "isolation"].iter().any(|name| !route.get(name).is_empty()));
     let addressed = ["q", "offset", "time"].map(|name| route.get(name).to_owned());
     let states = [&wanted, &offset, &time].map(setter);
     use_effect_with(addressed, move |[q, offset, time]| {
@@ -23,7 +26,8 @@ pub(super) fn Controls(ControlsProps { topic, on_search }: &ControlsProps) -> Ht
         states.iter().zip([q.clone(), offset.clone(), time]).for_each(|(state, value)| state.emit(value));
     });
 
-    let from = ["offset", "time"].into_iter().find(|name| !route.get(name).is_empty()).unwrap_or(route.get("from"));
+    let from =
+        ["offset", "time"].into_iter().find(|name| !route.get(name).is_empty()).unwrap_or(route.get("from"));
     let typed_ms = clock::parse_local(&time).map(|ms| ms.max(0).to_string()).unwrap_or_default();
     let typed = route.with("q", &*wanted).with("offset", offset.trim()).with("time", typed_ms);
     let choice = |label, name: &'static str| {
@@ -31,7 +35,11 @@ pub(super) fn Controls(ControlsProps { topic, on_search }: &ControlsProps) -> Ht
         Field::new(label, route.get(name), Callback::from(move |value| typed.with(name, value).go()))
     };
     let unsought = typed.with("offset", "").with("time", "");
-    let start = Field::new(t("시작 위치", "From"), from, Callback::from(move |from| unsought.with("from", from).go()));
+    let start = Field::new(
+        t("시작 위치", "From"),
+        from,
+        Callback::from(move |from| unsought.with("from", from).go()),
+    );
     let place = match from {
         "offset" => Field::of("Offset", &offset).text(),
         "time" => Field::of(t("시각", "Time"), &time).time(),
@@ -40,7 +48,8 @@ pub(super) fn Controls(ControlsProps { topic, on_search }: &ControlsProps) -> Ht
     let partitions = topic.partitions.iter().map(|it| (it.index.to_string(), format!("P{}", it.index)));
     let partitions: Vec<_> = [(String::new(), t!("전체", "All"))].into_iter().chain(partitions).collect();
     let isolation = typed.clone();
-    let on_isolation = Callback::from(move |is_on| isolation.with("isolation", if is_on { "uncommitted" } else { "" }).go());
+    let on_isolation =
+        Callback::from(move |is_on| isolation.with("isolation", if is_on { "uncommitted" } else { "" }).go());
     let is_uncommitted = route.get("isolation") == "uncommitted";
 
     let search = [
@@ -49,15 +58,21 @@ pub(super) fn Controls(ControlsProps { topic, on_search }: &ControlsProps) -> Ht
         submit("button", t("찾기", "Search"), true),
     ];
     let options = [
-        start.select(&starts()),
-        place,
-        choice(t("파티션", "Partition"), "partition").select(&partitions),
         choice(t("키 형식", "Key format"), "keys").select(&formats()),
         choice(t("값 형식", "Value format"), "values").select(&formats()),
         checkbox(t("커밋되지 않은 레코드 포함", "Include uncommitted records"), is_uncommitted, on_isolation),
     ];
+    let more = small(t("형식 등 더 보기", "Formats and more"), set(&is_unfolded, true));
+    let options = [
+        start.select(&starts()),
+        place,
+        choice(t("파티션", "Partition"), "partition").select(&partitions),
+        el("div", if *is_unfolded { "more" } else { "more minor" }, options),
+        when(!*is_unfolded, || el("div", "unfold", [more])),
+    ];
     let on_search = on_search.clone();
-    let on_submit = Callback::from(move |()| if typed == Route::current() { on_search.emit(()) } else { typed.go() });
+    let on_submit =
+        Callback::from(move |()| if typed == Route::current() { on_search.emit(()) } else { typed.go() });
     form("controls", on_submit, vec![el("div", "search", search), el("div", "options", options)])
 }
 

@@ -27,12 +27,16 @@ pub(super) fn Export(ExportProps { chosen, shown, on_close }: &ExportProps) -> H
     let kind = use_state(|| "jsonl".to_owned());
     let report = use_state(|| Ok(String::new()));
 
-    let (on_page, by_hand) = (counted(shown.len(), "레코드", "record"), counted(chosen.len(), "레코드", "record"));
+    let (on_page, by_hand) =
+        (counted(shown.len(), "레코드", "record"), counted(chosen.len(), "레코드", "record"));
     let mut choices = vec![("shown", t!("이 페이지의 {on_page}", "This page: {on_page}"))];
     choices.extend((!chosen.is_empty()).then(|| ("chosen", t!("선택한 {by_hand}", "Chosen: {by_hand}"))));
     if Query::of(&route).is_ok_and(|query| query.start != Start::Live) {
         let (rows, bytes) = (format::count(EXPORT.rows as i64), format::bytes(EXPORT.bytes as i64));
-        choices.push(("all", t!("모든 페이지 (최대 {rows}개, {bytes})", "All pages (up to {rows}, or {bytes})")));
+        choices.push((
+            "all",
+            t!("모든 페이지 (최대 {rows}개, {bytes})", "All pages (up to {rows}, or {bytes})"),
+        ));
     }
     let rows = match which.as_str() {
         "all" => None,
@@ -56,7 +60,9 @@ pub(super) fn Export(ExportProps { chosen, shown, on_close }: &ExportProps) -> H
     };
     let body = vec![
         Field::of(t("범위", "Which records"), &which).select(&choices),
-        Field::of(t("파일 형식", "File format"), &kind).hint(hint).select(&[("jsonl", "JSON lines"), ("csv", "CSV")]),
+        Field::of(t("파일 형식", "File format"), &kind)
+            .hint(hint)
+            .select(&[("jsonl", "JSON lines"), ("csv", "CSV")]),
         html! { <div role="status">{ report.as_ref().map_or_else(problem, text) }</div> },
         el("div", "row end", [submit("button go", t("저장", "Save"), true)]),
     ];
@@ -64,13 +70,19 @@ pub(super) fn Export(ExportProps { chosen, shown, on_close }: &ExportProps) -> H
 }
 
 /// Without `rows` it reads all that the address asks for. The result says what the file holds.
-async fn save(route: &Route, rows: Option<Vec<Rc<Row>>>, is_csv: bool, on_progress: &Callback<String>) -> Outcome<String> {
+async fn save(
+    route: &Route,
+    rows: Option<Vec<Rc<Row>>>,
+    is_csv: bool,
+    on_progress: &Callback<String>,
+) -> Outcome<String> {
     let query = Query::of(route)?;
     let (rows, gaps) = match rows {
         Some(rows) => (rows, Vec::new()),
         None => read_all(query.clone(), on_progress).await?,
     };
-    let (mut file, reading, mut turns) = (export::Export::new(is_csv), schemas::reading(query.formats), Turns::new());
+    let (mut file, reading, mut turns) =
+        (export::Export::new(is_csv), schemas::reading(query.formats), Turns::new());
     for row in &rows {
         file.add(&query.topic, row, &reading);
         turns.share().await;
@@ -88,7 +100,8 @@ async fn read_all(query: Query, on_progress: &Callback<String>) -> Outcome<(Vec<
         search.scan.merge();
         let (read, offsets) = search.scan.progress();
         let (read, offsets) = (format::count(read), format::count(offsets));
-        on_progress.emit(t!("offset {offsets}개 중 {read}개를 읽었습니다…", "Read {read} of {offsets} offsets…"));
+        on_progress
+            .emit(t!("offset {offsets}개 중 {read}개를 읽었습니다…", "Read {read} of {offsets} offsets…"));
     }
     let limit = t!("한도에 닿아 나머지는 빠져 있습니다.", "The limit was reached, so the rest is missing.");
     search.gaps.extend(search.scan.next_page().map(|_| limit));

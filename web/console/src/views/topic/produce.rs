@@ -22,7 +22,9 @@ pub(super) struct Written {
 impl Written {
     pub(super) fn view(&self) -> Html {
         let (records, (partition, offset)) = (counted(self.count, "레코드", "record"), self.place);
-        let route = topic_route(&self.topic).with("partition", partition.to_string()).with("offset", offset.to_string());
+        let route = topic_route(&self.topic)
+            .with("partition", partition.to_string())
+            .with("offset", offset.to_string());
         let place = match self.count {
             1 => link(&route, text(format!("{} · P{partition} · {offset}", self.topic))),
             _ => link(&topic_route(&self.topic), text(&self.topic)),
@@ -39,7 +41,12 @@ enum Placing {
     AsInRow,
 }
 
-async fn write(topic: String, mut rows: Vec<Row>, placing: Placing, on_written: Callback<Written>) -> Outcome<()> {
+async fn write(
+    topic: String,
+    mut rows: Vec<Row>,
+    placing: Placing,
+    on_written: Callback<Written>,
+) -> Outcome<()> {
     let described = kafka::topic(&topic).await?;
     let partitions = described.partitions.len().max(1) as i32;
     for Row { partition, record } in &mut rows {
@@ -47,7 +54,10 @@ async fn write(topic: String, mut rows: Vec<Row>, placing: Placing, on_written: 
             Placing::ByKey => *partition = partition_of(record, partitions, *partition),
             Placing::AsInRow if *partition < partitions => {}
             Placing::AsInRow => {
-                let sentence = t!("{topic}에는 파티션 {partition}번이 없습니다.", "{topic} has no partition {partition}.");
+                let sentence = t!(
+                    "{topic}에는 파티션 {partition}번이 없습니다.",
+                    "{topic} has no partition {partition}."
+                );
                 return Err(Problem::Invalid(sentence));
             }
         }
@@ -62,7 +72,9 @@ fn in_a_terminal(topic: &str, records: &[&Record], placing: Placing) -> (Command
     let (command, is_whole) = producer_command(topic, records);
     let note = match (is_whole, placing) {
         (true, Placing::ByKey) => return (command, Html::default()),
-        (true, Placing::AsInRow) => t("아래 명령은 파티션을 고르지 못합니다.", "The command below cannot choose the partition."),
+        (true, Placing::AsInRow) => {
+            t("아래 명령은 파티션을 고르지 못합니다.", "The command below cannot choose the partition.")
+        }
         (false, _) => t(
             "아래 명령은 텍스트를 한 줄씩 읽으므로, 이 레코드는 담지 않았습니다.",
             "The command below reads lines of text, and is shown without the records.",
@@ -91,7 +103,8 @@ pub(super) fn Produce(ProduceProps { topic, on_written, on_close }: &ProduceProp
     let rows = Vec::from_iter(record.map(|record| Row { partition, record }));
 
     let partitions = topic.partitions.iter().map(|it| (it.index.to_string(), format!("P{}", it.index)));
-    let partitions: Vec<_> = [(String::new(), t!("키에 따라", "By the key"))].into_iter().chain(partitions).collect();
+    let partitions: Vec<_> =
+        [(String::new(), t!("키에 따라", "By the key"))].into_iter().chain(partitions).collect();
     let add_header = edit(&draft, |draft, ()| draft.headers.push(Default::default()));
     let fields = all([
         typed(t("키", "Key"), &draft.key, 0, edit(&draft, |draft, key| draft.key = key)),
@@ -136,7 +149,9 @@ fn header(draft: &UseStateHandle<Draft>, at: usize) -> Html {
     let on_name = edit(draft, move |draft, name| draft.headers[at].0 = name);
     let on_value = edit(draft, move |draft, value| draft.headers[at].1 = value);
     let parts = [
-        Field::new(t!("헤더 {number}", "Header {number}"), name, on_name).placeholder(t("이름", "name")).text(),
+        Field::new(t!("헤더 {number}", "Header {number}"), name, on_name)
+            .placeholder(t("이름", "name"))
+            .text(),
         typed(&t!("값 {number}", "Value {number}"), value, 0, on_value),
         small(t("빼기", "Remove"), edit(draft, move |draft, ()| _ = draft.headers.remove(at))),
     ];
@@ -158,19 +173,24 @@ pub(super) fn Resend(ResendProps { topic, rows, on_written, on_close }: &ResendP
     let keeps_partition = use_state(|| false);
     let placing = if *keeps_partition { Placing::AsInRow } else { Placing::ByKey };
     let name = target.trim().to_owned();
-    let (command, note) = in_a_terminal(&name, &rows.iter().map(|row| &row.record).collect::<Vec<_>>(), placing);
+    let (command, note) =
+        in_a_terminal(&name, &rows.iter().map(|row| &row.record).collect::<Vec<_>>(), placing);
     let hint = t(
         "키, 값, 헤더는 바이트 그대로 보내고, 타임스탬프는 지금 시각이 됩니다.",
         "Keys, values and headers keep every byte. The timestamp becomes the present.",
     );
-    let keep = t("키와 상관없이 같은 번호의 파티션으로", "To the partition of the same number, whatever the key");
+    let keep =
+        t("키와 상관없이 같은 번호의 파티션으로", "To the partition of the same number, whatever the key");
     let fields = all([
         Field::of(t("보낼 토픽", "To the topic"), &target).required().hint(hint).text(),
         checkbox(keep, *keeps_partition, setter(&keeps_partition)),
         note,
     ]);
-    let (records, rows, on_written) = (counted(rows.len(), "레코드", "record"), rows.clone(), on_written.clone());
-    let run = action(move || write(name.clone(), rows.iter().map(|row| Row::clone(row)).collect(), placing, on_written.clone()));
+    let (records, rows, on_written) =
+        (counted(rows.len(), "레코드", "record"), rows.clone(), on_written.clone());
+    let run = action(move || {
+        write(name.clone(), rows.iter().map(|row| Row::clone(row)).collect(), placing, on_written.clone())
+    });
     html! {
         <Change title={t!("{records} 다시 보내기", "Resend {records}")} verb={t("보내기", "Send")} {command} {run} {on_close}>
             { fields }

@@ -7,6 +7,7 @@ use crate::model::records::Row;
 use crate::model::records::content::{Content, Format, Reading, Side, hex, hex_dump, indented};
 use crate::model::visible::cut;
 use crate::prelude::*;
+use crate::views::dialogs::link_button;
 use crate::views::topics::topic_route;
 
 /// More than the widest cell shows.
@@ -24,25 +25,38 @@ fn marked(content: &Content<'_>, bytes_max: usize) -> Html {
     let rest = |length| when(length > bytes_max, || muted("…"));
     match (content, content.text()) {
         (Content::Bytes([], _), _) | (_, Some("")) => mark(t("빈 값", "empty")),
-        (Content::Bytes(bytes, _), _) => {
-            all([mark("hex"), words(" "), words(&hex(&bytes[..bytes.len().min(bytes_max / 3)])), rest(3 * bytes.len())])
-        }
+        (Content::Bytes(bytes, _), _) => all([
+            mark("hex"),
+            words(" "),
+            text(hex(&bytes[..bytes.len().min(bytes_max / 3)])),
+            rest(3 * bytes.len()),
+        ]),
         (_, Some(own)) => all([text(cut(own, bytes_max)), rest(own.len())]),
         (_, None) => null(),
     }
 }
 
-pub(super) fn dialog(topic: &str, row: &Row, reading: &Reading, on_resend: Callback<()>, on_close: Callback<()>) -> Html {
+pub(super) fn dialog(
+    topic: &str,
+    row: &Row,
+    reading: &Reading,
+    on_resend: Callback<()>,
+    on_close: Callback<()>,
+) -> Html {
     let (partition, offset) = row.place();
-    let address = topic_route(topic).with("partition", partition.to_string()).with("offset", offset.to_string());
-    let time = all([words(&clock::local_exact(row.record.timestamp)), muted(&format!(" · {}", row.record.timestamp))]);
-    let seek = html! { <span onclick={on_close.reform(|_| ())}>{ link(&address, words(t("여기부터 읽기", "Read from here"))) }</span> };
+    let address =
+        topic_route(topic).with("partition", partition.to_string()).with("offset", offset.to_string());
+    let time = all([
+        words(&clock::local_exact(row.record.timestamp)),
+        muted(&format!(" · {}", row.record.timestamp)),
+    ]);
+    let seek = html! { <span onclick={on_close.reform(|_| ())}>{ link_button("button", &address, t("여기부터 읽기", "Read from here")) }</span> };
     let body = all([
         facts(vec![(t("시각", "Time"), time)]),
         side(t("키", "Key"), row, reading, Side::Key),
         side(t("값", "Value"), row, reading, Side::Value),
         when(!row.record.headers.is_empty(), || section(t("헤더", "Headers"), headers(&row.record.headers))),
-        el("div", "row end pager", [seek, button(t("다시 보내기", "Resend"), on_resend)]),
+        el("div", "row end", [seek, button(t("다시 보내기", "Resend"), on_resend)]),
     ]);
     html! { <Dialog title={t!("파티션 {partition} · offset {offset}", "Partition {partition} · offset {offset}")} {on_close}>{ body }</Dialog> }
 }
@@ -58,7 +72,9 @@ fn side(title: &str, row: &Row, reading: &Reading, side: Side) -> Html {
             let is_wide = window().inner_width().ok().and_then(|width| width.as_f64()) > Some(WIDE_PX);
             let (dump, dumped) = hex_dump(bytes, if is_wide { 16 } else { 8 });
             let dumped = (dumped < length).then(|| format::bytes(dumped as i64));
-            notes.extend(dumped.map(|dumped| t!("앞의 {dumped}만 보입니다.", "Only the first {dumped} are shown.")));
+            notes.extend(
+                dumped.map(|dumped| t!("앞의 {dumped}만 보입니다.", "Only the first {dumped} are shown.")),
+            );
             el("div", "dump", [block(dump)])
         }
         (_, own) => {
@@ -72,7 +88,8 @@ fn side(title: &str, row: &Row, reading: &Reading, side: Side) -> Html {
             block(indented(own).filter(|_| format != Format::Text).as_deref().unwrap_or(own))
         }
     };
-    let head = el("div", "row", [el("h3", "", [words(title)]), el("span", "muted", [text(notes.join(" · "))])]);
+    let head =
+        el("div", "row", [el("h3", "", [words(title)]), el("span", "muted", [text(notes.join(" · "))])]);
     el("div", "side", [head, body])
 }
 

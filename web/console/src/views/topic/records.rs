@@ -18,6 +18,7 @@ use crate::model::records::scan::{Limit, Rows};
 use crate::prelude::*;
 use crate::ui::field::bare_checkbox;
 use crate::ui::hooks::loading;
+use crate::views::dialogs::{link_button, progress};
 
 const PAGE: Limit = Limit { rows: 100, bytes: 32 << 20 };
 /// A tail keeps its newest records, and counts the others.
@@ -95,36 +96,54 @@ pub(super) fn Records(RecordsProps { topic, written, on_written }: &RecordsProps
     let on_close = set(&open, Open::Nothing);
     let dialog = match &*open {
         Open::Nothing => Html::default(),
-        Open::Record(row) => record::dialog(&topic.name, row, &reading, set(&open, Open::Resend(vec![row.clone()])), on_close),
+        Open::Record(row) => {
+            record::dialog(&topic.name, row, &reading, set(&open, Open::Resend(vec![row.clone()])), on_close)
+        }
         Open::Resend(rows) => html! { <Resend {topic} rows={rows.clone()} {on_written} {on_close}/> },
         Open::Export => html! { <Export chosen={chosen_rows.clone()} shown={&shown.rows} {on_close}/> },
     };
     let actions = [
         when(!chosen.is_empty(), || {
             let count = format::count(chosen.len() as i64);
-            let resend = small(t!("선택한 {count}개 다시 보내기", "Resend {count} chosen"), set(&open, Open::Resend(chosen_rows)));
+            let resend = small(
+                t!("선택한 {count}개 다시 보내기", "Resend {count} chosen"),
+                set(&open, Open::Resend(chosen_rows)),
+            );
             all([resend, small(t("선택 해제", "Choose none"), set(&chosen, Chosen::new()))])
         }),
         when(!shown.rows.is_empty(), || {
             let rows = Rc::clone(&shown.rows);
-            let choose_all = edit(&chosen, move |chosen, ()| chosen.extend(rows.iter().map(|row| (row.place(), row.clone()))));
-            all([small(t("모두 선택", "Choose all"), choose_all), small(t("내보내기", "Export"), set(&open, Open::Export))])
+            let choose_all = edit(&chosen, move |chosen, ()| {
+                chosen.extend(rows.iter().map(|row| (row.place(), row.clone())));
+            });
+            all([
+                small(t("모두 선택", "Choose all"), choose_all),
+                small(t("내보내기", "Export"), set(&open, Open::Export)),
+            ])
         }),
     ];
-    let next = shown.end.as_ref().and_then(|end| end.as_ref().ok()?.as_ref()).map(|next| route.with("at", next));
+    let next =
+        shown.end.as_ref().and_then(|end| end.as_ref().ok()?.as_ref()).map(|next| route.with("at", next));
     previous.borrow_mut().extend(next.as_ref().map(|next| (next.to_string(), route.clone())));
     let pager = pager(&route, previous.borrow().get(&route.to_string()), next.as_ref());
     all([
         controls,
         el("div", "scan", [browsing.status(&shown), el("div", "row", actions)]),
         shown.gaps.iter().map(|gap| el("p", "gap-note", [badge(Tone::Warn, gap)])).collect(),
-        table(&shown.rows, reading, &chosen, setter(&open).reform(Open::Record)).empty(browsing.nothing(&shown)).view(),
+        table(&shown.rows, reading, &chosen, setter(&open).reform(Open::Record))
+            .empty(browsing.nothing(&shown))
+            .view(),
         pager,
         dialog,
     ])
 }
 
-fn table(rows: &Rc<Vec<Rc<Row>>>, reading: Reading, chosen: &UseStateHandle<Chosen>, on_open: Callback<Rc<Row>>) -> Table<Rc<Row>> {
+fn table(
+    rows: &Rc<Vec<Rc<Row>>>,
+    reading: Reading,
+    chosen: &UseStateHandle<Chosen>,
+    on_open: Callback<Rc<Row>>,
+) -> Table<Rc<Row>> {
     let chosen = chosen.clone();
     let place = |row: &Row| format!("P{} · {}", row.partition, row.record.offset);
     Table::new(t("레코드", "Records"), rows)
@@ -158,7 +177,12 @@ fn pager(route: &Route, previous: Option<&Route>, next: Option<&Route>) -> Html 
         (previous.filter(|previous| Some(*previous) != first.as_ref()), t("이전 페이지", "Previous page")),
         (next, t("다음 페이지", "Next page")),
     ];
-    el("div", "row end pager", links.map(|(route, label)| route.map(|route| link(route, words(label))).unwrap_or_default()))
+    el(
+        "div",
+        "row end pager",
+        links
+            .map(|(route, label)| route.map(|route| link_button("button", route, label)).unwrap_or_default()),
+    )
 }
 
 impl Browsing {
@@ -234,7 +258,10 @@ impl Browsing {
         shown.progress = Some((read, offsets, search.bytes));
         shown.gaps.clone_from(&search.gaps);
         if search.is_failing() {
-            shown.gaps.push(t!("읽지 못한 파티션을 다시 시도하는 중입니다.", "A partition does not answer, and is tried again."));
+            shown.gaps.push(t!(
+                "읽지 못한 파티션을 다시 시도하는 중입니다.",
+                "A partition does not answer, and is tried again."
+            ));
         }
         drop(shown);
         self.redraw.force_update();
@@ -246,23 +273,34 @@ impl Browsing {
         let (read, offsets, bytes) = match (&shown.end, shown.progress) {
             (Some(Err(failed)), _) => return problem(failed),
             (_, None) => return loading(),
-            (Some(Ok(_)), _) if self.query.filter.is_none() => return el("div", "row", [el("b", "", [words(&records)])]),
+            (Some(Ok(_)), _) if self.query.filter.is_none() => {
+                return el("div", "row", [el("b", "", [words(&records)])]);
+            }
             (_, Some(progress)) => progress,
         };
         let this = Rc::clone(self);
         let button = match (&shown.end, self.paused.borrow().is_some()) {
             (Some(_), _) => Html::default(),
             (None, true) => small(t("계속", "Go on"), Callback::from(move |()| this.resume())),
-            (None, false) => small(t("일시 정지", "Pause"), Callback::from(move |()| this.is_pausing.set(true))),
+            (None, false) => {
+                small(t("일시 정지", "Pause"), Callback::from(move |()| this.is_pausing.set(true)))
+            }
         };
         let detail = if self.is_live() {
             let dropped = format::count(shown.dropped as i64);
-            when(shown.dropped > 0, || muted(&t!("그 전의 {dropped}개는 목록에서 뺐습니다", "{dropped} older ones are no longer listed")))
+            when(shown.dropped > 0, || {
+                muted(&t!(
+                    "그 전의 {dropped}개는 목록에서 뺐습니다",
+                    "{dropped} older ones are no longer listed"
+                ))
+            })
         } else {
-            let label = t("진행률", "Progress");
-            let bar = html! { <progress aria-label={label} value={read.to_string()} max={offsets.max(1).to_string()}/> };
+            let bar = progress(t("진행률", "Progress"), read as f64 / offsets.max(1) as f64);
             let (read, offsets, bytes) = (format::count(read), format::count(offsets), format::bytes(bytes));
-            let sentence = t!("offset {offsets}개 중 {read}개를 찾아봤습니다 · {bytes}", "Searched {read} of {offsets} offsets · {bytes}");
+            let sentence = t!(
+                "offset {offsets}개 중 {read}개를 찾아봤습니다 · {bytes}",
+                "Searched {read} of {offsets} offsets · {bytes}"
+            );
             all([when(shown.end.is_none(), || bar), muted(&sentence)])
         };
         el("div", "row", [el("b", "", [words(&records)]), button, detail])
@@ -272,15 +310,23 @@ impl Browsing {
     fn nothing(&self, shown: &Shown) -> Html {
         let query = &self.query;
         match &shown.end {
-            None if self.is_live() && shown.progress.is_some() => empty(t("새 레코드를 기다립니다.", "Waiting for new records."), None),
+            None if self.is_live() && shown.progress.is_some() => {
+                empty(t("새 레코드를 기다립니다.", "Waiting for new records."), None)
+            }
             None | Some(Err(_)) => Html::default(),
-            Some(Ok(_)) if query.filter.is_some() => empty(t("맞는 레코드가 없습니다.", "No record matches."), None),
-            Some(Ok(_)) if query.page.is_some() || matches!(query.start, Start::Offset(_) | Start::Time(_)) => {
+            Some(Ok(_)) if query.filter.is_some() => {
+                empty(t("맞는 레코드가 없습니다.", "No record matches."), None)
+            }
+            Some(Ok(_))
+                if query.page.is_some() || matches!(query.start, Start::Offset(_) | Start::Time(_)) =>
+            {
                 empty(t("이 위치부터는 레코드가 없습니다.", "There are no records from here on."), None)
             }
             Some(Ok(_)) => {
                 let producer = Command::tool("kafka-console-producer.sh").option("--topic", &query.topic);
-                when(shown.gaps.is_empty(), || empty(t("아직 레코드가 없습니다.", "There are no records yet."), Some(producer)))
+                when(shown.gaps.is_empty(), || {
+                    empty(t("레코드가 없습니다.", "There are no records here."), Some(producer))
+                })
             }
         }
     }

@@ -41,7 +41,9 @@ pub(super) fn Settings(TopicProps { topic }: &TopicProps) -> Html {
     let on_edit = setter(&open);
     let table = settings.show(|settings| {
         Table::new(t("설정", "Settings"), settings)
-            .column(t("키", "Key"), |setting| el(if setting.is_own { "b" } else { "span" }, "", [text(&setting.key)]))
+            .column(t("키", "Key"), |setting| {
+                el(if setting.is_own { "b" } else { "span" }, "", [text(&setting.key)])
+            })
             .column(t("값", "Value"), |setting| {
                 let Some(value) = &setting.value else { return null() };
                 let meaning = in_words(&setting.key, value).map(|meaning| muted(&format!(" · {meaning}")));
@@ -77,7 +79,11 @@ pub(super) fn Settings(TopicProps { topic }: &TopicProps) -> Html {
 
 /// The topic's own come first.
 async fn describe(topic: String) -> Outcome<Vec<Setting>> {
-    let resource = DescribeConfigsResource { resource_type: TOPIC, resource_name: (&topic).into(), configuration_keys: None };
+    let resource = DescribeConfigsResource {
+        resource_type: TOPIC,
+        resource_name: (&topic).into(),
+        configuration_keys: None,
+    };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
     let result = kafka::sole(kafka::ask(To::Any, (1, 4), request).await?.results)?;
     check(result.error_code, result.error_message.as_ref(), || Acl::topic("DescribeConfigs", &topic))?;
@@ -85,7 +91,8 @@ async fn describe(topic: String) -> Outcome<Vec<Setting>> {
     for config in result.configs {
         let is_own = config.config_source == SET_ON_TOPIC;
         let at = settings.partition_point(|other| (!other.is_own, &*other.key) < (!is_own, &*config.name));
-        settings.insert(at, Setting { key: config.name.into(), value: config.value.map(String::from), is_own });
+        settings
+            .insert(at, Setting { key: config.name.into(), value: config.value.map(String::from), is_own });
     }
     Ok(settings)
 }
@@ -101,12 +108,15 @@ struct EditProps {
 fn Edit(EditProps { topic, setting, on_close }: &EditProps) -> Html {
     let typed = use_state(|| setting.value.clone().unwrap_or_default());
     let resets = use_state(|| false);
-    let (name, key, value) = (topic.name.clone(), setting.key.clone(), (!*resets).then(|| typed.trim().to_owned()));
+    let (name, key, value) =
+        (topic.name.clone(), setting.key.clone(), (!*resets).then(|| typed.trim().to_owned()));
     let command = alter_command(&name, &key, value.as_deref());
     let meaning = in_words(&key, typed.trim()).unwrap_or_default();
     let fields = all([
         when(!*resets, || Field::of(t("값", "Value"), &typed).hint(meaning).text()),
-        when(setting.is_own, || checkbox(t("기본값으로 되돌리기", "Go back to the default"), *resets, setter(&resets))),
+        when(setting.is_own, || {
+            checkbox(t("기본값으로 되돌리기", "Go back to the default"), *resets, setter(&resets))
+        }),
     ]);
     html! {
         <Change title={setting.key.clone()} verb={t("저장", "Save")} {command} {on_close}
@@ -117,7 +127,8 @@ fn Edit(EditProps { topic, setting, on_close }: &EditProps) -> Html {
 async fn alter(topic: String, key: String, value: Option<String>) -> Outcome<()> {
     let config_operation = if value.is_some() { SET } else { DELETE };
     let configs = vec![AlterableConfig { name: key.into(), config_operation, value: value.map(Into::into) }];
-    let resources = vec![AlterConfigsResource { resource_type: TOPIC, resource_name: (&topic).into(), configs }];
+    let resources =
+        vec![AlterConfigsResource { resource_type: TOPIC, resource_name: (&topic).into(), configs }];
     let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
     let result = kafka::sole(kafka::ask(To::Controller, (0, 1), request).await?.responses)?;
     check(result.error_code, result.error_message.as_ref(), || Acl::topic("AlterConfigs", &topic))
@@ -149,14 +160,18 @@ fn AddPartitions(AddPartitionsProps { topic, on_close }: &AddPartitionsProps) ->
 
 async fn add_partitions(topic: String, count: i32) -> Outcome<()> {
     let topics = vec![CreatePartitionsTopic { name: (&topic).into(), count, assignments: None }];
-    let request = CreatePartitionsRequest { topics, timeout_ms: kafka::CHANGE_TIMEOUT_MS, validate_only: false };
+    let request =
+        CreatePartitionsRequest { topics, timeout_ms: kafka::CHANGE_TIMEOUT_MS, validate_only: false };
     let result = kafka::sole(kafka::ask(To::Controller, (0, 3), request).await?.results)?;
     check(result.error_code, result.error_message.as_ref(), || Acl::topic("Alter", &topic))
 }
 
 fn deletion(name: &str, on_close: Callback<()>) -> Html {
     let command = topics_command("--delete", name);
-    let warning = t("토픽의 모든 레코드가 지워지고, 되돌릴 수 없습니다.", "All its records are deleted, and cannot be brought back.");
+    let warning = t(
+        "토픽의 모든 레코드가 지워지고, 되돌릴 수 없습니다.",
+        "All its records are deleted, and cannot be brought back.",
+    );
     let topic = name.to_owned();
     html! {
         <Change title={t("토픽 삭제", "Delete the topic")} verb={t("삭제", "Delete")} {command} typed={name.to_owned()}
