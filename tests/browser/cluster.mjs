@@ -2,7 +2,7 @@
 // Real servers for the tests of pages: three nodes and the parts, from OTTLA_BIN or
 // target/debug/ottla. OTTLA_TEST_KEEP=1 keeps their data and logs.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { openSync } from "node:fs";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -11,6 +11,7 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 import { DIST, HANGS, ROOT, resolved } from "./page.mjs";
 
 /** @typedef {import("node:child_process").ChildProcess} Process */
@@ -30,7 +31,8 @@ const PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 const LOGIN = `${PLAIN} username="admin" password="admin-secret"`;
 const CLIENT_LOGIN = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", `sasl.jaas.config=${LOGIN};`];
 const BROKER_LOGINS = [
-  "sasl.enabled.mechanisms=PLAIN",
+  "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512",
+  "listener.name.clients.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;",
   "sasl.mechanism.inter.broker.protocol=PLAIN",
   `listener.name.clients.plain.sasl.jaas.config=${LOGIN} user_admin="admin-secret" user_guest="guest-secret";`,
   "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -112,11 +114,11 @@ export class Cluster {
     [this.url, this.bootstrap] = [`http://${page}/`, brokers[0]];
     this.parts = Object.fromEntries(PARTS.map((part) => [part, `http://${address()}`]));
     const ways = PARTS.map((part) => `ottla.console.${part}.url=${this.parts[part]}`);
-    await this.#file("client", this.hasLogins ? CLIENT_LOGIN : []);
+    await this.file("client.properties", this.hasLogins ? CLIENT_LOGIN : []);
 
     this.nodes = await Promise.all(ids.map(async (id) => {
       const own = [`ottla.http.listeners=${id === 1 ? page : ""}`, `ottla.zookeeper.listeners=${address()}`, ...ways];
-      const file = await this.#file(`node-${id}`, [
+      const file = await this.file(`node-${id}.properties`, [
         `node.id=${id}`,
         "process.roles=broker,controller",
         `controller.quorum.voters=${ids.map((id) => `${id}@${controllers[id - 1]}`)}`,
@@ -145,8 +147,8 @@ export class Cluster {
     const isListed = async () => (await this.tool("kafka-broker-api-versions").catch(() => "")).split("(id: ").length > ids.length;
     await until("the brokers", isListed);
     if (isKafka) {
-      const file = await this.#file("console", [`listeners=http://${page}`, ...ways]);
-      this.#serve("console", OTTLA, ["console", "--bootstrap-server", this.bootstrap, file]);
+      const file = await this.file("console.properties", [`listeners=http://${page}`, ...ways]);
+      this.#serve("console", OTTLA, ["console", "--bootstrap-server", this.bootstrap, "--command-config", "client.properties", file]);
     }
     await until("the page", () => answers(this.url));
   }
@@ -161,7 +163,7 @@ export class Cluster {
       sql: ["ksql-server-start", ...client, `ksql.streams.state.dir=${join(this.place, "sql")}`, `ksql.schema.registry.url=${this.parts.registry}`],
       lake: ["lake", ...client, `warehouse=${join(this.place, "lake")}`, "commit.ms=500"],
     }[part];
-    const file = await this.#file(part, [`listeners=${this.parts[part]}`, ...settings]);
+    const file = await this.file(`${part}.properties`, [`listeners=${this.parts[part]}`, ...settings]);
     const started = this.#serve(part, OTTLA, [command, file]);
     await until(`the part ${part}`, async () => {
       assert.equal(started.exitCode, null, `the part ${part} has ended; OTTLA_TEST_KEEP=1 keeps its log`);
@@ -194,6 +196,14 @@ export class Cluster {
   }
 
   /**
+   * Runs a line that begins with one of Kafka's scripts, as a shell reads it.
+   * @param {string} line
+   */
+  shell(line) {
+    return promisify(execFile)("bash", ["-c", line.replace(/^(\S+)\.sh /, '"$0" $1 '), OTTLA], { cwd: this.place });
+  }
+
+  /**
    * @param {string[]} words
    * @param {string | Buffer} [input]
    */
@@ -206,12 +216,13 @@ export class Cluster {
   }
 
   /**
-   * kafkajs's client as `admin`, for records that no console tool writes.
+   * kafkajs's client, for records that no console tool writes.
+   * @param {{mechanism: string, username: string, password: string}} [login]
    * @returns {any}
    */
-  kafkajs() {
+  kafkajs(login = { mechanism: "plain", ...USERS.admin }) {
     const { Kafka, logLevel } = createRequire(import.meta.url)(resolved("kafkajs"));
-    const sasl = this.hasLogins ? { mechanism: "plain", ...USERS.admin } : undefined;
+    const sasl = this.hasLogins ? login : undefined;
     return new Kafka({ brokers: [this.bootstrap], sasl, logLevel: logLevel.NOTHING, retry: { retries: 20 } });
   }
 
@@ -233,11 +244,12 @@ export class Cluster {
   }
 
   /**
+   * Writes a file among the data, and gives its path.
    * @param {string} name
    * @param {string[]} lines
    */
-  async #file(name, lines) {
-    const file = join(this.place, `${name}.properties`);
+  async file(name, lines) {
+    const file = join(this.place, name);
     await writeFile(file, lines.join("\n"));
     return file;
   }

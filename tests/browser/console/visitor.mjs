@@ -4,9 +4,11 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
-import { HANGS, LAPTOP, PHONE, ROOT, launch, resolved } from "../page.mjs";
+import { HANGS, LAPTOP, PHONE, ROOT, launch, reach, resolved } from "../page.mjs";
 
 /** Playwright is installed outside of the sources, and so are its types. @typedef {any} Page */
+/** @typedef {import("../cluster.mjs").Cluster} Cluster */
+/** @typedef {Record<string, (visitor: Visitor, cluster: Cluster) => Promise<void>>} Tests */
 /** @typedef {{lang?: string, theme?: string, viewport?: typeof LAPTOP, user?: {username: string, password: string}}} Settings */
 
 const SHOTS = process.env.OTTLA_TEST_SHOTS ?? join(ROOT, ".tools/screenshots");
@@ -14,29 +16,33 @@ const SHOTS = process.env.OTTLA_TEST_SHOTS ?? join(ROOT, ".tools/screenshots");
 const LOGGED_BY_BROWSER = /^Failed to load resource|^WebSocket connection/;
 
 /**
- * Runs the tests whose names contain OTTLA_TEST_ONLY, each in a page of its own.
- * @template Given
- * @param {string} url The cluster's.
- * @param {Given} given
- * @param {Record<string, (visitor: Visitor, given: Given) => Promise<void>>} tests
+ * Runs the tests whose names match OTTLA_TEST_ONLY, each in a page of its own.
+ * @param {Cluster} cluster
+ * @param {Tests} tests
  * @param {Settings} [settings]
  */
-export async function visit(url, given, tests, settings = {}) {
+export async function visit(cluster, tests, settings = {}) {
   const browser = await launch();
   await mkdir(SHOTS, { recursive: true });
+  const failed = [];
   try {
-    for (const [name, test] of Object.entries(tests).filter(([name]) => name.includes(process.env.OTTLA_TEST_ONLY ?? ""))) {
-      const visitor = await Visitor.enter(browser, url, settings);
-      await test(visitor, given).catch(async (error) => {
-        await visitor.page.screenshot({ path: join(SHOTS, "console-failed.png") });
-        throw new Error(`${name} (see console-failed.png)\n${visitor.complaints.join("\n")}`, { cause: error });
-      });
-      await visitor.leave();
-      console.log(`ok  ${name}`);
+    for (const [name, test] of Object.entries(tests).filter(([name]) => new RegExp(process.env.OTTLA_TEST_ONLY ?? "").test(name))) {
+      const visitor = await Visitor.enter(browser, cluster.url, settings);
+      try {
+        await test(visitor, cluster);
+        await visitor.leave();
+        console.log(`ok  ${name}`);
+      } catch (error) {
+        const path = join(SHOTS, `console-failed-${failed.push(name)}.png`);
+        await browser.contexts().at(-1)?.pages()[0].screenshot({ path });
+        console.log(`FAILED  ${name}: see ${path}\n`, error, visitor.complaints);
+        await Promise.all(browser.contexts().map((/** @type {any} */ context) => context.close()));
+      }
     }
   } finally {
     await browser.close();
   }
+  assert.deepEqual(failed, []);
 }
 
 export class Visitor {
@@ -99,6 +105,16 @@ export class Visitor {
   }
 
   /**
+   * The same, and waits until the view has its data.
+   * @param {string} path
+   * @param {Record<string, string>} [query]
+   */
+  async openLoaded(path, query) {
+    await this.open(path, query);
+    await this.page.locator("main:has(h1):not(:has(.loading))").waitFor();
+  }
+
+  /**
    * A link or a button by its name; of a dialog while one is open.
    * @param {string | RegExp} name
    */
@@ -107,10 +123,51 @@ export class Visitor {
     return place.getByRole("link", { name, exact: true }).or(place.getByRole("button", { name, exact: true })).first();
   }
 
-  /** @param {string | RegExp} name */
-  async click(name) {
-    await this.control(name).click();
+  /** @param {string | RegExp | {click: () => Promise<void>}} control A name, or a locator. */
+  async click(control) {
+    await (typeof control === "string" || control instanceof RegExp ? this.control(control) : control).click();
     this.clicks += 1;
+  }
+
+  /**
+   * Clicks a dialog's button, and waits for the change to succeed.
+   * @param {string} name
+   */
+  async confirm(name) {
+    await this.click(name);
+    await this.closed();
+  }
+
+  closed() {
+    return this.page.locator("dialog").waitFor({ state: "detached" });
+  }
+
+  /**
+   * Goes to a control by Tab.
+   * @param {any} locator
+   */
+  async reach(locator) {
+    await locator.and(this.page.locator(":not(:disabled)")).waitFor();
+    await reach(this.page, locator);
+  }
+
+  /** @param {string} name */
+  async press(name) {
+    await this.reach(this.control(name));
+    await this.page.keyboard.press("Enter");
+  }
+
+  /** The last command that the page shows. @returns {Promise<string>} */
+  command() {
+    return this.page.locator(".command pre").last().textContent();
+  }
+
+  /**
+   * Pastes that command into a shell, as `admin`.
+   * @param {Cluster} cluster
+   */
+  async runShown(cluster) {
+    await cluster.shell(await this.command());
   }
 
   /** @param {string | RegExp} label */
@@ -128,7 +185,7 @@ export class Visitor {
    * @param {(string | RegExp)[]} texts
    */
   row(...texts) {
-    return texts.reduce((rows, hasText) => rows.filter({ hasText }), this.page.locator("tbody tr")).first();
+    return texts.reduce((rows, hasText) => rows.filter({ hasText }), this.page.locator("tbody tr:not(.gap)")).first();
   }
 
   /**

@@ -1,6 +1,7 @@
 //! The phases of the parts: for each a short one that every run has, and a deep one.
 
 pub mod connectors;
+pub mod console;
 pub mod plugins;
 pub mod registry;
 pub mod sql;
@@ -14,7 +15,11 @@ use crate::phase::{Given, Phase};
 use crate::repository::target;
 use crate::shell::{Outcome, command, run};
 
+const OF_CONSOLE: &str =
+    "run the last `node` above with OTTLA_TEST_ONLY=NAME; its pictures are in .tools/screenshots";
+
 pub const GATE: &[Phase] = &[
+    Phase { advice: OF_CONSOLE, ..phase("parts-console", 150, "the console in Chromium", console::gate) },
     phase("parts-registry", 90, "the schema registry", registry::gate),
     phase("parts-worker", 90, "Connect's workers", worker::gate),
     phase("parts-plugins", 90, "Connect's converters, transforms and plugin hosts", plugins::gate),
@@ -24,6 +29,10 @@ pub const GATE: &[Phase] = &[
 ];
 
 pub const DEEP: &[Phase] = &[
+    Phase {
+        advice: OF_CONSOLE,
+        ..phase("console", 900, "every view of the console, its marks, and with Apache Kafka", console::deep)
+    },
     phase("registry", 600, "the schema registry, with peers and under faults", registry::deep),
     phase("worker", 600, "Connect's workers, with peers and under faults", worker::deep),
     phase(

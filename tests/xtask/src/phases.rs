@@ -25,7 +25,7 @@ const RECORDED: &[&str] = &[
 
 /// The phases of [`GATE`] that run beside the others, so that no core idles while one waits for a
 /// crate, a server or a browser.
-const ASIDE: [&str; 5] = ["clippy", "visit", "pure", "recorded", "server"];
+const ASIDE: [&str; 6] = ["clippy", "visit", "pure", "recorded", "server", "parts-console"];
 
 /// The same tests, seeds and cases for every state of the sources. `recorded` and `server` come
 /// last because they need what `unit` has compiled.
@@ -462,7 +462,7 @@ fn in_chromium(hashes: &str, given: &Given) -> Outcome {
 pub const WHOLE: &str = "--workspace --features ottla-tests/mutations";
 
 /// Builds the server beside suites.
-fn build(suites: &[&str], given: &Given) -> Outcome {
+pub fn build(suites: &[&str], given: &Given) -> Outcome {
     let suites: String = suites.iter().map(|name| format!(" --test {name}")).collect();
     cargo(&format!("build {WHOLE} --bin ottla --examples{suites}"), given)
 }
