@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { mkdir } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import { Cluster } from "./cluster.mjs";
+import { Cluster, until } from "./cluster.mjs";
 import { LAPTOP, PHONE, ROOT, input, launch, open, says, type } from "./page.mjs";
 
 const PYTHON = join(ROOT, ".tools/python/bin/python");
@@ -57,6 +57,7 @@ await Cluster.run({}, async (cluster) => {
   await attached.screenshot({ path: join(SHOTS, "attached-lag-1440-en.png") });
   await attached.locator(".panes button").nth(2).click();
   await attached.locator(".lags .types").getByText(`localhost:${bootstrap.split(":")[1]}`).click();
+  await until("the typed command", async () => (await input(attached).inputValue()).endsWith("--group 'slow one'"));
   await input(attached).press("Enter");
   await says(attached, /slow one +reports +0 +0 +2000 +2000/);
   await attached.locator(".overview input").fill("PAY");

@@ -127,6 +127,7 @@ export class Cluster {
         "inter.broker.listener.name=CLIENTS",
         `listener.security.protocol.map=CONTROLLER:PLAINTEXT,CLIENTS:${this.hasLogins ? "SASL_" : ""}PLAINTEXT`,
         `log.dirs=${join(this.place, String(id))}`,
+        "log.cleaner.backoff.ms=200",
         "group.initial.rebalance.delay.ms=0",
         "group.streams.initial.rebalance.delay.ms=0",
         ...["offsets.topic", "transaction.state.log", "share.coordinator.state.topic"].flatMap((topic) => [

@@ -122,7 +122,10 @@ fn examples(script: &UseStateHandle<String>, sources: &Json) -> Html {
 
 fn output(output: &Output) -> Html {
     let results = &output.results;
-    let count = format::counted(results.count, "행", "row");
+    let count = match is_korean() {
+        true => format!("{}행", format::count(results.count as i64)),
+        false => format::counted(results.count, "", "row"),
+    };
     let state = match (output.is_running, output.statement.kind()) {
         _ if output.problem.is_some() => badge(Tone::Bad, t("실패", "Failed")),
         (true, Kind::Other) => badge(Tone::Plain, t("실행 중", "Running")),

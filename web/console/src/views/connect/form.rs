@@ -223,10 +223,10 @@ impl Form {
 
 fn hint(setting: &Setting) -> String {
     let importance = match &*setting.importance {
-        "HIGH" => t("중요도 높음", "High importance"),
         "MEDIUM" => t("중요도 보통", "Medium importance"),
         "LOW" => t("중요도 낮음", "Low importance"),
-        _ => return String::new(),
+        // The settings of high importance are those that the form begins with.
+        _ => return setting.documentation.clone(),
     };
     format!("{} · {importance}", setting.documentation)
 }

@@ -1,5 +1,7 @@
 //! One group: why it is behind, its partitions and its members.
 
+use std::cmp::Reverse;
+
 use ottla_lag::{GroupStatus, PartitionStatus, Status};
 
 use super::requests::{self, GroupId, Member};
@@ -55,7 +57,10 @@ fn summary(group: &GroupStatus) -> Html {
 
 fn partitions(group: &GroupStatus) -> Html {
     let mut rows = group.partitions.clone();
-    rows.sort_by_key(|row| std::cmp::Reverse((row.status, row.current_lag)));
+    let worst = group.worst.as_ref().map(|worst| (&worst.topic, worst.partition));
+    rows.sort_by_key(|row| {
+        Reverse((worst == Some((&row.topic, row.partition)), row.status, row.current_lag))
+    });
     let name = |row: &PartitionStatus| format!("{} P{}", row.topic, row.partition);
     let next_record = move |row: &PartitionStatus| {
         let topic = Route::to("topic").with("name", &row.topic).with("partition", row.partition.to_string());

@@ -65,24 +65,19 @@ fn Reset(ResetProps { group, topics, on_close }: &ResetProps) -> Html {
     let preview = use_load((wanted.clone(), is_active), 0, |(wanted, _)| preview(wanted));
     let moves = preview.value().filter(|_| preview.problem().is_none()).unwrap_or_default();
 
-    let mut scopes = vec![("", t("그룹의 모든 토픽", "All of the group's"))];
+    let mut scopes = vec![("", t("그룹의 모든 토픽", "All of its topics"))];
     scopes.extend(topics.iter().map(|topic| (&**topic, &**topic)));
     let numbers = Field::of(t("파티션", "Partitions"), &numbers)
         .placeholder(t("전체, 또는 0,2", "All, or such as 0,2"))
         .error(
             chosen.is_none().then(|| t!("쉼표로 구분한 번호를 적으세요.", "Give numbers between commas.")),
         );
+    let scope =
+        [Field::of(t("토픽", "Topic"), &topic).select(&scopes), when(!topic.is_empty(), || numbers.text())];
+    let goal = [Field::of(t("옮길 곳", "Move to"), &way).select(&ways(group.kind)), argument];
     let fields = all([
         when(is_active, || problem(&Problem::Invalid(requests::still_active()))),
-        el(
-            "div",
-            "grid-2",
-            [
-                Field::of(t("토픽", "Topic"), &topic).select(&scopes),
-                when(!topic.is_empty(), || numbers.text()),
-            ],
-        ),
-        el("div", "grid-2", [Field::of(t("옮길 곳", "Move to"), &way).select(&ways(group.kind)), argument]),
+        el("div", "grid-2", [el("div", "stack", scope), el("div", "stack", goal)]),
         when(wanted.is_some(), || preview.show(preview_table)),
     ]);
     let (id, is_ready, group) = (&group.id, !is_active && !moves.is_empty(), group.clone());

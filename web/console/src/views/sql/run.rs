@@ -57,7 +57,11 @@ impl Run {
                 is_stopped: false,
             });
             self.redraw.force_update();
-            let problem = self.one(statement.kind(), path, &body).await.err();
+            let problem = self.one(statement.kind(), path, &body).await.err().map(|problem| match problem {
+                // The sentence ends with carets below the statement.
+                Problem::Http(400, sentence) => Problem::Invalid(sentence),
+                other => other,
+            });
             let has_failed = problem.is_some();
             if let Some(output) = self.outputs.borrow_mut().last_mut() {
                 (output.is_running, output.problem) = (false, problem);

@@ -25,7 +25,13 @@ const SETTINGS: [(&str, &str, &[&str]); 4] = [
 
 /// A command of `ottla lake`, by way of the console's server.
 pub(super) fn lake(verb: &str, topic: &str) -> Command {
-    Command::new("ottla lake").word(verb).word(topic).option("--url", format!("{}lake", server().api))
+    let server = server();
+    let command =
+        Command::new("ottla lake").word(verb).word(topic).option("--url", format!("{}lake", server.api));
+    match &server.user {
+        Some(user) => command.option("--user", user.trim_start_matches("User:")).option("--password", "…"),
+        None => command,
+    }
 }
 
 /// `topic` is empty for a new table, and `settings` are the lake's defaults then.
