@@ -6,7 +6,7 @@
 // gate    each section's short tests, on three nodes with logins and the parts
 // deep    the same, then the long ones and the marks
 // views   pictures of every view, empty and full, in .tools/screenshots; axe finds nothing in them
-// kafka   the short tests once more, through `ottla console` against Apache Kafka
+// kafka   the tests once more, through `ottla console` against one broker of Apache Kafka
 //
 // OTTLA_TEST_ONLY chooses tests and views by a regular expression.
 import assert from "node:assert/strict";
@@ -17,14 +17,15 @@ import * as groups from "./console/groups.mjs";
 import * as schemas from "./console/schemas.mjs";
 import * as sql from "./console/sql.mjs";
 import * as tables from "./console/tables.mjs";
+import * as topics from "./console/topics.mjs";
 import { visit } from "./console/visitor.mjs";
 
 /** @typedef {import("./console/visitor.mjs").Tests} Tests */
 /** @typedef {{seed?: (cluster: Cluster) => Promise<void>, gate: Tests, deep?: Tests, views: Tests}} Section */
 
-/** @type {Section[]} */
-const SECTIONS = [groups, connect, schemas, sql, tables, access];
-const LISTS = ["topics", "groups", "connect", "schemas", "sql", "tables", "access"];
+/** The last test of `topics` kills a node. @type {Section[]} */
+const SECTIONS = [groups, connect, schemas, sql, tables, access, topics];
+const OF_PARTS = ["connect", "schemas", "sql", "tables"];
 const ADMIN = { user: USERS.admin };
 
 /** @param {"gate" | "deep" | "views"} kind @returns {Tests} */
@@ -71,16 +72,17 @@ const RUNS = {
     await visit(cluster, { ...all("gate"), ...all("deep") }, ADMIN);
   }),
   views: () => Cluster.run({ logins: true }, async (cluster) => {
-    const faults = await inspect(cluster, { ...lists("off", ["connect"]), ...lists("empty", ["topics", "groups"]) });
+    const faults = await inspect(cluster, { ...lists("off", ["connect", "tables"]), ...lists("empty", ["cluster", "topics", "groups"]) });
     await Promise.all(PARTS.map((part) => cluster.startPart(part)));
-    faults.push(...(await inspect(cluster, lists("empty", LISTS.slice(2)))));
+    faults.push(...(await inspect(cluster, lists("empty", [...OF_PARTS, "access"]))));
     await seed(cluster);
     faults.push(...(await inspect(cluster, all("views"))));
     assert.equal(faults.length, 0, `\n${faults.join("\n")}`);
   }),
   kafka: () => Cluster.run({ parts: PARTS, logins: true, kafka: true }, async (cluster) => {
     await seed(cluster);
-    await visit(cluster, all("gate"), ADMIN);
+    const ofOneBroker = Object.entries(all("deep")).filter(([name]) => !(name in topics.deep));
+    await visit(cluster, { ...all("gate"), ...Object.fromEntries(ofOneBroker) }, ADMIN);
   }),
 };
 

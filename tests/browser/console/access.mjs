@@ -34,7 +34,10 @@ export const gate = {
     await until("the removal", async () => !(await cluster.tool("kafka-acls --list")).includes("User:kim"));
     await visitor.row("User:lee", "Deny", "pay").waitFor();
   },
+};
 
+/** @type {Tests} */
+export const deep = {
   "each list of access names the ACL that it needs": async (visitor) => {
     const guest = await visitor.other({ user: USERS.guest });
     await guest.open("access");
@@ -43,10 +46,7 @@ export const gate = {
     await guest.sees("User:guest lacks the ACL DescribeConfigs on the cluster.");
     await guest.leave();
   },
-};
 
-/** @type {Tests} */
-export const deep = {
   "a user who is made by keyboard logs in": async (visitor, cluster) => {
     const user = { username: "park", password: "비밀 번호,]" };
     await visitor.open("access", { tab: "users" });

@@ -76,14 +76,6 @@ export const gate = {
     assert.equal(visitor.clicks, 3);
   },
 
-  "a group with members shows them, and is not reset": async (visitor) => {
-    await visitor.open("group", { name: "live", tab: "members" });
-    await visitor.row("reader", "orders: 0, 1, 2").waitFor();
-    await visitor.click("Reset offsets");
-    await visitor.sees("The group still has members.");
-    assert.ok(await visitor.control("Reset").isDisabled());
-  },
-
   "a user without a right sees the missing ACL": async (visitor, cluster) => {
     const guest = await visitor.other({ user: USERS.guest });
     await guest.open("group", { name: "archive" });
@@ -100,6 +92,14 @@ export const gate = {
 
 /** @type {Tests} */
 export const deep = {
+  "a group with members shows them, and is not reset": async (visitor) => {
+    await visitor.open("group", { name: "live", tab: "members" });
+    await visitor.row("reader", "orders: 0, 1, 2").waitFor();
+    await visitor.click("Reset offsets");
+    await visitor.sees("The group still has members.");
+    assert.ok(await visitor.control("Reset").isDisabled());
+  },
+
   "the shown command resets as the preview says, for one partition and a time": async (visitor, cluster) => {
     await visitor.open("group", { name: "replay" });
     await visitor.click("Reset offsets");

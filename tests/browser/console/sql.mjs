@@ -39,7 +39,10 @@ export const gate = {
     const lines = (await readFile(await download.path(), "utf8")).split("\r\n");
     assert.deepEqual([lines[1], lines[3], lines[4]], [`9223372036854775807,"'=1+1"`, "3,", '4,""']);
   },
+};
 
+/** @type {Tests} */
+export const deep = {
   "a push query shows rows as they arrive, until it is stopped": async (visitor, cluster) => {
     await visitor.open("sql");
     await run(visitor, "SET 'auto.offset.reset' = 'earliest';\nSELECT id, memo FROM paid EMIT CHANGES");
@@ -50,10 +53,7 @@ export const gate = {
     await visitor.click("Stop");
     await visitor.sees("Stopped · 5 rows");
   },
-};
 
-/** @type {Tests} */
-export const deep = {
   "an error names the editor's line, and ends the script": async (visitor) => {
     await visitor.open("sql");
     await run(visitor, "DESCRIBE paid;\n\nSELECT * FRO paid;\nSHOW TABLES;");
