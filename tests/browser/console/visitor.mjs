@@ -151,7 +151,7 @@ export class Visitor {
     await reach(this.page, locator);
   }
 
-  /** @param {string} name */
+  /** @param {string | RegExp} name */
   async press(name) {
     await this.reach(this.control(name));
     await this.page.keyboard.press("Enter");
