@@ -230,7 +230,7 @@ impl Playground {
 
     /// A terminal's shell or program reads a line.
     fn line(&mut self, terminal: u8, text: &str, dialect: Dialect) {
-        let is_command = self.terminal(terminal).is_some_and(|terminal| terminal.running().is_none());
+        let is_command = self.terminal(terminal).is_some_and(Terminal::is_at_prompt);
         if is_command && !["", "clear"].contains(&text.trim()) {
             let command = shell::without_prompt(text).chars().take(COMMAND_MAX).collect();
             self.watcher.note(self.now_us(), MomentKind::Command, command);

@@ -29,6 +29,7 @@ pub use self::files::absolute;
 pub use self::help::HelpLine;
 use self::pipes::{Pending, Pipe};
 pub use self::processes::client_process;
+use self::syntax::SyntaxError;
 pub use self::syntax::{Dialect, without_prompt};
 use super::Machines;
 use super::files::Files;
@@ -43,6 +44,8 @@ use crate::job::Job;
 const LINES_MAX: usize = 500;
 /// Lines that can be typed ahead while a program runs. Further lines are dropped.
 const AHEAD_MAX: usize = 100;
+/// A command over several lines is refused from this length on.
+const COMMAND_BYTES_MAX: usize = 64 << 10;
 /// Programs of a terminal that are remembered.
 const PROGRAMS_MAX: usize = 12;
 /// Where Kafka is installed on every machine.
@@ -80,6 +83,8 @@ pub struct Terminal {
     pipe: Pipe,
     /// The pipelines of the last line that have not run yet.
     pending: VecDeque<Pending>,
+    /// The lines of a command that goes on in the next one.
+    unfinished: Option<String>,
     /// The broker for whose end its program waits.
     stopping: Option<i32>,
     /// The arguments of its last tool.
@@ -107,6 +112,7 @@ impl Terminal {
             ran: Vec::new(),
             pipe: Pipe::default(),
             pending: VecDeque::new(),
+            unfinished: None,
             stopping: None,
             arguments: Vec::new(),
             is_closed: false,
@@ -186,6 +192,9 @@ impl Terminal {
             let prompt = world.program(*id).and_then(|program| program.job.prompt());
             return prompt.filter(|_| !self.pipe.has_input).unwrap_or_default().to_owned();
         }
+        if self.unfinished.is_some() {
+            return "> ".to_owned();
+        }
         if self.inside { format!("broker1:{}$ ", self.shown_directory()) } else { "$ ".to_owned() }
     }
 
@@ -221,9 +230,31 @@ impl Terminal {
             self.print_typed(LineKind::Input, &prompt, text);
             return world.tell(id, ToolEvent::Line(text.to_owned()));
         }
-        self.print_typed(LineKind::Prompt, &prompt, text);
+        let begun = self.unfinished.take();
+        self.print_typed(if begun.is_some() { LineKind::Input } else { LineKind::Prompt }, &prompt, text);
         self.exit_code = Some(0);
-        match syntax::parse(text, dialect) {
+        match begun {
+            Some(begun) => self.read_command(world, files, format!("{begun}\n{text}"), Dialect::Current),
+            None => self.read_command(world, files, text.to_owned(), dialect),
+        }
+    }
+
+    /// Whether the next line begins a command.
+    pub fn is_at_prompt(&self) -> bool {
+        self.running.is_none() && self.unfinished.is_none()
+    }
+
+    fn read_command(&mut self, world: &mut Machines, files: &mut Files, text: String, dialect: Dialect) {
+        match syntax::parse(&text, dialect) {
+            Err(SyntaxError::Unfinished) if dialect == Dialect::Current && text.len() < COMMAND_BYTES_MAX => {
+                if !text.contains('\n') {
+                    self.explain(
+                        "명령이 다음 줄로 이어집니다. 취소는 Ctrl C입니다.",
+                        "The command continues on the next line. Ctrl C cancels it.",
+                    );
+                }
+                self.unfinished = Some(text);
+            }
             Ok(pipelines) if dialect == Dialect::Released && released::has_newer_command(&pipelines) => {
                 self.fail(127, &format!("{text}: command not found"));
             }

@@ -25,7 +25,7 @@ impl Input {
 
 fn differs(line: &str) -> bool {
     let released = parse(line, Dialect::Released);
-    released.as_ref().is_ok_and(has_newer_command) || released != parse(line, Dialect::Current)
+    released.as_ref().map_or(true, has_newer_command) || released != parse(line, Dialect::Current)
 }
 
 pub fn has_newer_command(pipelines: &VecDeque<Pipeline>) -> bool {

@@ -44,6 +44,8 @@ pub struct Command {
     pub words: Vec<String>,
     /// `< FILE`
     pub stdin: Option<String>,
+    /// The lines after `<< END`.
+    pub document: Option<String>,
     /// `> FILE`, or with `true` `>> FILE`.
     pub stdout: Option<(String, bool)>,
     pub stderr: Stderr,
@@ -61,7 +63,8 @@ pub enum Stderr {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyntaxError {
-    OpenQuote,
+    /// The line ends in a quote, in a here-document, or with `\`, `|`, `&&` or `||`.
+    Unfinished,
     Unexpected(&'static str),
     Unsupported(&'static str),
 }
@@ -69,6 +72,7 @@ pub enum SyntaxError {
 enum Token {
     Word(String),
     Sign(&'static str),
+    Document(String),
 }
 
 /// The pipelines of a line, in order.
@@ -80,7 +84,7 @@ pub fn parse(line: &str, dialect: Dialect) -> Result<VecDeque<Pipeline>, SyntaxE
         let mut file = || match tokens.next() {
             Some(Token::Word(path)) => Ok(path),
             Some(Token::Sign(sign)) => Err(SyntaxError::Unexpected(sign)),
-            None => Err(SyntaxError::Unexpected("newline")),
+            _ => Err(SyntaxError::Unexpected("newline")),
         };
         match token {
             Token::Word(word) => {
@@ -89,6 +93,7 @@ pub fn parse(line: &str, dialect: Dialect) -> Result<VecDeque<Pipeline>, SyntaxE
                 }
                 command.words.push(word);
             }
+            Token::Document(text) => command.document = Some(text),
             Token::Sign("<") => command.stdin = Some(file()?),
             Token::Sign(sign @ (">" | ">>")) => command.stdout = Some((file()?, sign == ">>")),
             Token::Sign("2>&1") => command.stderr = Stderr::Merged,
@@ -116,7 +121,7 @@ pub fn parse(line: &str, dialect: Dialect) -> Result<VecDeque<Pipeline>, SyntaxE
         pipeline.commands.push_back(command);
         all.push_back(pipeline);
     } else if pipeline != Pipeline::default() {
-        return Err(SyntaxError::Unexpected("newline"));
+        return Err(SyntaxError::Unfinished);
     }
     Ok(all)
 }
@@ -139,8 +144,15 @@ fn check_name(name: &str) -> Result<(), SyntaxError> {
 
 fn tokens(mut rest: &str, dialect: Dialect) -> Result<Vec<Token>, SyntaxError> {
     let is_current = dialect == Dialect::Current;
-    let (mut tokens, mut word) = (Vec::new(), None::<String>);
+    let (mut tokens, mut word, mut has_document) = (Vec::new(), None::<String>, false);
     loop {
+        if let Some(after) = rest.strip_prefix("<<").filter(|_| is_current && !has_document) {
+            let (text, line) = document(after)?;
+            tokens.extend(word.take().map(Token::Word));
+            tokens.push(Token::Document(text));
+            (rest, has_document) = (line, true);
+            continue;
+        }
         let signs = if is_current { &SIGNS[..] } else { &RELEASED_SIGNS };
         let mut signs = STDERR_SIGNS.iter().filter(|_| is_current && word.is_none()).chain(signs);
         if let Some(sign) = signs.find(|sign| rest.starts_with(**sign)) {
@@ -156,7 +168,8 @@ fn tokens(mut rest: &str, dialect: Dialect) -> Result<Vec<Token>, SyntaxError> {
             Some(quote @ ('\'' | '"')) => {
                 quoted(&mut rest, quote, is_current && quote == '"', word.get_or_insert_default())?;
             }
-            Some('\\') if rest.is_empty() && is_current => break,
+            Some('\\') if rest.is_empty() && is_current => return Err(SyntaxError::Unfinished),
+            Some('\\') if rest.starts_with('\n') => _ = take_letter(&mut rest),
             Some('\\') => word.get_or_insert_default().extend(take_letter(&mut rest)),
             Some(letter) if letter.is_whitespace() => tokens.extend(word.take().map(Token::Word)),
             Some(letter) => word.get_or_insert_default().push(letter),
@@ -166,10 +179,28 @@ fn tokens(mut rest: &str, dialect: Dialect) -> Result<Vec<Token>, SyntaxError> {
     Ok(tokens)
 }
 
+/// The text of a here-document, and the rest of the line that begins it. `after` follows `<<`.
+fn document(after: &str) -> Result<(String, &str), SyntaxError> {
+    let (line, lines) = after.split_once('\n').unwrap_or((after, ""));
+    let line = line.trim_start();
+    let (name, line) = line.split_at(line.find([' ', '>', '<', '|', ';', '&']).unwrap_or(line.len()));
+    let end = name.trim_matches(['\'', '"']);
+    if end.is_empty() || end.starts_with('-') {
+        return Err(SyntaxError::Unexpected("<<"));
+    }
+    let length = lines.lines().position(|line| line.trim() == end).ok_or(SyntaxError::Unfinished)?;
+    let text: String = lines.lines().take(length).flat_map(|line| [line, "\n"]).collect();
+    // Only a quoted name turns the expansion of variables off.
+    match end == name && text.split('$').skip(1).any(begins_expansion) {
+        true => Err(SyntaxError::Unsupported("$")),
+        false => Ok((text, line)),
+    }
+}
+
 /// Reads up to the closing quote. In a `weak` one `$`, backquotes and backslashes stay special.
 fn quoted(rest: &mut &str, quote: char, is_weak: bool, word: &mut String) -> Result<(), SyntaxError> {
     loop {
-        match take_letter(rest).ok_or(SyntaxError::OpenQuote)? {
+        match take_letter(rest).ok_or(SyntaxError::Unfinished)? {
             letter if letter == quote => return Ok(()),
             '\\' if is_weak && rest.starts_with(['"', '\\', '$', '`']) => word.extend(take_letter(rest)),
             '$' if is_weak && begins_expansion(rest) => return Err(SyntaxError::Unsupported("$")),
@@ -205,10 +236,6 @@ impl SyntaxError {
                 "background 작업 대신 + 버튼으로 터미널을 하나 더 엽니다. 글자 &는 '…'로 감쌉니다.",
                 "Instead of a background job, open another terminal with +. Quote a literal & in '…'.",
             ),
-            "<<" => (
-                "파일은 nano FILE이나 echo '…' > FILE로 만듭니다.",
-                "Write a file with nano FILE, or with echo '…' > FILE.",
-            ),
             "2>" | "&>" | ">&" => {
                 ("> FILE 2>&1 또는 2>/dev/null을 씁니다.", "Use > FILE 2>&1, or 2>/dev/null.")
             }
@@ -227,7 +254,7 @@ impl SyntaxError {
 impl fmt::Display for SyntaxError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::OpenQuote => f.write_str("unexpected end of line while looking for matching quote"),
+            Self::Unfinished => f.write_str("syntax error: unexpected end of line"),
             Self::Unexpected(token) => write!(f, "syntax error near unexpected token `{token}'"),
             Self::Unsupported(syntax) => write!(f, "{syntax}: not supported by this shell"),
         }
@@ -271,11 +298,13 @@ mod tests {
 
     #[test]
     fn other_syntax_is_refused_by_name() {
-        use SyntaxError::{OpenQuote, Unexpected, Unsupported};
+        use SyntaxError::{Unexpected, Unfinished, Unsupported};
         for (line, error) in [
-            ("a 'open", OpenQuote),
-            ("a |", Unexpected("newline")),
-            ("a &&", Unexpected("newline")),
+            ("a 'open", Unfinished),
+            ("a \\", Unfinished),
+            ("cat <<EOF\na", Unfinished),
+            ("a |", Unfinished),
+            ("a &&", Unfinished),
             ("a >", Unexpected("newline")),
             ("| a", Unexpected("|")),
             ("a > | b", Unexpected("|")),
@@ -284,7 +313,8 @@ mod tests {
             ("a \"${b}\"", Unsupported("$")),
             ("a $(b)", Unsupported("$(")),
             ("a `b`", Unsupported("`")),
-            ("cat <<EOF", Unsupported("<<")),
+            ("cat <<EOF\n$a\nEOF", Unsupported("$")),
+            ("cat <<< a", Unexpected("<<")),
             ("a 2>errors", Unsupported("2>")),
             ("A=1 b", Unsupported("NAME=VALUE")),
             ("a; for b in 1", Unsupported("for")),

@@ -50,6 +50,23 @@ fn filters_print_what_the_real_ones_do() {
 }
 
 #[test]
+fn a_command_goes_on_in_the_next_line() {
+    let playground = &mut Playground::with_brokers(1, 1);
+    for (lines, expected) in [
+        ("echo '{\n  \"a\": 1\n}' |\njq \\\n-c .", r#"{"a":1}"#),
+        ("cat <<'EOF' > f\n$a 'b\nEOF\ncat f", "$a 'b"),
+    ] {
+        for text in lines.lines() {
+            playground.input(Input::Line { terminal: 0, text: text.into() });
+        }
+        assert_eq!(playground.view().terminals[0].lines.last().unwrap().text, expected);
+    }
+    playground.input(Input::Line { terminal: 0, text: "echo it's".into() });
+    playground.input(Input::Interrupt { terminal: 0 });
+    assert_eq!(answer(playground, "echo a", 0), ["a"]);
+}
+
+#[test]
 fn an_error_is_the_last_line() {
     let playground = &mut Playground::with_brokers(1, 1);
     for (line, last) in [
@@ -133,7 +150,7 @@ fn a_client_of_a_dead_address_warns_once() {
 #[test]
 fn random_lines_end_at_the_prompt() {
     let pieces = "echo seq 3 cat f grep -v -E head tail -n -1 +2 wc sort -rn uniq -c jq . .a[] [ ] {\"a\":[1]} \
-                  | | | ; && || > >> < 2> 2>&1 /dev/null ' \" \\ $ # ( & 커피 * docker logs sim";
+                  | | | ; && || > >> < << 2> 2>&1 /dev/null ' \" \\ $ # ( & 커피 * docker logs sim";
     let pieces: Vec<&str> = pieces.split_whitespace().collect();
     let (playground, mut rng) = (&mut Playground::with_brokers(5, 1), Rng::from_seed(5));
     for _ in 0..3_000 {
@@ -144,5 +161,6 @@ fn random_lines_end_at_the_prompt() {
         }
         playground.input(Input::Line { terminal: 0, text: line.clone() });
         assert!(playground.terminals[0].listens(&playground.world), "{line}");
+        playground.input(Input::Interrupt { terminal: 0 });
     }
 }
