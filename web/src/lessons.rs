@@ -27,6 +27,8 @@ const LESSONS: &[(u8, Text, &str, &str)] = &[
     (21, Text::ChapterOperating, "advertised.listeners", "advertised.listeners"),
     (22, Text::ChapterOperating, "max.poll.interval.ms", "max.poll.interval.ms"),
     (23, Text::ChapterOperating, "토픽 비우기", "Emptying a topic"),
+    (24, Text::ChapterOperating, "broker 늘리고 줄이기", "Scaling out and in"),
+    (27, Text::ChapterMore, "share group과 큐", "Queues with share groups"),
 ];
 
 /// Numbers and titles.

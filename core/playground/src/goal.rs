@@ -2,6 +2,8 @@
 
 mod cause;
 pub mod headline;
+mod scaling;
+mod shares;
 
 use std::fmt;
 use std::str::{FromStr, SplitWhitespace};
@@ -13,7 +15,11 @@ use serde::{Deserialize, Serialize};
 
 use self::cause::Cause;
 pub use self::cause::Causes;
+use self::scaling::ScalingGoal;
+use self::shares::ShareGoal;
+use super::deliveries::Deliveries;
 use super::receipts::{Reading, Receipts};
+use super::scaling::Scaling;
 use super::shell::Terminal;
 use super::streams::view::ApplicationView;
 use super::view::{CellView, Fate, GroupView, LineKind, OffsetView, TopicView};
@@ -106,6 +112,10 @@ pub enum Goal {
     Withheld { topic: String },
     /// `GOAL by CAUSE`, as it was written: the goal has come true in that way.
     By(String),
+    /// A goal about brokers and reassignments, as it was written.
+    Scaling(String),
+    /// A goal about a share group, as it was written.
+    Share(String),
 }
 
 /// What a goal looks at.
@@ -124,6 +134,8 @@ pub struct Sight<'a> {
     pub terminals: &'a [Terminal],
     pub world: &'a Machines,
     pub causes: &'a Causes,
+    pub scaling: &'a Scaling,
+    pub deliveries: &'a Deliveries,
 }
 
 impl Goal {
@@ -230,6 +242,8 @@ impl Goal {
                 stores.any(|it| it.name == *store && it.rows.iter().map(|row| &row.value).eq(values))
             }
             Self::Part(_) => false,
+            Self::Scaling(text) => text.parse().is_ok_and(|goal: ScalingGoal| goal.holds(sight)),
+            Self::Share(text) => text.parse().is_ok_and(|goal: ShareGoal| goal.witness(sight).is_some()),
             Self::Accepted { topic, isr } => sight.receipts.of_topic(topic).any(|it| it.isr == *isr),
             Self::Withheld { topic } => sight.withheld(topic).is_some(),
             Self::By(text) => {
@@ -435,7 +449,7 @@ impl fmt::Display for Goal {
             Self::Warned { word } => ("warned", word, String::new()),
             Self::HostRead { topic } => ("host-read", topic, String::new()),
             Self::Withheld { topic } => ("withheld", topic, String::new()),
-            Self::By(text) => return f.write_str(text),
+            Self::By(text) | Self::Scaling(text) | Self::Share(text) => return f.write_str(text),
         };
         f.write_str(format!("{verb} {name} {rest}").trim_end())
     }
@@ -510,6 +524,12 @@ impl Goal {
             "warned" => Self::Warned { word: name },
             "host-read" => Self::HostRead { topic: name },
             "withheld" => Self::Withheld { topic: name },
+            _ if scaling::VERBS.contains(&verb) => {
+                return text.parse().map(|_: ScalingGoal| Self::Scaling(text.to_owned()));
+            }
+            _ if shares::VERBS.contains(&verb) => {
+                return text.parse().map(|_: ShareGoal| Self::Share(text.to_owned()));
+            }
             _ => return Err(format!("{text}: there is no goal `{verb}`")),
         };
         words.next().map_or(Ok(goal), |surplus| Err(format!("{text}: what is `{surplus}`?")))
@@ -535,6 +555,8 @@ mod tests {
             "refused t NOT_ENOUGH_REPLICAS",
             "empty g by crash",
             "idle by 1",
+            "moved t 4",
+            "shared g 2",
         ] {
             assert_eq!(words.parse::<Goal>().unwrap().to_string(), words);
         }
@@ -545,6 +567,8 @@ mod tests {
             "log-end t x",
             "log-end t 5 6",
             "win t",
+            "moved t",
+            "shared g x",
             "empty g by luck",
             "empty g by crash by crash",
         ] {

@@ -428,6 +428,8 @@ impl Progress {
             terminals,
             world,
             causes: &self.causes,
+            scaling: &watcher.scaling,
+            deliveries: &watcher.deliveries,
         };
         let holds = |goal: &Goal| match goal {
             Goal::Part(words) => of_parts(words),

@@ -9,6 +9,7 @@ mod clients;
 #[cfg(test)]
 mod consumer_tests;
 mod cuts;
+mod deliveries;
 mod files;
 mod frames;
 mod goal;
@@ -29,6 +30,7 @@ mod program;
 mod receipts;
 mod recording;
 mod removals;
+mod scaling;
 mod session;
 mod shell;
 mod sim_command;
@@ -160,11 +162,12 @@ impl Playground {
 
     fn of(mut world: Machines, elsewhere: Option<View>) -> Self {
         world.watch_flights();
+        let watcher = Watcher::new(&world);
         Self {
             world,
             terminals: vec![Terminal::new(0)],
             files: parts::sample_files(),
-            watcher: Watcher::default(),
+            watcher,
             losses: Losses::default(),
             progress: None,
             group_pasts: GroupPasts::default(),
@@ -295,6 +298,10 @@ impl Playground {
         self.progress.iter_mut().for_each(|progress| progress.hear(&self.world, &traces));
         self.watcher.hear(&self.world, traces);
         let now_us = self.now_us();
+        self.watcher.deliveries.look(&self.world, &self.terminals);
+        if has_new_metadata && let Some(news) = self.watcher.scaling.look(&self.world) {
+            self.watcher.announce(now_us, news);
+        }
         if let Some(loss) = self.losses.look(&self.world, has_new_metadata) {
             self.watcher.tell(now_us, format!("lost {} {}", loss.topic, loss.count), Event::Lost(loss));
         }
@@ -381,7 +388,7 @@ impl Playground {
     /// What there is to be seen.
     pub fn view(&self) -> View {
         let progress = self.progress.as_ref().map(|progress| progress.view().clone());
-        let cluster = match &self.elsewhere {
+        let mut cluster = match &self.elsewhere {
             Some(view) => View {
                 now_us: self.now_us(),
                 applications: streams::view::applications(&self.world),
@@ -389,6 +396,7 @@ impl Playground {
             },
             None => view::of_cluster(&self.world, |_| true),
         };
+        cluster.brokers.retain(|broker| !self.watcher.scaling.is_gone(&self.world, broker.id));
         View { progress, losses: self.losses.view(), ..view::of(cluster, &self.world, &self.terminals) }
     }
 }

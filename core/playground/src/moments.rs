@@ -11,7 +11,9 @@ use ottla_protocol::Str;
 use serde::{Deserialize, Serialize};
 
 use super::cuts::{self, Cut};
+use super::deliveries::Deliveries;
 use super::removals::Removal;
+use super::scaling::Scaling;
 use super::{Headline, LossView, Machines, View};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,6 +118,8 @@ pub struct Watcher {
     /// Brokers that are not well.
     unwell: Vec<i32>,
     cuts: Vec<Cut>,
+    pub scaling: Scaling,
+    pub deliveries: Deliveries,
     generations: SmallMap<Str, i32>,
     /// When each Streams application last committed in its current generation.
     commits: SmallMap<Str, u64>,
@@ -126,6 +130,13 @@ pub struct Watcher {
 }
 
 impl Watcher {
+    /// The brokers that the world begins with are no news.
+    pub fn new(world: &Machines) -> Self {
+        let mut watcher = Self::default();
+        watcher.scaling.look(world);
+        watcher
+    }
+
     /// What was found since the last call.
     pub fn take(&mut self) -> Vec<Moment> {
         take(&mut self.found)

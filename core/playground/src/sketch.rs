@@ -4,6 +4,7 @@
 
 mod networks;
 mod polls;
+mod shares;
 mod windows;
 
 use serde::{Deserialize, Serialize};
@@ -51,10 +52,11 @@ pub struct Shape {
 
 /// The sketch that the present calls for.
 pub(crate) fn of(playground: &Playground, view: &View, sheet: Sheet) -> Option<Sketch> {
-    let Playground { world, terminals, progress, .. } = playground;
+    let Playground { world, terminals, progress, watcher, .. } = playground;
     windows::draw(world, view, sheet)
         .or_else(|| networks::draw(world, terminals, sheet))
         .or_else(|| progress.as_ref()?.polls.as_ref()?.draw(sheet))
+        .or_else(|| shares::draw(world, &watcher.deliveries, sheet))
 }
 
 impl Sheet {

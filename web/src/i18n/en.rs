@@ -184,6 +184,7 @@ pub fn text(key: Text) -> &'static str {
         Text::ChapterReplicas => "Replication and guarantees",
         Text::ChapterKeeping => "Retention and compaction",
         Text::ChapterOperating => "Operations",
+        Text::ChapterMore => "Going further",
         Text::AllLessons => "All lessons",
         Text::SoMany => "{0} of {1}",
         Text::StartHere => "start",

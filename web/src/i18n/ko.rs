@@ -182,6 +182,7 @@ pub fn text(key: Text) -> &'static str {
         Text::ChapterReplicas => "복제와 전달 보장",
         Text::ChapterKeeping => "보존과 삭제",
         Text::ChapterOperating => "운영",
+        Text::ChapterMore => "더 나아가기",
         Text::AllLessons => "레슨 목록",
         Text::SoMany => "{1}개 중 {0}개",
         Text::StartHere => "여기부터",

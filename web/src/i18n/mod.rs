@@ -377,6 +377,7 @@ pub enum Text {
     AcksKilledWhy,
     AcksEnd,
     AcksEndWhy,
+    ChapterMore,
     Connect,
     Sql,
     Keeps,

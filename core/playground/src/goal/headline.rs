@@ -3,6 +3,7 @@
 //! A goal has none if its event is told anyway, as elections and rebalances are.
 
 use super::cause::Cause;
+use super::shares::ShareGoal;
 use super::{Goal, Sight, cells, fated, lag, places};
 use crate::headline::{Headline, counted, listed, short};
 use crate::view::{self, CellView, Fate, TopicView};
@@ -16,6 +17,7 @@ pub fn of(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
             let (goal, _, cause) = Cause::split(text).ok()?;
             of_cause(&goal, &cause, sight).or_else(|| of(&goal, sight))
         }
+        Goal::Share(text) => text.parse::<ShareGoal>().ok()?.headline(sight),
         Goal::Warned { word } => of_warning(word),
         Goal::Stored { store, values } => {
             let (count, values) = (values.len(), listed(values.iter().take(VALUES_MAX)));

@@ -123,7 +123,9 @@ impl Terminal {
         mut rest: VecDeque<Command>,
         mut input: Option<String>,
     ) -> Result<(), (i32, String)> {
-        let Some(Command { words, stdin, document, mut stdout, stderr }) = rest.pop_front() else { return Ok(()) };
+        let Some(Command { words, stdin, document, mut stdout, stderr }) = rest.pop_front() else {
+            return Ok(());
+        };
         input = document.or(input);
         let read = |path: &String| {
             self.read(world, files, path).ok_or_else(|| (1, format!("{path}: No such file or directory")))
@@ -139,7 +141,8 @@ impl Terminal {
             return Err((2, format!("{0}: no input: name a file, or use COMMAND | {0}", words[0])));
         }
         let mut filters = Vec::from_iter(first);
-        while let Some(next) = rest.front().filter(|next| stdout.is_none() && next.stdin.is_none() && next.document.is_none())
+        while let Some(next) =
+            rest.front().filter(|next| stdout.is_none() && next.stdin.is_none() && next.document.is_none())
             && let Some((filter, _)) = filter_of(&next.words)?.filter(|(_, paths)| paths.is_empty())
         {
             filters.push(filter);

@@ -1,0 +1,98 @@
+//! Goals about the records of a share group.
+
+use std::str::FromStr;
+
+use ottla_base::tree::IntoTree as _;
+use ottla_client::share_consumer::AcknowledgeType;
+
+use super::Sight;
+use crate::deliveries::Delivery;
+use crate::headline::Headline;
+use crate::view;
+
+pub const VERBS: [&str; 4] = ["shared", "released", "redelivered", "archived"];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareGoal {
+    group: String,
+    kind: Kind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// `shared GROUP COUNT`: so many running members have accepted records of one partition.
+    Shared(usize),
+    /// `released GROUP`: a member has given a record back.
+    Released,
+    /// `redelivered GROUP`: a record was accepted at a later delivery than its first.
+    Redelivered,
+    /// `archived GROUP`: a record was rejected, or released at its last delivery.
+    Archived,
+}
+
+impl FromStr for ShareGoal {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (group, kind) = match text.split_whitespace().collect::<Vec<_>>()[..] {
+            ["shared", group, count] => {
+                (group, Kind::Shared(count.parse().map_err(|_| format!("{text}: a number is missing"))?))
+            }
+            ["released", group] => (group, Kind::Released),
+            ["redelivered", group] => (group, Kind::Redelivered),
+            ["archived", group] => (group, Kind::Archived),
+            _ => return Err(format!("{text}: wrong number of words")),
+        };
+        Ok(Self { group: group.to_owned(), kind })
+    }
+}
+
+impl ShareGoal {
+    /// The newest delivery that makes it true.
+    pub fn witness<'a>(&self, sight: &Sight<'a>) -> Option<&'a Delivery> {
+        let all = sight.deliveries.iter().filter(|it| *it.group == *self.group);
+        let is_accepted = |it: &Delivery| it.answer == Some(AcknowledgeType::Accept);
+        all.clone().rfind(|it| match self.kind {
+            Kind::Shared(count) => {
+                let beside = all.clone().filter(|other| is_accepted(other) && other.is_of_same_partition(it));
+                let members = beside.map(|other| other.process).into_set();
+                members.iter().filter(|process| sight.world.program(**process).is_some()).count() >= count
+            }
+            Kind::Released => it.answer == Some(AcknowledgeType::Release),
+            Kind::Redelivered => is_accepted(it) && it.count > 1,
+            Kind::Archived => it.archives(),
+        })
+    }
+
+    pub fn headline(&self, sight: &Sight<'_>) -> Option<Headline> {
+        let &Delivery { topic, partition, offset, count, answer, .. } = self.witness(sight)?;
+        let place = format!("offset {offset} · delivery count {count}");
+        let headline = match self.kind {
+            Kind::Shared(members) => {
+                let ko = format!("consumer {members}개가 P{partition} 하나를 나누어 읽습니다");
+                let en = format!("{members} consumers share the one partition P{partition}");
+                return Some(Headline::new(
+                    ["공유", &ko, "레코드마다 하나에게만 갑니다"],
+                    ["shared", &en, "each record goes to one of them"],
+                ));
+            }
+            Kind::Released => Headline::new(
+                ["release", "release한 레코드가 큐로 돌아갔습니다", &place],
+                ["released", "The released record is back in the queue", &place],
+            ),
+            Kind::Redelivered => Headline::new(
+                ["재전달", "다시 전달된 레코드를 accept했습니다", &place],
+                ["redelivered", "The record was delivered again and accepted", &place],
+            ),
+            Kind::Archived if answer == Some(AcknowledgeType::Reject) => Headline::new(
+                ["archived", "reject한 레코드는 더 전달하지 않습니다", &place],
+                ["archived", "The rejected record is archived", &place],
+            ),
+            Kind::Archived => Headline::new(
+                ["archived", &format!("{count}번 실패한 레코드는 더 전달하지 않습니다"), &place],
+                ["archived", &format!("After {count} deliveries the record is archived"), &place],
+            ),
+        };
+        Some(headline.about(&view::name_of_topic(sight.world, topic)?, [(partition, offset)]))
+    }
+}

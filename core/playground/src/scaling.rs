@@ -1,0 +1,153 @@
+//! [`Scaling`]: brokers that join and leave, and the reassignments between them.
+
+use ottla_base::small_map::{SmallMap, SmallSet};
+use ottla_node::broker::cluster_view::is_internal;
+use ottla_node::metadata::MetadataImage;
+use ottla_protocol::{Str, Uuid};
+
+use super::headline::{Headline, counted, listed, short};
+use super::{Machines, view};
+
+/// Partitions whose moves end closer together are told as one reassignment, virtual µs.
+const TOGETHER_US: u64 = 3_000_000;
+/// Moves that are remembered; the oldest go first.
+const MOVES_MAX: usize = 100;
+
+#[derive(Clone, Debug, Default)]
+pub struct Scaling {
+    /// Each partition's replicas when it was last not moving.
+    replicas: SmallMap<(Uuid, i32), Vec<i32>>,
+    moves: Vec<Move>,
+    /// Brokers that have served, and are still registered.
+    members: SmallSet<i32>,
+    removed: SmallSet<i32>,
+}
+
+#[derive(Clone, Debug)]
+struct Move {
+    at_us: u64,
+    topic: Str,
+    partition: i32,
+    from: Vec<i32>,
+    to: Vec<i32>,
+}
+
+impl Scaling {
+    /// Compares the newest metadata with the last, and tells the news.
+    pub fn look(&mut self, world: &Machines) -> Option<Headline> {
+        let image = &view::newest(world)?.image;
+        let now_us = world.now().monotonic.0;
+        let moved = self.find_moves(image, now_us).then(|| self.moved(world, image, now_us)).flatten();
+        let joined =
+            image.brokers().filter(|it| !it.fenced && self.members.insert(it.id)).map(|it| it.id).max();
+        let left = self.members.iter().copied().find(|id| image.broker(*id).is_none());
+        if let Some(id) = left {
+            self.members.remove(&id);
+            self.removed.insert(id);
+        }
+        self.removed.retain(|id| image.broker(*id).is_none());
+        let news = left.map(|id| has_left(id, self.members.len())).or(joined.map(|id| has_joined(image, id)));
+        news.or(moved)
+    }
+
+    /// Whether a reassignment has brought a replica of the topic to this broker.
+    pub fn has_moved_to(&self, topic: &str, broker: i32) -> bool {
+        self.moves.iter().any(|it| it.topic == topic && it.to.contains(&broker))
+    }
+
+    /// Whether it is unregistered and down, and no partition names it.
+    pub fn is_gone(&self, world: &Machines, broker: i32) -> bool {
+        self.removed.contains(&broker)
+            && world.hosts().all(|(id, host)| id != broker || host.node().is_none())
+            && view::newest(world).is_some_and(|newest| replicas_on(&newest.image, broker) == 0)
+    }
+
+    /// True if a move has ended.
+    fn find_moves(&mut self, image: &MetadataImage, at_us: u64) -> bool {
+        let known = self.moves.len();
+        self.replicas.retain(|(topic, _), _| image.topic_by_id(*topic).is_some());
+        for topic in image.topics_by_name().filter(|topic| !is_internal(&topic.name)) {
+            for (&partition, state) in &topic.partitions {
+                let is_moving = !state.adding_replicas.is_empty() || !state.removing_replicas.is_empty();
+                let now = &state.replicas;
+                let before = self.replicas.or_insert_with((topic.id, partition), || now.clone());
+                if is_moving || before == now {
+                    continue;
+                }
+                let only = |a: &[i32], b: &[i32]| a.iter().copied().filter(|id| !b.contains(id)).collect();
+                let (from, to): (Vec<_>, Vec<_>) = (only(before, now), only(now, before));
+                before.clone_from(now);
+                if !from.is_empty() || !to.is_empty() {
+                    self.moves.push(Move { at_us, topic: topic.name.clone(), partition, from, to });
+                }
+            }
+        }
+        let has_news = self.moves.len() > known;
+        self.moves.drain(..self.moves.len().saturating_sub(MOVES_MAX));
+        has_news
+    }
+
+    fn moved(&self, world: &Machines, image: &MetadataImage, now_us: u64) -> Option<Headline> {
+        let recent: Vec<&Move> = self.moves.iter().filter(|it| it.at_us + TOGETHER_US > now_us).collect();
+        let ends = |ids: &[i32]| if ids.is_empty() { "–".to_owned() } else { listed(ids) };
+        let ways = recent.iter().rev().take(3).rev();
+        let ways = ways.map(|it| format!("P{}: broker {} → {}", it.partition, ends(&it.from), ends(&it.to)));
+        let ways = ways.collect::<Vec<_>>().join(" · ");
+        let drained = recent.iter().flat_map(|it| &it.from).find(|id| replicas_on(image, **id) == 0);
+        let last = recent.last()?;
+        let (ko, en) = match (drained, recent.len()) {
+            (Some(id), _) => {
+                (format!("broker {id}의 복제본을 모두 옮겼습니다"), format!("Broker {id} is drained"))
+            }
+            (None, 1) => {
+                let name = format!("{} P{}", short(&last.topic), last.partition);
+                (format!("{name}의 복제본을 옮겼습니다"), format!("{name} was reassigned"))
+            }
+            (None, count) => {
+                (format!("파티션 {count}개를 재할당했습니다"), format!("{count} partitions were reassigned"))
+            }
+        };
+        let headline = Headline::new(["재할당", &ko, &ways], ["reassigned", &en, &ways]);
+        // The records are marked in their new replica.
+        let (topic, broker) = (image.topic(&last.topic)?, last.to.first().copied());
+        let copies = recent.iter().filter(|it| it.topic == last.topic).filter_map(|it| {
+            let broker = broker.filter(|broker| it.to.contains(broker))?;
+            let end = view::find_replica(world, topic, it.partition, broker)?.0.log().log_end_offset();
+            Some(((end - view::CELLS_MAX).max(0)..end).map(|offset| (it.partition, offset)))
+        });
+        Some(Headline { broker, ..headline.about(&last.topic, copies.flatten()) })
+    }
+}
+
+/// Those of internal topics count too.
+pub fn replicas_on(image: &MetadataImage, broker: i32) -> usize {
+    let partitions = image.topics_by_name().flat_map(|topic| topic.partitions.values());
+    partitions.filter(|partition| partition.replicas.contains(&broker)).count()
+}
+
+fn has_joined(image: &MetadataImage, id: i32) -> Headline {
+    let count = replicas_on(image, id);
+    Headline::new(
+        [
+            "broker 합류",
+            "새 broker가 클러스터에 들어왔습니다",
+            &format!("broker {id} · 복제본 {count}개 · 저절로 옮겨지지 않습니다"),
+        ],
+        [
+            "broker joins",
+            &format!("Broker {id} joined the cluster"),
+            &format!("{} · nothing moves by itself", counted(&count, "replica")),
+        ],
+    )
+}
+
+fn has_left(id: i32, others: usize) -> Headline {
+    Headline::new(
+        ["등록 해제", &format!("broker {id}의 등록을 해제했습니다"), &format!("남은 broker {others}대")],
+        [
+            "unregistered",
+            &format!("Broker {id} is unregistered"),
+            &format!("{} left", counted(&others, "broker")),
+        ],
+    )
+}

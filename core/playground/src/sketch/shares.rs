@@ -1,0 +1,76 @@
+//! A share group's newest records in one partition: the answers of each member, and the states.
+
+use ottla_base::tree::IntoTree as _;
+use ottla_client::share_consumer::AcknowledgeType;
+
+use super::{Sheet, Sketch};
+use crate::deliveries::{Deliveries, Delivery};
+use crate::headline::short;
+use crate::{Machines, view};
+
+/// The column of the rows' names.
+const NAMES: i64 = 70;
+const COLUMN: i64 = 72;
+const TOP: i64 = 40;
+const ROW: i64 = 24;
+
+pub fn draw(world: &Machines, deliveries: &Deliveries, sheet: Sheet) -> Option<Sketch> {
+    let (newest, mut sketch) = (deliveries.iter().next_back()?, Sketch::on(sheet));
+    let topic = view::name_of_topic(world, newest.topic)?;
+    let all = deliveries.iter().filter(|it| it.is_of_same_partition(newest));
+    let mut offsets: Vec<i64> = all.clone().map(|it| it.offset).into_set().into_iter().collect();
+    offsets.drain(..offsets.len().saturating_sub(((sketch.width - NAMES) / COLUMN) as usize));
+    let terminals = all.clone().filter(|it| offsets.contains(&it.offset)).map(|it| it.terminal).into_set();
+    let rows = || terminals.iter().copied().zip((0..).map(|row| TOP + row * ROW));
+    let foot = TOP + terminals.len() as i64 * ROW + 15;
+
+    let title = format!("share group {} · {} P{}", short(&newest.group), short(&topic), newest.partition);
+    sketch.text("group", 0, 14, &title);
+    sketch.text("dim", 0, TOP - 6, "offset");
+    sketch.text("dim", 0, foot, sheet.say("상태", "state"));
+    for (terminal, y) in rows() {
+        sketch.path("guide", format!("M{NAMES} {}h{}", y + ROW / 2, offsets.len() as i64 * COLUMN));
+        sketch.text("", 0, y + 16, &format!("{} {}", sheet.say("터미널", "Terminal"), terminal + 1));
+    }
+    for (offset, x) in offsets.iter().zip((0..).map(|column| NAMES + column * COLUMN)) {
+        let (record, middle) = (all.clone().filter(|it| it.offset == *offset), x + COLUMN / 2);
+        sketch.text("number middle", middle, TOP - 6, &offset.to_string());
+        for (terminal, y) in rows() {
+            let own: Vec<&Delivery> = record.clone().filter(|it| it.terminal == terminal).collect();
+            let Some(last) = own.last() else { continue };
+            let (class, word) = answer(last);
+            let times = own.iter().filter(|it| it.answer == last.answer).count();
+            sketch.rect(class, [x + 1, y + 2, COLUMN - 2, ROW - 4]);
+            sketch.text(
+                "middle",
+                middle,
+                y + 16,
+                &if times > 1 { format!("{word}×{times}") } else { word.into() },
+            );
+        }
+        let (class, word) = state(world, record.clone().next_back()?);
+        sketch.text(class, middle, foot, word);
+    }
+    sketch.height = foot + 6;
+    Some(sketch)
+}
+
+/// A class of the style sheet, and a word.
+fn answer(delivery: &Delivery) -> (&'static str, &'static str) {
+    match delivery.answer {
+        Some(AcknowledgeType::Accept) => ("window", "accept"),
+        Some(AcknowledgeType::Release) => ("overrun", "release"),
+        Some(AcknowledgeType::Reject) => ("overrun", "reject"),
+        _ => ("machine", "…"),
+    }
+}
+
+/// The state of a record after its last delivery. A member's locks end with its process.
+fn state(world: &Machines, last: &Delivery) -> (&'static str, &'static str) {
+    match last.answer {
+        _ if last.archives() => ("fault middle", "archived"),
+        Some(AcknowledgeType::Accept | AcknowledgeType::Gap) => ("dim middle", "acked"),
+        None if world.program(last.process).is_some() => ("news middle", "acquired"),
+        _ => ("news middle", "available"),
+    }
+}
