@@ -309,7 +309,7 @@ pub fn text(key: Text) -> &'static str {
         Text::SetupAcks => "acks=1 vs acks=all",
         Text::PlayAgain => "Play again",
         Text::AcksLesson => "Try it yourself →",
-        Text::AcksBegin => "The followers lose their link to the leader",
+        Text::AcksBegin => "Both followers stall for a moment",
         Text::AcksBeginWhy => "two producers are about to send \"paid\"",
         Text::AcksWritten => "Only the leader has \"paid\"",
         Text::AcksWrittenWhy => "acks=1 gets its ack, acks=all waits",

@@ -307,7 +307,7 @@ pub fn text(key: Text) -> &'static str {
         Text::SetupAcks => "acks=1 vs acks=all",
         Text::PlayAgain => "다시 보기",
         Text::AcksLesson => "직접 해 보기 →",
-        Text::AcksBegin => "follower가 leader에 연결하지 못하게 됩니다",
+        Text::AcksBegin => "follower 둘이 잠깐 멈춥니다",
         Text::AcksBeginWhy => "두 producer가 \"paid\"를 보냅니다",
         Text::AcksWritten => "\"paid\"는 leader에만 있습니다",
         Text::AcksWrittenWhy => "acks=1은 ack를 받고, acks=all은 기다립니다",

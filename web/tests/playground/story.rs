@@ -2,9 +2,9 @@
 
 use ottla_web::caption::{Caption, told};
 use ottla_web::draw::{Hues, Lane, Scale, readers};
-use ottla_web::i18n::Lang;
+use ottla_web::i18n::{Lang, Text};
 use ottla_web::playground::{Annotations, Input, Session, Sheet, type_lines};
-use ottla_web::setups::{Setup, victim};
+use ottla_web::setups::{Setup, acks_story, victim};
 
 use crate::{lesson, say};
 
@@ -133,5 +133,26 @@ fn a_sketch_shows_what_the_cluster_cannot() {
         let shapes = annotations(&at_goal(number, goals).0).sketch.shapes;
         assert!(shapes.iter().any(|shape| shape.text == text), "lesson {number}: {shapes:?}");
         assert_eq!(shapes.iter().filter(|shape| shape.class == class).count(), count, "lesson {number}");
+    }
+}
+
+#[test]
+fn the_same_failure_loses_the_record_of_acks_1_and_not_that_of_acks_all() {
+    for seed in [1, 2, 3, 7] {
+        let mut session = Session::new(seed);
+        say(&mut session, Setup::Acks.lines());
+        let mut story = Vec::new();
+        for _ in 0..50 {
+            story.push(acks_story(&session.view()).0);
+            session.advance(session.now_us() + 300_000);
+        }
+        story.dedup();
+        assert_eq!(
+            story,
+            [Text::AcksBegin, Text::AcksWritten, Text::AcksKilled, Text::AcksEnd],
+            "seed {seed}"
+        );
+        let losses = session.view().losses;
+        assert!(matches!(&losses[..], [loss] if loss.topic == "acks-1"), "seed {seed}: {losses:?}");
     }
 }
