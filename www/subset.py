@@ -35,7 +35,8 @@ WEIGHTS = (400, 400, 600)
 
 
 def main() -> None:
-    own = letters(LESSONS, "*.json") | letters(SENTENCES, "*.rs") | letters(ENGINE / "shell", "*.rs") | letters(ENGINE, "program.rs")
+    own = letters(SENTENCES.parent / "parts" / "src", "*.rs")
+    own |= letters(LESSONS, "*.json") | letters(SENTENCES, "*.rs") | letters(ENGINE / "shell", "*.rs") | letters(ENGINE, "program.rs")
     first = {letter for letter in own if not "가" <= letter <= "힣"} | set(map(chr, range(0x20, 0x7F)))
     first |= set("".join(FIRST.findall((SENTENCES / "i18n" / "ko.rs").read_text())))
     first |= letters(SENTENCES, "lessons.rs") | letters(SENTENCES, "header.rs")

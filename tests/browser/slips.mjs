@@ -1,7 +1,7 @@
 // @ts-check
 // Slips are cheap, and a stranger is greeted: undo, a reload, errors, scrolling, the first screen.
 //
-//   node tests/browser/slips.mjs [DIST]
+//   node tests/browser/slips.mjs [DIST] [TEST…]
 import assert from "node:assert/strict";
 import { BROKER, DIST, HANGS, LAPTOP, inSight, input, launch, log, open, says, type } from "./page.mjs";
 import { serve } from "./serve.mjs";
@@ -81,8 +81,8 @@ async function keepsOutputInSight(browser, url) {
   await log(page).evaluate((element) => element.scrollTo(0, 0));
   await page.locator(".terminal.active .running:empty").waitFor({ state: "attached" });
   assert.equal(await log(page).evaluate((element) => element.scrollTop), 0);
-  await type(page, "docker restart kafka-2 && docker logs kafka-2 | grep -c started | grep -o '[0-9]' | uniq -c");
-  await endsWith("1 2");
+  await type(page, "docker restart kafka-2 && docker logs kafka-2 | grep -o 'Server started' | uniq -c");
+  await endsWith("2 Server started");
   await type(page, "docker");
   await says(page, "broker의 서버 로그");
   assert.deepEqual(complaints, []);
@@ -121,7 +121,9 @@ async function greetsStrangers(browser, url) {
 const server = await serve(DIST);
 const browser = await launch();
 try {
+  const wanted = process.argv.slice(3);
   for (const test of [undoesAndReloads, keepsOutputInSight, greetsStrangers]) {
+    if (wanted.length > 0 && !wanted.includes(test.name)) continue;
     await test(browser, server.url);
     console.log(`ok  ${test.name}`);
   }

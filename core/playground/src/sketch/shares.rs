@@ -29,7 +29,6 @@ pub fn draw(world: &Machines, deliveries: &Deliveries, sheet: Sheet) -> Option<S
     sketch.text("dim", 0, TOP - 6, "offset");
     sketch.text("dim", 0, foot, sheet.say("상태", "state"));
     for (terminal, y) in rows() {
-        sketch.path("guide", format!("M{NAMES} {}h{}", y + ROW / 2, offsets.len() as i64 * COLUMN));
         sketch.text("", 0, y + 16, &format!("{} {}", sheet.say("터미널", "Terminal"), terminal + 1));
     }
     for (offset, x) in offsets.iter().zip((0..).map(|column| NAMES + column * COLUMN)) {
