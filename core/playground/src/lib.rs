@@ -245,6 +245,7 @@ impl Playground {
     fn go_on(&mut self) -> bool {
         if let Some(terminal) = self.terminals.iter_mut().find(|terminal| terminal.has_next()) {
             self.watcher.look_at_brokers(&self.world);
+            self.files.logs.hear(&mut self.world, &[]);
             terminal.run_next(&mut self.world, &mut self.files);
             self.watcher.look_at_brokers(&self.world);
             return true;

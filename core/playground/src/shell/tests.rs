@@ -124,9 +124,9 @@ fn docker_restarts_a_broker_and_shows_its_log() {
     };
     assert_eq!(answer(playground, "docker restart kafka-2", 8), ["kafka-2"]);
     assert_eq!(process(playground), Some(202));
-    answer(playground, "docker stop kafka-2 && docker start kafka-2", 8);
+    let again = "docker stop kafka-2 && docker start kafka-2 && docker logs kafka-2 | grep -c started";
+    assert_eq!(answer(playground, again, 8), ["kafka-2", "kafka-2", "3"]);
     assert_eq!(process(playground), Some(203));
-    assert_eq!(answer(playground, "docker logs kafka-2 | grep -c 'Server started'", 0), ["3"]);
 
     // A broker that reaches no controller cannot hand over, so Docker kills it.
     answer(playground, "sim cut broker 2; docker restart kafka-2; sim heal broker 2", 25);
