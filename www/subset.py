@@ -21,6 +21,7 @@ HERE = Path(__file__).parent / "fonts"
 SENTENCES = HERE.parent.parent / "web" / "src"
 LESSONS = HERE.parent / "lessons"
 ENGINE = HERE.parent.parent / "core" / "playground" / "src"
+PARTS = HERE.parent.parent / "web" / "parts" / "src"
 CONSOLE = [HERE.parent.parent / "web" / "console" / "src", HERE.parent.parent / "core" / "lag" / "src"]
 # The sentences of the first screen, by their keys.
 FIRST = re.compile(
@@ -35,8 +36,7 @@ WEIGHTS = (400, 400, 600)
 
 
 def main() -> None:
-    own = letters(SENTENCES.parent / "parts" / "src", "*.rs")
-    own |= letters(LESSONS, "*.json") | letters(SENTENCES, "*.rs") | letters(ENGINE / "shell", "*.rs") | letters(ENGINE, "program.rs")
+    own = letters(LESSONS, "*.json").union(*(letters(folder, "*.rs") for folder in (SENTENCES, ENGINE, PARTS)))
     first = {letter for letter in own if not "가" <= letter <= "힣"} | set(map(chr, range(0x20, 0x7F)))
     first |= set("".join(FIRST.findall((SENTENCES / "i18n" / "ko.rs").read_text())))
     first |= letters(SENTENCES, "lessons.rs") | letters(SENTENCES, "header.rs")

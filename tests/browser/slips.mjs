@@ -6,14 +6,14 @@ import assert from "node:assert/strict";
 import { BROKER, DIST, HANGS, LAPTOP, inSight, input, launch, log, open, says, type } from "./page.mjs";
 import { serve } from "./serve.mjs";
 
-/** @typedef {import("playwright-core").Browser} Browser */
-/** @typedef {import("playwright-core").Page} Page */
+/** @typedef {Awaited<ReturnType<typeof launch>>} Browser */
+/** @typedef {Awaited<ReturnType<typeof open>>["page"]} Page */
 
 const PRODUCE = `kafka-console-producer.sh --bootstrap-server ${BROKER} --topic exam-topic`;
 
 /** @param {Page} page @param {string} selector @param {number} count */
 const has = (page, selector, count) =>
-  page.waitForFunction(({ selector, count }) => document.querySelectorAll(selector).length === count, { selector, count });
+  page.waitForFunction((/** @type {[string, number]} */ [all, wanted]) => document.querySelectorAll(all).length === wanted, [selector, count]);
 
 /** In lesson 1 a sixth record breaks the rule. @param {Browser} browser @param {string} url */
 async function undoesAndReloads(browser, url) {
@@ -78,9 +78,9 @@ async function keepsOutputInSight(browser, url) {
   // A visitor who scrolls up stays there, until the next command.
   await type(page, "sleep 1; echo later | grep at");
   await page.locator(".terminal.active .running").filter({ hasText: "sleep" }).waitFor();
-  await log(page).evaluate((element) => element.scrollTo(0, 0));
+  await log(page).evaluate((/** @type {Element} */ element) => element.scrollTo(0, 0));
   await page.locator(".terminal.active .running:empty").waitFor({ state: "attached" });
-  assert.equal(await log(page).evaluate((element) => element.scrollTop), 0);
+  assert.equal(await log(page).evaluate((/** @type {Element} */ element) => element.scrollTop), 0);
   await type(page, "docker restart kafka-2 && docker logs kafka-2 | grep -o 'Server started' | uniq -c");
   await endsWith("2 Server started");
   await type(page, "docker");

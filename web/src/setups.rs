@@ -83,7 +83,7 @@ impl Setup {
                 "sim streams count --from orders --to order-counts --config replication.factor=3",
                 "+3",
             ],
-            // Each line has three seconds, so all three terminals are asleep when the visitor comes.
+            // Each line has three seconds, so all three terminals sleep when the visitor comes.
             Setup::Acks => &[
                 "kafka-topics.sh --create --bootstrap-server localhost:9092 --replica-assignment 1:2:3 --topic acks-1",
                 "kafka-topics.sh --create --bootstrap-server localhost:9092 --replica-assignment 1:2:3 --topic acks-all",
