@@ -146,12 +146,12 @@ export class Cluster {
     }));
 
     const isListed = async () => (await this.tool("kafka-broker-api-versions").catch(() => "")).split("(id: ").length > ids.length;
-    await until("the brokers", isListed);
+    await this.#until("the brokers", isListed);
     if (isKafka) {
-      const file = await this.file("console.properties", [`listeners=http://${page}`, ...ways]);
-      this.#serve("console", OTTLA, ["console", "--bootstrap-server", this.bootstrap, "--command-config", "client.properties", file]);
+      const file = await this.file("console.properties", [`listeners=http://${page}`, ...ways, ...(this.hasLogins ? CLIENT_LOGIN : [])]);
+      this.#serve("console", OTTLA, ["console", "--bootstrap-server", this.bootstrap, file]);
     }
-    await until("the page", () => answers(this.url));
+    await this.#until("the page", () => answers(this.url));
   }
 
   /** @param {Part} part */
@@ -165,12 +165,21 @@ export class Cluster {
       lake: ["lake", ...client, `warehouse=${join(this.place, "lake")}`, "commit.ms=500"],
     }[part];
     const file = await this.file(`${part}.properties`, [`listeners=${this.parts[part]}`, ...settings]);
-    const started = this.#serve(part, OTTLA, [command, file]);
-    await until(`the part ${part}`, async () => {
-      assert.equal(started.exitCode, null, `the part ${part} has ended; OTTLA_TEST_KEEP=1 keeps its log`);
-      return (await answers(`${this.parts[part]}/health`)) === 200;
+    this.#serve(part, OTTLA, [command, file]);
+    await this.#until(`the part ${part}`, async () => (await answers(`${this.parts[part]}/health`)) === 200);
+  }
+
+  /**
+   * Waits for a server, unless one has refused to start.
+   * @param {string} what
+   * @param {() => Promise<unknown>} isReady
+   */
+  #until(what, isReady) {
+    return until(what, () => {
+      const ended = this.#processes.find((child) => child.exitCode);
+      assert.ok(!ended, `${ended?.spawnargs.join(" ")} has ended; OTTLA_TEST_KEEP=1 keeps its log`);
+      return isReady();
     });
-    return started;
   }
 
   /**
