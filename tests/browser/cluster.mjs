@@ -206,11 +206,11 @@ export class Cluster {
   }
 
   /**
-   * Runs a line that begins with one of Kafka's scripts, as a shell reads it.
+   * Runs a line with one of Kafka's scripts, as a shell reads it.
    * @param {string} line
    */
   shell(line) {
-    return promisify(execFile)("bash", ["-c", line.replace(/^(\S+)\.sh /, '"$0" $1 '), OTTLA], { cwd: this.place });
+    return promisify(execFile)("bash", ["-c", line.replace(/(^|\| )(kafka-\S+)\.sh /, '$1"$0" $2 '), OTTLA], { cwd: this.place });
   }
 
   /**

@@ -93,7 +93,7 @@ export const deep = {
   "Connect names the right that a user lacks": async (visitor) => {
     const guest = await visitor.other({ user: USERS.guest });
     await guest.open("connect");
-    await guest.sees(/Describe on the cluster/i);
+    await guest.sees("User:guest lacks the ACL Describe on the cluster.");
     await guest.leave();
   },
 };

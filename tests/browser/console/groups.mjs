@@ -80,8 +80,10 @@ export const gate = {
     const guest = await visitor.other({ user: USERS.guest });
     await guest.open("group", { name: "archive" });
     await guest.sees("User:guest lacks the ACL Describe on the group archive.");
-    await guest.runShown(cluster);
     await cluster.tool("kafka-acls --add --allow-principal User:guest --operation Describe --topic orders");
+    await guest.runShown(cluster);
+    // `ottla console` remembers a denial for up to a minute.
+    await guest.row("orders P0").waitFor();
     await guest.click("Reset offsets");
     await guest.sees("Preview: 2,850 to read again");
     await guest.click("Reset");

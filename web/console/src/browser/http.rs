@@ -110,7 +110,7 @@ async fn open(
             let text = lines.rest().await?;
             let json = Json::parse(&text).unwrap_or_default();
             let message = json["message"].as_str().or(json["error"]["message"].as_str());
-            Err(Problem::Http(status, message.unwrap_or(cut(text.trim(), 1_000)).to_owned()))
+            Err(Problem::refused(status, message.unwrap_or(cut(text.trim(), 1_000))))
         }
     }
 }

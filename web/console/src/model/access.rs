@@ -10,7 +10,7 @@ pub(crate) const ALLOW: i8 = 3;
 pub(crate) const CLUSTER_NAME: &str = "kafka-cluster";
 
 /// By number.
-const OPERATIONS: [&str; 16] = [
+pub(crate) const OPERATIONS: [&str; 16] = [
     "Unknown",
     "Any",
     "All",

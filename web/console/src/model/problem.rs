@@ -4,6 +4,7 @@ use std::fmt;
 
 use ottla_protocol::{ErrorCode, Str};
 
+use super::access::OPERATIONS;
 use super::command::Command;
 use super::server::{Part, server};
 use super::words::t;
@@ -54,6 +55,12 @@ impl Problem {
         Self::Kafka(error, message.unwrap_or(error.message()).to_owned())
     }
 
+    /// A refusal over HTTP. Ottla's servers name a missing ACL in a sentence of one form.
+    pub(crate) fn refused(status: u16, message: &str) -> Self {
+        let acl = message.strip_prefix("this needs the permission ").and_then(Acl::parse);
+        acl.filter(|_| status == 403).map_or_else(|| Self::Http(status, message.to_owned()), Self::Denied)
+    }
+
     /// Whether asking again may help without anybody's doing.
     pub(crate) fn is_passing(&self) -> bool {
         match self {
@@ -101,6 +108,17 @@ impl Acl {
         Self { operation, resource: Resource::Cluster }
     }
 
+    /// Reads `Read on the topic orders`.
+    fn parse(words: &str) -> Option<Self> {
+        let (operation, resource) = words.split_once(" on the ")?;
+        let operation = OPERATIONS.into_iter().find(|known| *known == operation)?;
+        match resource.split_once(' ') {
+            Some(("topic", name)) => Some(Self::topic(operation, name)),
+            Some(("group", id)) => Some(Self::group(operation, id)),
+            _ => (resource == "cluster").then(|| Self::cluster(operation)),
+        }
+    }
+
     /// The command with which an administrator gives it to the visitor.
     pub(crate) fn grant(&self) -> Command {
         let command = Command::tool("kafka-acls.sh").flag("--add").option("--allow-principal", principal());
@@ -135,6 +153,17 @@ fn principal() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_servers_sentence_on_a_permission_is_a_denial() {
+        let refused = |words| Problem::refused(403, &format!("this needs the permission {words}"));
+        assert_eq!(refused("Alter on the cluster"), Problem::Denied(Acl::cluster("Alter")));
+        assert_eq!(
+            refused("Read on the group a on the b"),
+            Problem::Denied(Acl::group("Read", "a on the b"))
+        );
+        assert!(matches!(refused("Fly on the cluster"), Problem::Http(403, _)));
+    }
 
     #[test]
     fn a_denial_names_the_acl_and_the_command_that_grants_it() {

@@ -14,13 +14,7 @@ use crate::views::lag::{EVERY_MS, cause, status_badge, tone};
 pub(crate) fn Group() -> Html {
     let (route, dialogs) = (use_route(), use_dialogs());
     let id = route.get("name").to_owned();
-    let group = use_load(id.clone(), EVERY_MS, |id| async move {
-        match status(id.clone()).await {
-            // The server hides a group that the visitor may not see; Kafka says why.
-            Err(missing @ Problem::Http(403 | 404, _)) => kafka::coordinator(&id).await.and(Err(missing)),
-            known => known,
-        }
-    });
+    let group = use_load(id.clone(), EVERY_MS, status);
     let actions = group.value().map(|group| {
         let reset = primary(t("Offset 재설정", "Reset offsets"), reset::opens(&dialogs, &group));
         all([reset, danger(t("삭제", "Delete"), deletes(&dialogs, GroupId::of(&group)))])
