@@ -86,8 +86,9 @@ export class Cluster {
   }
 
   /**
-   * Starts the servers, runs `test`, and ends them. With `kafka` the one broker is Apache Kafka, and
-   * `ottla console` serves the page. Parts that are left out are named to the console, but not run.
+   * Starts the servers, runs `test`, and ends them. With `kafka` the one broker is Apache Kafka,
+   * and `ottla console` serves the page. The console knows the addresses of all parts, also of
+   * those that do not run.
    * @param {{parts?: Part[], logins?: boolean, kafka?: boolean, settings?: string[]}} options
    * @param {(cluster: Cluster) => Promise<void>} test
    */

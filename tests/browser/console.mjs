@@ -21,7 +21,8 @@ import * as topics from "./console/topics.mjs";
 import { visit } from "./console/visitor.mjs";
 
 /** @typedef {import("./console/visitor.mjs").Tests} Tests */
-/** @typedef {{seed?: (cluster: Cluster) => Promise<void>, gate: Tests, deep?: Tests, views: Tests}} Section */
+/** @typedef {(cluster: Cluster) => Promise<void>} Seed */
+/** @typedef {{seed?: Seed, gate: Tests, deep?: Tests, views: Tests}} Section */
 
 /** The last test of `topics` kills a node. @type {Section[]} */
 const SECTIONS = [groups, connect, schemas, sql, tables, access, topics];

@@ -9,7 +9,8 @@ import { HANGS, LAPTOP, PHONE, ROOT, launch, reach, resolved } from "../page.mjs
 /** Playwright is installed outside of the sources, and so are its types. @typedef {any} Page */
 /** @typedef {import("../cluster.mjs").Cluster} Cluster */
 /** @typedef {Record<string, (visitor: Visitor, cluster: Cluster) => Promise<void>>} Tests */
-/** @typedef {{lang?: string, theme?: string, viewport?: typeof LAPTOP, user?: {username: string, password: string}}} Settings */
+/** @typedef {{username: string, password: string}} User */
+/** @typedef {{lang?: string, theme?: string, viewport?: typeof LAPTOP, user?: User}} Settings */
 
 const SHOTS = process.env.OTTLA_TEST_SHOTS ?? join(ROOT, ".tools/screenshots");
 /** A failed call is logged by the browser itself; the tests look at what the page makes of it. */

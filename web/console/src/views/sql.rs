@@ -16,7 +16,7 @@ use crate::prelude::*;
 const OFFSET_RESET: &str = "auto.offset.reset";
 
 thread_local! {
-    /// The editor's text outlives its page. It may hold a password, so no address or storage has it.
+    /// The editor's text outlives its page. It may hold a password, so it is not stored.
     static DRAFT: RefCell<String> = RefCell::default();
 }
 
