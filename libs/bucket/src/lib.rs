@@ -1,0 +1,195 @@
+//! The address and the credentials of an S3 bucket, as a builder of `object_store`.
+
+#![forbid(unsafe_code)]
+#![warn(missing_docs, unreachable_pub)]
+
+use std::{env, fmt, path};
+
+use object_store::ClientConfigKey;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
+
+/// For one part of an upload, on a slow link.
+const REQUEST_TIMEOUT: &str = "5m";
+
+/// A bucket as a user's settings describe it.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct Bucket<'a> {
+    pub name: &'a str,
+    pub region: &'a str,
+    /// The address of a store that is not Amazon's.
+    pub endpoint: Option<&'a str>,
+    /// The bucket is named in the path, not in the host.
+    pub is_path_style: bool,
+    pub key_id: Option<&'a str>,
+    pub secret: Option<&'a str>,
+}
+
+/// The field of a [`Bucket`] that is at fault.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Setting {
+    Name,
+    Region,
+    Endpoint,
+    KeyId,
+    Secret,
+}
+
+/// A setting that cannot work, and why.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct Fault {
+    pub setting: Setting,
+    pub sentence: String,
+}
+
+impl Bucket<'_> {
+    /// Checks the settings, and calls no address.
+    pub fn builder(&self) -> Result<AmazonS3Builder, Fault> {
+        // `reqwest` takes the process's provider. An error says that there is one.
+        #[allow(deprecated, reason = "ring is the only provider here")]
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let variable = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
+        let builder = with_credentials((self.key_id, self.secret), variable)?
+            .with_bucket_name(name(self.name, Setting::Name)?)
+            .with_region(name(self.region, Setting::Region)?)
+            .with_virtual_hosted_style_request(!self.is_path_style)
+            .with_config(Key::Client(ClientConfigKey::Timeout), REQUEST_TIMEOUT);
+        let Some(endpoint) = self.endpoint else { return Ok(builder) };
+        let is_sound = |url: &url::Url| ["http", "https"].contains(&url.scheme()) && url.password().is_none();
+        let url = url::Url::parse(endpoint)
+            .ok()
+            .filter(is_sound)
+            .filter(|url| url.as_str().parse::<http::Uri>().is_ok());
+        let mut url = url.ok_or_else(|| {
+            Setting::Endpoint.because("The address must be http://HOST:PORT or https://HOST:PORT.")
+        })?;
+        // No bucket can be named in the host of a numeric address.
+        let host = url.domain().filter(|_| !self.is_path_style).map(|host| format!("{}.{host}", self.name));
+        if let Some(host) = &host {
+            url.set_host(Some(host)).map_err(|error| Setting::Name.because(error))?;
+        }
+        // Plain HTTP needs no authorities, which a small container lacks.
+        let is_plain = (url.scheme() == "http").to_string();
+        Ok(builder
+            .with_virtual_hosted_style_request(host.is_some())
+            .with_config(Key::S3Endpoint, url.as_str().trim_end_matches('/'))
+            .with_config(Key::Client(ClientConfigKey::AllowHttp), &is_plain)
+            .with_config(Key::Client(ClientConfigKey::NoSystemCertificates), is_plain))
+    }
+}
+
+/// The secret stays out of logs.
+impl fmt::Debug for Bucket<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Bucket").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+impl Setting {
+    fn because(self, sentence: impl fmt::Display) -> Fault {
+        Fault { setting: self, sentence: sentence.to_string() }
+    }
+}
+
+/// It becomes part of a URL or a header, where `object_store` panics at other letters.
+fn name(name: &str, setting: Setting) -> Result<&str, Fault> {
+    match name.chars().all(|letter| letter.is_ascii_alphanumeric() || ".-_".contains(letter)) {
+        true => Ok(name),
+        false => Err(setting.because("It may have only letters, digits, '.', '-' and '_'.")),
+    }
+}
+
+/// The given keys; then, as AWS's libraries do: variables, a web identity, the credentials file,
+/// the container's role and the instance's.
+fn with_credentials(
+    given: (Option<&str>, Option<&str>),
+    variable: impl Fn(&str) -> Option<String>,
+) -> Result<AmazonS3Builder, Fault> {
+    match given {
+        (Some(id), Some(_)) if !id.chars().all(|letter| letter.is_ascii_graphic()) => {
+            return Err(Setting::KeyId.because("An access key has only letters, digits and signs of ASCII."));
+        }
+        (Some(id), Some(secret)) => {
+            return Ok(AmazonS3Builder::new().with_access_key_id(id).with_secret_access_key(secret));
+        }
+        (Some(_), None) => return Err(Setting::Secret.because("The access key needs its secret.")),
+        (None, Some(_)) => return Err(Setting::KeyId.because("The secret needs its access key.")),
+        (None, None) => {}
+    }
+    let has = |names: &[&str]| names.iter().all(|name| variable(&format!("AWS_{name}")).is_some());
+    let mut builder = AmazonS3Builder::from_env();
+    if has(&["ACCESS_KEY_ID"]) || has(&["WEB_IDENTITY_TOKEN_FILE", "ROLE_ARN"]) {
+        return Ok(builder);
+    }
+    if let Some(keys) = profile(&variable) {
+        return Ok(keys.into_iter().fold(builder, |builder, (key, value)| builder.with_config(key, value)));
+    }
+    let is_container = has(&["CONTAINER_CREDENTIALS_RELATIVE_URI"])
+        || has(&["CONTAINER_CREDENTIALS_FULL_URI", "CONTAINER_AUTHORIZATION_TOKEN_FILE"]);
+    if !is_container
+        && variable("AWS_EC2_METADATA_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    {
+        return Err(Setting::KeyId.because(
+            "There are no credentials, and AWS_EC2_METADATA_DISABLED forbids asking for the instance's.",
+        ));
+    }
+    if let Some(endpoint) = variable("AWS_EC2_METADATA_SERVICE_ENDPOINT") {
+        builder = builder.with_metadata_endpoint(endpoint.trim_end_matches('/'));
+    }
+    Ok(builder)
+}
+
+/// The keys of `AWS_PROFILE` in AWS's credentials file.
+fn profile(variable: impl Fn(&str) -> Option<String>) -> Option<Vec<(Key, String)>> {
+    let usual = || Some(path::Path::new(&variable("HOME")?).join(".aws/credentials"));
+    let text = ottla_link::text::read(
+        variable("AWS_SHARED_CREDENTIALS_FILE").map(path::PathBuf::from).or_else(usual)?,
+    )
+    .ok()?;
+    let heading = format!("[{}]", variable("AWS_PROFILE").as_deref().unwrap_or("default"));
+    let lines = text
+        .lines()
+        .map(str::trim)
+        .skip_while(|line| *line != heading)
+        .skip(1)
+        .take_while(|line| !line.starts_with('['));
+    let keys: Vec<_> = lines
+        .filter_map(|line| line.split_once('='))
+        .filter_map(|(key, value)| Some((key.trim().parse().ok()?, value.trim().to_owned())))
+        .filter(|(key, _)| matches!(key, Key::AccessKeyId | Key::SecretAccessKey | Key::Token))
+        .collect();
+    keys.iter().any(|(key, _)| *key == Key::AccessKeyId).then_some(keys)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// No client is built, so no address is called.
+    fn credentials(variables: &[(&str, &str)]) -> Result<AmazonS3Builder, Fault> {
+        with_credentials((None, None), |name| {
+            variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
+        })
+    }
+
+    #[test]
+    fn no_credentials_are_refused_where_the_metadata_service_is_disabled() {
+        let error = credentials(&[("AWS_EC2_METADATA_DISABLED", "TRUE")]).expect_err("no credentials");
+        assert_eq!(error.setting, Setting::KeyId);
+    }
+
+    #[test]
+    fn a_profile_of_the_credentials_file_is_read() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let text = "[default]\r\naws_access_key_id=a\r\n\
+                    [work]\r\naws_access_key_id = b\r\naws_secret_access_key = c=\r\n";
+        std::fs::write(&file, text).expect("it is written");
+        let path = file.path().to_str().expect("a path");
+        let builder = credentials(&[("AWS_SHARED_CREDENTIALS_FILE", path), ("AWS_PROFILE", "work")])
+            .expect("credentials");
+        let found = [Key::AccessKeyId, Key::SecretAccessKey].map(|key| builder.get_config_value(&key));
+        assert_eq!(found, [Some("b".to_owned()), Some("c=".to_owned())]);
+    }
+}
