@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::listener::{Client, READ_TIMEOUT};
-use crate::rights::Cluster;
+use crate::rights::{Cluster, Login};
 use crate::{ErrorFormat, hosts, plain_error};
 
 /// Further names by which clients may call the server, beside those of `listeners`.
@@ -25,6 +25,8 @@ pub(crate) struct Checks {
     pub(crate) own_names: Vec<String>,
     /// Paths whose routes read and bound the body themselves.
     pub(crate) streamed: &'static [&'static str],
+    /// The beginnings of paths whose routes check the login themselves.
+    pub(crate) own_logins: &'static [&'static str],
     pub(crate) error_format: ErrorFormat,
     body_bytes: Semaphore,
 }
@@ -34,6 +36,7 @@ impl Checks {
         Self {
             own_names,
             streamed: &[],
+            own_logins: &[],
             error_format: plain_error,
             body_bytes: Semaphore::new(BODIES_BYTES_MAX),
         }
@@ -61,8 +64,13 @@ pub(crate) async fn check(
     if !hosts::allows_origin(&head.headers, own_names) {
         return Err(refuse(StatusCode::FORBIDDEN, "a page of another origin"));
     }
-    let caller = cluster.log_in(client, &head.headers).await;
-    head.extensions.insert(caller.map_err(|refusal| refusal.response(refuse))?);
+    let login = Login { cluster, client };
+    if checks.own_logins.iter().any(|prefix| head.uri.path().starts_with(prefix)) {
+        head.extensions.insert(login);
+    } else {
+        let caller = login.check(&head.headers).await;
+        head.extensions.insert(caller.map_err(|refusal| refusal.response(refuse))?);
+    }
     if checks.streamed.contains(&head.uri.path()) {
         return Ok(next.run(Request::from_parts(head, body)).await);
     }

@@ -20,7 +20,7 @@ mod server;
 use axum::body::Body;
 use axum::http::{HeaderValue, Response, StatusCode, header};
 
-pub use self::rights::{Caller, Cluster, Operation, Refusal};
+pub use self::rights::{Caller, Cluster, Login, Operation, Refusal};
 pub use self::server::Server;
 
 /// Makes a part's response of a status and a sentence.

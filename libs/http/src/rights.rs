@@ -96,6 +96,21 @@ pub struct Caller {
     is_on_this_machine: bool,
 }
 
+/// The client of a request whose route checks the login itself.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct Login {
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) client: IpAddr,
+}
+
+impl Login {
+    /// Has the cluster judge the header `Authorization`.
+    pub async fn check(&self, headers: &HeaderMap) -> Result<Caller, Refusal> {
+        self.cluster.log_in(self.client, headers).await
+    }
+}
+
 impl Cluster {
     /// By the keys of the part's own client. The error names the file, line and key at fault.
     pub fn new(keys: &Keys) -> Result<Self, String> {

@@ -71,6 +71,14 @@ impl Server {
         self
     }
 
+    /// Gives the routes below these paths a [`Login`](crate::Login) in place of a [`Caller`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_own_logins(mut self, prefixes: &'static [&'static str]) -> Self {
+        self.checks.own_logins = prefixes;
+        self
+    }
+
     /// The address of each listener, with the port that the system chose for 0.
     pub fn urls(&self) -> Vec<String> {
         self.listeners.iter().map(Listener::url).collect()
