@@ -1,1 +1,35 @@
-//! Topics as Iceberg tables.
+//! Topics as Iceberg tables, and a catalog that serves them.
+//!
+//! A table has one writer, which commits its files and the topic's next offsets in one snapshot,
+//! and only if the table is still as the writer has loaded it. So each record is in the table once,
+//! whatever happens to the writers.
+
+#![forbid(unsafe_code)]
+#![warn(missing_docs, unreachable_pub)]
+
+mod catalog;
+mod client;
+mod columns;
+mod decoder;
+mod endpoint;
+mod error;
+#[doc(hidden)]
+pub mod fuzz;
+mod lake;
+mod server;
+mod settings;
+mod sharing;
+mod state;
+mod table;
+mod warehouse;
+mod writer;
+
+use ottla_link::command::Command;
+
+/// The commands of the binary.
+#[doc(hidden)]
+pub const COMMANDS: &[Command] = &[Command { name: "lake", help: settings::HELP, run }];
+
+fn run(arguments: &[String]) -> Result<(), String> {
+    client::run(arguments).unwrap_or_else(|| server::run(arguments))
+}

@@ -11,6 +11,7 @@ const ENTRIES: [&[Entry]; 8] = [
     ottla_connect::fuzz::ENTRIES,
     ottla_connect_api::fuzz::ENTRIES,
     ottla_connectors::fuzz::ENTRIES,
+    ottla_lake::fuzz::ENTRIES,
     ottla_registry::fuzz::ENTRIES,
     ottla_schema::fuzz::ENTRIES,
     ottla_sql::fuzz::ENTRIES,

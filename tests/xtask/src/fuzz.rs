@@ -55,7 +55,7 @@ pub fn phase(given: &Given) -> Outcome {
 
 /// The names in each `fuzz::ENTRIES`, read from the sources: xtask has no dependencies.
 fn known_entries() -> Outcome<Vec<String>> {
-    let parts = ["connect", "connect-api", "connectors", "registry", "schema", "sql", "sql-server"];
+    let parts = ["connect", "connect-api", "connectors", "lake", "registry", "schema", "sql", "sql-server"];
     let of_parts = parts.map(|part| format!("libs/{part}/src/fuzz.rs"));
     let mut names = Vec::new();
     for path in ["tests/src/fuzz/mod.rs".to_owned()].into_iter().chain(of_parts) {

@@ -1,0 +1,66 @@
+//! The catalog, which knows each table's current metadata and lets one of two commits win.
+
+mod builtin;
+mod rest;
+
+use std::fmt;
+
+use async_trait::async_trait;
+use iceberg::spec::{Schema, TableMetadata, TableMetadataBuildResult};
+
+pub(crate) use self::builtin::Builtin;
+pub(crate) use self::rest::Rest;
+use crate::error::Result;
+
+pub(crate) const RECORDS: &str = "kafka";
+pub(crate) const ERRORS: &str = "kafka_errors";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct TableName {
+    pub(crate) namespace: &'static str,
+    pub(crate) name: String,
+    pub(crate) topic: String,
+}
+
+/// A table's metadata as of one commit.
+#[derive(Clone, Debug)]
+pub(crate) struct Version {
+    pub(crate) metadata: TableMetadata,
+    /// The URL of the metadata's file.
+    pub(crate) location: String,
+    /// The snapshots that have a tag or a branch.
+    pub(crate) referenced: Vec<i64>,
+}
+
+#[async_trait]
+pub(crate) trait Catalog: fmt::Debug + Send + Sync {
+    async fn load(&self, name: &TableName) -> Result<Option<Version>>;
+
+    /// Makes a table without partitions in a folder. One that exists is a conflict.
+    async fn create(&self, name: &TableName, schema: Schema, folder: String) -> Result<Version>;
+
+    /// A conflict unless the table is still at `base`. After another error the commit may have
+    /// taken effect.
+    async fn commit(
+        &self,
+        name: &TableName,
+        base: &Version,
+        next: TableMetadataBuildResult,
+    ) -> Result<Version>;
+
+    /// Forgets a table, and leaves its files.
+    async fn drop_table(&self, name: &TableName) -> Result;
+}
+
+impl TableName {
+    /// A dot becomes `_`, since PyIceberg splits names at dots.
+    pub(crate) fn new(namespace: &'static str, topic: &str) -> Self {
+        Self { namespace, name: topic.replace('.', "_"), topic: topic.to_owned() }
+    }
+}
+
+impl fmt::Display for TableName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.namespace, self.name)
+    }
+}

@@ -1,0 +1,214 @@
+//! A team's own catalog, by Iceberg's REST.
+//!
+//! The commits are posted here, since a transaction of `iceberg` would apply an append again to a
+//! newer table, and so double the rows of a writer that was replaced.
+
+use std::collections::HashMap;
+
+use async_trait::async_trait;
+use axum::http::{Method, StatusCode};
+use iceberg::TableRequirement;
+use iceberg::spec::{MAIN_BRANCH, Schema, SnapshotReference, TableMetadataBuildResult};
+use ottla_auth::Keys;
+use serde::Deserialize;
+use serde_json::json;
+use serde_json::value::RawValue;
+use tokio::sync::Mutex;
+
+use super::{Catalog, TableName, Version};
+use crate::endpoint::{Answer, Endpoint};
+use crate::error::{Error, Result};
+
+const TOKEN_URL: &str = "catalog.oauth2-server-uri";
+
+pub(crate) struct Rest {
+    endpoint: Endpoint,
+    /// The path of the configuration, which names the catalog's warehouse.
+    config_path: String,
+    login: Login,
+    session: Mutex<Option<Session>>,
+}
+
+enum Login {
+    None,
+    Token(String),
+    /// OAuth's client credentials as a form, and the server that gives a token for them.
+    Client(Endpoint, String),
+}
+
+#[derive(Clone)]
+struct Session {
+    authorization: Option<String>,
+    /// `/v1`, and the prefix that the catalog has asked for.
+    base: String,
+}
+
+impl Rest {
+    /// Calls nothing yet. The error names the file, line and key.
+    pub(crate) fn new(url: &str, keys: &Keys) -> Result<Self, String> {
+        let own = keys.below("catalog.");
+        let endpoint = Endpoint::new(url, &own).map_err(|why| keys.blame("catalog", why))?;
+        let form = |pairs: &[(&str, &str)]| {
+            form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
+        };
+        let login = match (own.get("token"), own.get("credential")) {
+            (Some(token), _) => Login::Token(token.to_owned()),
+            (None, Some(credential)) => {
+                let (id, secret) =
+                    credential.split_once(':').ok_or_else(|| own.blame("credential", "it is ID:SECRET"))?;
+                let usual = format!("{}/v1/oauth/tokens", endpoint.url);
+                let server = Endpoint::new(keys.get(TOKEN_URL).unwrap_or(&usual), &own);
+                let pairs = [
+                    ("grant_type", "client_credentials"),
+                    ("client_id", id),
+                    ("client_secret", secret),
+                    ("scope", own.get("scope").unwrap_or("catalog")),
+                ];
+                Login::Client(server.map_err(|why| keys.blame(TOKEN_URL, why))?, form(&pairs))
+            }
+            (None, None) => Login::None,
+        };
+        let query = own.get("warehouse").map(|name| format!("?{}", form(&[("warehouse", name)])));
+        let config_path = format!("/v1/config{}", query.unwrap_or_default());
+        Ok(Self { endpoint, config_path, login, session: Mutex::default() })
+    }
+
+    async fn call(&self, method: Method, path: &str, body: String) -> Result<Answer> {
+        let answer = self.call_once(false, (method.clone(), path), body.clone()).await;
+        match answer {
+            // The token has expired.
+            Ok(answer) if [401, 419].contains(&answer.status.as_u16()) => {
+                self.call_once(true, (method, path), body).await
+            }
+            answer => answer,
+        }
+        .map_err(Error::Catalog)
+    }
+
+    async fn call_once(
+        &self,
+        logs_in: bool,
+        (method, path): (Method, &str),
+        body: String,
+    ) -> Result<Answer, String> {
+        let Session { authorization, base } = {
+            let mut session = self.session.lock().await;
+            match session.as_ref().filter(|_| !logs_in) {
+                Some(session) => session.clone(),
+                None => session.insert(self.log_in().await?).clone(),
+            }
+        };
+        self.endpoint.call((method, &format!("{base}{path}")), authorization.as_deref(), body).await
+    }
+
+    async fn log_in(&self) -> Result<Session, String> {
+        let token = match &self.login {
+            Login::None => None,
+            Login::Token(token) => Some(token.clone()),
+            Login::Client(server, form) => {
+                let answer = server.call((Method::POST, ""), None, form.clone()).await?.json()?;
+                Some(answer["access_token"].as_str().ok_or("its login has given no token")?.to_owned())
+            }
+        };
+        let authorization = token.map(|token| format!("Bearer {token}"));
+        let asked =
+            self.endpoint.call((Method::GET, &self.config_path), authorization.as_deref(), String::new());
+        let config = asked.await?.json()?;
+        let prefix = config["overrides"]["prefix"].as_str().or(config["defaults"]["prefix"].as_str());
+        let prefix = prefix.filter(|prefix| !prefix.is_empty());
+        Ok(Session { authorization, base: prefix.map_or_else(|| "/v1".into(), |it| format!("/v1/{it}")) })
+    }
+}
+
+#[async_trait]
+impl Catalog for Rest {
+    async fn load(&self, name: &TableName) -> Result<Option<Version>> {
+        let answer = self.call(Method::GET, &path(name), String::new()).await?;
+        (answer.status != StatusCode::NOT_FOUND).then(|| version(&answer)).transpose()
+    }
+
+    async fn create(&self, name: &TableName, schema: Schema, folder: String) -> Result<Version> {
+        // It may exist, or be an administrator's to make: the table's creation tells.
+        self.call(Method::POST, "/namespaces", json!({"namespace": [name.namespace]}).to_string()).await?;
+        let table = json!({
+            "name": name.name,
+            "location": folder,
+            "schema": schema,
+            "properties": {"format-version": "2"},
+        });
+        let tables = format!("/namespaces/{}/tables", name.namespace);
+        version(&self.call(Method::POST, &tables, table.to_string()).await?)
+    }
+
+    async fn commit(
+        &self,
+        name: &TableName,
+        base: &Version,
+        next: TableMetadataBuildResult,
+    ) -> Result<Version> {
+        let base = &base.metadata;
+        let requirements = [
+            TableRequirement::UuidMatch { uuid: base.uuid() },
+            TableRequirement::RefSnapshotIdMatch {
+                r#ref: MAIN_BRANCH.into(),
+                snapshot_id: base.current_snapshot_id(),
+            },
+            TableRequirement::CurrentSchemaIdMatch { current_schema_id: base.current_schema_id() },
+            TableRequirement::LastAssignedFieldIdMatch { last_assigned_field_id: base.last_column_id() },
+            TableRequirement::DefaultSpecIdMatch { default_spec_id: base.default_partition_spec_id() },
+        ];
+        let commit = json!({
+            "identifier": {"namespace": [name.namespace], "name": name.name},
+            "requirements": requirements,
+            "updates": next.changes,
+        });
+        version(&self.call(Method::POST, &path(name), commit.to_string()).await?)
+    }
+
+    async fn drop_table(&self, name: &TableName) -> Result {
+        match self.call(Method::DELETE, &path(name), String::new()).await? {
+            answer if answer.status == StatusCode::NOT_FOUND => Ok(()),
+            answer => answer.json().map(drop).map_err(Error::Catalog),
+        }
+    }
+}
+
+/// The login stays out of logs.
+impl std::fmt::Debug for Rest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Rest").field("url", &self.endpoint.url).finish_non_exhaustive()
+    }
+}
+
+fn path(name: &TableName) -> String {
+    format!("/namespaces/{}/tables/{}", name.namespace, name.name)
+}
+
+fn version(answer: &Answer) -> Result<Version> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "kebab-case")]
+    struct Loaded<'a> {
+        metadata_location: String,
+        #[serde(borrow)]
+        metadata: &'a RawValue,
+    }
+    /// `TableMetadata` does not list them.
+    #[derive(Deserialize)]
+    struct References {
+        #[serde(default)]
+        refs: HashMap<String, SnapshotReference>,
+    }
+    if answer.status == StatusCode::CONFLICT {
+        return Err(Error::Conflict);
+    }
+    if !answer.status.is_success() {
+        answer.json().map_err(Error::Catalog)?;
+    }
+    let Loaded { metadata_location, metadata } = serde_json::from_slice(&answer.body)?;
+    let References { refs } = serde_json::from_str(metadata.get())?;
+    Ok(Version {
+        metadata: serde_json::from_str(metadata.get())?,
+        location: metadata_location,
+        referenced: refs.into_values().map(|reference| reference.snapshot_id).collect(),
+    })
+}

@@ -1,0 +1,187 @@
+//! Rows on their way into a table, column by column, in a schema that grows with them.
+//!
+//! A value that has no column, or does not fit its own, goes to `_rest`: JSON in the shape of the
+//! record, with only those values. So a row loses nothing of its record.
+
+mod column;
+mod fields;
+mod json;
+mod kafka;
+#[cfg(test)]
+mod tests;
+mod typed;
+
+use std::sync::Arc;
+
+use arrow_array::RecordBatch;
+use iceberg::arrow::schema_to_arrow_schema;
+use iceberg::spec::{NestedField, PrimitiveType, Schema, SchemaRef, TableMetadata, Type};
+use ottla_kafka::ConsumerRecord;
+use ottla_schema::Value;
+
+use self::column::{Column, Data};
+use self::fields::{Fields, Growth};
+pub(crate) use self::json::Object;
+pub(crate) use self::kafka::{KAFKA, TIMESTAMP, timestamps};
+pub(crate) use self::typed::size_in_columns;
+use crate::error::{Error, Result};
+
+const REST: &str = "_rest";
+/// The column of a raw record, and of a value that is no struct.
+pub(crate) const VALUE: &str = "value";
+/// A batch is full with so many rows and structs in lists, or so many bytes of records.
+const BATCH_ROWS_MAX: usize = 8_192;
+const BATCH_BYTES_MAX: usize = 2 << 20;
+
+#[derive(Debug)]
+pub(crate) struct Columns {
+    fields: Fields,
+    kafka: Column,
+    rest: Option<Column>,
+    growth: Growth,
+    rows: usize,
+    bytes: usize,
+    /// As of the last batch.
+    schema: SchemaRef,
+}
+
+/// The columns of a new table: these, and `_kafka`.
+pub(crate) fn first_schema(fields: &[(&str, PrimitiveType)]) -> Result<Schema> {
+    let mut growth = Growth::new(0, 0);
+    let fields = fields.iter().map(|(name, kind)| NestedField::optional(0, name, kind.clone().into()));
+    let fields = fields.chain([kafka::field()]).map(|field| growth.numbered(&field).into());
+    Ok(Schema::builder().with_fields(fields).build()?)
+}
+
+impl Columns {
+    pub(crate) fn of_table(table: &TableMetadata) -> Result<Self> {
+        Self::new(Arc::clone(table.current_schema()), table.last_column_id())
+    }
+
+    /// `last_id` is the highest that a column of the table has ever had.
+    pub(crate) fn new(schema: SchemaRef, last_id: i32) -> Result<Self> {
+        let own = |name| schema.as_struct().field_by_name(name).map(|field| Column::new(field));
+        let kafka = own(KAFKA).filter(kafka::is_whole).ok_or_else(|| {
+            Error::Table(format!(
+                "the table has no column {KAFKA} as the lake makes it: it is another's table"
+            ))
+        })?;
+        let rest = own(REST);
+        if rest.as_ref().is_some_and(|rest| !matches!(rest.data, Data::String(..))) {
+            return Err(Error::Table(format!("the table's column {REST} is no string")));
+        }
+        let others =
+            schema.as_struct().fields().iter().filter(|field| ![KAFKA, REST].contains(&&*field.name));
+        let fields = Fields::new(others);
+        let count = fields.columns.iter().map(|column| fields::count(&column.field)).sum();
+        Ok(Self { fields, kafka, rest, growth: Growth::new(last_id, count), rows: 0, bytes: 0, schema })
+    }
+
+    pub(crate) fn rows(&self) -> usize {
+        self.rows
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.rows + self.growth.structs >= BATCH_ROWS_MAX || self.bytes >= BATCH_BYTES_MAX
+    }
+
+    /// Adds `_rest` before any record needs it, so that queries can rely on it.
+    pub(crate) fn declare_rest(&mut self) {
+        self.rest();
+    }
+
+    fn rest(&mut self) -> &mut Column {
+        self.rest.get_or_insert_with(|| {
+            Column::new(&self.growth.numbered(&NestedField::optional(0, REST, PrimitiveType::String.into())))
+        })
+    }
+
+    /// Adds and widens columns for the values of a schema.
+    pub(crate) fn declare(&mut self, schema: &ottla_schema::Schema, is_json: bool) {
+        self.fields.declare_record(schema, is_json, &mut self.growth);
+    }
+
+    /// Gives the row a value of a schema that was [declared](Self::declare).
+    pub(crate) fn set_value(&mut self, schema: &ottla_schema::Schema, value: &Value) {
+        let rest = self.fields.set_record(self.rows, schema, value, &mut self.growth);
+        self.bytes += size_in_columns(value);
+        self.set_rest(rest);
+    }
+
+    /// Gives the row the fields of an object, and adds columns for new ones.
+    pub(crate) fn set_json(&mut self, object: Object<'_>) {
+        let rest = self.fields.read_record(self.rows, object, &mut self.growth);
+        self.set_rest(rest);
+    }
+
+    /// Gives the row bytes, or text, in a column that is added if need be.
+    pub(crate) fn set_bytes(&mut self, name: &str, kind: PrimitiveType, bytes: &[u8]) -> Result {
+        let found = self.fields.find(name, 0);
+        let index =
+            found.or_else(|| self.fields.add(name, Type::Primitive(kind.clone()), 0, &mut self.growth));
+        match index.map(|index| &mut self.fields.columns[index]) {
+            Some(column) if column.field.field_type.as_primitive_type() == Some(&kind) => {
+                column.pad(self.rows);
+                column.push_bytes(Some(bytes));
+                Ok(())
+            }
+            _ => Err(Error::Table(format!("the table's column {name} is not of the type {kind}"))),
+        }
+    }
+
+    fn set_rest(&mut self, rest: Option<String>) {
+        if let Some(rest) = rest {
+            let row = self.rows;
+            self.bytes += rest.len();
+            let column = self.rest();
+            column.pad(row);
+            column.push_bytes(Some(rest.as_bytes()));
+        }
+    }
+
+    /// Ends the row with the record's place, key and headers. Columns that were not set are null.
+    pub(crate) fn end_row(&mut self, topic_id: &str, record: &ConsumerRecord) {
+        self.bytes += kafka::push(&mut self.kafka, topic_id, record);
+        self.rows += 1;
+    }
+
+    /// The rows so far, and their schema. The same `Arc` says that the schema has not grown.
+    pub(crate) fn take_batch(&mut self) -> Result<(SchemaRef, RecordBatch)> {
+        let mut columns: Vec<_> = self.fields.columns.iter_mut().chain([&mut self.kafka]).collect();
+        columns.extend(&mut self.rest);
+        if self.growth.end_batch() {
+            let fields = columns.iter().map(|column| column.current_field().into());
+            self.schema = Arc::new(Schema::builder().with_fields(fields).build()?);
+        }
+        let schema = Arc::new(schema_to_arrow_schema(&self.schema)?);
+        // Another engine may have given the columns an order of its own.
+        let place = |column: &&mut Column| schema.index_of(&column.field.name).ok();
+        columns.sort_by_cached_key(place);
+        let rows = std::mem::take(&mut self.rows);
+        self.bytes = 0;
+        let arrays =
+            columns.into_iter().zip(schema.fields()).map(|(it, field)| it.finish(rows, field.data_type()));
+        let arrays = arrays.collect::<Result<_, _>>()?;
+        Ok((Arc::clone(&self.schema), RecordBatch::try_new(schema, arrays)?))
+    }
+}
+
+/// A type with the names of its fields, as SQL shows one.
+pub(crate) fn type_text(kind: &Type) -> String {
+    match kind {
+        Type::Struct(members) => {
+            let members =
+                members.fields().iter().map(|it| format!("{}: {}", it.name, type_text(&it.field_type)));
+            format!("struct<{}>", members.collect::<Vec<_>>().join(", "))
+        }
+        Type::List(list) => format!("list<{}>", type_text(&list.element_field.field_type)),
+        Type::Map(map) => {
+            format!(
+                "map<{}, {}>",
+                type_text(&map.key_field.field_type),
+                type_text(&map.value_field.field_type)
+            )
+        }
+        other => other.to_string(),
+    }
+}

@@ -1,0 +1,175 @@
+//! The columns of a table or of a struct, and the rules by which they gain new ones.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use iceberg::spec::{ListType, MapType, NestedField, NestedFieldRef, StructType, Type};
+
+use super::column::Column;
+
+/// Of a table, with the members of structs, lists and maps.
+pub(super) const FIELDS_MAX: usize = 1_000;
+pub(super) const DEPTH_MAX: usize = 16;
+const NAME_BYTES_MAX: usize = 255;
+/// Structs in the lists of a batch, times the table's fields: a struct costs a value in each of its
+/// members, also in those that it lacks.
+const CELLS_MAX: usize = 8 << 20;
+/// The lake's own columns and partition fields begin with the first; engines reserve the others.
+const RESERVED: [&str; 9] = [
+    "_kafka",
+    "_rest",
+    "_file",
+    "_pos",
+    "_spec_id",
+    "_partition",
+    "_deleted",
+    "_row_id",
+    "_last_updated_sequence_number",
+];
+
+#[derive(Debug)]
+pub(super) struct Fields {
+    pub(super) columns: Vec<Column>,
+    by_name: HashMap<String, usize>,
+    /// The names in lower case.
+    folded: Vec<String>,
+}
+
+/// The account of a table's fields.
+#[derive(Debug)]
+pub(super) struct Growth {
+    last_id: i32,
+    /// Columns with higher ids are in no file yet.
+    written_id: i32,
+    count: usize,
+    pub(super) has_changed: bool,
+    /// In the lists and maps of this batch.
+    pub(super) structs: usize,
+}
+
+impl Fields {
+    pub(super) fn new<'a>(fields: impl IntoIterator<Item = &'a NestedFieldRef>) -> Self {
+        let mut new = Self { columns: Vec::new(), by_name: HashMap::new(), folded: Vec::new() };
+        fields.into_iter().for_each(|field| new.push(field));
+        new
+    }
+
+    fn push(&mut self, field: &NestedField) {
+        self.by_name.insert(field.name.clone(), self.columns.len());
+        self.folded.push(field.name.to_lowercase());
+        self.columns.push(Column::new(field));
+    }
+
+    /// Records mostly repeat their order of fields, so the `expected` column is looked at first.
+    #[inline]
+    pub(super) fn find(&self, name: &str, expected: usize) -> Option<usize> {
+        match self.columns.get(expected) {
+            Some(column) if column.field.name == name => Some(expected),
+            _ => self.by_name.get(name).copied(),
+        }
+    }
+
+    /// Adds a column, unless the table is full or a reader could take its name for another's.
+    pub(super) fn add(&mut self, name: &str, kind: Type, depth: usize, growth: &mut Growth) -> Option<usize> {
+        let field = NestedField::optional(0, name, kind);
+        let total = growth.count + count(&field);
+        if total > FIELDS_MAX || growth.structs * total > CELLS_MAX || !is_name(name) {
+            return None;
+        }
+        let folded = name.to_lowercase();
+        let is_reserved = || folded.starts_with(RESERVED[0]) || RESERVED.iter().any(|it| clash(it, &folded));
+        if depth == 0 && is_reserved() || self.folded.iter().any(|other| clash(other, &folded)) {
+            return None;
+        }
+        growth.count = total;
+        self.push(&growth.numbered(&field));
+        Some(self.columns.len() - 1)
+    }
+}
+
+pub(super) fn is_name(name: &str) -> bool {
+    (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control)
+}
+
+/// Iceberg joins the names of nested fields with dots, so `a.b` cannot stand beside `a`.
+fn clash(one: &str, other: &str) -> bool {
+    let is_inside = |outer, inner: &str| inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('.'));
+    one == other || is_inside(one, other) || is_inside(other, one)
+}
+
+/// A field and all that are nested in it.
+pub(super) fn count(field: &NestedField) -> usize {
+    1 + match &*field.field_type {
+        Type::Struct(members) => members.fields().iter().map(|member| count(member)).sum(),
+        Type::List(list) => count(&list.element_field),
+        Type::Map(map) => count(&map.key_field) + count(&map.value_field),
+        _ => 0,
+    }
+}
+
+/// A struct with its first member; it gains the others as a table does.
+pub(super) fn struct_of(name: &str, kind: Type) -> Type {
+    Type::Struct(StructType::new(vec![NestedField::optional(0, name, kind).into()]))
+}
+
+pub(super) fn list_of(element: Type) -> Type {
+    Type::List(ListType::new(NestedField::list_element(0, element, false).into()))
+}
+
+impl Growth {
+    pub(super) fn new(last_id: i32, count: usize) -> Self {
+        Self { last_id, written_id: last_id, count, has_changed: false, structs: 0 }
+    }
+
+    /// The same field with new ids.
+    pub(super) fn numbered(&mut self, field: &NestedField) -> NestedField {
+        (self.last_id, self.has_changed) = (self.last_id + 1, true);
+        let id = self.last_id;
+        let mut inner = |field: &NestedFieldRef| Arc::new(self.numbered(field));
+        let kind = match &*field.field_type {
+            Type::Struct(members) => {
+                Type::Struct(StructType::new(members.fields().iter().map(inner).collect()))
+            }
+            Type::List(list) => Type::List(ListType::new(inner(&list.element_field))),
+            Type::Map(map) => Type::Map(MapType::new(inner(&map.key_field), inner(&map.value_field))),
+            other => other.clone(),
+        };
+        NestedField::new(id, &field.name, kind, field.required)
+    }
+
+    /// Whether a column may still get any other type.
+    pub(super) fn is_unwritten(&self, column: &Column) -> bool {
+        column.field.id > self.written_id
+    }
+
+    /// Whether the batch has room for another element of a list or a map.
+    #[inline]
+    pub(super) fn admits(&mut self, element: &Column) -> bool {
+        if !element.field.field_type.is_struct() {
+            return true;
+        }
+        let has_room = self.structs * self.count < CELLS_MAX;
+        self.structs += usize::from(has_room);
+        has_room
+    }
+
+    /// Whether the schema has changed during the batch.
+    pub(super) fn end_batch(&mut self) -> bool {
+        (self.written_id, self.structs) = (self.last_id, 0);
+        std::mem::take(&mut self.has_changed)
+    }
+}
+
+/// Adds a member to the text of an object in `_rest`.
+#[cold]
+pub(super) fn add_to_rest(object: &mut Option<String>, name: &str, json: &str) {
+    let object = match object {
+        Some(object) => {
+            object.pop();
+            object.push(',');
+            object
+        }
+        none => none.insert("{".to_owned()),
+    };
+    object.extend([&serde_json::Value::from(name).to_string(), ":", json, "}"]);
+}

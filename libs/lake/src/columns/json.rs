@@ -1,0 +1,216 @@
+//! JSON straight into columns, whose types are inferred from their first values.
+//!
+//! Each reading function returns the JSON of the values that found no place.
+
+use iceberg::spec::{PrimitiveType, Type};
+use ottla_schema::json::{JsonError, Reader, Token};
+
+use super::column::{Column, Data, end};
+use super::fields::{DEPTH_MAX, Fields, Growth, add_to_rest, is_name, list_of, struct_of};
+
+/// A double holds every integer up to this one.
+const EXACT_MAX: u64 = 1 << 53;
+/// No printer of doubles needs more.
+const DOUBLE_DIGITS_MAX: usize = 17;
+
+type Rest = Result<Option<String>, JsonError>;
+
+/// The text of one well-formed object. It is checked first, so a bad record changes no column.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Object<'a>(&'a str);
+
+impl<'a> Object<'a> {
+    /// The error is a sentence.
+    pub(crate) fn new(bytes: &'a [u8]) -> Result<Self, String> {
+        let mut reader = Reader::new(bytes);
+        let checked =
+            reader.peek().and_then(|token| reader.skip().and_then(|()| reader.end()).map(|()| token));
+        match (checked, str::from_utf8(bytes)) {
+            (Err(error), _) => Err(format!("not JSON: {error}")),
+            (_, Err(error)) => Err(format!("not JSON: byte {} is not UTF-8", error.valid_up_to())),
+            (Ok(Token::Object), Ok(text)) => Ok(Self(text)),
+            (Ok(other), _) => Err(format!("the JSON is {other}, and a row needs an object")),
+        }
+    }
+}
+
+impl Fields {
+    pub(super) fn read_record(
+        &mut self,
+        row: usize,
+        Object(text): Object<'_>,
+        growth: &mut Growth,
+    ) -> Option<String> {
+        self.read(row, &mut Reader::new(text.as_bytes()), 0, growth).unwrap_or_else(|_| Some(text.to_owned()))
+    }
+
+    fn read(&mut self, row: usize, reader: &mut Reader<'_>, depth: usize, growth: &mut Growth) -> Rest {
+        let (mut rest, mut expected) = (None, 0);
+        reader.begin_object()?;
+        while let Some(name) = reader.next_key()? {
+            let token = reader.peek()?;
+            let mut index = self.find(&name, expected);
+            if index.is_none() && token != Token::Null {
+                index =
+                    infer(&mut reader.clone(), depth)?.and_then(|kind| self.add(&name, kind, depth, growth));
+            }
+            let unplaced = match index {
+                Some(index) => {
+                    expected = index + 1;
+                    self.columns[index].read(row, (token, reader), depth, growth)?
+                }
+                None => unplaced(reader)?.filter(|_| token != Token::Null),
+            };
+            if let Some(json) = unplaced {
+                add_to_rest(&mut rest, &name, &json);
+            }
+        }
+        Ok(rest)
+    }
+}
+
+impl Column {
+    #[inline]
+    fn read(
+        &mut self,
+        row: usize,
+        (token, reader): (Token, &mut Reader<'_>),
+        depth: usize,
+        growth: &mut Growth,
+    ) -> Rest {
+        // The object has had this key before.
+        if self.len() > row {
+            return unplaced(reader);
+        }
+        self.pad(row);
+        let mut rest = None;
+        match (&mut self.data, token) {
+            (_, Token::Null) => return reader.null().map(|()| None),
+            (Data::String(..), Token::String) => {
+                self.push_bytes(Some(reader.string()?.as_bytes()));
+                return Ok(None);
+            }
+            (Data::Long(_) | Data::Double(_), Token::Number) => {
+                let text = reader.number()?;
+                if self.push_number(text, growth).is_none() {
+                    return Ok(Some(text.to_owned()));
+                }
+            }
+            (Data::Boolean(values), Token::Bool) => values.push(reader.boolean()?),
+            (Data::Struct(members), Token::Object) => rest = members.read(row, reader, depth + 1, growth)?,
+            (Data::List(ends, element), Token::Array) => {
+                rest = element.read_list(ends, reader, depth + 1, growth)?;
+            }
+            _ => return unplaced(reader),
+        }
+        self.nulls.append_non_null();
+        Ok(rest)
+    }
+
+    /// In the rest of a list, the elements that were placed are null.
+    fn read_list(
+        &mut self,
+        ends: &mut Vec<i32>,
+        reader: &mut Reader<'_>,
+        depth: usize,
+        growth: &mut Growth,
+    ) -> Rest {
+        let (mut row, mut index, mut rest) = (end(ends) as usize, 0, None::<String>);
+        reader.begin_array()?;
+        while reader.next_element()? {
+            let json = match growth.admits(self) {
+                true => {
+                    row += 1;
+                    self.read(row - 1, (reader.peek()?, reader), depth, growth)?
+                }
+                false => unplaced(reader)?,
+            };
+            if json.is_some() || rest.is_some() {
+                let rest = rest.get_or_insert_with(|| "null,".repeat(index));
+                rest.extend([json.as_deref().unwrap_or("null"), ","]);
+            }
+            index += 1;
+        }
+        ends.push(row as i32);
+        Ok(rest.map(|elements| format!("[{}]", elements.trim_end_matches(','))))
+    }
+
+    #[inline]
+    fn push_number(&mut self, text: &str, growth: &Growth) -> Option<()> {
+        let is_unwritten = growth.is_unwritten(self);
+        match &mut self.data {
+            Data::Double(values) => values.push(double(text)?),
+            Data::Long(values) => match text.parse() {
+                Ok(value) => values.push(value),
+                // Many writers print the price 10.0 as 10.
+                Err(_) if is_unwritten && values.iter().all(|value| value.unsigned_abs() <= EXACT_MAX) => {
+                    let values = values.iter().map(|value| *value as f64).chain([double(text)?]).collect();
+                    self.retype(PrimitiveType::Double, Data::Double(values));
+                }
+                Err(_) => {
+                    let (whole, fraction) = text.split_once('.')?;
+                    values.push(whole.parse().ok().filter(|_| fraction.bytes().all(|digit| digit == b'0'))?);
+                }
+            },
+            _ => return None,
+        }
+        Some(())
+    }
+}
+
+/// `None` if a double would lose digits of the number.
+#[inline]
+fn double(text: &str) -> Option<f64> {
+    let value = text.parse::<f64>().ok()?;
+    if text.len() < 16 && value.is_normal() {
+        return Some(value);
+    }
+    let mantissa = text.split(['e', 'E']).next().unwrap_or(text);
+    let digits = mantissa.trim_matches(['-', '0', '.']).bytes().filter(u8::is_ascii_digit).count();
+    let is_exact = match text.contains(['.', 'e', 'E']) {
+        true => digits == 0 || digits <= DOUBLE_DIGITS_MAX && value.is_finite() && value != 0.0,
+        false => text.parse::<i64>().is_ok_and(|integer| integer.unsigned_abs() <= EXACT_MAX),
+    };
+    is_exact.then_some(value)
+}
+
+/// Reads a value, and gives the smallest type that holds a part of it. Null, `[]` and `{}` have none.
+#[cold]
+fn infer(reader: &mut Reader<'_>, depth: usize) -> Result<Option<Type>, JsonError> {
+    let mut kind = None;
+    match reader.peek()? {
+        Token::Number => {
+            let text = reader.number()?;
+            kind = match text.parse::<i64>() {
+                Ok(_) => Some(PrimitiveType::Long.into()),
+                Err(_) => double(text).map(|_| PrimitiveType::Double.into()),
+            };
+        }
+        Token::Bool => kind = reader.skip().map(|()| Some(PrimitiveType::Boolean.into()))?,
+        Token::String => kind = reader.skip().map(|()| Some(PrimitiveType::String.into()))?,
+        Token::Array if depth < DEPTH_MAX => {
+            reader.begin_array()?;
+            while kind.is_none() && reader.next_element()? {
+                kind = infer(reader, depth + 1)?.map(list_of);
+            }
+        }
+        Token::Object if depth < DEPTH_MAX => {
+            reader.begin_object()?;
+            while kind.is_none()
+                && let Some(name) = reader.next_key()?
+            {
+                match is_name(&name) {
+                    true => kind = infer(reader, depth + 1)?.map(|member| struct_of(&name, member)),
+                    false => reader.skip()?,
+                }
+            }
+        }
+        _ => reader.skip()?,
+    }
+    Ok(kind)
+}
+
+#[cold]
+fn unplaced(reader: &mut Reader<'_>) -> Rest {
+    Ok(Some(String::from_utf8_lossy(reader.raw()?).into_owned()))
+}

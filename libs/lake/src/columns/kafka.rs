@@ -1,0 +1,81 @@
+//! The column `_kafka`: a record's place in its topic, its time, key and headers.
+
+use arrow_array::cast::AsArray as _;
+use arrow_array::{ArrayRef, RecordBatch};
+use iceberg::spec::{NestedField, PrimitiveType, StructType, Type};
+use ottla_kafka::ConsumerRecord;
+
+use super::column::{Column, Data};
+use super::fields::list_of;
+use super::type_text;
+
+pub(crate) const KAFKA: &str = "_kafka";
+pub(crate) const TIMESTAMP: &str = "_kafka.timestamp";
+/// The end of the year 9999. Python has no later time, and would refuse the whole table.
+const TIMESTAMP_MS_MAX: i64 = 253_402_300_799_999;
+
+pub(super) fn field() -> NestedField {
+    let members = |members: Vec<NestedField>| {
+        Type::Struct(StructType::new(members.into_iter().map(Into::into).collect()))
+    };
+    let header = members(vec![
+        NestedField::optional(0, "key", PrimitiveType::String.into()),
+        NestedField::optional(0, "value", PrimitiveType::Binary.into()),
+    ]);
+    let kafka = members(vec![
+        NestedField::required(0, "topic_id", PrimitiveType::String.into()),
+        NestedField::required(0, "partition", PrimitiveType::Int.into()),
+        NestedField::required(0, "offset", PrimitiveType::Long.into()),
+        NestedField::optional(0, "timestamp", PrimitiveType::Timestamptz.into()),
+        NestedField::optional(0, "key", PrimitiveType::Binary.into()),
+        NestedField::required(0, "headers", list_of(header)),
+        NestedField::required(0, "tombstone", PrimitiveType::Boolean.into()),
+    ]);
+    NestedField::required(0, KAFKA, kafka)
+}
+
+/// Whether a table's column has the members that [`push`] fills.
+pub(super) fn is_whole(column: &Column) -> bool {
+    type_text(&column.field.field_type) == type_text(&field().field_type)
+}
+
+/// Returns the record's bytes.
+pub(super) fn push(column: &mut Column, id: &str, record: &ConsumerRecord) -> usize {
+    let Data::Struct(members) = &mut column.data else { return 0 };
+    let [topic_id, partition, offset, timestamp, key, headers, tombstone] = &mut *members.columns else {
+        return 0;
+    };
+    column.nulls.append_non_null();
+    topic_id.push_bytes(Some(id.as_bytes()));
+    key.push_bytes(record.key.as_deref());
+    if let (Data::Int(partitions), Data::Long(offsets), Data::Timestamp(times), Data::Boolean(tombstones)) =
+        (&mut partition.data, &mut offset.data, &mut timestamp.data, &mut tombstone.data)
+    {
+        let has_time = (0..=TIMESTAMP_MS_MAX).contains(&record.timestamp);
+        partitions.push(record.partition);
+        offsets.push(record.offset);
+        times.push(if has_time { record.timestamp * 1_000 } else { 0 });
+        tombstones.push(record.value.is_none());
+        timestamp.nulls.append(has_time);
+        [partition, offset, tombstone].into_iter().for_each(|column| column.nulls.append_non_null());
+    }
+    let size = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, bytes::Bytes::len);
+    let mut bytes = size(&record.key) + size(&record.value);
+    if let Data::List(ends, header) = &mut headers.data
+        && let Data::Struct(members) = &mut header.data
+    {
+        for (key, value) in &record.headers {
+            members.columns[0].push_bytes(Some(String::from_utf8_lossy(key).as_bytes()));
+            members.columns[1].push_bytes(value.as_deref());
+            header.nulls.append_non_null();
+            bytes += size_of::<i64>() + key.len() + size(value);
+        }
+        ends.push(header.nulls.len() as i32);
+        headers.nulls.append_non_null();
+    }
+    bytes
+}
+
+pub(crate) fn timestamps(batch: &RecordBatch) -> Option<&ArrayRef> {
+    batch.column_by_name(KAFKA)?.as_struct_opt()?.column_by_name("timestamp")
+}

@@ -1,0 +1,80 @@
+//! Another server that answers in JSON: a team's catalog, or the lake that a command asks.
+
+use std::time::Duration;
+
+use axum::http::{Method, Request, StatusCode, Uri, header};
+use bytes::Bytes;
+use ottla_auth::Keys;
+use ottla_link::http_client;
+use ottla_link::tls::Connector;
+use serde_json::Value as Json;
+
+/// A table's metadata with all its snapshots.
+const RESPONSE_BYTES_MAX: usize = 128 << 20;
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+#[derive(Clone, Debug)]
+pub(crate) struct Endpoint {
+    /// Without a slash at its end.
+    pub(crate) url: String,
+    tls: Option<Connector>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Answer {
+    pub(crate) status: StatusCode,
+    pub(crate) body: Bytes,
+}
+
+impl Endpoint {
+    /// `https://` takes the `ssl.*` of `keys`.
+    pub(crate) fn new(url: &str, keys: &Keys) -> Result<Self, String> {
+        let tls = is_https(url)?.then(|| Connector::new(keys)).transpose()?;
+        Ok(Self { url: url.trim_end_matches('/').to_owned(), tls })
+    }
+
+    /// A body that is no object of JSON is a form.
+    pub(crate) async fn call(
+        &self,
+        (method, path): (Method, &str),
+        authorization: Option<&str>,
+        body: String,
+    ) -> Result<Answer, String> {
+        let failed = |cause: &dyn std::fmt::Display| format!("{} cannot be reached: {cause}", self.url);
+        let is_form = !body.is_empty() && !body.starts_with('{');
+        let media_type = if is_form { "application/x-www-form-urlencoded" } else { "application/json" };
+        let mut request = Request::builder().method(method).uri(format!("{}{path}", self.url));
+        if let Some(authorization) = authorization {
+            request = request.header(header::AUTHORIZATION, authorization);
+        }
+        let request = request.header(header::CONTENT_TYPE, media_type).body(Bytes::from(body));
+        let sent =
+            http_client::send(request.map_err(|it| failed(&it))?, self.tls.as_ref(), RESPONSE_BYTES_MAX);
+        let response = tokio::time::timeout(TIMEOUT, sent).await.map_err(|error| failed(&error))?;
+        let (head, body) = response.map_err(|error| failed(&error))?.into_parts();
+        Ok(Answer { status: head.status, body })
+    }
+}
+
+impl Answer {
+    /// The JSON of a success, or the sentence of a refusal.
+    pub(crate) fn json(&self) -> Result<Json, String> {
+        let json: Json = serde_json::from_slice(&self.body).unwrap_or_default();
+        if self.status.is_success() {
+            return Ok(json);
+        }
+        let sentence = json["error"]["message"].as_str().or(json["error_description"].as_str());
+        Err(sentence.map_or_else(|| format!("the answer is {}", self.status), str::to_owned))
+    }
+}
+
+/// Refuses a URL that is not one of HTTP, or that would need quoting in a line for attaching.
+pub(crate) fn is_https(url: &str) -> Result<bool, String> {
+    let is_plain = url.chars().all(|letter| letter.is_ascii_alphanumeric() || ":/.-_[]%~".contains(letter));
+    let uri = url.parse::<Uri>().ok().filter(|uri| uri.host().is_some() && is_plain);
+    match uri.as_ref().and_then(Uri::scheme_str) {
+        Some("http") => Ok(false),
+        Some("https") => Ok(true),
+        _ => Err("the address is http://HOST:PORT or https://HOST:PORT, with a path or without".into()),
+    }
+}

@@ -1,0 +1,46 @@
+//! The failures of reading and writing tables.
+
+pub(crate) type Result<T = (), E = Error> = std::result::Result<T, E>;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    /// Nothing was committed: load the table again.
+    #[error("the table was changed by another writer")]
+    Conflict,
+    /// Only a person can mend it.
+    #[error("{0}")]
+    Stopped(String),
+    #[error("{0} is not in the warehouse; every instance needs the warehouse that the table was written to")]
+    MissingFile(String),
+    #[error("{0}")]
+    Table(String),
+    #[error("the catalog: {0}")]
+    Catalog(String),
+    #[error("the warehouse: {}", of_store(.0))]
+    Store(#[from] object_store::Error),
+    #[error("the warehouse: {}", of_store(.0))]
+    Upload(#[from] std::io::Error),
+    #[error("{0}")]
+    Iceberg(#[from] iceberg::Error),
+    #[error("{0}")]
+    Arrow(#[from] arrow_schema::ArrowError),
+    #[error("{0}")]
+    Parquet(#[from] parquet::errors::ParquetError),
+    #[error("the table's metadata: {0}")]
+    Metadata(#[from] serde_json::Error),
+    #[error("{0}")]
+    Kafka(#[from] ottla_kafka::Error),
+    #[error("the lake's own topic: {0}")]
+    State(#[from] ottla_state_topic::Error),
+    #[error("{0}")]
+    Registry(#[from] ottla_schema::registry::Error),
+}
+
+/// S3's own code and sentence, if it has answered, without the XML around them.
+fn of_store(error: &dyn std::error::Error) -> String {
+    let whole = error.to_string();
+    let element = |name: &str| Some(whole.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
+    let answer =
+        element("Code").zip(element("Message")).map(|(code, sentence)| format!("{code}: {sentence}"));
+    answer.unwrap_or(whole)
+}

@@ -1,0 +1,42 @@
+//! The readers of this crate, as functions of any bytes.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_kafka::ConsumerRecord;
+
+use crate::columns::{Columns, Object, first_schema};
+
+/// By names that are unique in the workspace. An entry panics where something is wrong.
+pub const ENTRIES: &[(&str, fn(&[u8]))] = &[("lake_json", json), ("lake_signature", crate::server::fuzz)];
+
+/// Each line is a record, and an empty one ends a batch. Every batch has to be one that Iceberg
+/// and Arrow take.
+fn json(bytes: &[u8]) {
+    let schema = first_schema(&[]).expect("a new table has a schema");
+    let last_id = schema.highest_field_id();
+    let mut columns = Columns::new(Arc::new(schema), last_id).expect("the table is the lake's");
+    for line in bytes.split(|byte| *byte == b'\n').chain([&[][..]]) {
+        if let Ok(object) = Object::new(line) {
+            columns.set_json(object);
+            columns.end_row("id", &record(0, line));
+        } else if line.is_empty() {
+            let rows = columns.rows();
+            assert_eq!(columns.take_batch().expect("the rows fit their schema").1.num_rows(), rows);
+        }
+    }
+}
+
+pub(crate) fn record(offset: i64, value: &[u8]) -> ConsumerRecord {
+    ConsumerRecord {
+        topic: "orders".into(),
+        partition: 0,
+        offset,
+        timestamp: 0,
+        log_append_time: false,
+        key: None,
+        value: Some(Bytes::copy_from_slice(value)),
+        headers: Vec::new(),
+        leader_epoch: 0,
+    }
+}

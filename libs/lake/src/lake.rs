@@ -1,0 +1,231 @@
+//! One instance of the lake: its parts, and the adding and removing of tables.
+
+use std::collections::HashMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ottla_kafka::admin::{OffsetSpec, TopicDescription};
+use ottla_kafka::{Admin, ErrorCode, TopicPartition};
+use ottla_link::link::Dialer;
+use ottla_state_topic::SharedState;
+use tokio::sync::Semaphore;
+
+use crate::catalog::{Builtin, Catalog, ERRORS, RECORDS, Rest, TableName};
+use crate::error::{Error, Result};
+use crate::settings::{Given, Mode, Settings, TableSettings, is_topic_name};
+use crate::state::{Entry, Phase, Status, Stored as _, TABLES_MAX, Tables};
+use crate::table::{Home, delete_files};
+use crate::warehouse::Warehouse;
+
+/// The writers of one instance that read a backlog at one time.
+const BACKLOGS_MAX: usize = 4;
+/// `ottla up` and Docker kill a process 10 s after they have asked it to stop.
+pub(crate) const LAST_COMMIT_MAX: Duration = Duration::from_secs(7);
+
+#[derive(Debug)]
+pub(crate) struct Lake {
+    pub(crate) settings: Settings,
+    pub(crate) state: Arc<SharedState<Tables>>,
+    pub(crate) home: Home,
+    /// The address of the team's own catalog.
+    pub(crate) catalog_url: Option<String>,
+    pub(crate) admin: Admin,
+    pub(crate) backlogs: Semaphore,
+    /// Commits that another writer has come before.
+    pub(crate) conflicts: AtomicU64,
+    positions: Mutex<HashMap<String, Vec<i64>>>,
+}
+
+/// The offsets that a topic holds, by partition.
+#[derive(Clone, Debug)]
+pub(crate) struct Extent {
+    pub(crate) id: String,
+    pub(crate) starts: Vec<i64>,
+    /// Before the first open transaction.
+    pub(crate) ends: Vec<i64>,
+}
+
+/// The reason why a table is not added or removed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("{0}")]
+    Invalid(String),
+    #[error("{0}")]
+    Unknown(String),
+    #[error("{0}")]
+    Taken(String),
+    #[error(transparent)]
+    Failed(#[from] Error),
+}
+
+impl From<ottla_state_topic::Error> for Refusal {
+    fn from(error: ottla_state_topic::Error) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+impl Lake {
+    /// Waits for as long as no broker can be reached. The error is a sentence.
+    pub(crate) async fn open(settings: Settings) -> Result<Self, String> {
+        let keys = &settings.keys;
+        let catalog_url = keys.get("catalog").filter(|it| *it != "builtin").map(str::to_owned);
+        let own_catalog = catalog_url.as_deref().map(|url| Rest::new(url, keys)).transpose()?;
+        let warehouse = Warehouse::new(keys, own_catalog.is_none())?;
+        let admin = Admin::new(&settings.client()).map_err(|error| error.to_string())?;
+        let state =
+            SharedState::open(settings.state_topic.clone(), Dialer::of_program(keys)?, Tables::default());
+        let state = Arc::new(state.await.map_err(|error| format!("the lake cannot start: {error}"))?);
+        let catalog: Arc<dyn Catalog> = match own_catalog {
+            Some(catalog) => Arc::new(catalog),
+            None => Arc::new(Builtin { state: Arc::clone(&state), warehouse: warehouse.clone() }),
+        };
+        Ok(Self {
+            home: Home { catalog, warehouse, retention: settings.retention },
+            settings,
+            state,
+            catalog_url,
+            admin,
+            backlogs: Semaphore::new(BACKLOGS_MAX),
+            conflicts: AtomicU64::new(0),
+            positions: Mutex::default(),
+        })
+    }
+
+    /// How far this instance's writers have read, which is ahead of their tables.
+    pub(crate) fn positions(&self) -> MutexGuard<'_, HashMap<String, Vec<i64>>> {
+        self.positions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) async fn until(&self, is_so: impl Fn(&Tables) -> bool) {
+        let mut versions = self.state.versions();
+        while !is_so(&self.state.read()) && versions.changed().await.is_ok() {}
+    }
+
+    pub(crate) async fn extents(&self, topics: &[TopicDescription]) -> Result<HashMap<String, Extent>> {
+        let partitions = |topic: &TopicDescription| -> Vec<_> {
+            topic.partitions.iter().map(|it| TopicPartition::new(&*topic.name, it.partition)).collect()
+        };
+        let ask = |spec| -> Vec<_> { topics.iter().flat_map(partitions).map(|it| (it, spec)).collect() };
+        let starts = self.admin.list_offsets(&ask(OffsetSpec::Earliest)).await?;
+        let ends = self.admin.list_offsets(&ask(OffsetSpec::Latest)).await?;
+        let extent = |topic: &TopicDescription| {
+            let [starts, ends] = [&starts, &ends].map(|listed| {
+                partitions(topic).iter().map(|it| Some(listed.get(it)?.offset)).collect::<Option<_>>()
+            });
+            Some((topic.name.clone(), Extent { id: topic.id.to_string(), starts: starts?, ends: ends? }))
+        };
+        Ok(topics.iter().filter_map(extent).collect())
+    }
+
+    /// Adds a topic, or changes the given settings of its table. Returns whether it is new.
+    pub(crate) async fn add(&self, topic: &str, given: &Given) -> Result<bool, Refusal> {
+        if !is_topic_name(topic) {
+            return Err(Refusal::Invalid(format!("{topic:.249} is not a name that a topic can have")));
+        }
+        let wanted = TableSettings::new(&Given::new(), given);
+        let wanted = wanted.map_err(|(key, why)| Refusal::Invalid(format!("{key:.100}: {why}")))?;
+        if wanted.mode == Some(Mode::Registry) && self.settings.registry.is_none() {
+            return Err(Refusal::Invalid(
+                "mode: registry needs schema.registry.url in the lake's file".into(),
+            ));
+        }
+        self.admin.describe_topic(topic).await.map_err(|error| match error.code() {
+            Some(ErrorCode::UnknownTopicOrPartition) => {
+                Refusal::Unknown(format!("there is no topic {topic}"))
+            }
+            _ => Refusal::Failed(error.into()),
+        })?;
+        let decide = || async {
+            let tables = self.state.read();
+            let known = tables.entries.get(topic);
+            let status = Status { state: Phase::Starting, last_error: None, ..tables.status(topic) };
+            check_room(&tables, topic)?;
+            if let Some(mode) =
+                status.mode.as_deref().filter(|it| wanted.mode.is_some_and(|to| to.name() != *it))
+            {
+                return Err(Refusal::Taken(format!(
+                    "the table of {topic} has the mode {mode}; for another one, remove it with --purge first"
+                )));
+            }
+            let mut entry = Entry { is_removed: false, ..known.cloned().unwrap_or_default() };
+            entry.settings.extend(given.iter().map(|(key, value)| (key.clone(), value.trim().to_owned())));
+            Ok((vec![entry.record(topic), status.record(topic)], known.is_none()))
+        };
+        self.state.write(decide).await
+    }
+
+    /// Adds the topics that the key `topics` names. One that was removed stays so.
+    pub(crate) async fn add_wanted(&self, topics: &[TopicDescription]) {
+        for topic in topics.iter().map(|topic| &topic.name).filter(|name| self.settings.wants(name)) {
+            if self.state.read().entries.contains_key(topic) {
+                continue;
+            }
+            let decide = || async {
+                let tables = self.state.read();
+                let record = (!tables.entries.contains_key(topic)).then(|| Entry::default().record(topic));
+                check_room(&tables, topic).map(|()| (Vec::from_iter(record), ()))
+            };
+            if let Err(refusal) = self.state.write(decide).await {
+                ottla_link::process::warn_once(&format!("topics: {topic} is not added: {refusal}"));
+            }
+        }
+    }
+
+    /// Stops the table's writer, and waits for its last commit.
+    pub(crate) async fn remove(&self, topic: &str) -> Result<(), Refusal> {
+        let decide = || async {
+            let entry = self.state.read().entries.get(topic).cloned().ok_or_else(|| no_table(topic))?;
+            let record = (!entry.is_removed).then(|| Entry { is_removed: true, ..entry }.record(topic));
+            Ok::<_, Refusal>((Vec::from_iter(record), ()))
+        };
+        self.state.write(decide).await?;
+        let ended =
+            self.until(|tables| matches!(tables.status(topic).state, Phase::Removed | Phase::Stopped));
+        // The writer's instance may be dead.
+        _ = tokio::time::timeout(LAST_COMMIT_MAX, ended).await;
+        // Its lag would grow for good. There may be no such group, or no right to delete it.
+        _ = self.admin.delete_group(&self.settings.group_of(topic)).await;
+        Ok(())
+    }
+
+    /// Drops a topic's tables, and counts the files that it deletes.
+    pub(crate) async fn purge(&self, topic: &str) -> Result<usize, Refusal> {
+        self.remove(topic).await?;
+        let mut deleted = 0;
+        for name in [RECORDS, ERRORS].map(|namespace| TableName::new(namespace, topic)) {
+            let version = match self.home.catalog.load(&name).await {
+                // So a table can begin again after its warehouse was deleted.
+                Err(Error::MissingFile(_)) => None,
+                loaded => loaded?,
+            };
+            self.home.catalog.drop_table(&name).await?;
+            if let Some(version) = version {
+                deleted += delete_files(&self.home.warehouse, &version.metadata).await?;
+            }
+        }
+        let forget = || async { Ok((vec![Entry::tombstone(topic), Status::tombstone(topic)], deleted)) };
+        self.state.write(forget).await
+    }
+}
+
+/// Engines and some file systems ignore the case of a table's name.
+fn check_room(tables: &Tables, topic: &str) -> Result<(), Refusal> {
+    let own = TableName::new(RECORDS, topic);
+    let is_same = |other: &&String| {
+        *other != topic && TableName::new(RECORDS, other).name.eq_ignore_ascii_case(&own.name)
+    };
+    if let Some(other) = tables.entries.keys().find(is_same) {
+        return Err(Refusal::Taken(format!(
+            "{own} would not be told apart from the table of the topic {other}"
+        )));
+    }
+    if tables.entries.len() >= TABLES_MAX && !tables.entries.contains_key(topic) {
+        return Err(Refusal::Taken(format!("a lake has at most {TABLES_MAX} tables")));
+    }
+    Ok(())
+}
+
+pub(crate) fn no_table(topic: &str) -> Refusal {
+    Refusal::Unknown(format!("the topic {topic:.249} has no table"))
+}

@@ -1,0 +1,217 @@
+//! `ottla lake`: the writers, and the routes for people, for engines and for their files.
+
+mod attach;
+mod bucket;
+mod catalog;
+mod keys;
+mod metrics;
+mod signature;
+mod tables;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use axum::response::IntoResponse;
+use ottla_http::{Cluster, Server};
+use ottla_link::process::interrupted;
+use serde_json::json;
+use tokio::runtime::{Builder, Handle};
+use tokio::time::{sleep, timeout};
+
+use self::keys::ReaderKeys;
+pub(crate) use self::signature::fuzz;
+use crate::endpoint::is_https;
+use crate::error::Error;
+use crate::lake::{Extent, Lake, Refusal};
+use crate::settings::{PORT, Settings};
+use crate::sharing::Share;
+
+/// Room for the deepest schema and value that are allowed, in a build without optimisation too.
+const STACK_BYTES: usize = 16 << 20;
+/// How often new topics are looked for, and the lag of `/metrics` is measured.
+const TOPICS_INTERVAL: Duration = Duration::from_secs(5);
+/// After that a list has no lags.
+const EXTENTS_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+struct Service {
+    lake: Arc<Lake>,
+    keys: ReaderKeys,
+    has_logins: bool,
+    /// Of the first listener.
+    url: String,
+    /// As of the last look.
+    extents: Mutex<HashMap<String, Extent>>,
+}
+
+/// Serves until Ctrl-C or SIGTERM.
+pub(crate) fn run(arguments: &[String]) -> Result<(), String> {
+    let settings = Settings::read(arguments)?;
+    let build = |mut builder: Builder| {
+        let runtime = builder.enable_all().thread_stack_size(STACK_BYTES).build();
+        runtime.map_err(|error| format!("no thread can be started: {error}"))
+    };
+    // The writers compute for long stretches, and must keep no reader or heartbeat waiting.
+    let (serving, writing) = (build(Builder::new_current_thread())?, build(Builder::new_multi_thread())?);
+    let ended = serving.block_on(serve(settings, writing.handle().clone()));
+    writing.shutdown_background();
+    serving.shutdown_background();
+    ended
+}
+
+async fn serve(settings: Settings, writing: Handle) -> Result<(), String> {
+    let mut interrupted = std::pin::pin!(interrupted());
+    let cluster = Cluster::new(&settings.keys)?;
+    let mut server = Server::bind(&settings.keys, PORT).await?;
+    server = server.with_error_format(refusal_of_server).with_own_logins(&[catalog::PREFIX, bucket::PREFIX]);
+    if let Some(url) = settings.advertised_url.as_ref().and_then(|url| url.parse::<axum::http::Uri>().ok()) {
+        server = server.with_name(url.host().unwrap_or_default());
+    }
+    let lake = tokio::select! {
+        biased;
+        () = &mut interrupted => return Ok(()),
+        lake = Lake::open(settings) => Arc::new(lake?),
+    };
+    let urls = server.urls();
+    let url = urls.first().cloned().unwrap_or_default();
+    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let name = format!("ottla-lake-{host}-{}", url.rsplit(':').next().unwrap_or_default());
+    let mut share = Share::new(Arc::clone(&lake), name, writing);
+    let (count, warehouse) = (lake.state.read().entries.len(), lake.home.warehouse.name());
+    tracing::info!("the lake is ready at {}, with {count} tables in {warehouse}", urls.join(", "));
+
+    let keys = ReaderKeys::new().map_err(|_| "the system has no random bytes")?;
+    let service =
+        Arc::new(Service { lake, keys, has_logins: cluster.has_logins(), url, extents: Mutex::default() });
+    let routes = tables::routes().merge(catalog::routes()).merge(bucket::routes());
+    let routes =
+        routes.fallback(async || Failure::new(StatusCode::NOT_FOUND, "the lake has /tables and /iceberg"));
+    let scraped = Arc::clone(&service);
+    let ended = tokio::select! {
+        biased;
+        () = interrupted => Ok(()),
+        () = server.serve(cluster, routes.with_state(Arc::clone(&service)), move || scraped.metrics()) => Ok(()),
+        () = service.watch_topics() => Ok(()),
+        reason = share.run() => Err(format!("the lake cannot go on: {reason}")),
+    };
+    share.leave().await;
+    ended
+}
+
+impl Service {
+    async fn watch_topics(&self) {
+        loop {
+            if !self.lake.settings.patterns.is_empty()
+                && let Ok(topics) = self.lake.admin.list_topics().await
+            {
+                self.lake.add_wanted(&topics).await;
+            }
+            let extents = self.measure().await;
+            *self.last_extents() = extents;
+            sleep(TOPICS_INTERVAL).await;
+        }
+    }
+
+    /// The offsets of the tables' topics, as far as the brokers tell them in time.
+    async fn measure(&self) -> HashMap<String, Extent> {
+        if self.lake.state.read().entries.is_empty() {
+            return HashMap::new();
+        }
+        let ask = async {
+            let mut topics = self.lake.admin.list_topics().await?;
+            topics.retain(|topic| {
+                topic.partitions.iter().all(|partition| partition.leader.is_some())
+                    && self.lake.state.read().entries.contains_key(&topic.name)
+            });
+            self.lake.extents(&topics).await
+        };
+        timeout(EXTENTS_TIMEOUT, ask).await.ok().and_then(Result::ok).unwrap_or_default()
+    }
+
+    fn last_extents(&self) -> MutexGuard<'_, HashMap<String, Extent>> {
+        self.extents.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The address by which the sender of a request reaches this instance.
+    fn url_for(&self, headers: &HeaderMap) -> String {
+        let scheme = self.url.split(':').next().unwrap_or_default();
+        let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
+        let called = host.map(|host| format!("{scheme}://{host}")).filter(|url| is_https(url).is_ok());
+        self.lake.settings.advertised_url.clone().or(called).unwrap_or_else(|| self.url.clone())
+    }
+}
+
+/// An error in the shape of Iceberg's REST, which the lake's own routes have too.
+#[derive(Debug)]
+struct Failure {
+    status: StatusCode,
+    kind: &'static str,
+    message: String,
+}
+
+impl Failure {
+    fn new(status: StatusCode, message: impl std::fmt::Display) -> Self {
+        let kind = match status {
+            StatusCode::UNAUTHORIZED => "NotAuthorizedException",
+            StatusCode::FORBIDDEN => "ForbiddenException",
+            StatusCode::NOT_FOUND => "NotFoundException",
+            StatusCode::CONFLICT => "AlreadyExistsException",
+            StatusCode::SERVICE_UNAVAILABLE => "ServiceUnavailableException",
+            _ => "BadRequestException",
+        };
+        Self { status, kind, message: message.to_string() }
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response<Body> {
+        let Self { status, kind, message } = self;
+        let mut response =
+            reply(status, &json!({"error": {"message": message, "type": kind, "code": status.as_u16()}}));
+        if status == StatusCode::UNAUTHORIZED {
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        }
+        response
+    }
+}
+
+impl From<ottla_http::Refusal> for Failure {
+    fn from(refusal: ottla_http::Refusal) -> Self {
+        Self::new(refusal.clone().into_response().status(), refusal)
+    }
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        let status = match refusal {
+            Refusal::Invalid(_) => StatusCode::BAD_REQUEST,
+            Refusal::Unknown(_) => StatusCode::NOT_FOUND,
+            Refusal::Taken(_) => StatusCode::CONFLICT,
+            Refusal::Failed(_) => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Self::new(status, refusal)
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Refusal::Failed(error).into()
+    }
+}
+
+fn refusal_of_server(status: StatusCode, sentence: &str) -> Response<Body> {
+    Failure::new(status, sentence).into_response()
+}
+
+fn reply(status: StatusCode, body: &impl serde::Serialize) -> Response<Body> {
+    let body = serde_json::to_vec(body).unwrap_or_default();
+    (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
+}
+
+/// The value of a key in a query or a form.
+fn parameter(encoded: &[u8], key: &str) -> Option<String> {
+    form_urlencoded::parse(encoded).find(|(name, _)| name == key).map(|(_, value)| value.into_owned())
+}

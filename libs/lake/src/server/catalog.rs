@@ -1,0 +1,219 @@
+//! `/iceberg/v1`: Iceberg's REST catalog, read only.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::body::{Body, Bytes};
+use axum::extract::{FromRequestParts, Path, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Uri, header};
+use axum::response::IntoResponse as _;
+use axum::routing::{any, get, post};
+use axum::{Extension, Router};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use ottla_http::{Caller, Login, Operation, Refusal};
+use ottla_link::process::now_ms;
+use serde::Serialize;
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use super::keys::{LIFETIME_S, TOKEN_PREFIX};
+use super::{Failure, Service, parameter, reply};
+use crate::catalog::{Builtin, ERRORS, RECORDS, TableName};
+use crate::error::Error;
+use crate::warehouse::{DEFAULT_REGION, Place, reader_properties};
+
+pub(super) const PREFIX: &str = "/iceberg/";
+const NAMESPACES: [&str; 2] = [RECORDS, ERRORS];
+/// Clients ask for nothing else, such as views.
+const ENDPOINTS: [&str; 6] = [
+    "GET /v1/{prefix}/namespaces",
+    "GET /v1/{prefix}/namespaces/{namespace}",
+    "HEAD /v1/{prefix}/namespaces/{namespace}",
+    "GET /v1/{prefix}/namespaces/{namespace}/tables",
+    "GET /v1/{prefix}/namespaces/{namespace}/tables/{table}",
+    "HEAD /v1/{prefix}/namespaces/{namespace}/tables/{table}",
+];
+
+type Answer = Result<Response<Body>, Failure>;
+
+/// A caller who has logged in by a password, a token of the brokers' or one of the lake's.
+struct Reader(Caller);
+
+pub(super) fn routes() -> Router<Arc<Service>> {
+    Router::new()
+        .route("/iceberg/v1/oauth/tokens", post(token))
+        .route("/iceberg/v1/config", get(config))
+        .route("/iceberg/v1/namespaces", get(namespaces).fallback(read_only))
+        .route("/iceberg/v1/namespaces/{namespace}", get(namespace).fallback(read_only))
+        .route("/iceberg/v1/namespaces/{namespace}/tables", get(tables).fallback(read_only))
+        .route("/iceberg/v1/namespaces/{namespace}/tables/{table}", get(table).fallback(read_only))
+        .route("/iceberg/{*other}", any(read_only))
+}
+
+impl FromRequestParts<Arc<Service>> for Reader {
+    type Rejection = Failure;
+
+    async fn from_request_parts(request: &mut Parts, service: &Arc<Service>) -> Result<Self, Failure> {
+        let mut headers = request.headers.clone();
+        let token =
+            headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok()?.strip_prefix("Bearer "));
+        if let Some(token) = token.filter(|token| service.has_logins && token.starts_with(TOKEN_PREFIX)) {
+            let login =
+                service.keys.login(token, now_ms() / 1_000).and_then(|it| HeaderValue::try_from(it).ok());
+            headers.insert(header::AUTHORIZATION, login.ok_or(Refusal::NoLogin)?);
+        }
+        let caller = request.extensions.get::<Login>().ok_or(Refusal::NoLogin)?.check(&headers).await?;
+        match &service.lake.catalog_url {
+            Some(url) => {
+                Err(Failure::new(StatusCode::NOT_FOUND, format!("the tables are in the catalog {url}")))
+            }
+            None => Ok(Self(caller)),
+        }
+    }
+}
+
+/// OAuth's client credentials are a Kafka user's name and password.
+async fn token(
+    State(service): State<Arc<Service>>,
+    Extension(login): Extension<Login>,
+    mut headers: HeaderMap,
+    form: Bytes,
+) -> Response<Body> {
+    let refuse =
+        |status, error: &str, why: &str| reply(status, &json!({"error": error, "error_description": why}));
+    if let (Some(name), Some(secret)) = (parameter(&form, "client_id"), parameter(&form, "client_secret")) {
+        let basic = format!("Basic {}", BASE64_STANDARD.encode(format!("{name}:{secret}")));
+        headers.extend(HeaderValue::try_from(basic).ok().map(|value| (header::AUTHORIZATION, value)));
+    }
+    // Java renews a token by exchanging it, and sends its password if that is refused.
+    let given = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let checked = match service.has_logins && !given.starts_with("Basic ") {
+        true => Err(Refusal::NoLogin),
+        false => login.check(&headers).await,
+    };
+    match checked.map(|_| service.keys.token(given, now_ms() / 1_000)) {
+        Ok(Ok(token)) => {
+            let kind = "urn:ietf:params:oauth:token-type:access_token";
+            let body = json!({
+                "access_token": token,
+                "token_type": "bearer",
+                "expires_in": LIFETIME_S,
+                "issued_token_type": kind,
+            });
+            ([(header::CACHE_CONTROL, "no-store")], reply(StatusCode::OK, &body)).into_response()
+        }
+        Err(refusal @ Refusal::NoLogin) => {
+            refuse(StatusCode::UNAUTHORIZED, "invalid_client", &refusal.to_string())
+        }
+        _ => refuse(StatusCode::SERVICE_UNAVAILABLE, "invalid_request", &Refusal::Unreachable.to_string()),
+    }
+}
+
+async fn config(_: Reader) -> Response<Body> {
+    reply(StatusCode::OK, &json!({"defaults": {}, "overrides": {}, "endpoints": ENDPOINTS}))
+}
+
+async fn namespaces(_: Reader, uri: Uri) -> Answer {
+    let parent = parameter(uri.query().unwrap_or_default().as_bytes(), "parent").filter(|it| !it.is_empty());
+    let children = match parent {
+        Some(parent) => known(&parent).map(|_| Vec::new())?,
+        None => NAMESPACES.map(|name| [name]).to_vec(),
+    };
+    Ok(reply(StatusCode::OK, &json!({"namespaces": children})))
+}
+
+async fn namespace(_: Reader, method: Method, Path(name): Path<String>) -> Answer {
+    let body = json!({"namespace": [known(&name)?], "properties": {}});
+    Ok(if method == Method::HEAD {
+        StatusCode::NO_CONTENT.into_response()
+    } else {
+        reply(StatusCode::OK, &body)
+    })
+}
+
+async fn tables(
+    Reader(caller): Reader,
+    State(service): State<Arc<Service>>,
+    Path(name): Path<String>,
+) -> Answer {
+    let namespace = known(&name)?;
+    let tables = service.tables_in(namespace).await?;
+    let allowed =
+        caller.topics_allowing(Operation::Read, tables.iter().map(|(it, _)| it.topic.as_str())).await?;
+    let tables = tables.iter().filter(|(table, _)| allowed.contains(table.topic.as_str()));
+    let identifiers: Vec<_> =
+        tables.map(|(it, _)| json!({"namespace": [namespace], "name": it.name})).collect();
+    Ok(reply(StatusCode::OK, &json!({"identifiers": identifiers})))
+}
+
+async fn table(
+    Reader(caller): Reader,
+    State(service): State<Arc<Service>>,
+    Path((namespace, name)): Path<(String, String)>,
+    (method, headers): (Method, HeaderMap),
+) -> Answer {
+    #[derive(Serialize)]
+    #[serde(rename_all = "kebab-case")]
+    struct Loaded<'a> {
+        metadata_location: &'a str,
+        metadata: &'a RawValue,
+        config: BTreeMap<&'static str, String>,
+    }
+    // Spark finds `kafka.orders.snapshots` by first failing to load a table of that name.
+    let unknown = || Failure {
+        kind: "NoSuchTableException",
+        ..Failure::new(StatusCode::NOT_FOUND, format!("Table does not exist: {namespace:.249}.{name:.249}"))
+    };
+    let tables = service.tables_in(known(&namespace).map_err(|_| unknown())?).await?;
+    let (table, location) = tables.iter().find(|(table, _)| table.name == name).ok_or_else(unknown)?;
+    caller.need_on_topic(Operation::Read, &table.topic).await?;
+    if method == Method::HEAD {
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
+    let warehouse = &service.lake.home.warehouse;
+    let config = match &warehouse.place {
+        Place::Bucket(properties) => properties.clone(),
+        Place::Directory(_) => {
+            let mut config = reader_properties(Some(&service.url_for(&headers)), DEFAULT_REGION, true);
+            let (key, secret) = service.keys.file_key(table, now_ms() / 1_000);
+            config.extend([("s3.access-key-id", key), ("s3.secret-access-key", secret)]);
+            config
+        }
+    };
+    let metadata = warehouse.get(location).await?;
+    let metadata = serde_json::from_slice(&metadata).map_err(Error::from)?;
+    let loaded = reply(StatusCode::OK, &Loaded { metadata_location: location, metadata, config });
+    Ok(([(header::CACHE_CONTROL, "no-store")], loaded).into_response())
+}
+
+async fn read_only(_: Reader, method: Method) -> Failure {
+    match method {
+        Method::GET | Method::HEAD => {
+            Failure::new(StatusCode::NOT_FOUND, "this catalog has namespaces and tables")
+        }
+        _ => Failure::new(
+            StatusCode::FORBIDDEN,
+            "this catalog is read only: a table is written from its topic",
+        ),
+    }
+}
+
+fn known(namespace: &str) -> Result<&'static str, Failure> {
+    NAMESPACES.into_iter().find(|known| *known == namespace).ok_or_else(|| Failure {
+        kind: "NoSuchNamespaceException",
+        ..Failure::new(StatusCode::NOT_FOUND, format!("Namespace does not exist: {namespace:.249}"))
+    })
+}
+
+impl Service {
+    /// Each with the URL of its metadata.
+    async fn tables_in(&self, namespace: &'static str) -> Result<Vec<(TableName, String)>, Error> {
+        self.lake.state.catch_up().await?;
+        let tables = self.lake.state.read();
+        let names = tables.entries.keys().map(|topic| TableName::new(namespace, topic));
+        Ok(names
+            .filter_map(|name| Builtin::location(&tables, &name).map(|location| (name, location)))
+            .collect())
+    }
+}

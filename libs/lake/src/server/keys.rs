@@ -1,0 +1,87 @@
+//! The secrets that readers get: a token for the catalog, and an S3 key for one table's files.
+//!
+//! Both are made from a secret of this process, so nothing is stored for a reader.
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::error::Unspecified;
+use ring::hmac;
+use ring::rand::{SystemRandom, generate};
+
+use crate::catalog::TableName;
+
+pub(super) const LIFETIME_S: i64 = 3_600;
+/// Tells a token of the lake from one that the brokers judge.
+pub(super) const TOKEN_PREFIX: &str = "ottla.";
+
+#[derive(Debug)]
+pub(super) struct ReaderKeys {
+    of_tokens: LessSafeKey,
+    of_files: hmac::Key,
+}
+
+impl ReaderKeys {
+    pub(super) fn new() -> Result<Self, Unspecified> {
+        let random = SystemRandom::new();
+        let key: [u8; 32] = generate(&random)?.expose();
+        Ok(Self {
+            of_tokens: LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, &key)?),
+            of_files: hmac::Key::generate(hmac::HMAC_SHA256, &random)?,
+        })
+    }
+
+    /// Seals a login, so that the brokers can judge it again at each use.
+    pub(super) fn token(&self, authorization: &str, now_s: i64) -> Result<String, Unspecified> {
+        let nonce: [u8; NONCE_LEN] = generate(&SystemRandom::new())?.expose();
+        let mut sealed = format!("{} {authorization}", now_s + LIFETIME_S).into_bytes();
+        self.of_tokens.seal_in_place_append_tag(
+            Nonce::assume_unique_for_key(nonce),
+            Aad::empty(),
+            &mut sealed,
+        )?;
+        Ok(format!("{TOKEN_PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode([&nonce[..], &sealed].concat())))
+    }
+
+    /// The login in a token of this process that has not expired.
+    pub(super) fn login(&self, token: &str, now_s: i64) -> Option<String> {
+        let mut bytes = BASE64_URL_SAFE_NO_PAD.decode(token.strip_prefix(TOKEN_PREFIX)?).ok()?;
+        let (nonce, sealed) = bytes.split_first_chunk_mut::<NONCE_LEN>()?;
+        let opened =
+            self.of_tokens.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), sealed).ok()?;
+        let (expiry, authorization) = str::from_utf8(opened).ok()?.split_once(' ')?;
+        (now_s < expiry.parse().ok()?).then(|| authorization.to_owned())
+    }
+
+    /// An access key and its secret. The key says what it opens and until when; another text would
+    /// have another secret.
+    pub(super) fn file_key(&self, table: &TableName, now_s: i64) -> (String, String) {
+        let key = format!("{}.{table}", now_s + LIFETIME_S);
+        let secret = self.secret(&key);
+        (key, secret)
+    }
+
+    pub(super) fn secret(&self, key: &str) -> String {
+        hex::encode(hmac::sign(&self.of_files, key.as_bytes()))
+    }
+}
+
+/// The end of an access key, and its table as `NAMESPACE.NAME`.
+pub(super) fn grant(key: &str) -> Option<(i64, &str)> {
+    let (expiry, table) = key.split_once('.')?;
+    Some((expiry.parse().ok()?, table))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_opens_only_here_and_only_in_its_time() {
+        let [keys, others] = [(); 2].map(|()| ReaderKeys::new().unwrap());
+        let token = keys.token("Basic a2lt", 100).unwrap();
+        assert_eq!(keys.login(&token, 100 + LIFETIME_S - 1).as_deref(), Some("Basic a2lt"));
+        assert_eq!(keys.login(&token, 100 + LIFETIME_S), None);
+        assert_eq!(others.login(&token, 100), None);
+        assert_eq!(keys.login(&token[..token.len() - 4], 100), None);
+    }
+}

@@ -1,0 +1,165 @@
+//! `/tables`: the list, `add` and `remove`, for the commands and the console.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use axum::body::{Body, Bytes};
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, Response, StatusCode, Uri};
+use axum::routing::get;
+use axum::{Extension, Router};
+use ottla_http::{Caller, Operation};
+use serde::Deserialize;
+use serde_json::{Value as Json, json};
+
+use super::{Failure, Service, attach, parameter, reply};
+use crate::catalog::{ERRORS, RECORDS, TableName};
+use crate::error::Error;
+use crate::lake::{Extent, no_table};
+use crate::settings::Given;
+use crate::state::{Phase, Status};
+
+type Answer = Result<Response<Body>, Failure>;
+
+pub(super) fn routes() -> Router<Arc<Service>> {
+    Router::new().route("/tables", get(list).post(add)).route("/tables/{topic}", get(show).delete(remove))
+}
+
+async fn list(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    headers: HeaderMap,
+) -> Answer {
+    let lake = &service.lake;
+    lake.state.catch_up().await.map_err(Error::from)?;
+    let topics: Vec<String> = lake.state.read().entries.keys().cloned().collect();
+    let allowed = caller.topics_allowing(Operation::Describe, topics.iter().map(String::as_str)).await?;
+    let (extents, url) = (service.measure().await, service.url_for(&headers));
+    let topics = topics.iter().filter(|topic| allowed.contains(topic.as_str()));
+    let body = json!({
+        "tables": topics.filter_map(|topic| service.describe(topic, &extents, &url)).collect::<Vec<_>>(),
+        "catalog": lake.catalog_url.as_deref().unwrap_or("builtin"),
+        "warehouse": lake.home.warehouse.name(),
+        "defaults": lake.settings.defaults,
+    });
+    Ok(reply(StatusCode::OK, &body))
+}
+
+async fn show(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    Path(topic): Path<String>,
+    headers: HeaderMap,
+) -> Answer {
+    caller.need_on_topic(Operation::Describe, &topic).await?;
+    service.lake.state.catch_up().await.map_err(Error::from)?;
+    service.answer(StatusCode::OK, &topic, &headers).await
+}
+
+async fn add(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Answer {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Wanted {
+        topic: String,
+        #[serde(default)]
+        settings: HashMap<String, Json>,
+    }
+    caller.need_on_cluster(Operation::Alter).await?;
+    let Wanted { topic, settings } = serde_json::from_slice(&body).map_err(|error| {
+        Failure::new(
+            StatusCode::BAD_REQUEST,
+            format!(r#"the body is not {{"topic":…,"settings":{{…}}}}: {error}"#),
+        )
+    })?;
+    let text = |value: Json| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let settings: Given = settings.into_iter().map(|(key, value)| (key, text(value))).collect();
+    let is_new = service.lake.add(&topic, &settings).await?;
+    service.answer(if is_new { StatusCode::CREATED } else { StatusCode::OK }, &topic, &headers).await
+}
+
+async fn remove(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    Path(topic): Path<String>,
+    uri: Uri,
+) -> Answer {
+    caller.need_on_cluster(Operation::Alter).await?;
+    let (lake, table) = (Arc::clone(&service.lake), TableName::new(RECORDS, &topic));
+    let message = match parameter(uri.query().unwrap_or_default().as_bytes(), "purge").as_deref() {
+        None | Some("false") => {
+            lake.remove(&topic).await?;
+            format!(
+                "{table} is no longer written. It stays readable, and goes on if the topic is added again."
+            )
+        }
+        Some("true") => {
+            let again = if lake.settings.wants(&topic) { " The key topics will make it anew." } else { "" };
+            // A purge goes on to its end when the caller has gone away.
+            let purged = tokio::spawn(async move { lake.purge(&topic).await }).await;
+            let files = purged.map_err(|error| Failure::new(StatusCode::SERVICE_UNAVAILABLE, error))??;
+            format!("{table} and its errors are deleted, with {files} files.{again}")
+        }
+        Some(_) => return Err(Failure::new(StatusCode::BAD_REQUEST, "purge is true or false")),
+    };
+    Ok(reply(StatusCode::OK, &json!({"message": message})))
+}
+
+impl Service {
+    async fn answer(&self, status: StatusCode, topic: &str, headers: &HeaderMap) -> Answer {
+        let table = self.describe(topic, &self.measure().await, &self.url_for(headers));
+        Ok(reply(status, &table.ok_or_else(|| no_table(topic))?))
+    }
+
+    fn describe(&self, topic: &str, extents: &HashMap<String, Extent>, url: &str) -> Option<Json> {
+        let tables = self.lake.state.read();
+        let (entry, status, extent) = (tables.entries.get(topic)?, tables.status(topic), extents.get(topic));
+        let mut settings = self.lake.settings.defaults.clone();
+        settings.extend(entry.settings.clone());
+        let read = self.lake.positions().get(topic).cloned();
+        let progress = extent.map(|extent| {
+            let unread = read.map_or_else(|| lag(&status, extent), |read| distance(&read, extent));
+            1.0 - unread as f64 / distance(&[], extent).max(1) as f64
+        });
+        let name = TableName::new(RECORDS, topic);
+        let catalog = self.lake.catalog_url.clone();
+        let has_logins = self.has_logins && catalog.is_none();
+        Some(json!({
+            "topic": topic,
+            "table": name.to_string(),
+            "errors_table": TableName::new(ERRORS, topic).to_string(),
+            "state": if entry.is_removed { Phase::Removed } else { status.state },
+            "mode": status.mode.as_ref().or(settings.get("mode")),
+            "settings": settings,
+            "rows": status.rows,
+            "files": status.files,
+            "bytes": status.bytes,
+            "snapshots": status.snapshots,
+            "error_rows": status.error_rows,
+            "lost": status.lost,
+            "lag": extent.map(|extent| lag(&status, extent)),
+            "progress": progress,
+            "committed_ms": status.committed_ms,
+            "last_error": status.last_error,
+            "columns": status.columns,
+            "location": status.location,
+            "attach": attach::lines(&catalog.unwrap_or_else(|| format!("{url}/iceberg")), has_logins, &name),
+        }))
+    }
+}
+
+/// The offsets of a topic that its table does not have yet.
+pub(super) fn lag(status: &Status, topic: &Extent) -> i64 {
+    distance(if status.topic_id == topic.id { &status.offsets } else { &[] }, topic)
+}
+
+fn distance(offsets: &[i64], topic: &Extent) -> i64 {
+    let partitions = topic.starts.iter().zip(&topic.ends).enumerate();
+    partitions
+        .map(|(index, (start, end))| (end - offsets.get(index).unwrap_or(start).max(start)).max(0))
+        .sum()
+}

@@ -1,0 +1,198 @@
+//! The lake's own topic: which topics have tables, how those stand, and the built-in catalog.
+//!
+//! | key | value |
+//! |---|---|
+//! | `topic/TOPIC` | an [`Entry`] |
+//! | `status/TOPIC` | a [`Status`], as the writer last told it |
+//! | `table/NAMESPACE.NAME` | the [`Location`] of the table's current metadata |
+
+use std::collections::BTreeMap;
+
+use ottla_state_topic::{ConsumerRecord, Record, State};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::settings::{Given, is_topic_name};
+
+const VERSION: u32 = 1;
+pub(crate) const TABLES_MAX: usize = 1_000;
+const ERROR_CHARS_MAX: usize = 1_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct Tables {
+    pub(crate) entries: BTreeMap<String, Entry>,
+    pub(crate) statuses: BTreeMap<String, Status>,
+    pub(crate) locations: BTreeMap<String, Location>,
+    /// A later release has written to the topic. Going on could undo its commits.
+    pub(crate) is_newer: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    pub(crate) settings: Given,
+    pub(crate) is_removed: bool,
+    /// The offset of its record. A writer works for one revision.
+    #[serde(skip)]
+    pub(crate) revision: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Location {
+    pub(crate) metadata: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Status {
+    pub(crate) state: Phase,
+    pub(crate) mode: Option<String>,
+    pub(crate) rows: u64,
+    pub(crate) files: u64,
+    pub(crate) bytes: u64,
+    pub(crate) snapshots: usize,
+    pub(crate) error_rows: u64,
+    pub(crate) lost: u64,
+    pub(crate) topic_id: String,
+    pub(crate) offsets: Vec<i64>,
+    pub(crate) committed_ms: Option<i64>,
+    pub(crate) last_error: Option<LastError>,
+    pub(crate) columns: Vec<ColumnText>,
+    pub(crate) location: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Phase {
+    #[default]
+    Starting,
+    CatchingUp,
+    Running,
+    Waiting,
+    Stopped,
+    Removed,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LastError {
+    pub(crate) message: String,
+    pub(crate) time_ms: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ColumnText {
+    pub(crate) name: String,
+    #[serde(rename = "type")]
+    pub(crate) kind: String,
+}
+
+impl LastError {
+    pub(crate) fn now(message: &str) -> Self {
+        Self { message: shortened(message, ERROR_CHARS_MAX), time_ms: ottla_link::process::now_ms() }
+    }
+}
+
+/// A status has to fit one record of the topic.
+pub(crate) fn shortened(text: &str, chars_max: usize) -> String {
+    text.char_indices()
+        .nth(chars_max)
+        .map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
+}
+
+/// A value of the topic.
+pub(crate) trait Stored: Serialize + DeserializeOwned {
+    const PREFIX: &str;
+
+    fn record(&self, name: &str) -> Record {
+        let mut value = serde_json::json!(self);
+        value["version"] = VERSION.into();
+        Record::new(format!("{}/{name}", Self::PREFIX), value.to_string())
+    }
+
+    fn tombstone(name: &str) -> Record {
+        Record::tombstone(format!("{}/{name}", Self::PREFIX))
+    }
+}
+
+impl Stored for Entry {
+    const PREFIX: &str = "topic";
+}
+
+impl Stored for Status {
+    const PREFIX: &str = "status";
+}
+
+impl Stored for Location {
+    const PREFIX: &str = "table";
+}
+
+impl State for Tables {
+    fn apply(&mut self, record: ConsumerRecord) {
+        if self.replay(&record).is_none() {
+            tracing::warn!("offset {} of {} is not a record of the lake", record.offset, record.topic);
+        }
+    }
+}
+
+impl Tables {
+    fn replay(&mut self, record: &ConsumerRecord) -> Option<()> {
+        #[derive(Deserialize)]
+        struct Versioned {
+            version: u32,
+        }
+        let (prefix, name) = str::from_utf8(record.key.as_deref()?).ok()?.split_once('/')?;
+        let value = record.value.as_deref();
+        if let Some(value) = value {
+            self.is_newer |= serde_json::from_slice::<Versioned>(value).ok()?.version > VERSION;
+        }
+        match prefix {
+            Entry::PREFIX if is_topic_name(name) => {
+                update(&mut self.entries, name, value)?;
+                self.entries.entry(name.to_owned()).and_modify(|entry| entry.revision = record.offset);
+                Some(())
+            }
+            Status::PREFIX => update(&mut self.statuses, name, value),
+            Location::PREFIX => update(&mut self.locations, name, value),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn status(&self, topic: &str) -> Status {
+        self.statuses.get(topic).cloned().unwrap_or_default()
+    }
+}
+
+fn update<T: Stored>(map: &mut BTreeMap<String, T>, name: &str, value: Option<&[u8]>) -> Option<()> {
+    match value {
+        Some(value) => map.insert(name.to_owned(), serde_json::from_slice(value).ok()?),
+        None => map.remove(name),
+    };
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fuzz::record;
+
+    fn apply(tables: &mut Tables, offset: i64, Record { key, value, .. }: Record) {
+        tables.apply(ConsumerRecord { key: Some(key), value, ..record(offset, b"") });
+    }
+
+    #[test]
+    fn records_are_replayed_and_foreign_ones_skipped() {
+        let (mut tables, entry) = (Tables::default(), Entry { is_removed: true, ..Entry::default() });
+        apply(&mut tables, 7, entry.record("orders"));
+        apply(&mut tables, 8, Record::new("topic/orders", "junk"));
+        apply(&mut tables, 9, entry.record("a\"b"));
+        assert_eq!(tables.entries, [("orders".to_owned(), Entry { revision: 7, ..entry })].into());
+        apply(&mut tables, 10, Entry::tombstone("orders"));
+        assert!(tables.entries.is_empty() && !tables.is_newer);
+    }
+
+    #[test]
+    fn a_record_of_a_later_release_is_noticed() {
+        let mut tables = Tables::default();
+        apply(&mut tables, 0, Record::new("table/kafka.orders", r#"{"version":2}"#));
+        assert!(tables.is_newer);
+    }
+}

@@ -1,0 +1,168 @@
+//! The Parquet files of the next commit: one is open for each partition that rows go to.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use arrow_array::cast::AsArray as _;
+use arrow_array::types::Int32Type;
+use arrow_array::{RecordBatch, UInt32Array};
+use arrow_schema::DataType;
+use iceberg::spec::{DataFile, Datum, Literal, PrimitiveLiteral, PrimitiveType, Schema, SchemaRef, Struct};
+use iceberg::transform::create_transform_function;
+use iceberg::writer::CurrentFileStatus as _;
+use iceberg::writer::file_writer::{
+    FileWriter as _, FileWriterBuilder as _, ParquetWriter, ParquetWriterBuilder,
+};
+use parquet::basic::{Compression, Encoding, ZstdLevel};
+use parquet::file::properties::{EnabledStatistics, WriterProperties};
+use parquet::schema::types::ColumnPath;
+
+use super::Table;
+use crate::columns::{KAFKA, VALUE, timestamps};
+use crate::error::{Error, Result};
+
+pub(super) const FILE_BYTES: u64 = 128 << 20;
+/// An open file holds one row group in memory.
+const ROW_GROUP_BYTES: usize = 8 << 20;
+/// A column with more distinct values than fit is written without a dictionary.
+const DICTIONARY_BYTES: usize = 256 << 10;
+/// The file that was written to longest ago is closed for a further one.
+const OPEN_FILES_MAX: usize = 8;
+/// Files times columns, whose statistics wait in memory: with so many the writer commits early.
+const STATISTICS_MAX: usize = 20_000;
+/// A longer least or greatest value is left out of the manifest.
+const BOUND_BYTES_MAX: usize = 64;
+
+#[derive(Default)]
+pub(crate) struct DataFiles {
+    /// Of the open files.
+    schema: Option<SchemaRef>,
+    /// With the value of its partition; the latest is last.
+    open: Vec<(Struct, ParquetWriter)>,
+    closed: Vec<DataFile>,
+    statistics: usize,
+}
+
+impl DataFiles {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.open.is_empty() && self.closed.is_empty()
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.statistics >= STATISTICS_MAX
+    }
+
+    /// Writes each row to the file of its partition.
+    pub(crate) async fn write(&mut self, table: &Table, (schema, batch): (SchemaRef, RecordBatch)) -> Result {
+        if !self.schema.as_ref().is_some_and(|known| Arc::ptr_eq(known, &schema)) {
+            self.close_all(table).await?;
+            self.schema = Some(Arc::clone(&schema));
+        }
+        let Some(field) = table.metadata().default_partition_spec().fields().first() else {
+            return self.write_partition(table, &schema, Struct::empty(), &batch).await;
+        };
+        let times = timestamps(&batch).ok_or_else(|| Error::Table("the rows have no timestamps".into()))?;
+        let values = create_transform_function(&field.transform)?.transform(Arc::clone(times))?;
+        let values = arrow_cast::cast(&values, &DataType::Int32)?;
+        let mut partitions = BTreeMap::<_, Vec<u32>>::new();
+        for (row, value) in (0..).zip(values.as_primitive::<Int32Type>()) {
+            partitions.entry(value).or_default().push(row);
+        }
+        for (value, rows) in partitions {
+            let rows = match rows.len() == batch.num_rows() {
+                true => batch.clone(),
+                false => arrow_select::take::take_record_batch(&batch, &UInt32Array::from(rows))?,
+            };
+            self.write_partition(table, &schema, Struct::from_iter([value.map(Literal::int)]), &rows).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn write_partition(
+        &mut self,
+        table: &Table,
+        schema: &SchemaRef,
+        partition: Struct,
+        rows: &RecordBatch,
+    ) -> Result {
+        if rows.num_rows() == 0 {
+            return Ok(());
+        }
+        let index = self.open.iter().position(|(open, _)| *open == partition);
+        let mut file = match index {
+            Some(index) => self.open.remove(index).1,
+            None => {
+                if self.open.len() == OPEN_FILES_MAX {
+                    let oldest = self.open.remove(0);
+                    self.close(table, oldest).await?;
+                }
+                let output = table.home.warehouse.output(table.new_url("data", "parquet"));
+                ParquetWriterBuilder::new(properties(schema), Arc::clone(schema)).build(output).await?
+            }
+        };
+        file.write(rows).await?;
+        if file.current_written_size() as u64 >= FILE_BYTES {
+            return self.close(table, (partition, file)).await;
+        }
+        self.open.push((partition, file));
+        Ok(())
+    }
+
+    /// The files, and the last schema that was written in.
+    pub(super) async fn finish(&mut self, table: &Table) -> Result<(Option<SchemaRef>, Vec<DataFile>)> {
+        self.close_all(table).await?;
+        let Self { schema, closed, .. } = std::mem::take(self);
+        Ok((schema, closed))
+    }
+
+    pub(super) async fn close_all(&mut self, table: &Table) -> Result {
+        for file in std::mem::take(&mut self.open) {
+            self.close(table, file).await?;
+        }
+        Ok(())
+    }
+
+    async fn close(&mut self, table: &Table, (partition, file): (Struct, ParquetWriter)) -> Result {
+        let incomplete = |error| Error::Table(format!("a data file cannot be described: {error}"));
+        for mut builder in file.close().await? {
+            builder
+                .partition(partition.clone())
+                .partition_spec_id(table.metadata().default_partition_spec_id());
+            let whole = builder.build().map_err(incomplete)?;
+            builder.lower_bounds(short(whole.lower_bounds())).upper_bounds(short(whole.upper_bounds()));
+            self.statistics += whole.column_sizes().len();
+            self.closed.push(builder.build().map_err(incomplete)?);
+        }
+        Ok(())
+    }
+}
+
+fn properties(schema: &Schema) -> WriterProperties {
+    let mut properties = WriterProperties::builder()
+        .set_compression(Compression::ZSTD(ZstdLevel::default()))
+        .set_max_row_group_bytes(Some(ROW_GROUP_BYTES))
+        .set_dictionary_page_size_limit(DICTIONARY_BYTES)
+        .set_statistics_enabled(EnabledStatistics::Chunk)
+        // `iceberg` passes over a row group whose bounds were cut. The file's bounds would then be
+        // too narrow, and readers would skip rows.
+        .set_statistics_truncate_length(None);
+    for rising in ["offset", "timestamp"].map(|name| ColumnPath::new(vec![KAFKA.into(), name.into()])) {
+        properties = properties
+            .set_column_dictionary_enabled(rising.clone(), false)
+            .set_column_encoding(rising, Encoding::DELTA_BINARY_PACKED);
+    }
+    // No query compares whole records, and two of them would be in the footer for each row group.
+    if schema.field_by_name(VALUE).is_some_and(|it| *it.field_type == PrimitiveType::Binary.into()) {
+        properties = properties.set_column_statistics_enabled(VALUE.into(), EnabledStatistics::None);
+    }
+    properties.build()
+}
+
+fn short(bounds: &HashMap<i32, Datum>) -> HashMap<i32, Datum> {
+    let is_short = |bound: &Datum| match bound.literal() {
+        PrimitiveLiteral::String(text) => text.len() <= BOUND_BYTES_MAX,
+        PrimitiveLiteral::Binary(bytes) => bytes.len() <= BOUND_BYTES_MAX,
+        _ => true,
+    };
+    bounds.iter().filter(|(_, bound)| is_short(bound)).map(|(id, bound)| (*id, bound.clone())).collect()
+}

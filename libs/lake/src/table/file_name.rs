@@ -1,0 +1,48 @@
+//! The names of the lake's files, which tell whether a file can still be committed.
+//!
+//! A name has the sequence number of the commit that its file was written for. Once the table has
+//! that number, the commit has happened or never will. So a file that no snapshot names is safe to
+//! delete then, however long its writer has stood still.
+
+use std::fmt;
+
+use iceberg::spec::TableMetadata;
+use ottla_link::process::rng;
+
+/// Names the current metadata for readers without a catalog.
+pub(crate) const HINT: &str = "version-hint.text";
+const RANDOM_BITS: u32 = 96;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct FileName {
+    sequence: i64,
+    /// The last 32 bits of the table's UUID, and random ones.
+    id: u128,
+}
+
+impl FileName {
+    /// For the commit after this version.
+    pub(crate) fn new(table: &TableMetadata) -> Self {
+        let mut rng = rng();
+        let random = u128::from(rng.next_u64()) << 32 | u128::from(rng.next_u64() >> 32);
+        Self { sequence: table.next_sequence_number(), id: table.uuid().as_u128() << RANDOM_BITS | random }
+    }
+
+    /// Of a URL or a file's name. `None` if another engine or another table has written the file.
+    pub(crate) fn of(url: &str, table: &TableMetadata) -> Option<Self> {
+        let (sequence, id) = url.rsplit('/').next()?.split('.').next()?.split_once('-')?;
+        let id = u128::from_str_radix(id, 16).ok().filter(|_| id.len() == 32)?;
+        let is_own = id >> RANDOM_BITS << RANDOM_BITS == table.uuid().as_u128() << RANDOM_BITS;
+        Some(Self { sequence: sequence.parse().ok()?, id }).filter(|_| is_own)
+    }
+
+    pub(crate) fn is_decided(self, table: &TableMetadata) -> bool {
+        self.sequence <= table.last_sequence_number()
+    }
+}
+
+impl fmt::Display for FileName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:05}-{:032x}", self.sequence, self.id)
+    }
+}

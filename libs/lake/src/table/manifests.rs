@@ -1,0 +1,140 @@
+//! The manifests of a snapshot: which of the last one's are kept, and which are written anew.
+
+use std::sync::Arc;
+
+use iceberg::spec::{
+    FormatVersion, Manifest, ManifestContentType, ManifestEntry, ManifestFile, ManifestList,
+    ManifestListWriter, ManifestWriter, ManifestWriterBuilder, SchemaRef, Snapshot, SnapshotSummaryCollector,
+    UNASSIGNED_SEQUENCE_NUMBER,
+};
+
+use super::{Change, Table};
+use crate::error::Result;
+use crate::warehouse::Warehouse;
+
+/// Small manifests are merged when there are more.
+const SMALL_MANIFESTS_MAX: usize = 100;
+/// Files times columns in one manifest, which is in memory as a whole.
+const STATISTICS_MAX: usize = 20_000;
+
+pub(super) async fn of_snapshot(warehouse: &Warehouse, snapshot: &Snapshot) -> Result<Vec<ManifestFile>> {
+    let list =
+        ManifestList::parse_with_version(&warehouse.get(snapshot.manifest_list()).await?, FormatVersion::V2)?;
+    Ok(list.consume_entries().into_iter().collect())
+}
+
+/// The files that a manifest adds or keeps, with the numbers that they inherit from it.
+pub(super) async fn live_entries(
+    warehouse: &Warehouse,
+    manifest: &ManifestFile,
+) -> Result<Vec<ManifestEntry>> {
+    let (entries, _) = Manifest::parse_avro(&warehouse.get(&manifest.manifest_path).await?)?.into_parts();
+    let inherit = |entry: ManifestEntry| ManifestEntry {
+        snapshot_id: entry.snapshot_id.or(Some(manifest.added_snapshot_id)),
+        sequence_number: entry.sequence_number.or(Some(manifest.sequence_number)),
+        file_sequence_number: entry.file_sequence_number.or(Some(manifest.sequence_number)),
+        ..entry
+    };
+    Ok(entries.into_iter().filter(|entry| entry.is_alive()).map(Arc::unwrap_or_clone).map(inherit).collect())
+}
+
+pub(super) fn live_files(manifest: &ManifestFile) -> usize {
+    [manifest.added_files_count, manifest.existing_files_count].into_iter().flatten().sum::<u32>() as usize
+}
+
+/// Whether the lake may write a manifest's entries anew.
+pub(super) fn is_current(table: &Table, manifest: &ManifestFile) -> bool {
+    manifest.content == ManifestContentType::Data
+        && manifest.partition_spec_id == table.metadata().default_partition_spec_id()
+}
+
+/// All manifests of the table after a change.
+pub(super) async fn write(
+    table: &Table,
+    (snapshot_id, schema): (i64, &SchemaRef),
+    Change { added, replaced, .. }: Change,
+    counts: &mut SnapshotSummaryCollector,
+) -> Result<Vec<ManifestFile>> {
+    let spec = table.metadata().default_partition_spec();
+    let entries_max = (STATISTICS_MAX / schema.field_id_to_fields().len()).max(4);
+    let mut output = Output { table, snapshot_id, schema, entries_max, open: None, written: Vec::new() };
+    for file in added {
+        counts.add_file(&file, Arc::clone(schema), Arc::clone(spec));
+        output.next().await?.add_file(file, UNASSIGNED_SEQUENCE_NUMBER)?;
+    }
+    let is_small =
+        |manifest: &ManifestFile| is_current(table, manifest) && live_files(manifest) < entries_max / 2;
+    let merges_small = table.manifests.iter().filter(|it| is_small(it)).count() >= SMALL_MANIFESTS_MAX;
+    let mut kept = Vec::new();
+    for manifest in table.manifests.iter().filter(|it| it.has_added_files() || it.has_existing_files()) {
+        let replaced = replaced.get(&manifest.manifest_path);
+        if replaced.is_none() && !(merges_small && is_small(manifest)) {
+            kept.push(manifest.clone());
+            continue;
+        }
+        for entry in live_entries(&table.home.warehouse, manifest).await? {
+            let (writer, file) = (output.next().await?, entry.data_file);
+            let (added_by, sequence) = (entry.snapshot_id.unwrap_or(0), entry.sequence_number.unwrap_or(0));
+            if replaced.is_some_and(|urls| urls.contains(file.file_path())) {
+                counts.remove_file(&file, Arc::clone(schema), Arc::clone(spec));
+                writer.add_delete_file(file, sequence, entry.file_sequence_number)?;
+            } else {
+                writer.add_existing_file(file, added_by, sequence, entry.file_sequence_number)?;
+            }
+        }
+    }
+    output.close().await?;
+    Ok([output.written, kept].concat())
+}
+
+/// Gives the list's URL, and its manifests with the sequence number that new ones have got.
+pub(super) async fn write_list(
+    table: &Table,
+    snapshot_id: i64,
+    mut manifests: Vec<ManifestFile>,
+) -> Result<(String, Vec<ManifestFile>)> {
+    let (url, sequence) = (table.new_url("metadata", "list.avro"), table.metadata().next_sequence_number());
+    let numbers = manifests.iter_mut().flat_map(|it| [&mut it.sequence_number, &mut it.min_sequence_number]);
+    numbers.filter(|number| **number == UNASSIGNED_SEQUENCE_NUMBER).for_each(|number| *number = sequence);
+    let output = table.home.warehouse.output(url.clone()).writer().await?;
+    let mut list =
+        ManifestListWriter::v2(output, snapshot_id, table.metadata().current_snapshot_id(), sequence);
+    list.add_manifests(manifests.iter().cloned())?;
+    list.close().await?;
+    Ok((url, manifests))
+}
+
+/// New manifests, of which each has at most `entries_max`.
+struct Output<'a> {
+    table: &'a Table,
+    snapshot_id: i64,
+    schema: &'a SchemaRef,
+    entries_max: usize,
+    open: Option<(ManifestWriter, usize)>,
+    written: Vec<ManifestFile>,
+}
+
+impl Output<'_> {
+    /// The writer for one more entry.
+    async fn next(&mut self) -> Result<&mut ManifestWriter> {
+        if self.open.as_ref().is_some_and(|(_, entries)| *entries == self.entries_max) {
+            self.close().await?;
+        }
+        let (writer, entries) = self.open.get_or_insert_with(|| {
+            let output = self.table.home.warehouse.output(self.table.new_url("metadata", "avro"));
+            let spec = self.table.metadata().default_partition_spec().as_ref().clone();
+            let builder =
+                ManifestWriterBuilder::new(output, Some(self.snapshot_id), Arc::clone(self.schema), spec);
+            (builder.build_v2_data(), 0)
+        });
+        *entries += 1;
+        Ok(writer)
+    }
+
+    async fn close(&mut self) -> Result {
+        if let Some((writer, _)) = self.open.take() {
+            self.written.push(writer.write_manifest_file().await?);
+        }
+        Ok(())
+    }
+}

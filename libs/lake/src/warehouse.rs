@@ -1,0 +1,310 @@
+//! The tables' files, in a directory or in a bucket. Iceberg names them by URLs.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use iceberg::io::{FileMetadata, FileRead, FileWrite, InputFile, OutputFile, Storage};
+use object_store::buffered::BufWriter;
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{ObjectStore, ObjectStoreExt as _, RetryConfig};
+use ottla_auth::Keys;
+use ottla_bucket::{Bucket, Fault, Setting};
+use tokio::io::AsyncWriteExt as _;
+
+use crate::error::{Error, Result};
+
+/// The name under which a directory is served.
+pub(crate) const SERVED_BUCKET: &str = "lake";
+pub(crate) const DEFAULT_REGION: &str = "us-east-1";
+const WAREHOUSE: &str = "warehouse";
+const REGION: &str = "s3.region";
+const ENDPOINT: &str = "s3.endpoint";
+const PATH_STYLE: &str = "s3.path-style-access";
+const KEY_ID: &str = "s3.access-key-id";
+const SECRET: &str = "s3.secret-access-key";
+/// The least that S3 takes for a part. An open file holds two: one fills while one is sent.
+const PART_BYTES: usize = 5 << 20;
+/// After that the writer says why it waits, and begins again at its last commit.
+const RETRIES_MAX: usize = 5;
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Debug)]
+pub(crate) struct Warehouse {
+    pub(crate) store: Arc<dyn ObjectStore>,
+    /// The URL of the store's top.
+    root: String,
+    /// The URL below which new tables are made.
+    pub(crate) url: String,
+    pub(crate) place: Place,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Place {
+    Directory(PathBuf),
+    /// With the properties by which a reader finds the bucket.
+    Bucket(BTreeMap<&'static str, String>),
+}
+
+impl Warehouse {
+    /// The files of a directory that `is_served` are named as objects of [`SERVED_BUCKET`]. The
+    /// error names the file, line and key.
+    pub(crate) fn new(keys: &Keys, is_served: bool) -> Result<Self, String> {
+        let given = keys.get(WAREHOUSE).unwrap_or("data-lake");
+        let in_directory = |path: &str| Self::in_directory(path.as_ref(), is_served);
+        match given.split_once("://") {
+            Some(("s3", rest)) => Self::in_bucket(keys, rest.trim_end_matches('/')),
+            Some(("file", path)) => in_directory(path).map_err(|why| keys.blame(WAREHOUSE, why)),
+            Some(_) => Err(keys.blame(WAREHOUSE, "it is a directory, or s3://BUCKET/PREFIX")),
+            None => in_directory(given).map_err(|why| keys.blame(WAREHOUSE, why)),
+        }
+    }
+
+    pub(crate) fn in_directory(path: &std::path::Path, is_served: bool) -> Result<Self, String> {
+        let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+        let made = std::fs::create_dir_all(path).and_then(|()| path.canonicalize());
+        let directory = made.map_err(|error| failed(&error))?;
+        let store = LocalFileSystem::new_with_prefix(&directory).map_err(|error| failed(&error))?;
+        let root = match is_served {
+            true => format!("s3://{SERVED_BUCKET}"),
+            false => format!("file://{}", directory.display()),
+        };
+        let store = Arc::new(store.with_fsync(true).with_automatic_cleanup(true));
+        Ok(Self { store, url: root.clone(), root, place: Place::Directory(directory) })
+    }
+
+    fn in_bucket(keys: &Keys, path: &str) -> Result<Self, String> {
+        let (name, prefix) = path.split_once('/').unwrap_or((path, ""));
+        if name.is_empty() || prefix.starts_with('/') || Path::parse(prefix).is_err() {
+            return Err(keys.blame(WAREHOUSE, "it is s3://BUCKET/PREFIX"));
+        }
+        let bucket = Bucket {
+            name,
+            region: keys.get(REGION).unwrap_or(DEFAULT_REGION),
+            endpoint: keys.get(ENDPOINT),
+            is_path_style: keys.flag(PATH_STYLE, keys.get(ENDPOINT).is_some())?,
+            key_id: keys.get(KEY_ID),
+            secret: keys.get(SECRET),
+        };
+        let retry =
+            RetryConfig { max_retries: RETRIES_MAX, retry_timeout: RETRY_TIMEOUT, ..Default::default() };
+        let builder = bucket.builder().map_err(|fault| blame(keys, fault))?;
+        let store =
+            Arc::new(builder.with_retry(retry).build().map_err(|error| keys.blame(WAREHOUSE, error))?);
+        let properties = reader_properties(bucket.endpoint, bucket.region, bucket.is_path_style);
+        let (root, url) = (format!("s3://{name}"), format!("s3://{path}"));
+        Ok(Self { store, root, url, place: Place::Bucket(properties) })
+    }
+
+    /// The directory or the bucket, for people.
+    pub(crate) fn name(&self) -> String {
+        match &self.place {
+            Place::Directory(directory) => directory.display().to_string(),
+            Place::Bucket(_) => self.url.clone(),
+        }
+    }
+
+    pub(crate) fn path(&self, url: &str) -> Result<Path> {
+        let path = url.strip_prefix(&self.root).and_then(|path| path.strip_prefix('/'));
+        path.and_then(|path| Path::parse(path).ok()).ok_or_else(|| Error::MissingFile(url.to_owned()))
+    }
+
+    pub(crate) async fn get(&self, url: &str) -> Result<Bytes> {
+        match self.store.get(&self.path(url)?).await {
+            Ok(file) => Ok(file.bytes().await?),
+            Err(object_store::Error::NotFound { .. }) => Err(Error::MissingFile(url.to_owned())),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(crate) async fn put(&self, url: &str, bytes: Bytes) -> Result {
+        Ok(self.store.put(&self.path(url)?, bytes.into()).await.map(drop)?)
+    }
+
+    /// A file that is gone already is no error.
+    pub(crate) async fn remove(&self, url: &str) -> Result {
+        self.remove_path(&self.path(url)?).await
+    }
+
+    async fn remove_path(&self, path: &Path) -> Result {
+        match self.store.delete(path).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Deletes the files below a folder for whose name and time in ms `is_dead` holds, and counts
+    /// them.
+    pub(crate) async fn remove_below(
+        &self,
+        folder: &str,
+        is_dead: impl Fn(&str, i64) -> bool,
+    ) -> Result<usize> {
+        let folder = self.path(folder)?;
+        if let Place::Directory(directory) = &self.place {
+            remove_unfinished(&directory.join(folder.as_ref()), &is_dead);
+        }
+        let (mut files, mut count) = (self.store.list(Some(&folder)), 0);
+        while let Some(file) = files.try_next().await? {
+            if is_dead(file.location.filename().unwrap_or_default(), file.last_modified.timestamp_millis()) {
+                self.remove_path(&file.location).await?;
+                count += 1;
+            }
+        }
+        Ok(count)
+    }
+
+    pub(crate) fn output(&self, url: String) -> OutputFile {
+        OutputFile::new(Arc::new(self.clone()), url)
+    }
+
+    pub(crate) fn ranges(&self, url: &str) -> Result<Box<dyn FileRead>> {
+        Ok(Box::new(Ranges(Arc::clone(&self.store), self.path(url)?)))
+    }
+}
+
+/// Under the names of Iceberg's libraries for Java, Python and Rust.
+pub(crate) fn reader_properties(
+    endpoint: Option<&str>,
+    region: &str,
+    is_path_style: bool,
+) -> BTreeMap<&'static str, String> {
+    let all = [(REGION, region), ("client.region", region), (PATH_STYLE, &is_path_style.to_string())];
+    all.into_iter().chain(endpoint.map(|url| (ENDPOINT, url))).map(|(key, it)| (key, it.to_owned())).collect()
+}
+
+fn blame(keys: &Keys, Fault { setting, sentence }: Fault) -> String {
+    let key = match setting {
+        Setting::Name => WAREHOUSE,
+        Setting::Region => REGION,
+        Setting::Endpoint => ENDPOINT,
+        Setting::KeyId => KEY_ID,
+        Setting::Secret => SECRET,
+    };
+    keys.blame(key, sentence)
+}
+
+/// A writer that was killed leaves `NAME#1`, which `object_store` neither lists nor deletes.
+fn remove_unfinished(table: &std::path::Path, is_dead: &impl Fn(&str, i64) -> bool) {
+    let folders = ["data", "metadata"].map(|folder| std::fs::read_dir(table.join(folder)));
+    for file in folders.into_iter().flatten().flatten().flatten() {
+        let name = file.file_name();
+        let Some((name, _)) = name.to_str().and_then(|name| name.split_once('#')) else { continue };
+        let written = file.metadata().and_then(|it| it.modified()).ok();
+        let written = written.and_then(|time| jiff::Timestamp::try_from(time).ok());
+        if written.is_some_and(|time| is_dead(name, time.as_millisecond())) {
+            _ = std::fs::remove_file(file.path());
+        }
+    }
+}
+
+struct Ranges(Arc<dyn ObjectStore>, Path);
+
+#[async_trait]
+impl FileRead for Ranges {
+    async fn read(&self, range: Range<u64>) -> iceberg::Result<Bytes> {
+        self.0.get_range(&self.1, range).await.map_err(failure)
+    }
+}
+
+/// No reader sees the file before it is closed.
+struct Upload {
+    parts: BufWriter,
+    size: u64,
+}
+
+#[async_trait]
+impl FileWrite for Upload {
+    async fn write(&mut self, bytes: Bytes) -> iceberg::Result<()> {
+        self.size += bytes.len() as u64;
+        self.parts.put(bytes).await.map_err(failure)
+    }
+
+    async fn close(&mut self) -> iceberg::Result<FileMetadata> {
+        self.parts.shutdown().await.map_err(failure)?;
+        Ok(FileMetadata { size: self.size })
+    }
+}
+
+#[async_trait]
+#[typetag::serde]
+impl Storage for Warehouse {
+    async fn exists(&self, url: &str) -> iceberg::Result<bool> {
+        match self.store.head(&self.path(url).map_err(failure)?).await {
+            Err(object_store::Error::NotFound { .. }) => Ok(false),
+            found => found.map(|_| true).map_err(failure),
+        }
+    }
+
+    async fn metadata(&self, url: &str) -> iceberg::Result<FileMetadata> {
+        let found = self.store.head(&self.path(url).map_err(failure)?).await;
+        Ok(FileMetadata { size: found.map_err(failure)?.size })
+    }
+
+    async fn read(&self, url: &str) -> iceberg::Result<Bytes> {
+        self.get(url).await.map_err(failure)
+    }
+
+    async fn reader(&self, url: &str) -> iceberg::Result<Box<dyn FileRead>> {
+        self.ranges(url).map_err(failure)
+    }
+
+    async fn write(&self, url: &str, bytes: Bytes) -> iceberg::Result<()> {
+        self.put(url, bytes).await.map_err(failure)
+    }
+
+    async fn writer(&self, url: &str) -> iceberg::Result<Box<dyn FileWrite>> {
+        let parts =
+            BufWriter::with_capacity(Arc::clone(&self.store), self.path(url).map_err(failure)?, PART_BYTES);
+        Ok(Box::new(Upload { parts: parts.with_max_concurrency(1), size: 0 }))
+    }
+
+    async fn delete(&self, url: &str) -> iceberg::Result<()> {
+        self.remove(url).await.map_err(failure)
+    }
+
+    async fn delete_prefix(&self, url: &str) -> iceberg::Result<()> {
+        self.remove_below(url, |_, _| true).await.map(drop).map_err(failure)
+    }
+
+    async fn delete_stream(&self, mut urls: BoxStream<'static, String>) -> iceberg::Result<()> {
+        while let Some(url) = urls.next().await {
+            self.remove(&url).await.map_err(failure)?;
+        }
+        Ok(())
+    }
+
+    fn new_input(&self, url: &str) -> iceberg::Result<InputFile> {
+        Ok(InputFile::new(Arc::new(self.clone()), url.to_owned()))
+    }
+
+    fn new_output(&self, url: &str) -> iceberg::Result<OutputFile> {
+        Ok(self.output(url.to_owned()))
+    }
+}
+
+fn failure(error: impl Into<Error>) -> iceberg::Error {
+    iceberg::Error::new(iceberg::ErrorKind::Unexpected, error.into().to_string())
+}
+
+/// `Storage` asks for it, so that engines can send one to their workers.
+const STAYS_HERE: &str = "a warehouse holds keys, and does not leave its process";
+
+impl serde::Serialize for Warehouse {
+    fn serialize<S: serde::Serializer>(&self, _: S) -> Result<S::Ok, S::Error> {
+        Err(serde::ser::Error::custom(STAYS_HERE))
+    }
+}
+
+impl<'de> serde::Deserialize<'de> for Warehouse {
+    fn deserialize<D: serde::Deserializer<'de>>(_: D) -> Result<Self, D::Error> {
+        Err(serde::de::Error::custom(STAYS_HERE))
+    }
+}

@@ -1,0 +1,276 @@
+//! The writer of one topic's table: it reads from the table's offsets, and commits in intervals.
+//!
+//! After any failure it drops what it has not committed, and begins again with the table as the
+//! catalog has it. So it holds nothing while the store or the registry is away, and a commit
+//! whose answer was lost is neither repeated nor missed.
+
+mod progress;
+mod tables;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ottla_kafka::{CommittedOffset, Consumer, ErrorCode, Offset, TopicPartition};
+use ottla_link::process::{rng, warn_once};
+use tokio::sync::{SemaphorePermit, watch};
+use tokio::time::{Instant, sleep, sleep_until};
+
+pub(crate) use self::tables::TopicTables;
+use crate::error::{Error, Result};
+use crate::lake::{Extent, Lake};
+use crate::settings::TableSettings;
+use crate::state::{Entry, LastError, Phase, Status, Stored as _};
+
+const BACKOFF_MIN: Duration = Duration::from_millis(250);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
+/// How often a writer looks for new partitions, and for a new topic of the same name.
+const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// No record tells a writer that only markers or aborted records are left before the end.
+const CATCH_UP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Unless the file says otherwise. A writer buffers about twice `fetch.max.bytes`.
+const CONSUMER_DEFAULTS: [(&str, &str); 3] =
+    [("fetch.max.bytes", "4194304"), ("max.partition.fetch.bytes", "1048576"), ("max.poll.records", "1000")];
+
+/// The work on one revision of a topic's entry.
+pub(crate) struct Writer {
+    lake: Arc<Lake>,
+    topic: String,
+    entry: Entry,
+    status: Status,
+    backoff: Duration,
+}
+
+/// One run from the table's offsets.
+struct Run<'a> {
+    tables: TopicTables,
+    consumer: Consumer,
+    partitions: Vec<TopicPartition>,
+    /// The topic's ends at the start. A table that has reached them is committed at once.
+    ends: Option<Vec<i64>>,
+    /// A backlog fills every buffer of a writer, so only a few read one at a time.
+    turn: Option<SemaphorePermit<'a>>,
+}
+
+/// The reason why a run ends without a failure.
+enum End {
+    Asked,
+    TopicChanged,
+}
+
+impl Writer {
+    pub(crate) fn new(lake: Arc<Lake>, topic: String, entry: Entry) -> Self {
+        Self { lake, topic, entry, status: Status::default(), backoff: BACKOFF_MIN }
+    }
+
+    /// Writes until `stop` changes, and then commits a last time.
+    pub(crate) async fn run(mut self, stop: watch::Receiver<()>) {
+        self.write_until(stop).await;
+        if self.lake.state.read().entries.get(&self.topic).is_some_and(|entry| entry.is_removed) {
+            self.set_state(Phase::Removed).await;
+        }
+    }
+
+    async fn write_until(&mut self, mut stop: watch::Receiver<()>) {
+        loop {
+            self.status = self.lake.state.read().status(&self.topic);
+            let ended = self.run_once(&mut stop).await;
+            self.lake.positions().remove(&self.topic);
+            match ended {
+                Ok(End::Asked) => return,
+                Ok(End::TopicChanged) => {}
+                Err(Error::Conflict) => {
+                    self.lake.conflicts.fetch_add(1, Ordering::Relaxed);
+                    tracing::info!("{}: another writer has committed; loading the table again", self.topic);
+                }
+                Err(error) => {
+                    self.report(&error).await;
+                    if self.status.state == Phase::Stopped {
+                        return;
+                    }
+                }
+            }
+            // Two writers of one table must not stay in step.
+            let pause = self.backoff.mul_f64(0.5 + rng().below(500) as f64 / 1_000.0);
+            self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
+            tokio::select! {
+                _ = stop.changed() => return,
+                () = sleep(pause) => {}
+            }
+        }
+    }
+
+    async fn run_once(&mut self, stop: &mut watch::Receiver<()>) -> Result<End> {
+        let lake = Arc::clone(&self.lake);
+        let settings = TableSettings::new(&lake.settings.defaults, &self.entry.settings);
+        let settings = settings.map_err(|(key, why)| Error::Stopped(format!("{key}: {why}")))?;
+        let mut run = tokio::select! {
+            _ = stop.changed() => return Ok(End::Asked),
+            run = self.start(&lake, settings) => run?,
+        };
+        let now = Instant::now();
+        let (mut commit_at, mut check_at, mut look_at) = (now + settings.commit, now, now);
+        loop {
+            let wake_at = commit_at.min(if run.ends.is_some() { look_at } else { check_at });
+            let read = tokio::select! {
+                biased;
+                _ = stop.changed() => return self.commit(&mut run).await.map(|()| End::Asked),
+                records = run.consumer.poll() => match records {
+                    Ok(records) => run.tables.write(&records).await?,
+                    Err(error) => Err(error.into()),
+                },
+                () = sleep_until(wake_at) => Ok(()),
+            };
+            if let Err(error) = read {
+                self.commit_tables(&mut run).await?;
+                return Err(error);
+            }
+            let is_commit_due = Instant::now() >= commit_at || run.tables.is_full();
+            if is_commit_due || run.ends.is_some() && Instant::now() >= look_at {
+                run.pass_markers().await?;
+                look_at = Instant::now() + CATCH_UP_CHECK_INTERVAL;
+            }
+            let offsets = &run.tables.progress.offsets;
+            lake.positions().entry(self.topic.clone()).or_default().clone_from(offsets);
+            let has_caught_up = run.ends.take_if(|ends| offsets.iter().zip(ends).all(|(at, end)| at >= end));
+            if is_commit_due || has_caught_up.is_some() {
+                self.commit(&mut run).await?;
+                run.tables.maintain().await?;
+                self.publish(&mut run.tables).await?;
+                (run.turn, commit_at) = (None, Instant::now() + settings.commit);
+            }
+            if Instant::now() >= check_at {
+                if self.check_topic(&run.tables.progress.topic_id).await? != run.partitions.len() {
+                    return self.commit(&mut run).await.map(|()| End::TopicChanged);
+                }
+                check_at = Instant::now() + TOPIC_CHECK_INTERVAL;
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    async fn start<'a>(&mut self, lake: &'a Lake, settings: TableSettings) -> Result<Run<'a>> {
+        let turn = lake.backlogs.acquire().await.ok();
+        let registry = lake.settings.registry.clone().map(|registry| registry as _);
+        let mut tables = TopicTables::open(&lake.home, &self.topic, settings, registry).await?;
+        tables.describe(&mut self.status);
+        let topic = lake.admin.describe_topic(&self.topic).await.map_err(|error| self.of_topic(error))?;
+        let extent = lake.extents(&[topic]).await?.remove(&self.topic);
+        let Extent { id, starts, ends } = extent.ok_or_else(|| self.is_missing())?;
+        tables.resume(&id, &starts)?;
+
+        let mut config = lake.settings.client().set("auto.offset.reset", "none");
+        for (key, value) in CONSUMER_DEFAULTS {
+            config = config.set(key, lake.settings.keys.get(key).unwrap_or(value));
+        }
+        let group = lake.settings.group_of(&self.topic);
+        let mut consumer = Consumer::new(&config.set("group.id", &group))?;
+        let partitions: Vec<_> =
+            (0..).take(ends.len()).map(|it| TopicPartition::new(&*self.topic, it)).collect();
+        let offsets = tables.progress.offsets.iter().map(|offset| Offset::At(*offset));
+        consumer.assign(&partitions.iter().cloned().zip(offsets).collect::<Vec<_>>())?;
+        // A table that waits says so until it has committed again.
+        if self.status.state != Phase::Waiting {
+            self.status.state = Phase::CatchingUp;
+        }
+        self.publish(&mut tables).await?;
+        Ok(Run { tables, consumer, partitions, ends: Some(ends), turn })
+    }
+
+    async fn commit(&mut self, run: &mut Run<'_>) -> Result {
+        self.commit_tables(run).await?;
+        if self.status.state == Phase::Waiting {
+            tracing::info!("{}: the table is being written again", self.topic);
+            self.status.last_error = None;
+        }
+        self.status.state = if run.ends.is_some() { Phase::CatchingUp } else { Phase::Running };
+        self.backoff = BACKOFF_MIN;
+        self.publish(&mut run.tables).await
+    }
+
+    async fn commit_tables(&mut self, run: &mut Run<'_>) -> Result {
+        if !run.tables.has_news() {
+            return Ok(());
+        }
+        self.check_topic(&run.tables.progress.topic_id).await?;
+        run.tables.commit().await?;
+        run.tables.describe(&mut self.status);
+        // The group's offsets only show the lag: no writer begins at them.
+        let offsets = run.tables.progress.offsets.iter().map(|offset| CommittedOffset::new(*offset));
+        let offsets: Vec<_> = run.partitions.iter().cloned().zip(offsets).collect();
+        if let Err(error) = run.consumer.commit_offsets(&offsets).await {
+            warn_once(&format!("{}: its group does not show the table's lag: {error}", self.topic));
+        }
+        Ok(())
+    }
+
+    /// Counts the topic's partitions; a deleted topic has none. Records are fetched by the topic's
+    /// name, so they are the table's only if that name has had the same id all along.
+    async fn check_topic(&self, id: &str) -> Result<usize> {
+        match self.lake.admin.describe_topic(&self.topic).await {
+            Ok(topic) if topic.id.to_string() == id => Ok(topic.partitions.len()),
+            Ok(_) => Err(Error::Table("the topic was replaced: the new one is appended".into())),
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(0),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn of_topic(&self, error: ottla_kafka::Error) -> Error {
+        if error.code() == Some(ErrorCode::UnknownTopicOrPartition) {
+            self.is_missing()
+        } else {
+            error.into()
+        }
+    }
+
+    fn is_missing(&self) -> Error {
+        Error::Table(format!("there is no topic {}; a new one of that name would be appended", self.topic))
+    }
+
+    async fn report(&mut self, error: &Error) {
+        let message = error.to_string();
+        warn_once(&format!("{}: {message}", self.topic));
+        let last = LastError::now(&message);
+        if self.status.last_error.as_ref().is_none_or(|known| known.message != last.message) {
+            self.status.last_error = Some(last);
+        }
+        self.set_state(if matches!(error, Error::Stopped(_)) { Phase::Stopped } else { Phase::Waiting })
+            .await;
+    }
+
+    async fn set_state(&mut self, state: Phase) {
+        self.status.state = state;
+        if let Err(error) = self.write_status().await {
+            warn_once(&error.to_string());
+        }
+    }
+
+    async fn publish(&mut self, tables: &mut TopicTables) -> Result {
+        tables.describe(&mut self.status);
+        self.write_status().await
+    }
+
+    async fn write_status(&self) -> Result {
+        if self.lake.state.read().statuses.get(&self.topic) == Some(&self.status) {
+            return Ok(());
+        }
+        let decide = || {
+            let tables = self.lake.state.read();
+            // The last commit of a removed table still counts.
+            let is_own = tables.entries.get(&self.topic).is_some_and(|it| *it == self.entry || it.is_removed);
+            std::future::ready(Ok((Vec::from_iter(is_own.then(|| self.status.record(&self.topic))), ())))
+        };
+        self.lake.state.write(decide).await
+    }
+}
+
+impl Run<'_> {
+    /// Counts the offsets without records that the consumer has passed. Every record that it has
+    /// given has to be written.
+    async fn pass_markers(&mut self) -> Result {
+        for (partition, next) in self.partitions.iter().zip(&mut self.tables.progress.offsets) {
+            *next = self.consumer.position(partition).await?.max(*next);
+        }
+        Ok(())
+    }
+}

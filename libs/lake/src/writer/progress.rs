@@ -1,0 +1,171 @@
+//! The properties by which the two tables of a topic tell which records they have.
+//!
+//! The table of errors commits first. Should the writer end before its second commit, the next one
+//! reads those records again, and has to know which of them are among the errors already.
+
+use std::collections::{BTreeMap, HashMap};
+
+use crate::error::{Error, Result};
+use crate::settings::Mode;
+
+const VERSION: (&str, &str) = ("ottla.version", "1");
+const TOPIC: &str = "ottla.topic";
+const TOPIC_ID: &str = "ottla.topic.id";
+const FORMER_TOPIC_ID: &str = "ottla.former.topic.id";
+const OFFSETS: &str = "ottla.offsets";
+const LOST: &str = "ottla.lost.offsets";
+const MODE: &str = "ottla.mode";
+/// Without `ottla.`, which would copy it into every snapshot.
+const REJECTED: &str = "ottla-rejected";
+/// With so many runs of bad records the writer commits early.
+const RUNS_MAX: usize = 10_000;
+
+type Properties = HashMap<String, String>;
+
+/// How far the table of records has come.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Progress {
+    pub(crate) topic_id: String,
+    /// That of the deleted topic of the same name.
+    pub(super) former_topic_id: String,
+    /// The next one to read, by partition.
+    pub(crate) offsets: Vec<i64>,
+    /// Retention took them before they were read.
+    pub(crate) lost: u64,
+    pub(crate) mode: Option<Mode>,
+}
+
+/// The records in the table of errors that the table of records may not have passed yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Rejected {
+    /// The offset after each run, by its partition and first offset.
+    runs: BTreeMap<(i32, i64), i64>,
+}
+
+impl Progress {
+    pub(crate) fn read(properties: &Properties, topic: &str) -> Result<Self> {
+        let text = |key| properties.get(key).map_or("", String::as_str);
+        if !["", VERSION.1].contains(&text(VERSION.0)) {
+            return Err(Error::Table("a later release of Ottla has written the table".into()));
+        }
+        if !["", topic].contains(&text(TOPIC)) {
+            return Err(Error::Table(format!("the table is that of the topic {}", text(TOPIC))));
+        }
+        let offsets = text(OFFSETS).split_terminator(',').map(|it| it.parse().ok().filter(|it| *it >= 0));
+        Ok(Self {
+            topic_id: text(TOPIC_ID).to_owned(),
+            former_topic_id: text(FORMER_TOPIC_ID).to_owned(),
+            offsets: offsets.collect::<Option<_>>().ok_or_else(|| malformed(OFFSETS))?,
+            lost: text(LOST).parse().unwrap_or(0),
+            mode: Mode::named(text(MODE)),
+        })
+    }
+
+    pub(super) fn properties(&self, topic: &str) -> Properties {
+        let offsets: Vec<_> = self.offsets.iter().map(i64::to_string).collect();
+        let all = [
+            VERSION,
+            (TOPIC, topic),
+            (TOPIC_ID, &self.topic_id),
+            (FORMER_TOPIC_ID, &self.former_topic_id),
+            (OFFSETS, &offsets.join(",")),
+            (LOST, &self.lost.to_string()),
+            (MODE, self.mode.map_or("", Mode::name)),
+        ];
+        all.into_iter()
+            .filter(|(_, it)| !it.is_empty())
+            .map(|(key, it)| (key.to_owned(), it.to_owned()))
+            .collect()
+    }
+
+    /// Goes on with a topic whose partitions begin at these offsets. Returns the offsets that are
+    /// lost. A new topic of the same name is read from its beginning.
+    pub(super) fn resume(&mut self, topic_id: &str, starts: &[i64]) -> u64 {
+        if self.topic_id != topic_id {
+            self.former_topic_id = std::mem::replace(&mut self.topic_id, topic_id.to_owned());
+            self.offsets = starts.to_vec();
+        }
+        self.offsets.resize(self.offsets.len().max(starts.len()), 0);
+        let gaps = self.offsets.iter_mut().zip(starts).map(|(next, start)| {
+            let gap = (start - *next).max(0);
+            *next += gap;
+            gap.unsigned_abs()
+        });
+        let lost = gaps.sum();
+        self.lost += lost;
+        lost
+    }
+}
+
+impl Rejected {
+    pub(super) fn read(properties: &Properties, topic_id: &str) -> Result<Self> {
+        let is_same_topic = properties.get(TOPIC_ID).is_some_and(|id| id == topic_id);
+        let runs = properties.get(REJECTED).filter(|_| is_same_topic).map_or("[]", String::as_str);
+        let runs: Vec<(i32, i64, i64)> = serde_json::from_str(runs).map_err(|_| malformed(REJECTED))?;
+        Ok(Self { runs: runs.into_iter().map(|(partition, first, end)| ((partition, first), end)).collect() })
+    }
+
+    pub(super) fn properties(&self, topic_id: &str) -> Properties {
+        let runs: Vec<_> =
+            self.runs.iter().map(|((partition, first), end)| (partition, first, end)).collect();
+        let all = [VERSION, (TOPIC_ID, topic_id), (REJECTED, &serde_json::json!(runs).to_string())];
+        all.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
+    }
+
+    pub(super) fn contains(&self, partition: i32, offset: i64) -> bool {
+        let before = self.runs.range(..=(partition, offset)).next_back();
+        before.is_some_and(|((of, _), end)| *of == partition && offset < *end)
+    }
+
+    pub(super) fn insert(&mut self, partition: i32, offset: i64) {
+        match self.runs.range_mut(..=(partition, offset)).next_back() {
+            Some(((of, _), end)) if *of == partition && *end == offset => *end += 1,
+            _ => _ = self.runs.insert((partition, offset), offset + 1),
+        }
+    }
+
+    /// Forgets the runs that the table of records has committed offsets after.
+    pub(super) fn forget_before(&mut self, offsets: &[i64]) {
+        self.runs
+            .retain(|(partition, _), end| offsets.get(*partition as usize).is_none_or(|next| *end > *next));
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.runs.len() >= RUNS_MAX
+    }
+}
+
+fn malformed(key: &str) -> Error {
+    Error::Table(format!("the table's property {key} is not as the lake has written it"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_records_that_vanish_after_the_first_start_are_lost() {
+        let mut progress = Progress::default();
+        assert_eq!(progress.resume("a", &[5, 0]), 0);
+        assert_eq!(progress.resume("a", &[3, 4, 2]), 6);
+        assert_eq!((&*progress.offsets, progress.lost), (&[5, 4, 2][..], 6));
+        assert_eq!(progress.resume("b", &[0]), 0);
+        assert_eq!((&*progress.offsets, &*progress.former_topic_id), (&[0][..], "a"));
+        assert_eq!(Progress::read(&progress.properties("a.b"), "a.b").unwrap(), progress);
+        assert!(Progress::read(&progress.properties("a.b"), "a_b").is_err());
+    }
+
+    #[test]
+    fn rejected_records_are_known_until_the_table_has_passed_them() {
+        let mut rejected = Rejected::default();
+        [(0, 3), (0, 4), (0, 9), (1, 5)]
+            .into_iter()
+            .for_each(|(partition, at)| rejected.insert(partition, at));
+        let mut read = Rejected::read(&rejected.properties("a"), "a").unwrap();
+        assert_eq!((0..10).filter(|at| read.contains(0, *at)).collect::<Vec<_>>(), [3, 4, 9]);
+        assert!(!read.contains(1, 4) && read.contains(1, 5));
+        read.forget_before(&[5, 5]);
+        assert_eq!(read.runs.len(), 2);
+        assert_eq!(Rejected::read(&rejected.properties("a"), "b").unwrap(), Rejected::default());
+    }
+}
