@@ -1,4 +1,4 @@
-# One broker with the schema registry, Connect and SQL: docker-compose -f docker-compose.parts.yaml up --build
+# One broker with the schema registry, Connect, SQL and the lake: docker-compose -f docker-compose.parts.yaml up --build
 #
 # The variables are those of Confluent's images. Only this machine can reach the ports.
 x-part: &part
@@ -69,7 +69,18 @@ services:
     ports: ["127.0.0.1:8088:8088"]
     volumes: ["sql:/var/lib/ottla"]
 
+  lake:
+    <<: *part
+    environment:
+      LAKE_BOOTSTRAP_SERVERS: kafka:9094
+      LAKE_SCHEMA_REGISTRY_URL: http://schema-registry:8081
+    healthcheck:
+      test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:8181/health"]
+    ports: ["127.0.0.1:8181:8181"]
+    volumes: ["lake:/var/lib/ottla"]
+
 volumes:
   kafka:
   connect:
   sql:
+  lake:

@@ -5,12 +5,14 @@ Ottla: Apache Kafka's protocol and log format, in one binary.
 
   ottla up [--without PART]... [--override [PART.]KEY=VALUE]... [--log LEVELS]
       Runs a node and its parts on 127.0.0.1, with their data in ./data, until Ctrl-C: Kafka on 9092, ZooKeeper's protocol on
-      2181, the playground on http://127.0.0.1:8080, and the parts registry (8081), connect (8083) and sql (8088).
+      2181, the playground on http://127.0.0.1:8080, and the parts registry (8081), connect (8083), sql (8088) and lake (8181).
   ottla server [FILE] [--override KEY=VALUE]... [--log LEVELS]
       Runs a node as FILE says, a server.properties of Kafka's. Without FILE: a node of its own on 127.0.0.1:9092 with
       its data in ./data, formatted when it is not there, and its page on http://127.0.0.1:8080.
   ottla schema-registry-start [FILE], ottla connect-distributed [FILE], ottla ksql-server-start [FILE]
       Runs one part, beside any Kafka: a schema registry, a worker of Connect, a server of SQL. Each has its own --help.
+  ottla lake [FILE], ottla lake add TOPIC, ottla lake list, ottla lake remove TOPIC
+      Writes topics to Iceberg tables, and is their catalog for Spark, PyIceberg and others. See ottla lake --help.
   ottla sql [QUERY]
       Asks any topic in SQL, with nothing set up. Without QUERY: a prompt.
   ottla format --config FILE [--cluster-id ID] [...]

@@ -18,6 +18,7 @@ const FILES: [(&str, &str); 11] = [
     ("connect-standalone.properties", include_str!("../deploy/config/connect-standalone.properties")),
     ("consumer.properties", include_str!("../deploy/config/consumer.properties")),
     ("ksql-server.properties", include_str!("../deploy/config/ksql-server.properties")),
+    ("lake.properties", include_str!("../deploy/config/lake.properties")),
     ("producer.properties", include_str!("../deploy/config/producer.properties")),
     ("schema-registry.properties", include_str!("../deploy/config/schema-registry.properties")),
     ("server.properties", include_str!("../deploy/config/server.properties")),
@@ -51,8 +52,9 @@ fn this_binary() -> io::Result<PathBuf> {
 /// without, and Java's `jps`. Links that are there already are replaced, other files are not.
 fn link_scripts(binary: &Path, bin: &Path) -> io::Result<usize> {
     std::fs::create_dir_all(bin)?;
-    // `sql` is too general a name for a program on the path.
-    let of_parts = parts::commands().map(|command| command.name).filter(|name| *name != "sql");
+    // These are too general as names of programs on the path.
+    let of_parts =
+        parts::commands().map(|command| command.name).filter(|name| !["sql", "lake"].contains(name));
     let scripts: BTreeSet<&str> = tools::all_names()
         .chain(scripts::SCRIPTS)
         .chain([scripts::SECURITY_MIGRATION])

@@ -22,6 +22,8 @@ const COMMANDS: &[&[Command]] = &[
     ottla_sql_server::COMMANDS,
     #[cfg(feature = "sql")]
     ottla_sql::COMMANDS,
+    #[cfg(feature = "lake")]
+    ottla_lake::COMMANDS,
 ];
 
 /// A server beside the node.
@@ -33,7 +35,7 @@ pub(crate) struct Part {
     pub(crate) port: u16,
     /// The key that names the brokers.
     pub(crate) bootstrap_key: &'static str,
-    /// The beginning of its variables in Confluent's image.
+    /// The beginning of its variables in a container, as in Confluent's images.
     pub(crate) variable_prefix: &'static str,
 }
 
@@ -58,7 +60,14 @@ pub(crate) const SQL: Part = Part {
     bootstrap_key: "bootstrap.servers",
     variable_prefix: "KSQL_",
 };
-pub(crate) const PARTS: [&Part; 3] = [&REGISTRY, &CONNECT, &SQL];
+pub(crate) const LAKE: Part = Part {
+    name: "lake",
+    command: "lake",
+    port: 8181,
+    bootstrap_key: "bootstrap.servers",
+    variable_prefix: "LAKE_",
+};
+pub(crate) const PARTS: [&Part; 4] = [&REGISTRY, &CONNECT, &SQL, &LAKE];
 
 pub(crate) fn commands() -> impl Iterator<Item = &'static Command> {
     COMMANDS.iter().copied().flatten()

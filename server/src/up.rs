@@ -12,7 +12,7 @@ use ottla_node::config::{BrokerConfig, Scope, SecurityProtocol, key};
 use self::children::Children;
 use crate::help::HELP;
 use crate::output::{refuse, say};
-use crate::parts::{self, CONNECT, PARTS, Part, REGISTRY, SQL};
+use crate::parts::{self, CONNECT, LAKE, PARTS, Part, REGISTRY, SQL};
 use crate::serve::serve_with;
 
 /// The name of the node in `--override PART.KEY=VALUE`.
@@ -98,12 +98,10 @@ fn plan(node: &BrokerConfig, wanted: Vec<(&'static Part, Vec<String>)>) -> Vec<(
     let listeners = || node.advertised_listeners.iter().filter(|it| !node.is_controller_listener(&it.name));
     let plain = listeners().find(|listener| listener.security_protocol == SecurityProtocol::Plaintext);
     let Some(broker) = plain.or_else(|| listeners().next()) else { return Vec::new() };
-    let (mut planned, mut of_sql) = (Vec::new(), Vec::new());
-    of_sql.extend(
-        node.log_dirs
-            .first()
-            .map(|data| format!("ksql.streams.state.dir={}-sql", data.trim_end_matches('/'))),
-    );
+    let data = node.log_dirs.first().map(|data| data.trim_end_matches('/'));
+    let mut of_sql = Vec::from_iter(data.map(|data| format!("ksql.streams.state.dir={data}-sql")));
+    let mut of_lake = Vec::from_iter(data.map(|data| format!("warehouse={data}-lake")));
+    let mut planned = Vec::new();
     for (part, given) in wanted {
         let has_login = given.iter().any(|setting| setting.contains("security.protocol="));
         let url = match plain.is_some() || has_login {
@@ -119,9 +117,13 @@ fn plan(node: &BrokerConfig, wanted: Vec<(&'static Part, Vec<String>)>) -> Vec<(
         };
         let mut settings = vec![format!("{}={}:{}", part.bootstrap_key, broker.host, broker.port)];
         match *part {
-            REGISTRY => of_sql.push(format!("ksql.schema.registry.url={url}")),
+            REGISTRY => {
+                of_sql.push(format!("ksql.schema.registry.url={url}"));
+                of_lake.push(format!("schema.registry.url={url}"));
+            }
             CONNECT => of_sql.push(format!("ksql.connect.url={url}")),
             SQL => settings.append(&mut of_sql),
+            LAKE => settings.append(&mut of_lake),
             _ => {}
         }
         planned.push((part, [settings, given].concat()));
@@ -162,7 +164,7 @@ mod tests {
 
     #[test]
     fn a_key_goes_to_the_part_that_it_names() {
-        let options = parse("--override connect.plugin.path=a.b --without sql,registry").unwrap();
+        let options = parse("--override connect.plugin.path=a.b --without sql,registry,lake").unwrap();
         let parts = vec![(&CONNECT, vec!["plugin.path=a.b".to_owned()])];
         assert_eq!(options, Options { of_node: Vec::new(), parts });
     }
@@ -172,7 +174,7 @@ mod tests {
         assert!(parse("server.properties").unwrap_err().contains("ottla server FILE"));
         assert_eq!(
             parse("--without mail").unwrap_err(),
-            "--without mail: the parts are registry, connect, sql"
+            "--without mail: the parts are registry, connect, sql, lake"
         );
         assert_eq!(parse("--override").unwrap_err(), "--override needs a value");
         assert!(parse("--override sql.listeners").unwrap_err().ends_with("it is not KEY=VALUE"));

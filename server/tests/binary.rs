@@ -60,7 +60,7 @@ fn the_manual_has_the_keys_of_this_binary() {
 #[test]
 fn up_runs_a_node_until_it_is_interrupted() {
     let directory = tempfile::tempdir().expect("a directory");
-    let mut child = up(directory.path(), &["--without", "registry,connect,sql"]);
+    let mut child = up(directory.path(), &["--without", "registry,connect,sql,lake"]);
     let mut lines = BufReader::new(child.stdout.as_mut().expect("piped")).lines();
     assert!(lines.any(|line| line.expect("text").contains("Kafka Server started")));
     signal(&child, "-INT");
@@ -74,7 +74,7 @@ fn the_parts_of_up_come_back_and_end_with_it() {
     let directory = tempfile::tempdir().expect("a directory");
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let of_sql = format!("--override=sql.listeners=http://{}", taken.local_addr().expect("bound"));
-    let options = ["--without=connect", &of_sql, "--override=registry.listeners=http://127.0.0.1:0"];
+    let options = ["--without=connect,lake", &of_sql, "--override=registry.listeners=http://127.0.0.1:0"];
     for name in ["-INT", "-KILL"] {
         let mut child = up(directory.path(), &options);
         let mut lines = BufReader::new(child.stderr.take().expect("piped")).lines().map_while(Result::ok);

@@ -8,7 +8,7 @@ use ottla_link::providers::property_line;
 
 use super::{file_and_rest, own_file, write};
 use crate::output::refuse;
-use crate::parts::{self, PARTS, Part};
+use crate::parts::{self, LAKE, PARTS, Part};
 use crate::scripts::KAFKA_START;
 
 /// Beginnings of names that are of a Java machine, of an image, or of Kubernetes' services.
@@ -58,7 +58,9 @@ fn properties(part: &Part, own: &str, variables: &BTreeMap<String, String>) -> S
     let port = settings.get("rest.port").map_or_else(|| part.port.to_string(), |port| (*port).to_owned());
     let lines =
         settings.iter().filter(|(key, _)| *key != "rest.port").map(|(key, value)| property_line(key, value));
-    format!("listeners=http://0.0.0.0:{port}\n{own}\n{}", lines.collect::<String>())
+    // The tables have to outlive the container.
+    let volume = if *part == LAKE { "warehouse=/var/lib/ottla/lake\n" } else { "" };
+    format!("listeners=http://0.0.0.0:{port}\n{volume}{own}\n{}", lines.collect::<String>())
 }
 
 #[cfg(test)]
@@ -86,5 +88,7 @@ mod tests {
             CONNECT_PORT=tcp://10.0.0.1:8083 KSQL_LISTENERS=z";
         let text = properties(&CONNECT, "group.id=own", &variables(given));
         assert_eq!(text, "listeners=http://0.0.0.0:1\ngroup.id=own\na_b-c=x\ngroup.id=g\n");
+        let text = properties(&LAKE, "", &variables("LAKE_S3_ACCESS___KEY___ID=k"));
+        assert!(text.ends_with(":8181\nwarehouse=/var/lib/ottla/lake\n\ns3.access-key-id=k\n"), "{text}");
     }
 }

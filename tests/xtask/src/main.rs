@@ -42,9 +42,9 @@ cargo xtask <command>
                         only transactions and a large group; both brokers with TLS; Streams in Java and in Rust
   bench --client [--rounds N] [--records N]
                         ottla-kafka beside librdkafka: records per CPU-second, and per second over 50 ms of delay
-  bench --registry | --connect | --sql
+  bench --registry | --connect | --sql | --lake
                         a registry's start; Connect beside Java's worker (alone: --worker, --connectors); SQL beside
-                        DuckDB and Flink
+                        DuckDB and Flink; the lake beside Iceberg's sink in Java's worker
   bench --partitions N [--ottla-only]
                         starts, stops and kills a node with so many partitions, beside Apache Kafka
   bench --replicated [--rounds N] [--records N] [--ottla-only | --kafka-only]

@@ -2,6 +2,7 @@
 
 pub mod connectors;
 pub mod console;
+pub mod lake;
 pub mod plugins;
 pub mod registry;
 pub mod sql;
@@ -26,6 +27,7 @@ pub const GATE: &[Phase] = &[
     phase("parts-connectors", 90, "the connectors in the box", connectors::gate),
     phase("parts-sql", 90, "SQL's language", sql::gate),
     phase("parts-sql-server", 90, "SQL's server and tools", sql_server::gate),
+    phase("parts-lake", 90, "topics as Iceberg tables", lake::gate),
 ];
 
 pub const DEEP: &[Phase] = &[
@@ -44,6 +46,7 @@ pub const DEEP: &[Phase] = &[
     phase("connectors", 600, "the connectors in the box, with peers and under faults", connectors::deep),
     phase("sql", 600, "SQL's language, with peers and under faults", sql::deep),
     phase("sql-server", 600, "SQL's server and tools, with peers and under faults", sql_server::deep),
+    phase("lake", 900, "topics as Iceberg tables, with Spark and under faults", lake::deep),
 ];
 
 const fn phase(name: &'static str, budget_s: u64, about: &'static str, run: fn(&Given) -> Outcome) -> Phase {
@@ -60,6 +63,7 @@ pub fn bench(arguments: &[&str]) -> Option<Outcome> {
         "--worker" => &[worker::bench],
         "--connectors" => &[connectors::bench],
         "--sql" => &[sql_server::bench],
+        "--lake" => &[lake::bench],
         _ => return None,
     };
     Some(optimised().and_then(|binary| benches.iter().try_for_each(|bench| bench(&binary, rest))))

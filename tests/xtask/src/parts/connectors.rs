@@ -39,6 +39,11 @@ pub fn databases() -> Outcome {
 
 fn servers() -> Outcome {
     databases()?;
+    s3()
+}
+
+/// Installs the S3 server.
+pub fn s3() -> Outcome {
     tools::python_packages(
         "s3",
         &["moto[s3]==5.2.5", "flask==3.1.3", "flask-cors==6.0.5", "cramjam==2.15.1", "fastavro==1.14.0"],
