@@ -192,7 +192,7 @@ const SCENES = {
     await page.locator(".predict .go").click();
     await counts(page, { ".ring": 0 });
     await type(page, "docker start kafka-4");
-    await page.locator(".broker-head").nth(3).locator(".fault").waitFor({ state: "detached" });
+    await page.locator(".broker-head").last().locator(".fault").waitFor({ state: "detached" });
     await type(page, "kafka-leader-election.sh --bootstrap-server localhost:9093 --election-type unclean --topic exam-topic --partition 0");
     await page.locator(".solved").waitFor();
     await page.locator(".ghost").filter({ hasText: "paid" }).waitFor();

@@ -97,7 +97,7 @@ fn log(world: &Machines, topic: &str, partition: &PartitionView) -> Option<LogAn
     let mut labels: Vec<_> = tombstones.last().map(|at| (*at, "tombstone".to_owned())).into_iter().collect();
     labels.extend((start > 0).then(|| (start, format!("log start {start}"))));
     let active = segments.last().filter(|base| **base < end && start == 0);
-    labels.extend(active.map(|base| (*base, "active segment".to_owned())));
+    labels.extend(active.map(|_| (end, "active segment".to_owned())));
     Some(LogAnnotation {
         topic: topic.to_owned(),
         partition: partition.index,

@@ -386,8 +386,9 @@ impl Progress {
         }
     }
 
-    /// The brokers traced this.
+    /// An event has happened, in which the brokers traced this.
     pub fn hear(&mut self, world: &Machines, traces: &[(Instant, i32, TraceEvent)]) {
+        self.polls.iter_mut().for_each(|polls| polls.notice(world));
         for (_, host, event) in traces {
             self.causes.hear(world, *host, event);
             if let (Some(polls), TraceEvent::OffsetCommitted { group, .. }) = (&mut self.polls, event) {

@@ -81,7 +81,7 @@ fn cluster(props: &ClusterProps, annotations: &Annotations) -> Html {
         heads.push(broker::head(props, broker, cut.map(|(_, state)| state.as_str())));
     }
     if !spare.is_empty() {
-        spare += &format!("\n{}", lang.text(Text::NoReplica));
+        spare += &format!(": {}", lang.text(Text::NoReplica));
     }
     let topics = match layout.topics.is_empty() {
         true => element(

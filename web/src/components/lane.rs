@@ -43,7 +43,8 @@ struct Replica<'a> {
 pub fn replica(row: &Row, log: &ReplicaView, scale: &Scale) -> Html {
     let (leads, is_out) = (row.partition.leader == log.broker, !row.partition.isr.contains(&log.broker));
     let replica = Replica { row, log, scale, lane: Lane::new(log, scale, &row.hues), leads, is_out };
-    let is_bar = row.is_stacked && !leads && row.partition.leader >= 0 && replica.lane.ghosts.is_empty();
+    let is_plain = replica.lane.ghosts.is_empty() && replica.told().is_empty();
+    let is_bar = row.is_stacked && !leads && row.partition.leader >= 0 && is_plain;
     let (height, shapes) =
         if row.is_folded || is_bar { (21.0, replica.bar()) } else { (LANE + 2.0, replica.whole()) };
     let (x, y, title) = match (row.is_stacked, row.is_folded) {
@@ -218,7 +219,7 @@ impl Replica<'_> {
         let own = self.row.log.labels.iter().filter(|_| self.leads).map(|(offset, text)| (*offset, text));
         for (offset, text) in told.into_iter().chain(own).filter(|(offset, _)| self.scale.shows(*offset)) {
             let (x, end, width) = (self.scale.boundary(offset), lane.high_watermark_x, text_width(text));
-            let edges = [x + 2.0, x + 8.0, (x + cell).min(end - 6.0) - width, end + 8.0];
+            let edges = [x + 6.0, (x + cell).min(end - 6.0) - width, (x + end - width) / 2.0, end + 8.0];
             let class = if told == Some((offset, text)) { "news halo" } else { "dim halo" };
             shapes.extend(labels.place(width, &edges).map(|x| label(class, x, FOOT + 1.0, text)));
         }

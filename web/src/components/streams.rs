@@ -26,6 +26,8 @@ const COLUMN_MIN: f64 = 150.0;
 const COLUMN_WIDE: f64 = 380.0;
 /// The height of a word count.
 const HEIGHT: f64 = 462.0;
+/// A lower room has no place for changelogs under the output topics.
+const HIGH: f64 = 560.0;
 const COLUMNS_MAX: usize = 24;
 const HEAD: &str = "m-4-6l4 6 4-6";
 
@@ -130,9 +132,12 @@ impl<'a> Sheet<'a> {
 
     /// Output topics and changelogs, side by side where there is room.
     fn results(&self, names: &[&String]) -> Html {
-        let StreamsProps { lang, ref view, .. } = *self.props;
+        let StreamsProps { lang, ref view, ref room, .. } = *self.props;
         let is_changelog = |name: &str| name.ends_with("-changelog");
         let are_halved = names.len() > 1 && self.column >= 2.0 * COLUMN_MIN;
+        let is_low = !are_halved && !self.wraps && room.height < HIGH;
+        let omits_changelogs = is_low && !names.iter().all(|name| is_changelog(name));
+        let names: Vec<_> = names.iter().filter(|name| !(omits_changelogs && is_changelog(name))).collect();
         let width = if are_halved { (self.column - GAP) / 2.0 } else { self.column };
         let count = names.iter().map(|name| partitions(view, name)).max().unwrap_or(0);
         let about =

@@ -260,7 +260,7 @@ pub fn text(key: Text) -> &'static str {
         Text::SetupStreams => "Word count",
         Text::NoApplication => "No Streams application is running",
         Text::NoApplicationWhy => {
-            "Start one to see its tasks and stores here. Type help streams for the commands."
+            "Start an application to see its tasks and stores here. Type help streams for the commands."
         }
         Text::StartExample => "Start over with a word count",
         Text::AllGoTo => "Every \"{0}\" goes to {1}",

@@ -7,7 +7,7 @@ use ottla_sim::world::Party;
 use super::{Axis, Sheet, Sketch};
 use crate::Machines;
 use crate::headline::short;
-use crate::program::{Pace, Script};
+use crate::program::Pace;
 
 /// Consumers that are drawn; the oldest goes first.
 const POLLS_MAX: usize = 3;
@@ -31,7 +31,8 @@ struct Poll {
 }
 
 impl Polls {
-    pub fn look(&mut self, world: &Machines) {
+    /// Call it after every event, so that each poll is seen at its instant.
+    pub fn notice(&mut self, world: &Machines) {
         let now_us = world.now().monotonic.0;
         for (process, program) in world.programs().filter(|(_, program)| program.has_polled()) {
             let is_new = self.0.iter().all(|poll| poll.process < process);
@@ -49,14 +50,18 @@ impl Polls {
             }
         }
         self.0.drain(..self.0.len().saturating_sub(POLLS_MAX));
+    }
+
+    pub fn look(&mut self, world: &Machines) {
         self.0.iter_mut().filter(|poll| poll.is_committed.is_none()).for_each(|poll| poll.look(world));
     }
 
     /// The coordinator has taken a commit of this group.
     pub fn commit(&mut self, world: &Machines, group: &str) {
         let running = self.0.iter_mut().filter(|poll| world.program(poll.process).is_some());
-        for poll in running.filter(|poll| *poll.group == *group) {
-            poll.is_committed.get_or_insert(true);
+        for poll in running.filter(|poll| *poll.group == *group && poll.is_committed.is_none()) {
+            poll.look(world);
+            poll.is_committed = Some(true);
         }
     }
 
@@ -82,13 +87,12 @@ impl Polls {
 impl Poll {
     fn look(&mut self, world: &Machines) {
         let since_ms = |us: u64| (us.saturating_sub(self.at_us) / 1_000) as i64;
-        let Some(program) = world.program(self.process) else {
+        let worked_ms = since_ms(world.now().monotonic.0).min(self.pace.work_ms);
+        if world.program(self.process).is_some() {
+            self.worked_ms = worked_ms;
+        } else if worked_ms == self.pace.work_ms && self.worked_ms > self.pace.poll_interval_ms {
             // A member that has left its group ends with the failure of its commit.
-            self.is_committed = (self.worked_ms > self.pace.poll_interval_ms).then_some(false);
-            return;
-        };
-        if program.exit_code().is_none() || matches!(program.script, Some(Script::Failed)) {
-            self.worked_ms = since_ms(world.now().monotonic.0).min(self.pace.work_ms);
+            (self.worked_ms, self.is_committed) = (worked_ms, Some(false));
         }
         for (_, flight) in world.present_flights().filter(|(_, it)| it.from == Party::Process(self.process)) {
             let (api, at_ms) = (flight.question.map(|it| it.api), since_ms(flight.sent.0));

@@ -43,7 +43,7 @@ impl App {
         };
         let mut caption = self.attached_caption(event).unwrap_or(caption);
         if let Some(lesson) = self.lesson.as_ref().filter(|_| self.is_solved()) {
-            return self.ending(lesson, &caption);
+            return self.ending(lesson, caption.sentence);
         }
 
         let run = |class, name: &str, command: String| button(class, name, self.click(Msg::Run(command)));
@@ -148,7 +148,7 @@ impl App {
     }
 
     /// The end of a lesson: its goals, the commands that it took, the ways on, and its last event.
-    fn ending(&self, lesson: &Lesson, caption: &Caption) -> Html {
+    fn ending(&self, lesson: &Lesson, event: String) -> Html {
         let (lang, number) = (self.settings.lang, self.settings.lesson);
         let title = lang.fill(if number == OWN_LESSON { Text::OwnSolved } else { Text::Solved }, &[&number]);
         let (next, name) = match lessons::after(lang, number) {
@@ -171,14 +171,9 @@ impl App {
             bars.push(words("span", "", &lang.fill(Text::Par, &[&lines, &par])));
             met.push(element("li", "par", bars));
         }
-        let title = sentence(&Caption { sentence: title, numbers: String::new() }, true);
-        let (actions, met) = (element("div", "actions", actions), element("ul", "met", met));
-        let last = element(
-            "p",
-            "last",
-            vec![words("b", "", &caption.sentence), words("span", "", &caption.numbers)],
-        );
-        element("div", "say solved", vec![title, actions, met, last])
+        let title = sentence(&Caption { sentence: title, numbers: event }, true);
+        let parts = vec![title, element("div", "actions", actions), element("ul", "met", met)];
+        element("div", "say solved", parts)
     }
 }
 
