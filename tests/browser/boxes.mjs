@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { BROKER, DIST, HANGS, LAPTOP, LESSONS, PHONE, ROOT, inSight, input, launch, open, produce, resolved, says, type } from "./page.mjs";
+import { BROKER, DIST, HANGS, LAPTOP, LESSONS, PHONE, ROOT, inSight, input, launch, open, produce, resolved, says, solutionOf, type } from "./page.mjs";
 import { serve } from "./serve.mjs";
 
 const SHOTS = resolve(process.argv[3] ?? join(ROOT, ".tools/screenshots"));
@@ -250,6 +250,23 @@ const SCENES = {
     await type(page, "sim streams windows --from clicks --sliding 5");
     await counts(page, { ".store li": 9 });
     await look(page, "windows");
+  }],
+  compaction: [{ query: "&lesson=15" }, async (page) => {
+    for (const line of solutionOf(15).slice(0, 2)) await type(page, line);
+    await type(page, "B:NULL");
+    await page.locator(".tombstone").filter({ hasText: "B:∅" }).waitFor();
+    await page.locator(".predict .answers button").first().click();
+    await page.locator(".predict .go").click();
+    await counts(page, { ".removed": 2, ".segment": 2, ".broker-head": 1 });
+    await look(page, "compaction");
+  }],
+  listeners: [{ query: "&lesson=21" }, async (page) => {
+    await type(page, "vi server-4.properties");
+    const file = await page.locator(".editor textarea").inputValue();
+    assert.equal(file.match(/^listeners=/gm).length, 1);
+    await page.keyboard.press("Escape");
+    await page.locator(".sketch").filter({ hasText: "kafka-4:9095" }).waitFor();
+    await look(page, "listeners");
   }],
   present: [{ start: "group", query: "&present" }, async (page) => {
     assert.ok(await page.locator(".shortcuts").isVisible());
