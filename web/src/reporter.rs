@@ -24,6 +24,7 @@ pub struct Reporter {
     /// Of the timeline.
     revision: Option<u32>,
     looked: Looked,
+    subject: Option<Subject>,
     boards: Boards,
     annotations: Option<Annotations>,
 }
@@ -37,6 +38,7 @@ impl Reporter {
             enough_until_ms: 0.0,
             revision: None,
             looked: Looked::default(),
+            subject: None,
             boards: Boards::default(),
             annotations: None,
         }
@@ -114,8 +116,9 @@ impl Reporter {
             groups: if *has_groups { playground.group_pasts() } else { Vec::new() },
             detail,
         };
-        if looked != self.looked {
-            self.looked = looked.clone();
+        // The page drops its detail with each choice, also that of the frame which is open already.
+        if looked != self.looked || *subject != self.subject {
+            (self.looked, self.subject) = (looked.clone(), subject.clone());
             self.post(&Report::Looked(Box::new(looked)));
         }
     }
