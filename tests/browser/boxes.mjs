@@ -264,7 +264,8 @@ const SCENES = {
     await type(page, "vi server-4.properties");
     const file = await page.locator(".editor textarea").inputValue();
     assert.equal(file.match(/^listeners=/gm).length, 1);
-    await page.keyboard.press("Escape");
+    await page.locator(".editor textarea").press("Escape");
+    await page.locator(".editor").waitFor({ state: "detached" });
     await page.locator(".sketch").filter({ hasText: "kafka-4:9095" }).waitFor();
     await look(page, "listeners");
   }],
