@@ -44,7 +44,7 @@ async function check(browser, url, lang, viewport) {
   await page.locator(".play").click();
   found.push(...(await faults(page, `${lang} ${viewport.width}, light`)));
   await page.evaluate(() => (document.documentElement.dataset.theme = "dark"));
-  await tab(4);
+  await tab(-1);
   await page.locator(".frames .choices-of button").first().click();
   await page.locator(".fields button").first().waitFor();
   found.push(...(await faults(page, `${lang} ${viewport.width}, dark`)));

@@ -182,7 +182,7 @@ async function looksAround(page, lang, name) {
   await answer.locator("text").click({ timeout: 20_000 });
   await page.locator(".arrow.cause").nth(1).waitFor({ state: "attached" });
   await shoot("spacetime");
-  await tab(4);
+  await tab(-1);
   await page.locator(".hex .on").first().waitFor({ state: "attached", timeout: 20_000 });
   await page.locator(".frames .choices-of button").filter({ hasText: "×" }).first().click();
   await page.locator(".fields button").filter({ hasText: /^\s*value/ }).first().click({ timeout: 20_000 });

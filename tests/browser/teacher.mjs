@@ -70,7 +70,7 @@ async function remembers(browser, url) {
   await page.locator(".solved").waitFor({ timeout: 60_000 });
   assert.equal(await page.locator(".met .done").count(), 3);
   await page.goto(`${url}?lang=en#${link.split(" ")[1].slice(0, 40)}`);
-  await page.getByRole("alert").filter({ hasText: "The link is cut short" }).waitFor();
+  await page.getByRole("alert").filter({ hasText: "The link is truncated" }).waitFor();
   await page.close();
 }
 
