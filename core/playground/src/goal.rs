@@ -108,7 +108,7 @@ pub enum Goal {
     Stored { store: String, values: Vec<String> },
     /// A goal about Connect or SQL, in its words. Only a playground with those parts can meet it.
     Part(String),
-    /// `withheld TOPIC`: a leader has written a record with `acks=all`, and does not acknowledge it.
+    /// `withheld TOPIC`: a leader has written a record with `acks=all`, and holds its ack back.
     Withheld { topic: String },
     /// `GOAL by CAUSE`, as it was written: the goal has come true in that way.
     By(String),
