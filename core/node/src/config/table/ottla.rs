@@ -10,11 +10,31 @@ keys! { KEYS: Broker, internal = false;
     /// Whether clients are offered to push their metrics (KIP-714), which `/metrics` then shows:
     /// those that subscriptions ask for.
     "ottla.client.telemetry.enable" Boolean = "false", Any, Medium, ReadOnly, Honoured;
+    /// The URL of the Connect worker that the console leads to; `ottla up` knows its own.
+    "ottla.console.connect.url" String = "", Any, Low, ReadOnly, Honoured;
+    /// The same for the lake.
+    "ottla.console.lake.url" String = "", Any, Low, ReadOnly, Honoured;
+    /// The same for the schema registry.
+    "ottla.console.registry.url" String = "", Any, Low, ReadOnly, Honoured;
+    /// The same for the SQL server.
+    "ottla.console.sql.url" String = "", Any, Low, ReadOnly, Honoured;
+    /// Further host names by which browsers may call this node, such as a proxy's.
+    "ottla.http.host.names" List = "", Distinct, Low, ReadOnly, Honoured;
     /// Where the page, `/health`, `/metrics` and the WebSocket bridge listen, as `host:port`; empty
     /// for nowhere.
     "ottla.http.listeners" List = "127.0.0.1:8080", Distinct, Medium, ReadOnly, Honoured;
     /// The same with TLS, by the keys `ssl.*` or `listener.name.https.ssl.*`.
     "ottla.https.listeners" List = "", Distinct, Medium, ReadOnly, Honoured;
+    /// A lag of up to so many offsets counts as none (`allowed-lag` of Burrow).
+    "ottla.lag.allowed.lag" Long = "0", AtLeast(0), Low, ReadOnly, Honoured;
+    /// Whether the node watches the lag of all groups, from the first time that it is asked.
+    "ottla.lag.enable" Boolean = "true", Any, Low, ReadOnly, Honoured;
+    /// The rules that give a lag its status. `ottla` are Burrow's without their false alarms.
+    "ottla.lag.rules" String = "ottla", OneOf(&["ottla", "burrow"]), Low, ReadOnly, Honoured;
+    /// The status of a group at which an incident opens.
+    "ottla.lag.webhook.threshold" String = "WARN", OneOf(&["WARN", "ERR"]), Low, ReadOnly, Honoured;
+    /// Gets a POST of JSON when an incident opens, and one when it closes.
+    "ottla.lag.webhook.url" Password = null, Any, Low, ReadOnly, Honoured;
     /// How long a partition is left alone, in ms, before what was written to it is synced: a start
     /// after an unclean stop reads it then no more than after a clean one.
     "ottla.log.flush.idle.ms" Long = "60000", AtLeast(1), Low, ReadOnly, Honoured;
