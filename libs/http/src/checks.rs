@@ -57,11 +57,13 @@ pub(crate) async fn check(
     // No site on the internet has a name without a dot, and the services of Docker all do.
     let own_names = hosts::local_name(&head.headers).filter(|_| !client.is_loopback()).map(|name| [name]);
     let own_names = own_names.as_ref().map_or(&*checks.own_names, |names| names);
+    let is_foreign = !hosts::allows_origin(&head.headers, own_names)
+        || cluster.has_logins() && !hosts::is_same_origin(&head.headers);
     if !hosts::is_own(&head.headers, own_names) {
         let sentence = format!("not a name of this server: add it to {HOST_NAMES}");
         return Err(refuse(StatusCode::MISDIRECTED_REQUEST, &sentence));
     }
-    if !hosts::allows_origin(&head.headers, own_names) {
+    if is_foreign {
         return Err(refuse(StatusCode::FORBIDDEN, "a page of another origin"));
     }
     let login = Login { cluster, client };

@@ -32,6 +32,15 @@ pub fn allows_origin(headers: &HeaderMap, own_names: &[String]) -> bool {
     is_own(headers, own_names) && (is_on_this_machine || origin.eq_ignore_ascii_case(host))
 }
 
+/// Whether the page that sends a request, if one does, is this server's own. A browser adds its
+/// user's login to any page's requests, so with logins another port of this machine is foreign.
+pub fn is_same_origin(headers: &HeaderMap) -> bool {
+    let is_own = |origin: &str| {
+        origin.split_once("://").is_some_and(|(_, it)| it.eq_ignore_ascii_case(authority(headers)))
+    };
+    headers.get_all(header::ORIGIN).iter().all(|origin| origin.to_str().is_ok_and(is_own))
+}
+
 /// Whether a client is on this machine. One behind a proxy is not; a forwarding header or a `Host`
 /// that is not loopback reveals it.
 pub fn is_on_this_machine(client: IpAddr, headers: &HeaderMap) -> bool {

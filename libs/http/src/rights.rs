@@ -21,8 +21,8 @@ use ottla_link::credentials::{Source, bearer};
 use ottla_link::link::{Dialer, refusal};
 use ottla_link::process::warn_once;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla_protocol::messages::{DescribeClusterRequest, MetadataRequest};
-use ottla_protocol::{Decoder, Encoder, Message as _, Request, ResponseHeader, encode_request};
+use ottla_protocol::messages::{DescribeClusterRequest, DescribeGroupsRequest, MetadataRequest};
+use ottla_protocol::{Decoder, Encoder, ErrorCode, Message as _, Request, ResponseHeader, encode_request};
 use ring::digest::{SHA256, digest};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -35,8 +35,8 @@ const VERDICTS_MAX: usize = 10_000;
 /// Connections that ask the cluster at one time.
 const QUESTIONS_MAX: usize = 16;
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(15);
-/// Topics that one Metadata request asks about.
-const TOPICS_PER_QUESTION_MAX: usize = 1_000;
+/// Topics or groups that one request asks about.
+const NAMES_PER_QUESTION_MAX: usize = 1_000;
 /// A longer name is no topic's.
 const TOPIC_NAME_MAX: usize = 249;
 
@@ -73,9 +73,17 @@ pub struct Cluster {
     dialer: Dialer,
     /// The part logs in, by SASL or by a certificate; so its callers have to.
     has_logins: bool,
-    /// By the hash of a login, and by topic; `None` is the cluster.
-    verdicts: Mutex<HashMap<(Vec<u8>, Option<String>), Verdict>>,
+    /// By the hash of a login, and by resource.
+    verdicts: Mutex<HashMap<(Vec<u8>, Kind, String), Verdict>>,
     questions: Semaphore,
+}
+
+/// The type of a resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Kind {
+    Cluster,
+    Topic,
+    Group,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -172,31 +180,32 @@ impl Cluster {
     }
 
     async fn verdict(&self, credentials: &Credentials, topic: Option<&str>) -> Result<Verdict, Refusal> {
-        self.verdicts_on(credentials, &[topic]).await?.pop().ok_or(Refusal::Unreachable)
+        let (kind, name) = topic.map_or((Kind::Cluster, ""), |topic| (Kind::Topic, topic));
+        self.verdicts_on(credentials, kind, &[name]).await?.pop().ok_or(Refusal::Unreachable)
     }
 
-    /// One for each resource. They are all topics, or only the cluster, which is `None`.
+    /// One for each name.
     async fn verdicts_on(
         &self,
         given: &Credentials,
-        resources: &[Option<&str>],
+        kind: Kind,
+        names: &[&str],
     ) -> Result<Vec<Verdict>, Refusal> {
         let is_token = given.mechanism == Mechanism::OAuthBearer;
         let login = digest(&SHA256, format!("{is_token}:{}:{}", given.name, given.secret).as_bytes());
-        let key = |resource: &Option<&str>| (login.as_ref().to_vec(), resource.map(str::to_owned));
+        let key = |name: &&str| (login.as_ref().to_vec(), kind, (*name).to_owned());
         let is_fresh = |verdict: &Verdict| verdict.given.elapsed() < VERDICT_LIFETIME;
-        let known = resources.iter().map(|it| self.verdicts().get(&key(it)).copied().filter(is_fresh));
+        let known = names.iter().map(|it| self.verdicts().get(&key(it)).copied().filter(is_fresh));
         if let Some(known) = known.collect() {
             return Ok(known);
         }
-        let topics: Vec<&str> = resources.iter().flatten().copied().collect();
-        let asked = timeout(QUESTION_TIMEOUT, self.ask_by_any_mechanism(given, &topics));
+        let asked = timeout(QUESTION_TIMEOUT, self.ask_by_any_mechanism(given, (kind, names)));
         let asked = asked.await.map_err(|_| Refusal::Unreachable)??;
         let mut verdicts = self.verdicts();
         if verdicts.len() >= VERDICTS_MAX {
             verdicts.clear();
         }
-        verdicts.extend(resources.iter().map(key).zip(asked.iter().copied()));
+        verdicts.extend(names.iter().map(key).zip(asked.iter().copied()));
         Ok(asked)
     }
 
@@ -204,7 +213,7 @@ impl Cluster {
     async fn ask_by_any_mechanism(
         &self,
         given: &Credentials,
-        topics: &[&str],
+        resources: (Kind, &[&str]),
     ) -> Result<Vec<Verdict>, Refusal> {
         let _turn = self.questions.acquire().await;
         let of_passwords =
@@ -215,7 +224,7 @@ impl Cluster {
         let mechanisms: Vec<Mechanism> = [given.mechanism].into_iter().chain(others).collect();
         for mechanism in mechanisms {
             match self
-                .ask_any_broker(&self.dialer_of(Credentials { mechanism, ..given.clone() }), topics)
+                .ask_any_broker(&self.dialer_of(Credentials { mechanism, ..given.clone() }), resources)
                 .await
             {
                 Ok(all) => {
@@ -231,9 +240,9 @@ impl Cluster {
         Err(Refusal::NoLogin)
     }
 
-    async fn ask_any_broker(&self, dialer: &Dialer, topics: &[&str]) -> Result<Vec<i32>, Refusal> {
+    async fn ask_any_broker(&self, dialer: &Dialer, resources: (Kind, &[&str])) -> Result<Vec<i32>, Refusal> {
         for target in &self.bootstrap {
-            match operations(dialer, target, topics).await {
+            match operations(dialer, target, resources).await {
                 Ok(operations) => return Ok(operations),
                 Err(error) if refusal(&error).is_some_and(|said| said.contains("SaslAuthentication")) => {
                     return Err(Refusal::NoLogin);
@@ -250,7 +259,7 @@ impl Cluster {
         Dialer { tls: self.dialer.tls.clone(), login: Some(Source::Fixed(credentials)) }
     }
 
-    fn verdicts(&self) -> MutexGuard<'_, HashMap<(Vec<u8>, Option<String>), Verdict>> {
+    fn verdicts(&self) -> MutexGuard<'_, HashMap<(Vec<u8>, Kind, String), Verdict>> {
         self.verdicts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -272,18 +281,22 @@ impl Caller {
         operation: Operation,
         topics: impl Iterator<Item = &'a str>,
     ) -> Result<HashSet<&'a str>, Refusal> {
-        let topics: HashSet<&str> = topics.collect();
-        let Some(credentials) = &self.credentials else { return Ok(topics) };
-        let names: Vec<_> =
-            topics.into_iter().filter(|topic| topic.len() <= TOPIC_NAME_MAX).map(Some).collect();
-        let mut allowed = HashSet::new();
-        for names in names.chunks(TOPICS_PER_QUESTION_MAX) {
-            let verdicts = self.cluster.verdicts_on(credentials, names).await?;
-            allowed.extend(
-                names.iter().zip(verdicts).filter_map(|(name, it)| name.filter(|_| it.allows(operation))),
-            );
-        }
-        Ok(allowed)
+        let may_exist = |topic: &&str| self.credentials.is_none() || topic.len() <= TOPIC_NAME_MAX;
+        self.allowing(operation, Kind::Topic, topics.filter(may_exist).collect()).await
+    }
+
+    /// Those of the groups that the caller may describe.
+    pub async fn describable_groups<'a>(
+        &self,
+        groups: impl Iterator<Item = &'a str>,
+    ) -> Result<HashSet<&'a str>, Refusal> {
+        self.allowing(Operation::Describe, Kind::Group, groups.collect()).await
+    }
+
+    /// The name that the caller has logged in with; a token has none.
+    pub fn name(&self) -> Option<&str> {
+        let of_password = self.credentials.as_ref().filter(|it| it.mechanism != Mechanism::OAuthBearer);
+        of_password.map(|credentials| credentials.name.as_str())
     }
 
     /// Whether the request comes from this machine, and not through a proxy.
@@ -296,6 +309,23 @@ impl Caller {
         self.credentials
             .clone()
             .map_or_else(|| self.cluster.dialer.clone(), |given| self.cluster.dialer_of(given))
+    }
+
+    async fn allowing<'a>(
+        &self,
+        operation: Operation,
+        kind: Kind,
+        names: HashSet<&'a str>,
+    ) -> Result<HashSet<&'a str>, Refusal> {
+        let Some(credentials) = &self.credentials else { return Ok(names) };
+        let mut allowed = HashSet::new();
+        for names in Vec::from_iter(names).chunks(NAMES_PER_QUESTION_MAX) {
+            let verdicts = self.cluster.verdicts_on(credentials, kind, names).await?;
+            allowed.extend(
+                names.iter().zip(verdicts).filter_map(|(name, it)| it.allows(operation).then_some(*name)),
+            );
+        }
+        Ok(allowed)
     }
 
     async fn need(&self, operation: Operation, topic: Option<&str>) -> Result<(), Refusal> {
@@ -337,13 +367,36 @@ fn by_password(name: &str, secret: &str) -> Option<Credentials> {
     })
 }
 
-/// The bits of the operations that a link's user may do on each topic; without any, on the cluster.
-async fn operations(dialer: &Dialer, target: &Target, topics: &[&str]) -> io::Result<Vec<i32>> {
-    if topics.is_empty() {
-        let request =
-            DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
-        return Ok(vec![call(dialer, target, &request, 0).await?.cluster_authorized_operations]);
+/// The bits of the operations that a link's user may do on each resource.
+async fn operations(
+    dialer: &Dialer,
+    target: &Target,
+    (kind, names): (Kind, &[&str]),
+) -> io::Result<Vec<i32>> {
+    match kind {
+        Kind::Cluster => {
+            let request =
+                DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
+            Ok(vec![call(dialer, target, &request, 0).await?.cluster_authorized_operations])
+        }
+        Kind::Topic => operations_on_topics(dialer, target, names).await,
+        Kind::Group => operations_on_groups(dialer, target, names).await,
     }
+}
+
+/// Only Describe: any broker refuses a group that lacks it, but only its coordinator tells more.
+async fn operations_on_groups(dialer: &Dialer, target: &Target, groups: &[&str]) -> io::Result<Vec<i32>> {
+    let request = DescribeGroupsRequest {
+        groups: groups.iter().map(|id| (*id).into()).collect(),
+        ..Default::default()
+    };
+    let answered = call(dialer, target, &request, 0).await?.groups;
+    let allowed = answered.iter().filter(|it| it.error_code != ErrorCode::GroupAuthorizationFailed.code());
+    let allowed: HashSet<&str> = allowed.map(|it| it.group_id.as_str()).collect();
+    Ok(groups.iter().map(|id| i32::from(allowed.contains(id)) << Operation::Describe as i32).collect())
+}
+
+async fn operations_on_topics(dialer: &Dialer, target: &Target, topics: &[&str]) -> io::Result<Vec<i32>> {
     let named =
         topics.iter().map(|name| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() });
     let request = MetadataRequest {
