@@ -10,7 +10,7 @@ use ottla_tools::CHECK;
 use crate::help::HELP;
 use crate::output::{refuse, say};
 use crate::serve::serve;
-use crate::{certs, container, format, install, keys, parts, scripts, tools, up};
+use crate::{certs, container, format, install, keys, lag, parts, scripts, tools, up};
 
 /// Does what the arguments (the program's name first) ask for.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -29,6 +29,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     match arguments.split_first() {
         Some((command, rest)) if command == "up" => up::run(rest),
         Some((command, rest)) if command == "server" => serve(rest, false, Instant::now()),
+        Some((command, rest)) if command == "lag" => parts::run(&lag::LAG, rest),
+        Some((command, rest)) if command == "console" => parts::run(&lag::CONSOLE, rest),
         Some((command, rest)) if command == "format" => format::run(rest),
         Some((command, rest)) if command == "certs" => certs::run(rest),
         Some((command, rest)) if command == "config" => keys::run(rest),

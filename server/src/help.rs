@@ -15,6 +15,10 @@ Ottla: Apache Kafka's protocol and log format, in one binary.
       Writes topics to Iceberg tables, and is their catalog for Spark, PyIceberg and others. See ottla lake --help.
   ottla sql [QUERY]
       Asks any topic in SQL, with nothing set up. Without QUERY: a prompt.
+  ottla lag [--bootstrap-server HOST:PORT] [--group GROUP]...
+      Shows how far the groups of any Kafka are behind, whether that is a fault, and why. See ottla lag --help.
+  ottla console [--bootstrap-server HOST:PORT] [FILE]
+      Serves the console and Burrow's API for any Kafka. A node has both at /console/ and /v3/kafka of its page.
   ottla format --config FILE [--cluster-id ID] [...]
       Prepares the log directories that FILE names: kafka-storage format with defaults. See ottla format --help.
   ottla certs DIR [--host NAME]... [--client NAME]...

@@ -11,6 +11,7 @@ mod help;
 pub mod install;
 mod java_options;
 pub mod keys;
+mod lag;
 mod output;
 mod parts;
 mod released;

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
+use ottla_broker::http::parts::Parts;
 use ottla_broker::logging;
 use ottla_broker::node::{self, joining};
 use ottla_link::{providers, text};
@@ -23,7 +24,7 @@ pub(crate) struct ServerArguments {
 
 /// Runs a node; the file may be a `zookeeper.properties`.
 pub(crate) fn serve(arguments: &[String], is_zookeeper: bool, started: Instant) -> ExitCode {
-    serve_with(arguments, is_zookeeper, started, |_| ())
+    serve_with(arguments, is_zookeeper, started, |_, _| ())
 }
 
 /// The same with clients of the node, which `start` starts and its result stops.
@@ -31,7 +32,7 @@ pub(crate) fn serve_with<T>(
     arguments: &[String],
     is_zookeeper: bool,
     started: Instant,
-    start: impl FnOnce(&BrokerConfig) -> T,
+    start: impl FnOnce(&BrokerConfig, &Parts) -> T,
 ) -> ExitCode {
     if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
         return say(HELP);

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
+use ottla_broker::http::parts::Parts;
 use ottla_node::config::{BrokerConfig, Scope, SecurityProtocol, key};
 
 use self::children::Children;
@@ -47,9 +48,9 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
     let other_binary = std::env::var_os(PARTS_BINARY).map(PathBuf::from);
     parts.retain(|(part, _)| other_binary.is_some() || parts::command(part.command).is_some());
     match other_binary.map_or_else(std::env::current_exe, Ok) {
-        Ok(binary) => {
-            serve_with(&of_node, false, started, |node| Children::start(&binary, plan(node, parts)))
-        }
+        Ok(binary) => serve_with(&of_node, false, started, |node, console| {
+            Children::start(&binary, plan(node, console, parts))
+        }),
         Err(error) => refuse(&format!("this program cannot find itself: {error}")),
     }
 }
@@ -94,7 +95,11 @@ impl Options {
 }
 
 /// The parts that can start, with all their settings. The user's come last, and so win.
-fn plan(node: &BrokerConfig, wanted: Vec<(&'static Part, Vec<String>)>) -> Vec<(&'static Part, Vec<String>)> {
+fn plan(
+    node: &BrokerConfig,
+    console: &Parts,
+    wanted: Vec<(&'static Part, Vec<String>)>,
+) -> Vec<(&'static Part, Vec<String>)> {
     let listeners = || node.advertised_listeners.iter().filter(|it| !node.is_controller_listener(&it.name));
     let plain = listeners().find(|listener| listener.security_protocol == SecurityProtocol::Plaintext);
     let Some(broker) = plain.or_else(|| listeners().next()) else { return Vec::new() };
@@ -115,6 +120,7 @@ fn plan(node: &BrokerConfig, wanted: Vec<(&'static Part, Vec<String>)>) -> Vec<(
                 continue;
             }
         };
+        console.add_started(part.name, &url);
         let mut settings = vec![format!("{}={}:{}", part.bootstrap_key, broker.host, broker.port)];
         match *part {
             REGISTRY => {

@@ -1,10 +1,15 @@
-//! HTTP: the page, `/health`, `/ready`, `/metrics`, and the WebSockets `/kafka/{node}` (this one or
-//! another) and `/events`.
+//! HTTP: the page, the console, Burrow's API, `/health`, `/ready`, `/metrics`, and the WebSockets
+//! `/kafka/{node}` (this one or another) and `/events`.
 
+mod burrow;
+pub(crate) mod console;
 pub mod events;
 mod login;
 pub mod metrics;
 pub mod page;
+#[doc(hidden)]
+pub mod parts;
+mod rights;
 pub mod tunnel;
 pub mod visitors;
 pub mod websocket;
@@ -20,8 +25,10 @@ use axum::response::IntoResponse as _;
 use axum::routing::{any, get};
 use axum::{Extension, Router};
 use ottla_base::ids::NodeId;
+use ottla_client::Target;
 use ottla_http::hosts;
 
+use self::console::Console;
 use self::page::plain;
 use self::visitors::{Caller, Visit, Visitors};
 use crate::driver::dispatcher::Dispatcher;
@@ -63,24 +70,38 @@ pub struct Web {
     pub memory: Arc<Memory>,
 }
 
-/// Serves one of `ottla.http.listeners` until `stop` ends.
+/// Serves one of `ottla.http.listeners` until `stop` ends, without lag and the console's API.
 pub async fn serve(
     listener: Visitors,
     web: Web,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<()> {
-    let service = router(web).into_make_service_with_connect_info::<Visit>();
+    serve_with(listener, web, None, stop).await
+}
+
+pub(crate) async fn serve_with(
+    listener: Visitors,
+    web: Web,
+    console: Option<Arc<Console>>,
+    stop: impl Future<Output = ()> + Send + 'static,
+) -> std::io::Result<()> {
+    let service = router(web, console).into_make_service_with_connect_info::<Visit>();
     axum::serve(listener, service).with_graceful_shutdown(stop).await
 }
 
-fn router(web: Web) -> Router {
+fn router(web: Web, console: Option<Arc<Console>>) -> Router {
+    let lag = console.as_ref().map(|console| Arc::clone(&console.lag));
     Router::new()
         .route("/kafka/{node}", any(kafka))
         .route("/events", any(events))
-        .route("/metrics", get(async |State(web): State<Web>| metrics::respond(&*web.metered).await))
-        .fallback(async |request: Request| {
-            page::respond(request.method(), request.uri().path(), request.headers()).await
-        })
+        .route(
+            "/metrics",
+            get(async move |State(web): State<Web>| {
+                metrics::respond_with(&*web.metered, lag.as_deref()).await
+            }),
+        )
+        .merge(console.map(console::routes).unwrap_or_default())
+        .fallback(page::serve)
         .layer(middleware::from_fn_with_state(web.clone(), login::check))
         .route("/ready", get(ready))
         .layer(middleware::from_fn_with_state(web.clone(), check_host))
@@ -97,7 +118,7 @@ async fn ready(State(web): State<Web>) -> Response<Body> {
     }
 }
 
-fn bounded(upgrade: WebSocketUpgrade, bytes_max: usize) -> WebSocketUpgrade {
+pub(crate) fn bounded(upgrade: WebSocketUpgrade, bytes_max: usize) -> WebSocketUpgrade {
     upgrade.read_buffer_size(READ_BYTES.min(bytes_max)).max_message_size(bytes_max).max_frame_size(bytes_max)
 }
 
@@ -109,7 +130,7 @@ async fn kafka(
     headers: HeaderMap,
     upgrade: WebSocketUpgrade,
 ) -> Response<Body> {
-    if !hosts::allows_origin(&headers, &web.own_names) {
+    if is_foreign(&web, pass.as_ref(), &headers) {
         return plain(StatusCode::FORBIDDEN, "a page of another origin\n");
     }
     let upgrade = bounded(upgrade, web.request_bytes_max);
@@ -130,6 +151,15 @@ async fn kafka(
         Some(pass) => pass.tunnel(node),
         None => web.service.address(node, &web.listener).map(|target| (target, Dialer::default())),
     };
+    open_tunnel(upgrade, node, way, pass).await
+}
+
+pub(crate) async fn open_tunnel(
+    upgrade: WebSocketUpgrade,
+    node: i32,
+    way: Option<(Target, Dialer)>,
+    pass: Option<Pass>,
+) -> Response<Body> {
     let Some((target, dialer)) = way else {
         return plain(StatusCode::NOT_FOUND, "no such broker, or none that a tunnel may lead to now\n");
     };
@@ -152,7 +182,7 @@ async fn events(
     headers: HeaderMap,
     upgrade: WebSocketUpgrade,
 ) -> Response<Body> {
-    if !hosts::allows_origin(&headers, &web.own_names) {
+    if is_foreign(&web, pass.as_ref(), &headers) {
         return plain(StatusCode::FORBIDDEN, "a page of another origin\n");
     }
     bounded(upgrade, WATCHER_BYTES_MAX)
@@ -162,9 +192,17 @@ async fn events(
         .into_response()
 }
 
+fn is_foreign(web: &Web, pass: Option<&Pass>, headers: &HeaderMap) -> bool {
+    !hosts::allows_origin(headers, &web.own_names)
+        || pass.is_some_and(Pass::is_required) && !hosts::is_same_origin(headers)
+}
+
 async fn check_host(State(web): State<Web>, request: Request, next: Next) -> Response<Body> {
     if !hosts::is_own(request.headers(), &web.own_names) {
-        return plain(StatusCode::MISDIRECTED_REQUEST, "not a name of this server\n");
+        return plain(
+            StatusCode::MISDIRECTED_REQUEST,
+            "not a name of this server: add it to ottla.http.host.names\n",
+        );
     }
     next.run(request).await
 }

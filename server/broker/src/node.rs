@@ -1,5 +1,6 @@
 //! A node's life: bind, open, serve, stop.
 
+mod console;
 pub mod format;
 pub mod joining;
 pub mod znodes;
@@ -18,6 +19,7 @@ use tokio::sync::watch;
 use crate::driver::dispatcher::Dispatcher;
 use crate::driver::metrics;
 use crate::driver::{Clock, Driver, Surroundings};
+use crate::http::parts::Parts;
 use crate::http::visitors::Visitors;
 use crate::http::{self, Web, page};
 use crate::listeners::kafka::{KafkaListener, Limits, Stops};
@@ -40,16 +42,17 @@ const SPARE_WORKERS: usize = 2;
 
 /// Runs a node until it is told to stop. The error is a sentence.
 pub fn run(config: BrokerConfig, started: Instant) -> Result<(), String> {
-    run_with(config, started, |_| ())
+    run_with(config, started, |_, _| ())
 }
 
-/// The same, and calls `start` once clients can connect, with the ports that were bound. Its
-/// result is dropped before the node stops, so the clients that it has started can end cleanly.
+/// The same, and calls `start` once clients can connect, with the ports that were bound and the
+/// console's parts. Its result is dropped before the node stops, so the clients that it has started
+/// can end cleanly.
 #[doc(hidden)]
 pub fn run_with<T>(
     config: BrokerConfig,
     started: Instant,
-    start: impl FnOnce(&BrokerConfig) -> T,
+    start: impl FnOnce(&BrokerConfig, &Parts) -> T,
 ) -> Result<(), String> {
     system::keep_few_heaps();
     logging::end_on_panic();
@@ -83,8 +86,9 @@ fn raise_descriptor_limit() {
 async fn live<T>(
     mut config: BrokerConfig,
     started: Instant,
-    start: impl FnOnce(&BrokerConfig) -> T,
+    start: impl FnOnce(&BrokerConfig, &Parts) -> T,
 ) -> Result<(), String> {
+    let of_console = console::Settings::read(&config)?;
     lock::unify_metadata_dir(&mut config);
     let _locks = DirectoryLocks::for_start(&config)?;
 
@@ -166,25 +170,27 @@ async fn live<T>(
     };
     let pages: Vec<String> = http.iter().filter_map(page).collect();
     let of_the_page = limits.of_the_page(&config);
+    let console = of_console.open(&config, &driver);
+    let clients = start(&config, &console.parts);
     for (listener, has_tls) in http {
         let listener = Visitors::new(listener, of_the_page.clone()).secured(Arc::clone(&security), has_tls);
-        let mut closed = closed.clone();
+        let (mut closed, console) = (closed.clone(), Some(Arc::clone(&console)));
         let web = web(&config, Arc::clone(&driver), dispatcher.clone(), limits.memory(), &zookeepers);
         tokio::spawn(async move {
             let stopping = async move {
                 let _ = closed.wait_for(|closed| *closed).await;
             };
-            if let Err(error) = http::serve(listener, web, stopping).await {
+            if let Err(error) = http::serve_with(listener, web, console, stopping).await {
                 tracing::error!(target: "kafka.server", %error, "the page is not served any more");
             }
         });
     }
     announce(&config, &addresses, &pages, started);
-    let clients = start(&config);
 
     let signal = signals.next().await;
     tracing::info!(target: "kafka.server", signal, "stopping");
     end_at_once_on_the_next(signals);
+    console.lag.stop();
     tokio::task::block_in_place(|| drop(clients));
     if tokio::time::timeout(STOP_MAX, driver.leave()).await.is_err() {
         tracing::warn!(target: "kafka.server", "stopping while it still leads partitions");
@@ -336,7 +342,9 @@ fn web(
     let hosts = hosts.map(|(host, _)| host);
     // A certificate names the hosts that clients are told, so the page is asked for by those.
     let advertised = config.advertised_listeners.iter().map(|listener| listener.host.as_str());
-    let hosts = hosts.chain(advertised).map(str::to_ascii_lowercase);
+    let named = config.settings.text("ottla.http.host.names").unwrap_or_default().split(',').map(str::trim);
+    let hosts =
+        hosts.chain(advertised).chain(named.filter(|name| !name.is_empty())).map(str::to_ascii_lowercase);
     let machine = machine_name().to_ascii_lowercase();
     let listener = driver.security.visitors_listener();
     Web {
@@ -370,6 +378,9 @@ fn announce(config: &BrokerConfig, kafka: &[String], pages: &[String], started: 
         addresses.push(format!("({})", page::MISSING));
     }
     line("page", &addresses);
+    if page::is_there() && config.process_roles.broker {
+        line("console", &pages.iter().map(|page| format!("{page}console/")).collect::<Vec<_>>());
+    }
     line("data", &config.log_dirs);
     line("ready", &[format!("after {} ms", started.elapsed().as_millis())]);
     // Scripts that start a broker wait for these words.

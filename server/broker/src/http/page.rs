@@ -1,4 +1,4 @@
-//! The page: from inside the binary, or from the folder that `OTTLA_PAGE` names.
+//! The playground and the console: from inside the binary, or from the folder `OTTLA_PAGE`.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use std::sync::{LazyLock, OnceLock};
 
 use axum::body::{Body, Bytes};
+use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header};
+use axum::response::IntoResponse as _;
 pub use ottla_http::plain;
 
 /// By their paths below the page. Empty unless the page was built before a release build of this
@@ -42,15 +44,30 @@ struct Embedded {
     file: OnceLock<File>,
 }
 
-/// Answers a request for a file of the page. A path without an extension is one of the page's own
-/// routes.
+/// The route of all files.
+pub(crate) async fn serve(request: Request) -> Response<Body> {
+    match request.uri().path() {
+        "/console" => to_console(&request),
+        path => respond(request.method(), path, request.headers()).await,
+    }
+}
+
+/// The address is relative, so that it holds behind a proxy's prefix.
+pub(crate) fn to_console(request: &Request) -> Response<Body> {
+    let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+    (StatusCode::FOUND, [(header::LOCATION, format!("console/{query}"))]).into_response()
+}
+
+/// Answers a request for a file. A path without an extension is a route of the console if it lies
+/// below `/console/`, and else one of the playground.
 pub async fn respond(method: &Method, path: &str, headers: &HeaderMap) -> Response<Body> {
     if method != Method::GET && method != Method::HEAD {
         return plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n");
     }
     let path = path.trim_start_matches('/');
     let is_route = !path.rsplit('/').next().is_some_and(|name| name.contains('.'));
-    let path = if is_route { "index.html" } else { path };
+    let document = if path.starts_with("console/") { "console/index.html" } else { "index.html" };
+    let path = if is_route { document } else { path };
     let takes_brotli = listed(headers, header::ACCEPT_ENCODING)
         .any(|coding| coding.split(';').next().is_some_and(|name| name.trim() == "br"));
     let compressed = if takes_brotli { find(&format!("{path}.br")).await } else { None };

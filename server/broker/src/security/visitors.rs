@@ -125,7 +125,8 @@ impl Security {
 }
 
 impl Pass {
-    fn ask(&self, question: impl FnOnce(Access<'_>) -> bool) -> bool {
+    /// Puts a question to the ACLs, as the visitor.
+    pub fn ask<T>(&self, question: impl FnOnce(Access<'_>) -> T) -> T {
         let anonymous = RequestContext::anonymous("", format!("/{}", self.host));
         let context = RequestContext { principal: self.user.principal.clone(), ..anonymous };
         question(Access {
@@ -181,10 +182,21 @@ impl Pass {
         self.ask(|access| access.is_unlimited() || access.image.acls.values().all(|acl| acl.host == WILDCARD))
     }
 
-    /// The way to another broker. There is none where that asks for a certificate.
+    /// Whether visitors have to log in.
+    pub fn is_required(&self) -> bool {
+        self.security.settings().locked_front().is_some()
+    }
+
+    /// Whether there is a way to other brokers. There is none where they ask for a certificate.
+    pub fn has_tunnels(&self) -> bool {
+        let settings = self.security.settings();
+        self.may_tunnel() && !settings.of(&settings.front).needs_certificate()
+    }
+
+    /// The way to another broker.
     pub fn tunnel(&self, node: i32) -> Option<(Target, Dialer)> {
         let (settings, published) = (self.security.settings(), self.security.published());
-        if !self.may_tunnel() || settings.of(&settings.front).needs_certificate() {
+        if !self.has_tunnels() {
             return None;
         }
         let (host, port) = cluster_view::endpoint(&published.image, node, &settings.front)?;

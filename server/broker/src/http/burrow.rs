@@ -1,0 +1,184 @@
+//! Burrow's HTTP API below `/v3/kafka`, for one cluster and without DELETE.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, Response, StatusCode, Uri, header};
+use axum::routing::get;
+use ottla_lag::{Commit, GroupStatus, INTERVAL_MS, PartitionStatus, Report, SLOTS, Status};
+use percent_encoding::percent_decode_str;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::console::{Console, Error, json};
+use super::rights::Rights;
+use crate::lag::CLUSTER;
+
+#[derive(Serialize)]
+struct Answer<'a> {
+    error: bool,
+    message: &'a str,
+    #[serde(flatten)]
+    content: Option<Content>,
+    request: Value,
+}
+
+/// The one member that differs between the answers.
+#[derive(Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Content {
+    Clusters([&'static str; 1]),
+    Module(Value),
+    Topics(Value),
+    Offsets(Vec<i64>),
+    Consumers(Vec<String>),
+    Status(Box<ConsumerStatus>),
+}
+
+#[derive(Serialize)]
+struct ConsumerStatus {
+    cluster: String,
+    group: String,
+    status: Status,
+    complete: f32,
+    partitions: Vec<PartitionStatus>,
+    partition_count: usize,
+    maxlag: Option<PartitionStatus>,
+    totallag: Option<i64>,
+    lag_seconds: Option<i64>,
+    reason: Option<String>,
+}
+
+pub(super) fn routes() -> Router<Arc<Console>> {
+    Router::new()
+        .route("/burrow/admin", get(async || "GOOD"))
+        .route("/v3/kafka", get(respond))
+        .route("/v3/kafka/", get(respond))
+        .route("/v3/kafka/{*path}", get(respond))
+}
+
+async fn respond(
+    State(console): State<Arc<Console>>,
+    rights: Rights,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Response<Body> {
+    let segments = uri.path().split_terminator('/').skip(3);
+    let segments: Vec<_> = segments.map(|segment| percent_decode_str(segment).decode_utf8_lossy()).collect();
+    let segments: Vec<&str> = segments.iter().map(AsRef::as_ref).collect();
+    let found = find(&console, &rights, &segments).await;
+    let (status, message) = match &found {
+        Ok((message, Content::Status(it))) if it.status == Status::NotFound => {
+            (StatusCode::NOT_FOUND, *message)
+        }
+        Ok((message, _)) => (StatusCode::OK, *message),
+        Err(error) => (error.status, error.message.as_str()),
+    };
+    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
+    let (message, request) = (&message.to_owned(), json!({ "url": uri.path(), "host": host }));
+    json(status, &Answer { error: found.is_err(), message, content: found.ok().map(|(_, it)| it), request })
+}
+
+/// With Burrow's messages.
+async fn find(console: &Console, rights: &Rights, path: &[&str]) -> Result<(&'static str, Content), Error> {
+    let report = async |cluster: &str, only_group| match cluster {
+        CLUSTER => console.report(rights, only_group).await,
+        _ => Ok(Arc::default()),
+    };
+    let ids = |report: &Report, is_listed: &dyn Fn(&GroupStatus) -> bool| {
+        let mut ids: Vec<_> =
+            report.groups.iter().filter(|it| is_listed(it)).map(|it| it.group.clone()).collect();
+        ids.sort_unstable();
+        Content::Consumers(ids)
+    };
+    Ok(match *path {
+        [] => ("cluster list returned", Content::Clusters([CLUSTER])),
+        [CLUSTER] => {
+            let (servers, seconds) = (console.bootstrap.split(',').collect::<Vec<_>>(), INTERVAL_MS / 1_000);
+            let module = json!({ "class-name": "kafka", "servers": servers, "topic-refresh": seconds, "offset-refresh": seconds });
+            ("cluster module detail returned", Content::Module(module))
+        }
+        [_] => return Err(Error::not_found("cluster module not found")),
+        [CLUSTER, "topic"] => (
+            "topic list returned",
+            Content::Topics(report(CLUSTER, None).await?.log_ends.keys().cloned().collect()),
+        ),
+        [cluster, "topic", topic] => {
+            let ends = report(cluster, None).await?.log_ends.get(topic).cloned();
+            let ends = ends.ok_or_else(|| Error::not_found("cluster or topic not found"))?;
+            ("topic offsets returned", Content::Offsets(ends))
+        }
+        [CLUSTER, "topic", topic, "consumers"] => {
+            let reads_it = |group: &GroupStatus| group.topics.iter().any(|it| it.topic == topic);
+            ("consumers of topic returned", ids(&*report(CLUSTER, None).await?, &reads_it))
+        }
+        [CLUSTER, "consumer"] => ("consumer list returned", ids(&*report(CLUSTER, None).await?, &|_| true)),
+        [_, "topic" | "consumer"] | [_, "topic", _, "consumers"] => {
+            return Err(Error::not_found("cluster not found"));
+        }
+        [cluster, "consumer", id] => {
+            let report = report(cluster, Some(id)).await?;
+            let group = report.group(id).ok_or_else(|| Error::not_found("cluster or consumer not found"))?;
+            ("consumer detail returned", Content::Topics(windows(&all_partitions(&report, group))))
+        }
+        [cluster, "consumer", id, view @ ("status" | "lag")] => {
+            let mut status = ConsumerStatus::of(&*report(cluster, Some(id)).await?, cluster, id);
+            status.partitions.retain(|partition| view == "lag" || partition.status > Status::Ok);
+            ("consumer status returned", Content::Status(status.into()))
+        }
+        _ => return Err(Error::not_found("invalid request type")),
+    })
+}
+
+impl ConsumerStatus {
+    fn of(report: &Report, cluster: &str, id: &str) -> Self {
+        let group = report.group(id);
+        let partitions = group.map(|group| all_partitions(report, group)).unwrap_or_default();
+        let complete = partitions.iter().filter(|partition| partition.commits.len() == SLOTS).count();
+        Self {
+            cluster: cluster.to_owned(),
+            group: id.to_owned(),
+            status: group.map_or(Status::NotFound, |group| group.status),
+            complete: group.map_or(1.0, |_| complete as f32 / partitions.len().max(1) as f32),
+            partition_count: partitions.len(),
+            maxlag: partitions.iter().rev().max_by_key(|partition| partition.current_lag).cloned(),
+            totallag: partitions.iter().try_fold(0_i64, |sum, it| Some(sum.saturating_add(it.current_lag?))),
+            lag_seconds: group.and_then(|group| group.lag_seconds),
+            reason: group.map(|group| group.reason.clone()),
+            partitions,
+        }
+    }
+}
+
+/// Burrow lists every partition of a group's topics, and gives one without a commit the lag 0.
+fn all_partitions(report: &Report, group: &GroupStatus) -> Vec<PartitionStatus> {
+    let known: BTreeMap<_, _> = group.partitions.iter().map(|it| ((&it.topic, it.partition), it)).collect();
+    let mut all = Vec::new();
+    for topic in group.topics.iter().map(|it| &it.topic) {
+        for (index, _) in (0..).zip(report.log_ends.get(topic).into_iter().flatten()) {
+            let known = known.get(&(topic, index)).copied().cloned();
+            let mut partition = known.unwrap_or_else(|| PartitionStatus::without_offsets(topic, index));
+            if partition.offset.is_none() {
+                partition.current_lag = Some(0);
+            }
+            all.push(partition);
+        }
+    }
+    all
+}
+
+/// By topic. The slots of a window that are not filled yet come first, as null.
+fn windows(partitions: &[PartitionStatus]) -> Value {
+    let mut topics: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
+    for it in partitions {
+        let empty = if it.commits.is_empty() { 0 } else { SLOTS - it.commits.len() };
+        let offsets: Vec<Option<&Commit>> =
+            std::iter::repeat_n(None, empty).chain(it.commits.iter().map(Some)).collect();
+        let window = json!({ "offsets": offsets, "owner": it.owner, "client_id": it.client_id, "current-lag": it.current_lag });
+        topics.entry(&it.topic).or_default().push(window);
+    }
+    topics.into_iter().collect()
+}

@@ -1,0 +1,219 @@
+//! The console's way to the parts: `/console/api/PART/…` is passed on to the part's own REST API.
+//!
+//! A part is reached only at the URL that a key names or that `ottla up` has started it on. It
+//! judges the visitor's login itself.
+
+use std::io;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody as _, to_bytes};
+use axum::extract::{Request, State};
+use axum::http::{self, HeaderMap, HeaderValue, Method, Response, StatusCode, header};
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use ottla_link::http_client::exchange;
+use ottla_node::security::Keys;
+use percent_encoding::percent_decode_str;
+use serde_json::{Value, json};
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::time::timeout;
+
+use super::console::{Console, Error};
+use super::rights::Rights;
+use crate::lag::Endpoint;
+
+/// Each part's name, its key, and the command that starts it.
+const PARTS: [(&str, &str, &str); 4] = [
+    ("registry", "ottla.console.registry.url", "ottla schema-registry-start"),
+    ("connect", "ottla.console.connect.url", "ottla connect-distributed"),
+    ("sql", "ottla.console.sql.url", "ottla ksql-server-start"),
+    ("lake", "ottla.console.lake.url", "ottla lake"),
+];
+const BODY_BYTES_MAX: u32 = 8 << 20;
+/// The bodies of all requests that have no answer yet; further ones wait.
+const BODIES_BYTES_MAX: usize = 64 << 20;
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+/// For the head of an answer. Connect takes up to 90 s; the body of a query may never end.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
+/// No cookie, `Origin` or forwarding header of the visitor's goes to a part.
+const PASSED_ON: [&str; 4] = ["accept", "authorization", "content-type", "ottla-notices"];
+
+/// Where the parts are.
+#[derive(Debug)]
+pub struct Parts {
+    /// In the order of [`PARTS`].
+    endpoints: [OnceLock<Endpoint>; PARTS.len()],
+    /// For their certificates.
+    keys: Keys,
+    body_bytes: Semaphore,
+}
+
+impl Parts {
+    pub(crate) fn keys() -> impl Iterator<Item = &'static str> {
+        PARTS.into_iter().map(|(_, key, _)| key)
+    }
+
+    /// The error names file, line and key.
+    pub(crate) fn read(keys: Keys) -> Result<Self, String> {
+        let endpoints: [OnceLock<Endpoint>; PARTS.len()] = Default::default();
+        for (key, endpoint) in Self::keys().zip(&endpoints) {
+            if let Some(url) = keys.get(key) {
+                _ = endpoint.set(Endpoint::parse(url, &keys).map_err(|sentence| keys.blame(key, sentence))?);
+            }
+        }
+        Ok(Self { endpoints, keys, body_bytes: Semaphore::new(BODIES_BYTES_MAX) })
+    }
+
+    /// Takes the listener of a part that `ottla up` starts, unless a key names another.
+    pub fn add_started(&self, name: &str, listener: &str) {
+        let url = listener.replace("://:", "://127.0.0.1:").replace("://0.0.0.0:", "://127.0.0.1:");
+        if let (Some((.., place)), Ok(endpoint)) = (self.find(name), Endpoint::parse(&url, &self.keys)) {
+            _ = place.set(endpoint);
+        }
+    }
+
+    pub(super) fn describe(&self) -> Value {
+        let described = PARTS.into_iter().zip(&self.endpoints).map(|((name, key, command), endpoint)| {
+            (name, json!({ "configured": endpoint.get().is_some(), "command": command, "key": key }))
+        });
+        described.collect()
+    }
+
+    fn find(&self, name: &str) -> Option<(&'static str, &'static str, &OnceLock<Endpoint>)> {
+        let mut all = PARTS.into_iter().zip(&self.endpoints);
+        all.find(|((own, ..), _)| *own == name).map(|((_, key, command), endpoint)| (key, command, endpoint))
+    }
+}
+
+pub(super) async fn forward(
+    State(console): State<Arc<Console>>,
+    rights: Rights,
+    request: Request,
+) -> Result<Response<Body>, Error> {
+    let (head, body) = request.into_parts();
+    let below = head.uri.path().trim_start_matches("/console/api/");
+    let (name, path) = below.split_once('/').unwrap_or((below, ""));
+    let (key, command, endpoint) =
+        console.parts.find(name).ok_or_else(|| Error::not_found("no such route"))?;
+    check(&head.method, path, &head.headers)?;
+    let endpoint = endpoint.get().ok_or_else(|| {
+        let message =
+            format!("the part {name} is not set up: start it with `{command}`, and set {key} to its URL");
+        Error::new(StatusCode::SERVICE_UNAVAILABLE, "part_not_configured", message)
+    })?;
+    let failed = |error: io::Error| match error.kind() {
+        io::ErrorKind::ConnectionRefused => {
+            let message = format!("the part {name} does not run at {endpoint:?}: start it with `{command}`");
+            Error::new(StatusCode::SERVICE_UNAVAILABLE, "part_not_running", message)
+        }
+        _ => Error::new(
+            StatusCode::BAD_GATEWAY,
+            "part_failed",
+            format!("the part {name} at {endpoint:?}: {error}"),
+        ),
+    };
+    // A part without logins would do anything for anybody, as its own Kafka user.
+    if !rights.may_alter_cluster().await && !asks_for_logins(endpoint).await.map_err(failed)? {
+        return Err(Error::forbidden(format!(
+            "the part {name} asks for no login, so this needs the permission Alter on the cluster"
+        )));
+    }
+
+    let query = head.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+    let mut passed =
+        http::Request::builder().method(head.method).uri(url(endpoint, &format!("{path}{query}")));
+    for (name, value) in head.headers.iter().filter(|(name, _)| PASSED_ON.contains(&name.as_str())) {
+        passed = passed.header(name, value);
+    }
+    // The part sees this machine as its client, and would let a connector name any file.
+    if console.has_logins || !rights.is_on_this_machine() {
+        passed = passed.header(header::FORWARDED, "for=unknown");
+    }
+    let too_large = || {
+        Error::bad_request(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            format!("a body has at most {BODY_BYTES_MAX} bytes"),
+        )
+    };
+    // A chunked body may turn out as large as any.
+    let bytes = body.size_hint().exact().map_or(Ok(BODY_BYTES_MAX), u32::try_from);
+    let bytes = bytes.ok().filter(|bytes| *bytes <= BODY_BYTES_MAX).ok_or_else(too_large)?;
+    let _share = if bytes > 0 { console.parts.body_bytes.acquire_many(bytes).await.ok() } else { None };
+    let body = timeout(BODY_TIMEOUT, to_bytes(body, bytes as usize)).await;
+    let body =
+        body.map_err(|_| Error::bad_request(StatusCode::REQUEST_TIMEOUT, "the body did not come in time"))?;
+    let passed =
+        passed.body(body.map_err(|_| too_large())?).map_err(|error| failed(io::Error::other(error)))?;
+    send(endpoint, passed).await.map_err(failed)
+}
+
+fn check(method: &Method, path: &str, headers: &HeaderMap) -> Result<(), Error> {
+    let media_type =
+        headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()?.split(';').next());
+    let is_json = media_type.is_some_and(|it| it.trim().to_ascii_lowercase().ends_with("json"));
+    match *method {
+        Method::GET | Method::HEAD => {}
+        // A form of another site cannot send JSON.
+        Method::POST | Method::PUT | Method::PATCH | Method::DELETE if is_json => {}
+        Method::POST | Method::PUT | Method::PATCH | Method::DELETE => {
+            let message = "a request that changes something needs Content-Type: application/json";
+            return Err(Error::bad_request(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
+        }
+        _ => {
+            return Err(Error::bad_request(
+                StatusCode::METHOD_NOT_ALLOWED,
+                format!("no part takes {method}"),
+            ));
+        }
+    }
+    // The URL of a part may have a path, beside which a proxy serves other things.
+    match percent_decode_str(path).decode_utf8_lossy().split(['/', '\\']).any(|segment| segment == "..") {
+        true => Err(Error::bad_request(StatusCode::BAD_REQUEST, "a path may not have the segment ..")),
+        false => Ok(()),
+    }
+}
+
+fn url(endpoint: &Endpoint, rest: &str) -> String {
+    format!("{}/{rest}", endpoint.url.to_string().trim_end_matches('/'))
+}
+
+async fn asks_for_logins(endpoint: &Endpoint) -> io::Result<bool> {
+    let request = http::Request::get(url(endpoint, "")).body(Bytes::new()).map_err(io::Error::other)?;
+    Ok(send(endpoint, request).await?.status() == StatusCode::UNAUTHORIZED)
+}
+
+/// The body of the response flows as it comes. Dropping it closes the connection to the part.
+async fn send(endpoint: &Endpoint, request: http::Request<Bytes>) -> io::Result<Response<Body>> {
+    let ((tell_head, head), (chunks, mut received)) = (oneshot::channel(), mpsc::channel(1));
+    let tls = endpoint.tls.clone();
+    tokio::spawn(async move {
+        let (mut tell_head, chunks) = (Some(tell_head), &chunks);
+        let untold = &mut tell_head;
+        let exchanged = exchange(request, tls.as_ref(), |response| async move {
+            let (head, body) = response.into_parts();
+            _ = untold.take().map(|tell| tell.send(Ok(head)));
+            let mut body = Body::new(body).into_data_stream();
+            while let Some(chunk) = body.next().await {
+                chunks.send(chunk).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
+            }
+            Ok(())
+        });
+        let ended = tokio::select! {
+            ended = exchanged => ended,
+            () = chunks.closed() => return,
+        };
+        if let (Some(tell), Err(error)) = (tell_head, ended) {
+            _ = tell.send(Err(error));
+        }
+    });
+    let head = timeout(ANSWER_TIMEOUT, head).await?.map_err(io::Error::other)??;
+    let body = futures_util::stream::poll_fn(move |cx| received.poll_recv(cx));
+    let mut response = Response::new(Body::from_stream(body));
+    *response.status_mut() = head.status;
+    let headers = response.headers_mut();
+    headers.extend(head.headers.get(header::CONTENT_TYPE).map(|value| (header::CONTENT_TYPE, value.clone())));
+    // The answer has the console's origin: it must never run as a page.
+    headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox; default-src 'none'"));
+    Ok(response)
+}

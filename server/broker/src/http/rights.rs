@@ -1,0 +1,106 @@
+//! [`Rights`]: the Kafka user behind a request of the console or of Burrow's API.
+
+use std::sync::Arc;
+
+use axum::extract::{ConnectInfo, FromRequestParts};
+use axum::http::request::Parts;
+use ottla_http::{Caller, Refusal, hosts};
+use ottla_lag::Report;
+use ottla_node::broker::authorizer::{Operation, Resource};
+
+use super::visitors::Visit;
+use crate::security::visitors::Pass;
+
+/// The login has been checked by then.
+#[derive(Debug)]
+pub(super) enum Rights {
+    /// In a node, which has the ACLs.
+    Visitor { pass: Pass, is_on_this_machine: bool },
+    /// Beside a cluster, which is asked.
+    Caller(Caller),
+}
+
+impl<S: Sync> FromRequestParts<S> for Rights {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Self, Refusal> {
+        let of_node = || {
+            let ConnectInfo(visit) = head.extensions.get::<ConnectInfo<Visit>>()?;
+            let is_on_this_machine = hosts::is_on_this_machine(visit.caller.0, &head.headers);
+            Some(Self::Visitor { pass: head.extensions.get::<Option<Pass>>()?.clone()?, is_on_this_machine })
+        };
+        head.extensions.get().cloned().map(Self::Caller).or_else(of_node).ok_or(Refusal::NoLogin)
+    }
+}
+
+impl Rights {
+    /// `User:alice`
+    pub(super) fn principal(&self) -> Option<String> {
+        match self {
+            Self::Visitor { pass, .. } => pass.is_required().then(|| pass.user.principal.to_string()),
+            Self::Caller(caller) => caller.name().map(|name| format!("User:{name}")),
+        }
+    }
+
+    pub(super) fn is_on_this_machine(&self) -> bool {
+        match self {
+            Self::Visitor { is_on_this_machine, .. } => *is_on_this_machine,
+            Self::Caller(caller) => caller.is_on_this_machine(),
+        }
+    }
+
+    pub(super) fn has_tunnels(&self) -> bool {
+        match self {
+            Self::Visitor { pass, .. } => pass.has_tunnels(),
+            Self::Caller(_) => true,
+        }
+    }
+
+    pub(super) async fn may_alter_cluster(&self) -> bool {
+        match self {
+            Self::Visitor { pass, .. } => {
+                pass.ask(|access| access.allows(Operation::Alter, Resource::Cluster))
+            }
+            Self::Caller(caller) => caller.need_on_cluster(ottla_http::Operation::Alter).await.is_ok(),
+        }
+    }
+
+    pub(super) async fn may_describe_group(&self, id: &str) -> Result<bool, Refusal> {
+        Ok(match self {
+            Self::Visitor { pass, .. } => {
+                pass.ask(|access| access.allows(Operation::Describe, Resource::Group(id)))
+            }
+            Self::Caller(caller) => caller.describable_groups([id].into_iter()).await?.contains(id),
+        })
+    }
+
+    /// The groups and topics of a report that the user may describe. With `only_group` the others
+    /// may be left out.
+    pub(super) async fn filter(
+        &self,
+        report: Arc<Report>,
+        only_group: Option<&str>,
+    ) -> Result<Arc<Report>, Refusal> {
+        let is_wanted = |id: &str| only_group.is_none_or(|only| only == id);
+        let filtered = match self {
+            Self::Visitor { pass, .. } if pass.is_unlimited() => return Ok(report),
+            Self::Visitor { pass, .. } => pass.ask(|access| {
+                let allows = |resource: Resource<'_>| access.allows(Operation::Describe, resource);
+                report.only(
+                    |id| is_wanted(id) && allows(Resource::Group(id)),
+                    |topic| allows(Resource::Topic(topic)),
+                )
+            }),
+            Self::Caller(caller) => {
+                let groups: Vec<&str> =
+                    report.groups.iter().map(|it| it.group.as_str()).filter(|id| is_wanted(id)).collect();
+                let groups = caller.describable_groups(groups.into_iter()).await?;
+                let topics: Vec<&str> = report.log_ends.keys().map(String::as_str).collect();
+                let topics =
+                    caller.topics_allowing(ottla_http::Operation::Describe, topics.into_iter()).await?;
+                report.only(|id| groups.contains(id), |topic| topics.contains(topic))
+            }
+        };
+        Ok(Arc::new(filtered))
+    }
+}

@@ -1,0 +1,179 @@
+//! Runs the lag monitor on a thread of its own, and keeps its last report.
+
+mod links;
+mod settings;
+mod webhook;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use ottla_base::small_map::SmallMap;
+use ottla_client::Target;
+use ottla_lag::{Monitor, Report, Rules};
+use ottla_link::process::{now, warn_once};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+pub use self::links::Connection;
+use self::links::MonitorLinks;
+pub(crate) use self::links::{OwnNode, address};
+pub(crate) use self::settings::Endpoint;
+pub use self::settings::Settings;
+use self::webhook::Webhook;
+
+/// The name of the one cluster in Burrow's API and metrics.
+pub(crate) const CLUSTER: &str = "local";
+/// Requests wait for the first report until this long after the start.
+const FIRST_REPORT_WAIT: Duration = Duration::from_secs(5);
+
+/// The lag of one cluster's groups. It is watched from the first question on; with a webhook, from
+/// the start.
+#[derive(Debug)]
+pub(crate) struct Lag {
+    node: Option<i32>,
+    /// The monitor's thread takes it.
+    unstarted: Mutex<Option<Start>>,
+    seen: watch::Receiver<Seen>,
+    is_stopped: Arc<AtomicBool>,
+}
+
+#[derive(Debug)]
+struct Start {
+    settings: Settings,
+    connection: Connection,
+    seen: watch::Sender<Seen>,
+}
+
+#[derive(Debug)]
+struct Seen {
+    /// The error says why there is none.
+    report: Result<Arc<Report>, String>,
+    brokers: SmallMap<i32, Target>,
+    started: Option<tokio::time::Instant>,
+}
+
+impl Lag {
+    /// For the broker `node`, or for a program beside the cluster. The error of `connection` says
+    /// why no lag is watched.
+    pub(crate) fn new(
+        settings: Settings,
+        node: Option<i32>,
+        connection: Result<Connection, &str>,
+    ) -> Arc<Self> {
+        let why_not = connection.as_ref().err().unwrap_or(&"the groups' offsets are still being read");
+        let (sender, seen) = watch::channel(Seen {
+            report: Err((*why_not).to_owned()),
+            brokers: SmallMap::new(),
+            started: None,
+        });
+        let has_webhook = settings.webhook.is_some();
+        let unstarted =
+            Mutex::new(connection.ok().map(|connection| Start { settings, connection, seen: sender }));
+        let lag = Arc::new(Self { node, unstarted, seen, is_stopped: Arc::default() });
+        if has_webhook {
+            lag.start();
+        }
+        lag
+    }
+
+    pub(crate) fn node(&self) -> Option<i32> {
+        self.node
+    }
+
+    /// The last report. The error is a sentence.
+    pub(crate) async fn report(&self) -> Result<Arc<Report>, String> {
+        self.wait_for(|seen| seen.report.is_ok()).await;
+        self.last_report()
+    }
+
+    /// The same without waiting for the first.
+    pub(crate) fn last_report(&self) -> Result<Arc<Report>, String> {
+        self.seen.borrow().report.clone()
+    }
+
+    /// The brokers that the cluster has last named, by id.
+    pub(crate) async fn brokers(&self) -> SmallMap<i32, Target> {
+        self.wait_for(|seen| !seen.brokers.is_empty()).await;
+        self.seen.borrow().brokers.clone()
+    }
+
+    pub(crate) fn start(&self) {
+        let mut unstarted = self.unstarted.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(start) = unstarted.take() else { return };
+        start.seen.send_modify(|seen| seen.started = Some(tokio::time::Instant::now()));
+        let (node, runtime, is_stopped) = (self.node, Handle::current(), Arc::clone(&self.is_stopped));
+        let thread = std::thread::Builder::new().name("lag".to_owned()).spawn(move || {
+            let _entered = runtime.enter();
+            start.run(node, &is_stopped);
+        });
+        if let Err(error) = thread {
+            tracing::error!(target: "kafka.server", %error, "the lag of groups is not watched");
+        }
+    }
+
+    /// A node that stops would see its own partitions go, and raise alarms.
+    pub(crate) fn stop(&self) {
+        self.is_stopped.store(true, Ordering::Relaxed);
+    }
+
+    async fn wait_for(&self, is_there: impl FnMut(&Seen) -> bool) {
+        self.start();
+        let (mut seen, started) = (self.seen.clone(), self.seen.borrow().started);
+        if let Some(started) = started {
+            _ = tokio::time::timeout_at(started + FIRST_REPORT_WAIT, seen.wait_for(is_there)).await;
+        }
+    }
+}
+
+impl Start {
+    fn run(self, node: Option<i32>, is_stopped: &AtomicBool) {
+        let mut webhook =
+            self.settings.webhook.map(|(endpoint, threshold)| Webhook::start(endpoint, threshold, node));
+        watch(self.connection, self.settings.rules, |monitor, report, trouble| {
+            if is_stopped.load(Ordering::Relaxed) {
+                return Some(());
+            }
+            trouble.iter().for_each(|trouble| warn_once(&format!("the lag of groups is unknown: {trouble}")));
+            if let (Some(webhook), Some(report)) = (&mut webhook, &report) {
+                webhook.follow(report, monitor.cluster());
+            }
+            self.seen.send_modify(|seen| {
+                seen.brokers.clone_from(&monitor.cluster().brokers);
+                match (report, trouble) {
+                    (Some(report), _) => seen.report = Ok(Arc::new(report)),
+                    (None, Some(trouble)) if seen.report.is_err() => seen.report = Err(trouble),
+                    _ => {}
+                }
+            });
+            None
+        });
+    }
+}
+
+/// Drives a monitor on this thread until `look` has a result. After each tick, `look` gets the
+/// report of a round that has ended, and a sentence while the cluster cannot be reached.
+pub fn watch<T>(
+    connection: Connection,
+    rules: Rules,
+    mut look: impl FnMut(&mut Monitor, Option<Report>, Option<String>) -> Option<T>,
+) -> T {
+    let (started, addresses) = (Instant::now(), connection.addresses());
+    let mut monitor = Monitor::new(connection.bootstrap.clone(), rules);
+    let mut links = MonitorLinks::new(connection);
+    loop {
+        let report = monitor.tick(now(started));
+        let trouble = monitor.trouble().map(|failure| {
+            let cause = links.refusal().map_or_else(|| failure.to_string(), str::to_owned);
+            format!("the cluster at {addresses} cannot be reached: {cause}")
+        });
+        if let Some(result) = look(&mut monitor, report, trouble) {
+            return result;
+        }
+        monitor.take_effects().into_iter().for_each(|effect| links.perform(effect));
+        let wait = monitor.deadline().map(|deadline| deadline - now(started).monotonic);
+        for event in links.events(wait.unwrap_or(FIRST_REPORT_WAIT)) {
+            monitor.handle(now(started), event);
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! The monitor's links. Those to its own node take no socket, since a single node often cannot
+//! reach the address that it advertises, and has no login for brokers.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::time::Duration;
+
+use ottla_client::{LinkEffect, LinkEvent, LinkId, Target};
+use ottla_link::link::Dialer;
+use ottla_link::links::Links;
+use ottla_node::machine::Frame;
+use ottla_node::security::User;
+
+use crate::driver::outbox::{self, Outbox};
+use crate::driver::service::{Peer, Proof, Service, Session};
+use crate::store::Slice;
+
+/// The length in front of a frame.
+const PREFIX_BYTES: usize = 4;
+
+/// How a monitor reaches its cluster.
+pub struct Connection {
+    pub(super) bootstrap: Vec<Target>,
+    /// Asked again after a refusal: a node's certificates change while it runs.
+    dialer: Box<dyn Fn() -> Dialer + Send>,
+    own: Option<OwnNode>,
+}
+
+/// The node that a monitor runs in.
+pub(crate) struct OwnNode {
+    pub(crate) service: Arc<dyn Service>,
+    /// The listener between brokers.
+    pub(crate) listener: Arc<str>,
+    /// One that no ACL binds.
+    pub(crate) user: User,
+}
+
+pub(super) struct MonitorLinks {
+    connection: Connection,
+    events: (Sender<Event>, Receiver<Event>),
+    sockets: Links<Event>,
+    refusal: Option<String>,
+    /// A link to the own node has a session.
+    open: BTreeMap<LinkId, Option<Box<dyn Session>>>,
+}
+
+#[derive(Debug)]
+enum Event {
+    Link(LinkEvent),
+    /// From the own node. Its slices of files are read on the monitor's thread.
+    Frame(LinkId, Frame<Slice>),
+}
+
+#[derive(Debug)]
+struct ChannelOutbox(LinkId, Sender<Event>);
+
+impl Connection {
+    /// For a program beside the cluster.
+    pub fn new(bootstrap: Vec<Target>, dialer: Dialer) -> Self {
+        Self { bootstrap, dialer: Box::new(move || dialer.clone()), own: None }
+    }
+
+    /// For the node that advertises `address`.
+    pub(crate) fn of_node(
+        address: Target,
+        dialer: impl Fn() -> Dialer + Send + 'static,
+        own: Option<OwnNode>,
+    ) -> Self {
+        Self { bootstrap: vec![address], dialer: Box::new(dialer), own }
+    }
+
+    /// As in `bootstrap.servers`.
+    pub(crate) fn addresses(&self) -> String {
+        self.bootstrap.iter().map(address).collect::<Vec<_>>().join(",")
+    }
+}
+
+/// As `--bootstrap-server` takes it.
+pub(crate) fn address(Target { host, port }: &Target) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+impl MonitorLinks {
+    pub(super) fn new(connection: Connection) -> Self {
+        let events = mpsc::channel();
+        let sockets = Links::secured(events.0.clone(), (connection.dialer)());
+        Self { connection, events, sockets, refusal: None, open: BTreeMap::new() }
+    }
+
+    /// The sentence of a refused handshake or login, until a broker answers again.
+    pub(super) fn refusal(&self) -> Option<&str> {
+        self.refusal.as_deref()
+    }
+
+    pub(super) fn perform(&mut self, effect: LinkEffect) {
+        match &effect {
+            LinkEffect::Open { link, target } => {
+                let own = self.connection.own.as_ref().filter(|_| self.connection.bootstrap.contains(target));
+                if let Some(own) = own {
+                    _ = self.events.0.send(LinkEvent::Opened(*link).into());
+                    self.open.insert(*link, Some(own.connect(ChannelOutbox(*link, self.events.0.clone()))));
+                    return;
+                }
+                self.open.insert(*link, None);
+            }
+            LinkEffect::Send { link, frame } => {
+                if let Some(Some(session)) = self.open.get(link) {
+                    return session.received(frame.slice(PREFIX_BYTES..));
+                }
+            }
+            LinkEffect::Close { link } => _ = self.open.remove(link),
+        }
+        self.sockets.perform(effect);
+    }
+
+    /// Waits for one event, and takes all that there are.
+    pub(super) fn events(&mut self, wait_max: Duration) -> Vec<LinkEvent> {
+        let first = self.events.1.recv_timeout(wait_max).ok();
+        let mut events: Vec<_> = first.into_iter().chain(self.events.1.try_iter()).map(Event::read).collect();
+        if events.iter().any(|event| matches!(event, LinkEvent::Received(..))) {
+            self.refusal = None;
+        }
+        if let Some(refusal) = self.sockets.refusal().map(str::to_owned) {
+            self.sockets = Links::secured(self.events.0.clone(), (self.connection.dialer)());
+            let dropped = self.open.iter().filter(|(_, session)| session.is_none());
+            events.extend(dropped.map(|(link, _)| LinkEvent::Closed(*link, refusal.clone())));
+            self.refusal = Some(refusal);
+        }
+        events
+    }
+}
+
+impl OwnNode {
+    fn connect(&self, outbox: ChannelOutbox) -> Box<dyn Session> {
+        let peer = Peer { listener: Arc::clone(&self.listener), host: Ipv4Addr::LOCALHOST.into() };
+        Arc::clone(&self.service).connected_with(peer, Proof::Visitor(self.user.clone()), Arc::new(outbox))
+    }
+}
+
+impl Event {
+    fn read(self) -> LinkEvent {
+        match self {
+            Self::Link(event) => event,
+            Self::Frame(link, frame) => outbox::body(frame).map_or_else(
+                |error| LinkEvent::Closed(link, error.to_string()),
+                |body| LinkEvent::Received(link, body),
+            ),
+        }
+    }
+}
+
+impl From<LinkEvent> for Event {
+    fn from(event: LinkEvent) -> Self {
+        Self::Link(event)
+    }
+}
+
+impl Outbox for ChannelOutbox {
+    fn push(&self, frame: Frame<Slice>) {
+        _ = self.1.send(Event::Frame(self.0, frame));
+    }
+
+    fn flush(&self) {}
+
+    fn close(&self, reason: &str) {
+        _ = self.1.send(LinkEvent::Closed(self.0, reason.to_owned()).into());
+    }
+}
+
+impl std::fmt::Debug for Connection {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Connection").field("bootstrap", &self.bootstrap).finish_non_exhaustive()
+    }
+}

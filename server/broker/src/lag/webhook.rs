@@ -1,0 +1,85 @@
+//! Posts the notices of incidents to `ottla.lag.webhook.url`, in order. Redirects are not followed.
+
+use std::io;
+use std::time::Duration;
+
+use axum::http::{Request, StatusCode, header};
+use bytes::Bytes;
+use ottla_client::Cluster;
+use ottla_lag::{Incidents, Notice, Report, Status};
+use ottla_link::http_client::exchange;
+use ottla_link::process::warn_once;
+use serde::Serialize;
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+
+use super::{CLUSTER, Endpoint};
+
+/// Further notices are dropped, with a warning.
+const NOTICES_MAX: usize = 10_000;
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Between the attempts at one notice, in s.
+const PAUSES: [u64; 6] = [1, 2, 4, 8, 16, 32];
+
+pub(super) struct Webhook {
+    incidents: Incidents,
+    queue: mpsc::Sender<Bytes>,
+}
+
+#[derive(Serialize)]
+struct Posted<'a> {
+    cluster: &'static str,
+    cluster_id: Option<&'a str>,
+    #[serde(flatten)]
+    notice: &'a Notice,
+}
+
+impl Webhook {
+    pub(super) fn start(endpoint: Endpoint, threshold: Status, node: Option<i32>) -> Self {
+        let (queue, mut queued) = mpsc::channel(NOTICES_MAX);
+        tokio::spawn(async move {
+            while let Some(body) = queued.recv().await {
+                if let Err(error) = deliver(&endpoint, &body).await {
+                    warn_once(&format!(
+                        "ottla.lag.webhook.url: {endpoint:?} has not taken a notice: {error}"
+                    ));
+                }
+            }
+        });
+        Self { incidents: Incidents::new(node, threshold), queue }
+    }
+
+    pub(super) fn follow(&mut self, report: &Report, cluster: &Cluster) {
+        for notice in self.incidents.follow(report, |node| cluster.brokers.contains_key(&node)) {
+            tracing::info!(target: "kafka.server", incident = notice.id, "{}", notice.text.escape_debug());
+            let posted =
+                Posted { cluster: CLUSTER, cluster_id: cluster.cluster_id.as_deref(), notice: &notice };
+            let body = serde_json::to_vec(&posted).expect("a notice has only texts as keys");
+            if self.queue.try_send(body.into()).is_err() {
+                warn_once("ottla.lag.webhook.url: too many notices wait, and further ones are dropped");
+            }
+        }
+    }
+}
+
+async fn deliver(endpoint: &Endpoint, body: &Bytes) -> io::Result<()> {
+    let mut pauses = PAUSES.into_iter();
+    loop {
+        let (error, may_pass) = match post(endpoint, body.clone()).await {
+            Ok(status) if status.is_success() => return Ok(()),
+            Ok(status) => {
+                let may_pass = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
+                (io::Error::other(format!("it answers {status}")), may_pass)
+            }
+            Err(error) => (error, true),
+        };
+        sleep(Duration::from_secs(pauses.next().filter(|_| may_pass).ok_or(error)?)).await;
+    }
+}
+
+async fn post(endpoint: &Endpoint, body: Bytes) -> io::Result<StatusCode> {
+    let request = Request::post(&endpoint.url).header(header::CONTENT_TYPE, "application/json");
+    let request = request.body(body).map_err(io::Error::other)?;
+    let answered = exchange(request, endpoint.tls.as_ref(), |response| async move { Ok(response.status()) });
+    timeout(TIMEOUT, answered).await?
+}

@@ -1,0 +1,75 @@
+//! A node's console and lag: their settings, and the monitor's way into the cluster.
+
+use std::sync::Arc;
+
+use ottla_client::Target;
+use ottla_node::config::{BrokerConfig, Value};
+use ottla_node::security::{Keys, User};
+
+use crate::driver::Driver;
+use crate::http::console::Console;
+use crate::http::parts::Parts;
+use crate::lag::{self, Connection, Lag, OwnNode};
+use crate::store::FileStore;
+
+/// Read before the node opens, so that a wrong value stops it at once.
+pub(super) struct Settings {
+    lag: lag::Settings,
+    parts: Parts,
+}
+
+impl Settings {
+    /// The error names file, line and key.
+    pub(super) fn read(config: &BrokerConfig) -> Result<Self, String> {
+        let mut keys = Keys::of_node(&config.settings);
+        for key in lag::Settings::KEYS.iter().copied().chain(Parts::keys()) {
+            if let Some(setting) = config.settings.fixed.get(key) {
+                keys.set(key, &setting.value, &setting.origin.to_string());
+            }
+        }
+        Ok(Self { lag: lag::Settings::read(&keys)?, parts: Parts::read(keys)? })
+    }
+
+    pub(super) fn open(self, config: &BrokerConfig, driver: &Arc<Driver<FileStore>>) -> Arc<Console> {
+        let security = driver.security.settings();
+        Arc::new(Console {
+            lag: Lag::new(self.lag, Some(config.node_id), connection(config, driver)),
+            parts: self.parts,
+            bootstrap: advertised(config, &security.front).as_ref().map(lag::address).unwrap_or_default(),
+            has_logins: security.locked_front().is_some(),
+        })
+    }
+}
+
+/// The monitor is a client of the listener between brokers.
+fn connection(config: &BrokerConfig, driver: &Arc<Driver<FileStore>>) -> Result<Connection, &'static str> {
+    if config.settings.effective("ottla.lag.enable") == Value::Boolean(false) {
+        return Err("this node watches no lag: ottla.lag.enable is false");
+    }
+    let listener = config.inter_broker_listener_name.as_str();
+    let address = advertised(config, listener).filter(|_| config.process_roles.broker);
+    let address = address.ok_or("this node is only a controller: ask a broker")?;
+    let own = unlimited_user(config).map(|user| OwnNode {
+        service: Arc::clone(driver) as _,
+        listener: listener.into(),
+        user,
+    });
+    let security = Arc::clone(&driver.security);
+    Ok(Connection::of_node(address, move || security.settings().to_brokers.clone(), own))
+}
+
+fn advertised(config: &BrokerConfig, name: &str) -> Option<Target> {
+    let listener = config.advertised_listeners.iter().find(|listener| listener.name == name)?;
+    Some(Target { host: listener.host.as_str().into(), port: listener.port })
+}
+
+/// Any user where there are no ACLs, and else the first super user.
+fn unlimited_user(config: &BrokerConfig) -> Option<User> {
+    let anonymous = User::named("ANONYMOUS");
+    if config.authorizer.is_none() {
+        return Some(anonymous);
+    }
+    let principal =
+        config.settings.text("super.users")?.split(';').map(str::trim).find(|it| !it.is_empty())?;
+    Some(User { principal: principal.into(), ..anonymous })
+}
