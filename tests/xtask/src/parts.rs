@@ -2,6 +2,7 @@
 
 pub mod connectors;
 pub mod console;
+pub mod lag;
 pub mod lake;
 pub mod plugins;
 pub mod registry;
@@ -22,6 +23,7 @@ const OF_CONSOLE: &str =
 pub const GATE: &[Phase] = &[
     Phase { advice: OF_CONSOLE, ..phase("parts-console", 150, "the console in Chromium", console::gate) },
     phase("parts-registry", 90, "the schema registry", registry::gate),
+    phase("parts-lag", 90, "lag, and the console's server", lag::gate),
     phase("parts-worker", 90, "Connect's workers", worker::gate),
     phase("parts-plugins", 90, "Connect's converters, transforms and plugin hosts", plugins::gate),
     phase("parts-connectors", 90, "the connectors in the box", connectors::gate),
@@ -36,6 +38,7 @@ pub const DEEP: &[Phase] = &[
         ..phase("console", 900, "every view of the console, its marks, and with Apache Kafka", console::deep)
     },
     phase("registry", 600, "the schema registry, with peers and under faults", registry::deep),
+    phase("lag", 600, "lag beside Apache Kafka, against Burrow, and with dead consumers", lag::deep),
     phase("worker", 600, "Connect's workers, with peers and under faults", worker::deep),
     phase(
         "plugins",

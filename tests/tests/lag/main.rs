@@ -1,0 +1,9 @@
+//! Lag and the console's server, in a node and as `ottla console` beside any Kafka.
+//!
+//! The tests in `deep` wait for the rules' minutes, or need Burrow.
+
+mod deep;
+mod parts;
+mod safety;
+mod site;
+mod statuses;
