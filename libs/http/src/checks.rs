@@ -3,22 +3,18 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::body::{Body, HttpBody as _, to_bytes};
+use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{Response, StatusCode, header};
 use axum::middleware::Next;
-use tokio::sync::Semaphore;
-use tokio::time::timeout;
 
-use crate::listener::{Client, READ_TIMEOUT};
+use crate::bodies::Bodies;
+use crate::listener::Client;
 use crate::rights::{Cluster, Login};
 use crate::{ErrorFormat, hosts, plain_error};
 
 /// Further names by which clients may call the server, beside those of `listeners`.
 pub(crate) const HOST_NAMES: &str = "ottla.http.host.names";
-const BODY_BYTES_MAX: u32 = 8 << 20;
-/// The bodies of all requests that are being answered; further ones wait.
-const BODIES_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Checks {
@@ -28,18 +24,12 @@ pub(crate) struct Checks {
     /// The beginnings of paths whose routes check the login themselves.
     pub(crate) own_logins: &'static [&'static str],
     pub(crate) error_format: ErrorFormat,
-    body_bytes: Semaphore,
+    bodies: Bodies,
 }
 
 impl Checks {
     pub(crate) fn new(own_names: Vec<String>) -> Self {
-        Self {
-            own_names,
-            streamed: &[],
-            own_logins: &[],
-            error_format: plain_error,
-            body_bytes: Semaphore::new(BODIES_BYTES_MAX),
-        }
+        Self { own_names, streamed: &[], own_logins: &[], error_format: plain_error, bodies: Bodies::default() }
     }
 }
 
@@ -76,14 +66,7 @@ pub(crate) async fn check(
     if checks.streamed.contains(&head.uri.path()) {
         return Ok(next.run(Request::from_parts(head, body)).await);
     }
-
-    let too_large =
-        || refuse(StatusCode::PAYLOAD_TOO_LARGE, &format!("a body has at most {BODY_BYTES_MAX} bytes"));
-    // A chunked body may turn out as large as any.
-    let bytes = body.size_hint().exact().map_or(Ok(BODY_BYTES_MAX), u32::try_from);
-    let bytes = bytes.ok().filter(|bytes| *bytes <= BODY_BYTES_MAX).ok_or_else(too_large)?;
-    let _share = if bytes > 0 { checks.body_bytes.acquire_many(bytes).await.ok() } else { None };
-    let body = timeout(READ_TIMEOUT, to_bytes(body, bytes as usize)).await;
-    let body = body.map_err(|_| refuse(StatusCode::REQUEST_TIMEOUT, "the body did not come in time"))?;
-    Ok(next.run(Request::from_parts(head, body.map_err(|_| too_large())?.into())).await)
+    let (body, _room) =
+        checks.bodies.read(body).await.map_err(|(status, sentence)| refuse(status, &sentence))?;
+    Ok(next.run(Request::from_parts(head, body.into())).await)
 }

@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]
 
+mod bodies;
 mod checks;
 pub mod hosts;
 mod listener;
@@ -20,6 +21,8 @@ mod server;
 use axum::body::Body;
 use axum::http::{HeaderValue, Response, StatusCode, header};
 
+#[doc(hidden)]
+pub use self::bodies::Bodies;
 pub use self::rights::{Caller, Cluster, Login, Operation, Refusal};
 pub use self::server::Server;
 

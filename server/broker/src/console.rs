@@ -12,6 +12,7 @@ use axum::http::{Response, StatusCode};
 use axum::routing::{any, get};
 use axum::{Extension, Router};
 use ottla_http::{Caller, Cluster, Server, plain};
+use ottla_link::link::Dialer;
 use ottla_link::process::interrupted;
 use ottla_node::security::Keys;
 
@@ -36,6 +37,11 @@ pub fn run(keys: Keys, connection: Connection) -> Result<(), String> {
         let (cluster, settings) = (Cluster::new(&keys)?, lag::Settings::read(&keys)?);
         let (parts, server) = (Parts::read(keys.clone())?, Server::bind(&keys, PORT).await?);
         let (bootstrap, has_logins) = (connection.addresses(), cluster.has_logins());
+        if has_logins && Dialer::of_program(&keys)?.login.is_none() {
+            tracing::warn!(
+                "no visitor can log in: without SASL the cluster cannot judge a password or a token"
+            );
+        }
         let lag = Lag::new(settings, None, Ok(connection));
         lag.start();
         announce(&bootstrap, &server.urls());

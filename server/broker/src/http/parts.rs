@@ -7,16 +7,17 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use axum::body::{Body, HttpBody as _, to_bytes};
+use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{self, HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
+use ottla_http::Bodies;
 use ottla_link::http_client::exchange;
 use ottla_node::security::Keys;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::console::{Console, Error};
@@ -30,10 +31,6 @@ const PARTS: [(&str, &str, &str); 4] = [
     ("sql", "ottla.console.sql.url", "ottla ksql-server-start"),
     ("lake", "ottla.console.lake.url", "ottla lake"),
 ];
-const BODY_BYTES_MAX: u32 = 8 << 20;
-/// The bodies of all requests that have no answer yet; further ones wait.
-const BODIES_BYTES_MAX: usize = 64 << 20;
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// For the head of an answer. Connect takes up to 90 s; the body of a query may never end.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 /// No cookie, `Origin` or forwarding header of the visitor's goes to a part.
@@ -46,7 +43,7 @@ pub struct Parts {
     endpoints: [OnceLock<Endpoint>; PARTS.len()],
     /// For their certificates.
     keys: Keys,
-    body_bytes: Semaphore,
+    bodies: Bodies,
 }
 
 impl Parts {
@@ -62,7 +59,7 @@ impl Parts {
                 _ = endpoint.set(Endpoint::parse(url, &keys).map_err(|sentence| keys.blame(key, sentence))?);
             }
         }
-        Ok(Self { endpoints, keys, body_bytes: Semaphore::new(BODIES_BYTES_MAX) })
+        Ok(Self { endpoints, keys, bodies: Bodies::default() })
     }
 
     /// Takes the listener of a part that `ottla up` starts, unless a key names another.
@@ -130,21 +127,9 @@ pub(super) async fn forward(
     if console.has_logins || !rights.is_on_this_machine() {
         passed = passed.header(header::FORWARDED, "for=unknown");
     }
-    let too_large = || {
-        Error::bad_request(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            format!("a body has at most {BODY_BYTES_MAX} bytes"),
-        )
-    };
-    // A chunked body may turn out as large as any.
-    let bytes = body.size_hint().exact().map_or(Ok(BODY_BYTES_MAX), u32::try_from);
-    let bytes = bytes.ok().filter(|bytes| *bytes <= BODY_BYTES_MAX).ok_or_else(too_large)?;
-    let _share = if bytes > 0 { console.parts.body_bytes.acquire_many(bytes).await.ok() } else { None };
-    let body = timeout(BODY_TIMEOUT, to_bytes(body, bytes as usize)).await;
-    let body =
-        body.map_err(|_| Error::bad_request(StatusCode::REQUEST_TIMEOUT, "the body did not come in time"))?;
-    let passed =
-        passed.body(body.map_err(|_| too_large())?).map_err(|error| failed(io::Error::other(error)))?;
+    let read = console.parts.bodies.read(body).await;
+    let (body, _room) = read.map_err(|(status, sentence)| Error::bad_request(status, sentence))?;
+    let passed = passed.body(body).map_err(|error| failed(io::Error::other(error)))?;
     send(endpoint, passed).await.map_err(failed)
 }
 
