@@ -7,7 +7,7 @@ use std::rc::{Rc, Weak};
 
 use ottla_core::client::{LinkEffect, LinkEvent};
 use ottla_core::feed::{self, Feed, FrameError};
-use ottla_core::sim::playground::{Attached, Line};
+use ottla_core::sim::playground::{Attached, Line, Sheet};
 use web_sys::DedicatedWorkerGlobalScope;
 
 use crate::infra::scope::{Work, scope, serve, wall_ms};
@@ -44,6 +44,7 @@ pub fn run() -> bool {
             lost_at_ms: None,
             sockets: BTreeMap::new(),
             look: Look::default(),
+            sheet: Sheet::default(),
             ticks: 0,
         })
     });
@@ -63,6 +64,7 @@ struct Driver {
     lost_at_ms: Option<f64>,
     sockets: BTreeMap<Line, Socket>,
     look: Look,
+    sheet: Sheet,
     ticks: u32,
     reporter: Reporter,
 }
@@ -166,6 +168,7 @@ impl Work for Driver {
     fn handle(&mut self, command: Command) {
         match (command, &mut self.attached) {
             (Command::Look(look), _) => self.look = look,
+            (Command::Sheet(sheet), _) => self.sheet = sheet,
             (Command::Input(input), Some(attached)) => attached.input(input),
             (Command::Play, Some(attached)) => attached.follow(),
             (Command::Pause, Some(attached)) => attached.seek(u64::MAX),
@@ -188,6 +191,7 @@ impl Work for Driver {
         let Some(attached) = &self.attached else { return };
         if self.ticks.is_multiple_of(LOOK_TICKS) {
             self.reporter.look(attached.playground(), &self.look);
+            self.reporter.annotate(attached.annotations(self.sheet));
         }
         if self.ticks.is_multiple_of(REPORT_TICKS) {
             self.reporter.date(attached.revision(), || attached.timeline());

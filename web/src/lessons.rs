@@ -28,6 +28,7 @@ const LESSONS: &[(u8, Text, &str, &str)] = &[
     (22, Text::ChapterOperating, "max.poll.interval.ms", "max.poll.interval.ms"),
     (23, Text::ChapterOperating, "토픽 비우기", "Emptying a topic"),
     (24, Text::ChapterOperating, "broker 늘리고 줄이기", "Scaling out and in"),
+    (26, Text::ChapterMore, "lag의 상태 읽기", "Reading a lag's status"),
     (27, Text::ChapterMore, "share group과 큐", "Queues with share groups"),
 ];
 

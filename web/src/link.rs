@@ -146,6 +146,7 @@ pub const SCHEMA: u64 = feed::schema(&[
     include_bytes!("../../core/playground/src/annotations.rs"),
     include_bytes!("../../core/playground/src/headline.rs"),
     include_bytes!("../../core/playground/src/sketch.rs"),
+    include_bytes!("../../core/playground/src/verdicts.rs"),
     include_bytes!("link.rs"),
 ]);
 

@@ -1,4 +1,5 @@
-//! Interprets a group's lag on a partition, with the reason.
+//! The lags of a partition over time, and the first release's guess at their meaning. The page
+//! itself shows the engine's verdicts, which come from `ottla-lag`.
 
 use crate::i18n::Text;
 use crate::playground::{GroupPast, OffsetView};
@@ -6,6 +7,7 @@ use crate::playground::{GroupPast, OffsetView};
 /// Virtual µs without a commit after which a lag is said to stand.
 const STALL_US: u64 = 12_000_000;
 
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Fine,
@@ -14,6 +16,7 @@ pub enum Verdict {
 }
 
 /// The verdict and its reason.
+#[doc(hidden)]
 pub fn verdict(offset: &OffsetView, is_owned: bool, past: &GroupPast) -> (Verdict, Text) {
     if offset.lag <= 0 {
         return (Verdict::Fine, Text::CaughtUp);

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::lesson::Progress;
 use crate::sketch::{self, Sheet, Sketch};
+use crate::verdicts::VerdictView;
 use crate::view::{self, PartitionView, View};
 use crate::{Machines, Playground, cuts};
 
@@ -23,6 +24,7 @@ pub struct Annotations {
     pub spare: Vec<i32>,
     pub logs: Vec<LogAnnotation>,
     pub sketch: Sketch,
+    pub verdicts: Vec<VerdictView>,
 }
 
 /// Of a partition that is compacted or trimmed, or holds a tombstone. All numbers are offsets.
@@ -56,6 +58,7 @@ impl Playground {
             spare: self.progress.as_ref().map(|progress| spare(progress, view, &cuts)).unwrap_or_default(),
             logs: partitions.filter_map(|(topic, partition)| log(&self.world, topic, partition)).collect(),
             sketch: sketch::of(self, view, sheet).unwrap_or_default(),
+            verdicts: self.verdicts.view(sheet),
             cuts,
         }
     }

@@ -22,6 +22,7 @@ use super::receipts::{Reading, Receipts};
 use super::scaling::Scaling;
 use super::shell::Terminal;
 use super::streams::view::ApplicationView;
+use super::verdicts::{self, Verdicts};
 use super::view::{CellView, Fate, GroupView, LineKind, OffsetView, TopicView};
 use super::{Machines, clients};
 
@@ -116,6 +117,8 @@ pub enum Goal {
     Scaling(String),
     /// A goal about a share group, as it was written.
     Share(String),
+    /// `status GROUP STATUS`: its lag on a partition has that status, such as `STOP`.
+    Status { group: String, status: String },
 }
 
 /// What a goal looks at.
@@ -136,6 +139,7 @@ pub struct Sight<'a> {
     pub causes: &'a Causes,
     pub scaling: &'a Scaling,
     pub deliveries: &'a Deliveries,
+    pub verdicts: &'a Verdicts,
 }
 
 impl Goal {
@@ -246,6 +250,7 @@ impl Goal {
             Self::Share(text) => text.parse().is_ok_and(|goal: ShareGoal| goal.witness(sight).is_some()),
             Self::Accepted { topic, isr } => sight.receipts.of_topic(topic).any(|it| it.isr == *isr),
             Self::Withheld { topic } => sight.withheld(topic).is_some(),
+            Self::Status { group, status } => sight.verdicts.find(group, status).is_some(),
             Self::By(text) => {
                 Cause::split(text).is_ok_and(|(goal, name, cause)| cause.has_led_to(&goal, name, sight))
             }
@@ -450,6 +455,7 @@ impl fmt::Display for Goal {
             Self::HostRead { topic } => ("host-read", topic, String::new()),
             Self::Withheld { topic } => ("withheld", topic, String::new()),
             Self::By(text) | Self::Scaling(text) | Self::Share(text) => return f.write_str(text),
+            Self::Status { group, status } => ("status", group, status.clone()),
         };
         f.write_str(format!("{verb} {name} {rest}").trim_end())
     }
@@ -523,6 +529,12 @@ impl Goal {
             "stored" => Self::Stored { store: name, values: words.by_ref().map(str::to_owned).collect() },
             "warned" => Self::Warned { word: name },
             "host-read" => Self::HostRead { topic: name },
+            "status" => {
+                let status = words.next().filter(|word| verdicts::STATUSES.contains(word));
+                let status = status
+                    .ok_or_else(|| format!("{text}: a status is one of {}", verdicts::STATUSES.join(", ")))?;
+                Self::Status { group: name, status: status.to_owned() }
+            }
             "withheld" => Self::Withheld { topic: name },
             _ if scaling::VERBS.contains(&verb) => {
                 return text.parse().map(|_: ScalingGoal| Self::Scaling(text.to_owned()));

@@ -20,6 +20,7 @@ use super::moments::Watcher;
 use super::receipts::Receipts;
 use super::shell::Terminal;
 use super::sketch::Polls;
+use super::verdicts::Verdicts;
 use super::view::replica_holders;
 use super::{Input, Machines, MomentKind, Session, View};
 
@@ -413,6 +414,7 @@ impl Progress {
         world: &Machines,
         view: &View,
         terminals: &[Terminal],
+        verdicts: &Verdicts,
         of_parts: &dyn Fn(&str) -> bool,
         watcher: &mut Watcher,
     ) {
@@ -431,6 +433,7 @@ impl Progress {
             causes: &self.causes,
             scaling: &watcher.scaling,
             deliveries: &watcher.deliveries,
+            verdicts,
         };
         let holds = |goal: &Goal| match goal {
             Goal::Part(words) => of_parts(words),

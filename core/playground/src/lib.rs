@@ -37,6 +37,7 @@ mod sim_command;
 mod sketch;
 mod streams;
 mod transactor;
+mod verdicts;
 mod view;
 pub mod visitor;
 
@@ -69,6 +70,8 @@ pub use session::{Session, TimelineView};
 #[doc(hidden)]
 pub use sketch::{Shape, Sheet, Sketch};
 pub use streams::view::{ApplicationView, RowView, StoreView, SubtopologyView, TaskView};
+#[doc(hidden)]
+pub use verdicts::VerdictView;
 pub use view::{
     BrokerView, CellView, EdgeView, EditorView, Fate, FlightView, GroupView, LineKind, LineView, MemberView,
     MessageKind, OffsetView, PartitionView, Place, ReplicaView, TerminalView, TopicView, Transactional, View,
@@ -81,6 +84,7 @@ use self::losses::Losses;
 use self::moments::Watcher;
 use self::program::ToolProgram;
 use self::shell::{Dialect, Terminal};
+use self::verdicts::Verdicts;
 
 /// Terminals that a playground opens at most.
 const TERMINALS_MAX: usize = 8;
@@ -134,6 +138,7 @@ pub struct Playground {
     losses: Losses,
     progress: Option<Progress>,
     group_pasts: GroupPasts,
+    verdicts: Verdicts,
     parts: parts::Slot,
     /// How the cluster stands, if it is elsewhere.
     elsewhere: Option<View>,
@@ -171,6 +176,7 @@ impl Playground {
             losses: Losses::default(),
             progress: None,
             group_pasts: GroupPasts::default(),
+            verdicts: Verdicts::default(),
             parts: parts::Slot::default(),
             elsewhere,
         }
@@ -297,6 +303,7 @@ impl Playground {
         let has_new_metadata =
             traces.iter().any(|(.., event)| matches!(event, TraceEvent::MetadataPublished { .. }));
         self.progress.iter_mut().for_each(|progress| progress.hear(&self.world, &traces));
+        self.verdicts.hear(&traces);
         self.watcher.hear(&self.world, traces);
         let now_us = self.now_us();
         self.watcher.deliveries.look(&self.world, &self.terminals);
@@ -312,13 +319,19 @@ impl Playground {
             let view = view::of_cluster(&self.world, |topic| !is_internal(topic));
             let sight = parts::Sight { world: &self.world, files: &self.files };
             let of_parts = |goal: &str| self.parts.holds(sight, &view, goal);
-            progress.look(&self.world, &view, &self.terminals, &of_parts, &mut self.watcher);
+            progress.look(&self.world, &view, &self.terminals, &self.verdicts, &of_parts, &mut self.watcher);
         }
+        self.look_at_groups();
+    }
+
+    fn look_at_groups(&mut self) {
+        let now_us = self.now_us();
         if self.group_pasts.is_due(now_us) {
             let groups = match &self.elsewhere {
                 Some(view) => view.groups.clone(),
                 None => view::groups(&self.world),
             };
+            self.verdicts.look(&self.world, &groups);
             self.group_pasts.look(now_us, groups);
         }
     }

@@ -13,7 +13,7 @@ use crate::i18n::{Lang, Text};
 use crate::infra::resize::use_width;
 use crate::overview::describe_group;
 use crate::pace;
-use crate::playground::{GroupPast, GroupView, OffsetView, Subject, View};
+use crate::playground::{Annotations, GroupPast, GroupView, MemberView, OffsetView, Subject, View};
 use crate::verdict::{Verdict, lags, verdict};
 
 /// Of a bar from the log's start to its end.
@@ -35,10 +35,45 @@ pub struct LagProps {
     pub on_type: Callback<String>,
 }
 
+/// The same with the engine's verdicts.
+#[derive(Debug, Properties, PartialEq)]
+pub struct JudgedLagProps {
+    pub lag: LagProps,
+    pub annotations: Rc<Annotations>,
+}
+
+/// Gives the status and the reason of a group's offset.
+type Judge<'a> = &'a dyn Fn(&GroupView, &OffsetView, &GroupPast) -> (&'a str, &'a str);
+
+/// For programs without an engine: it guesses the verdicts from the lags alone.
 #[component]
 pub fn Lag(props: &LagProps) -> Html {
+    groups(props, &use_state(|| None), &|group, offset, past| {
+        let (verdict, why) = verdict(offset, owner(group, offset).is_some(), past);
+        let status = match verdict {
+            Verdict::Fine => "OK",
+            Verdict::Slow => "WARN",
+            Verdict::Stalled => "STALL",
+        };
+        (status, props.lang.text(why))
+    })
+}
+
+#[component]
+pub fn JudgedLag(JudgedLagProps { lag, annotations }: &JudgedLagProps) -> Html {
+    groups(lag, &use_state(|| None), &|group, offset, _| {
+        let mut verdicts = annotations.verdicts.iter().filter(|it| it.group == group.id);
+        // A verdict may be a second older than the lag beside it.
+        match verdicts.find(|it| it.topic == offset.topic && it.partition == offset.partition) {
+            _ if offset.lag <= 0 => ("OK", lag.lang.text(Text::CaughtUp)),
+            Some(verdict) => (&verdict.status, &verdict.reason),
+            None => ("OK", lag.lang.text(Text::CatchingUp)),
+        }
+    })
+}
+
+fn groups(props: &LagProps, chosen: &UseStateHandle<Option<String>>, judge: Judge<'_>) -> Html {
     let lang = props.lang;
-    let chosen = use_state(|| None::<String>);
     let groups = &props.view.groups;
     let group = groups.iter().find(|group| Some(&group.id) == chosen.as_ref()).or(groups.first());
     let Some(group) = group else {
@@ -79,7 +114,7 @@ pub fn Lag(props: &LagProps) -> Html {
         Text::Verdict,
     ];
     let heads = element("tr", "", heads.iter().map(|head| words("th", "", lang.text(*head))).collect());
-    let rows = group.offsets.iter().map(|offset| row(props, group, offset, &past, &names));
+    let rows = group.offsets.iter().map(|offset| row(props, group, offset, (&past, &names), judge));
     let parts = vec![
         element(
             "h2",
@@ -126,18 +161,26 @@ impl Names {
     }
 }
 
-fn row(props: &LagProps, group: &GroupView, offset: &OffsetView, past: &GroupPast, names: &Names) -> Html {
-    let lang = props.lang;
-    let owner = group.members.iter().find(|member| {
+fn owner<'a>(group: &'a GroupView, offset: &OffsetView) -> Option<&'a MemberView> {
+    group.members.iter().find(|member| {
         member.partitions.iter().any(|(topic, index)| *topic == offset.topic && *index == offset.partition)
-    });
-    let (verdict, why) = verdict(offset, owner.is_some(), past);
-    let (class, word) = match verdict {
-        Verdict::Fine => ("fine", "✓ OK"),
-        Verdict::Slow => ("slow", "! WARN"),
-        Verdict::Stalled => ("stalled", "‖ STALL"),
+    })
+}
+
+fn row(
+    props: &LagProps,
+    group: &GroupView,
+    offset: &OffsetView,
+    (past, names): (&GroupPast, &Names),
+    judge: Judge<'_>,
+) -> Html {
+    let (status, why) = judge(group, offset, past);
+    let (class, sign) = match status {
+        "OK" => ("fine", '✓'),
+        "WARN" => ("slow", '!'),
+        _ => ("stalled", '‖'),
     };
-    let member = owner.map(|owner| {
+    let member = owner(group, offset).map(|owner| {
         let subject = Subject::Member { group: group.id.clone(), id: owner.id.clone() };
         button("link", &names.name(&owner.id), emits(&props.on_select, Some(subject)))
     });
@@ -163,7 +206,11 @@ fn row(props: &LagProps, group: &GroupView, offset: &OffsetView, past: &GroupPas
             element("td", "", vec![bar(offset)]),
             number("lag-number", Some(offset.lag.max(0))),
             element("td", "", vec![spark(&lags(past, &offset.topic, offset.partition))]),
-            element("td", "why", vec![words("b", class, word), words("span", "", lang.text(why))]),
+            element(
+                "td",
+                "why",
+                vec![words("b", class, &format!("{sign} {status}")), words("span", "", why)],
+            ),
         ],
     )
 }

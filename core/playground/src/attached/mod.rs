@@ -22,7 +22,7 @@ use ottla_sim::ProcessId;
 
 pub use self::detail::inspect;
 use self::observer::Observer;
-use super::{Input, Moment, Playground, TimelineView, View};
+use super::{Annotations, Input, Moment, Playground, Sheet, TimelineView, View};
 
 /// Pictures that are kept; from then on every other one goes.
 const PAST_MAX: usize = 600;
@@ -89,6 +89,7 @@ impl Attached {
         if !traces.is_empty() {
             self.observer.hurry(now);
         }
+        self.playground.verdicts.hear(&traces);
         self.playground.watcher.hear(&self.playground.world, traces);
     }
 
@@ -149,6 +150,8 @@ impl Attached {
         if let Some(view) = self.observer.take_view() {
             self.learn(view);
         }
+        // Its own world has no events unless a terminal is busy.
+        self.playground.look_at_groups();
         let news = self.playground.take_moments();
         if !news.is_empty() {
             self.moments.extend(news);
@@ -204,6 +207,12 @@ impl Attached {
             Some(past) => View { terminals: now.terminals, ..past.clone() },
             None => now,
         }
+    }
+
+    /// Only the verdicts on lag: all other annotations look into simulated brokers.
+    #[doc(hidden)]
+    pub fn annotations(&self, sheet: Sheet) -> Annotations {
+        Annotations { verdicts: self.playground.verdicts.view(sheet), ..Annotations::default() }
     }
 
     /// What there is to be seen of it besides [`Attached::view`].

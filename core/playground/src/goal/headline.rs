@@ -18,6 +18,7 @@ pub fn of(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
             of_cause(&goal, &cause, sight).or_else(|| of(&goal, sight))
         }
         Goal::Share(text) => text.parse::<ShareGoal>().ok()?.headline(sight),
+        Goal::Status { group, status } => sight.verdicts.headline(group, status),
         Goal::Warned { word } => of_warning(word),
         Goal::Stored { store, values } => {
             let (count, values) = (values.len(), listed(values.iter().take(VALUES_MAX)));

@@ -10,12 +10,13 @@ use crate::caption::told;
 use crate::components::board::board;
 use crate::components::cluster::AnnotatedCluster;
 use crate::components::inspector::inspector;
+use crate::components::lag::JudgedLag;
 use crate::components::parts::{element, may_emit, region, words};
 use crate::components::scenes::scene;
 use crate::components::sketch::{self, sketch};
 use crate::components::streams::Streams;
 use crate::components::wire::wires;
-use crate::components::{ClusterProps, Frames, Lag, SpaceTime, WireProps};
+use crate::components::{ClusterProps, Frames, LagProps, SpaceTime, WireProps};
 use crate::i18n::Text;
 use crate::infra::address::{Tab, media};
 use crate::infra::document::close_menus;
@@ -135,7 +136,9 @@ impl App {
             Tab::Groups => {
                 // A new element opens on the first group.
                 let key = self.front.group.clone().unwrap_or_default();
-                html! { <Lag {key} {lang} {view} pasts={self.group_pasts.clone()} {now_us} {on_select} {on_type} /> }
+                let lag =
+                    LagProps { lang, view, pasts: self.group_pasts.clone(), now_us, on_select, on_type };
+                html! { <JudgedLag {key} {lag} annotations={self.annotations.clone()} /> }
             }
             Tab::Streams => {
                 html! { <Streams {lang} {view} {room} hues={self.hues.clone()} {on_select} /> }

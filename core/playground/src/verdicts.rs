@@ -1,0 +1,137 @@
+//! [`Verdicts`]: the status of each group's lag, by the rules that a node has.
+
+use ottla_base::time::{Instant, Timestamp};
+use ottla_base::trace::TraceEvent;
+use ottla_base::tree::BTreeMap;
+use ottla_lag::{Cause, Membership, PartitionStatus, Report, Status, Tracker};
+use serde::{Deserialize, Serialize};
+
+use crate::Machines;
+use crate::headline::{Headline, short};
+use crate::sketch::Sheet;
+use crate::view::{self, GroupView, OffsetView};
+
+/// Those that a partition can have.
+pub const STATUSES: [&str; 6] = ["OK", "WARN", "ERR", "STOP", "STALL", "REWIND"];
+/// A group is out of sight while its coordinator moves. After this long it counts as deleted.
+const UNSEEN_MS_MAX: i64 = 30_000;
+
+/// The status of a group on a partition where it is behind.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct VerdictView {
+    pub group: String,
+    pub topic: String,
+    pub partition: i32,
+    /// As Burrow writes it.
+    pub status: String,
+    /// In the page's language.
+    pub reason: String,
+}
+
+/// Feeds a tracker from the views of groups, so that the world has no further client.
+#[derive(Clone, Debug, Default)]
+pub struct Verdicts {
+    tracker: Tracker,
+    /// By group, topic and partition.
+    offsets: BTreeMap<(String, String, i32), Seen>,
+    report: Report,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Seen {
+    offset: i64,
+    at: Timestamp,
+    /// A view cannot show that the same offset was committed again.
+    is_committed_again: bool,
+}
+
+impl Verdicts {
+    /// The brokers traced this.
+    pub fn hear(&mut self, traces: &[(Instant, i32, TraceEvent)]) {
+        for (.., event) in traces {
+            if let TraceEvent::OffsetCommitted { group, partition, .. } = event
+                && let Some(seen) = self.offsets.get_mut(&(
+                    group.to_string(),
+                    partition.topic.to_string(),
+                    partition.partition,
+                ))
+            {
+                seen.is_committed_again = true;
+            }
+        }
+    }
+
+    /// Judges the groups that there are.
+    pub fn look(&mut self, world: &Machines, groups: &[GroupView]) {
+        let now = world.now().wall;
+        let all =
+            || groups.iter().flat_map(|group| group.offsets.iter().map(move |offset| (&group.id, offset)));
+        let logs: BTreeMap<_, _> = all().map(|(_, it)| ((it.topic.clone(), it.partition), it)).collect();
+        logs.into_values().for_each(|offset| self.sample(world, offset));
+        for (group, OffsetView { topic, partition, committed, .. }) in all() {
+            let seen = Seen { offset: *committed, at: now, is_committed_again: false };
+            let before = self.offsets.insert((group.clone(), topic.clone(), *partition), seen);
+            if before.is_none_or(|before| before.offset != *committed || before.is_committed_again) {
+                self.tracker.commit(now, group, (topic.clone(), *partition), *committed, now);
+            }
+        }
+        for ((group, topic, partition), _) in
+            self.offsets.extract_if(.., |_, seen| now - seen.at > UNSEEN_MS_MAX)
+        {
+            self.tracker.delete_offset(&group, &(topic, partition));
+        }
+        self.tracker.describe(groups.iter().map(|group| {
+            let mut membership = Membership::default();
+            (membership.has_had_members, membership.members) = (group.generation > 0, group.members.len());
+            (group.id.clone(), membership)
+        }));
+        self.tracker.retain_unlisted(|_| true);
+        self.report = self.tracker.report(now);
+    }
+
+    /// Of a cluster that is elsewhere, only the log's end is known.
+    fn sample(&mut self, world: &Machines, offset: &OffsetView) {
+        let partition = (offset.topic.clone(), offset.partition);
+        let topic = view::newest(world).and_then(|newest| newest.image.topic(&offset.topic));
+        let leader = topic.and_then(|topic| Some(topic.partitions.get(&offset.partition)?.leader));
+        let end = Some(offset.log_end).filter(|_| leader.is_none_or(|leader| leader >= 0));
+        self.tracker.sample(world.now().wall, partition.clone(), end);
+        let led = topic
+            .zip(leader)
+            .and_then(|(topic, leader)| view::find_replica(world, topic, offset.partition, leader));
+        if let Some((replica, _)) = led {
+            self.tracker.sample_start(&partition, replica.log().log_start_offset());
+            self.tracker.sample_last_stable_offset(&partition, replica.log().last_stable_offset());
+        }
+    }
+
+    /// For the partitions on which a group has not caught up.
+    pub fn view(&self, sheet: Sheet) -> Vec<VerdictView> {
+        let all =
+            self.report.groups.iter().flat_map(|group| group.partitions.iter().map(move |it| (group, it)));
+        let views = all.filter(|(_, it)| it.cause != Cause::CaughtUp).map(|(group, it)| VerdictView {
+            group: group.group.clone(),
+            topic: it.topic.clone(),
+            partition: it.partition,
+            status: it.status.name().to_owned(),
+            reason: sheet.say(&it.cause.korean(), &it.reason).to_owned(),
+        });
+        views.collect()
+    }
+
+    /// A partition on which a group has the status of this name.
+    pub fn find(&self, group: &str, status: &str) -> Option<&PartitionStatus> {
+        self.report.group(group)?.partitions.iter().find(|it| it.status.name() == status)
+    }
+
+    /// Tells of that partition, and marks its oldest unread record.
+    pub fn headline(&self, group: &str, status: &str) -> Option<Headline> {
+        let (found, group) = (self.find(group, status).filter(|it| it.status > Status::Ok)?, short(group));
+        let headline = Headline::new(
+            [status, &format!("{group}의 상태는 {status}입니다"), &found.cause.korean()],
+            [status, &format!("The status of {group} is {status}"), &found.reason],
+        );
+        Some(headline.about(&found.topic, found.offset.map(|offset| (found.partition, offset))))
+    }
+}
