@@ -79,31 +79,31 @@ impl Cause {
         match *self {
             Self::CaughtUp => "다 따라잡았습니다.".into(),
             Self::KeepingUp => "읽고 있으며, lag이 계속 늘지는 않습니다.".into(),
-            Self::Waiting => "읽지 않은 record가 있지만, 아직 문제로 볼 만큼 오래되지 않았습니다.".into(),
+            Self::Waiting => "읽지 않은 레코드가 있지만, 아직 문제로 볼 만큼 오래되지 않았습니다.".into(),
             Self::Growing { from, to } => format!(
                 "쓰는 속도를 따라가지 못합니다. lag이 한 번도 줄지 않았습니다({} → {}).",
                 with_commas(from),
                 with_commas(to)
             ),
             Self::Stalled { offset } => {
-                format!("consumer는 살아 있지만, 읽을 record가 있는데도 offset {offset}에 멈춰 있습니다.")
+                format!("consumer는 살아 있지만, 읽을 레코드가 있는데도 offset {offset}에 멈춰 있습니다.")
             }
             Self::Stopped { silent_seconds } => {
                 let silent = duration(silent_seconds, ["일", "시간", "분", "초"]);
-                format!("읽을 record가 있는데 {silent} 동안 commit이 없습니다.")
+                format!("읽을 레코드가 있는데 {silent} 동안 commit이 없습니다.")
             }
-            Self::NoMembers => "읽을 record가 있는데 group에 남은 member가 없습니다.".into(),
+            Self::NoMembers => "읽을 레코드가 있는데 그룹에 남은 member가 없습니다.".into(),
             Self::Rewound { from, to } => {
-                format!("offset이 뒤로 돌아가({from} → {to}) record를 다시 읽습니다.")
+                format!("offset이 뒤로 돌아가({from} → {to}) 레코드를 다시 읽습니다.")
             }
             Self::Deleted { records } => {
-                format!("record {}개가 읽기 전에 삭제되었습니다.", with_commas(records))
+                format!("레코드 {}개가 읽기 전에 삭제되었습니다.", with_commas(records))
             }
             Self::OpenTransaction { last_stable_offset } => format!(
                 "offset {last_stable_offset}에 transaction이 열려 있습니다. read_committed consumer는 \
                  transaction이 끝날 때까지 여기서 기다립니다."
             ),
-            Self::LeaderUnreachable => "partition의 leader에 연결할 수 없어 lag을 알 수 없습니다.".into(),
+            Self::LeaderUnreachable => "파티션의 leader에 연결할 수 없어 lag을 알 수 없습니다.".into(),
             Self::NoOffsets => "아직 commit한 offset이 없습니다.".into(),
         }
     }
