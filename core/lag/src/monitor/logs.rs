@@ -112,7 +112,7 @@ impl Monitor {
                         self.tracker.sample(now, partition, Some(end));
                     }
                     (Lookup::LastStable, Some(offset)) => {
-                        self.tracker.sample_last_stable_offset(&partition, offset)
+                        self.tracker.sample_last_stable_offset(&partition, offset);
                     }
                     (Lookup::Start, Some(start)) => self.tracker.sample_start(&partition, start),
                     (Lookup::EndAt(time), end) => self.tracker.recall(time, &partition, end),
