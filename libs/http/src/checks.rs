@@ -29,7 +29,13 @@ pub(crate) struct Checks {
 
 impl Checks {
     pub(crate) fn new(own_names: Vec<String>) -> Self {
-        Self { own_names, streamed: &[], own_logins: &[], error_format: plain_error, bodies: Bodies::default() }
+        Self {
+            own_names,
+            streamed: &[],
+            own_logins: &[],
+            error_format: plain_error,
+            bodies: Bodies::default(),
+        }
     }
 }
 

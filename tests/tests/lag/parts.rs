@@ -96,7 +96,7 @@ fn a_request_reaches_only_a_named_part_and_only_as_json() {
 #[test]
 fn the_file_roots_of_connect_hold_through_the_console() {
     let (folder, [kafka, page, connect]) = (Folder::create(), free_ports());
-    let mut up = own(&["up", "--without", "registry,sql"]);
+    let mut up = own(&["up", "--without", "registry,sql,lake"]);
     for setting in [
         format!("listeners=PLAINTEXT://{}", address(kafka)),
         format!("log.dirs={}", folder.path("data")),
@@ -104,9 +104,6 @@ fn the_file_roots_of_connect_hold_through_the_console() {
         format!("connect.listeners=http://{}", address(connect)),
     ] {
         up.args(["--override", &setting]);
-    }
-    if own(&["lake", "--help"]).output().is_ok_and(|ended| ended.status.success()) {
-        up.args(["--without", "lake"]);
     }
     let mut up = beside(up);
     up.until_said("Kafka Connect started", 1);
