@@ -2,6 +2,7 @@
 
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
+use bytes::Bytes;
 use ottla_client::ConsumerRecord;
 use ottla_streams::ErrorKind;
 use ottla_streams::state::Stores;
@@ -15,10 +16,13 @@ use crate::format::{Encoding, Format, RowWriter};
 use crate::syntax::{Comparison, Expr, ExprKind, Query};
 use crate::{Result, Type, Value};
 
-/// The entries of a store without windows that are read at a time.
+/// The entries of a store that a scan reads at a time.
 const PAGE_ENTRIES: usize = 4_096;
 /// With more combinations of keys in `WHERE`, the table is scanned.
 const LOOKUP_KEYS_MAX: usize = 4_096;
+
+/// Keys and rows, with the timestamps of their records.
+type Entries = Vec<(Key, Row, i64)>;
 
 /// Turns the entries of a table's store into records.
 #[derive(Clone)]
@@ -42,6 +46,8 @@ pub struct Lookup {
     range: (Bound<Key>, Bound<Key>),
     /// The starts of time windows.
     starts: (i64, i64),
+    /// The last window that a scan has read, as its store names it.
+    after: Option<Bytes>,
     is_done: bool,
 }
 
@@ -65,29 +71,22 @@ impl Materialization {
     }
 
     /// The next rows of this instance's share, until [`Lookup::is_done`]. They may be none though
-    /// more follow. The windows of a key, or of a scan, come at once.
+    /// more follow. The windows of one key come at once.
     pub fn records(
         &self,
         stores: Stores<'_>,
         lookup: &mut Lookup,
     ) -> ottla_streams::Result<Vec<ConsumerRecord>> {
-        let entries = match (&mut lookup.keys, self.writer.window) {
+        let entries = match &mut lookup.keys {
             _ if lookup.is_done => Vec::new(),
-            (Some(keys), _) => {
+            Some(keys) => {
                 let key = keys.pop();
                 lookup.is_done = keys.is_empty();
-                key.map_or(Ok(Vec::new()), |key| self.entries(stores, Some(&key), lookup.starts))?
+                key.map_or(Ok(Vec::new()), |key| self.entries(stores, &key, lookup.starts))?
             }
-            (None, Some(_)) => {
-                lookup.is_done = true;
-                self.entries(stores, None, lookup.starts)?
-            }
-            (None, None) => {
-                let page =
-                    stores.key_value(RESULT_STORE)?.page_timestamped(lookup.range.clone(), PAGE_ENTRIES)?;
+            None => {
+                let page = self.page(stores, lookup)?;
                 lookup.is_done = page.len() < PAGE_ENTRIES;
-                lookup.range.0 =
-                    page.last().map_or(Unbounded, |(key, ..): &(Key, Row, _)| Excluded(key.clone()));
                 page
             }
         };
@@ -100,23 +99,35 @@ impl Materialization {
     fn entries(
         &self,
         stores: Stores<'_>,
-        key: Option<&Key>,
+        key: &Key,
         (from, to): (i64, i64),
-    ) -> ottla_streams::Result<Vec<(Key, Row, i64)>> {
-        fn keyed(entries: Vec<(impl Group, Row, i64)>) -> Vec<(Key, Row, i64)> {
-            entries.into_iter().map(|(group, row, timestamp)| (group.into_key(), row, timestamp)).collect()
-        }
-        Ok(match (self.writer.window, key) {
-            (Some(SourceWindow::Session), _) => {
+    ) -> ottla_streams::Result<Entries> {
+        Ok(match self.writer.window {
+            Some(SourceWindow::Session) => {
                 keyed(stores.session::<Key, Row>(RESULT_STORE)?.fetch_timestamped(key, from..)?)
             }
-            (Some(_), _) => {
-                keyed(stores.window::<Key, Row>(RESULT_STORE)?.fetch_timestamped(key, from..=to)?)
-            }
-            (None, None) => Vec::new(),
-            (None, Some(key)) => {
+            Some(_) => keyed(stores.window::<Key, Row>(RESULT_STORE)?.fetch_timestamped(key, from..=to)?),
+            None => {
                 let found = stores.key_value(RESULT_STORE)?.get_timestamped(key)?;
                 found.into_iter().map(|(row, timestamp)| (key.clone(), row, timestamp)).collect()
+            }
+        })
+    }
+
+    fn page(&self, stores: Stores<'_>, lookup: &mut Lookup) -> ottla_streams::Result<Entries> {
+        let Lookup { range, starts: (from, to), after, .. } = lookup;
+        Ok(match self.writer.window {
+            Some(SourceWindow::Session) => {
+                keyed(stores.session::<Key, Row>(RESULT_STORE)?.scan(*from.., after, PAGE_ENTRIES)?)
+            }
+            Some(_) => {
+                keyed(stores.window::<Key, Row>(RESULT_STORE)?.scan(*from..=*to, after, PAGE_ENTRIES)?)
+            }
+            None => {
+                let page: Entries =
+                    stores.key_value(RESULT_STORE)?.page_timestamped(range.clone(), PAGE_ENTRIES)?;
+                range.0 = page.last().map_or(Unbounded, |(key, ..)| Excluded(key.clone()));
+                page
             }
         })
     }
@@ -141,7 +152,7 @@ impl std::fmt::Debug for Materialization {
 impl Default for Lookup {
     /// The whole table.
     fn default() -> Self {
-        Self { keys: None, range: (Unbounded, Unbounded), starts: (0, i64::MAX), is_done: false }
+        Self { keys: None, range: (Unbounded, Unbounded), starts: (0, i64::MAX), after: None, is_done: false }
     }
 }
 
@@ -177,6 +188,10 @@ impl Lookup {
     pub fn is_done(&self) -> bool {
         self.is_done
     }
+}
+
+fn keyed(entries: Vec<(impl Group, Row, i64)>) -> Entries {
+    entries.into_iter().map(|(group, row, timestamp)| (group.into_key(), row, timestamp)).collect()
 }
 
 /// The only values of a column for which a condition can hold.

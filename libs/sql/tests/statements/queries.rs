@@ -10,7 +10,7 @@ use ottla_schema::wire::SchemaId;
 use ottla_sql::Value;
 use ottla_sql::format::RowReader;
 use ottla_sql::run::{Incident, Inserter, Lookup, Materialization, PushQuery};
-use ottla_streams::TopologyTest;
+use ottla_streams::{Record, TopologyTest};
 
 use crate::session::{Session, query};
 
@@ -123,6 +123,36 @@ fn a_table_is_read_by_keys_by_a_range_and_in_pages() {
     assert_eq!(totals("3 = item OR item = 6000"), [3]);
     assert_eq!(totals("item > -1 AND item < 2"), [-1, 1, 2]);
     assert_eq!(totals("item = 1.5 OR total = 2").len(), 5_001);
+}
+
+#[test]
+fn a_windowed_table_is_scanned_in_pages() {
+    for window in ["TUMBLING (SIZE 1 MINUTE)", "SESSION (1 SECOND)"] {
+        let mut session = sales();
+        let statement =
+            format!("CREATE TABLE sold AS SELECT item, SUM(n) FROM sales WINDOW {window} GROUP BY item;");
+        session.run(&statement).unwrap();
+        let job = session.catalog.queries().next().unwrap().build(&session.environment).unwrap();
+        let (mut test, table) = (TopologyTest::new(job.topology).unwrap(), job.table.unwrap());
+        for n in 0..5_000_i32 {
+            let record = Record::new(n % 2_500, format!("{{\"n\": {n}}}"), i64::from(n / 2_500) * 60_000);
+            test.pipe_record("sales", record).unwrap();
+        }
+        let source = Materialization::source(session.catalog.source("SOLD").unwrap());
+        let reader = RowReader::new(&source, &[true, true], None).unwrap();
+        let (mut lookup, mut pages, mut totals) = (Lookup::default(), Vec::new(), Vec::new());
+        while !lookup.is_done() {
+            let page = table.records(test.stores(), &mut lookup).unwrap();
+            pages.push(page.len());
+            for record in page {
+                let mut row = Vec::new();
+                reader.read(&(&record).into(), &mut row).unwrap();
+                totals.extend(row[1].as_i64());
+            }
+        }
+        totals.sort_unstable();
+        assert_eq!((pages, totals), (vec![4_096, 904], (0..5_000).collect()), "{window}");
+    }
 }
 
 #[test]

@@ -128,8 +128,36 @@ impl<'a> ReadOnly<'a> {
         self,
         select: impl Fn(&Store, Depth) -> Result<Vec<(bytes::Bytes, Stamped)>>,
     ) -> Result<Vec<(K, V, i64)>> {
-        let (StoreBuilder { layout, window_size_ms, .. }, mut entries) = (self.declared(), Vec::new());
+        let mut entries = Vec::new();
         self.visit(&mut |store, depth| select(store, depth).map(|found| entries.extend(found)))?;
+        self.typed(entries)
+    }
+
+    /// The next `count` windows or sessions of all keys. `after` is where the last call has ended.
+    pub(crate) fn scan<W: Serde, V: Serde>(
+        self,
+        times: (i64, i64),
+        after: &mut Option<bytes::Bytes>,
+        count: usize,
+    ) -> Result<Vec<(W, V, i64)>> {
+        let mut entries = Vec::new();
+        self.visit(&mut |store, depth| {
+            for entry in store.windows_after(after.as_ref(), times, depth).take(count) {
+                entries.push(entry?);
+            }
+            entries.sort_by(|(a, _), (b, _)| a.cmp(b));
+            entries.truncate(count);
+            Ok(())
+        })?;
+        *after = entries.last().map(|(key, _)| key.clone()).or(after.take());
+        self.typed(entries)
+    }
+
+    fn typed<K: Serde, V: Serde>(
+        self,
+        mut entries: Vec<(bytes::Bytes, Stamped)>,
+    ) -> Result<Vec<(K, V, i64)>> {
+        let StoreBuilder { layout, window_size_ms, .. } = self.declared();
         entries.sort_by(|(a, _), (b, _)| (layout.time(a), a).cmp(&(layout.time(b), b)));
         let typed = entries.iter().map(|(key, it)| {
             let key = read::<K>(layout.serialized(key))?.with_window_size(*window_size_ms);

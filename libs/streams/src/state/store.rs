@@ -186,6 +186,21 @@ impl Store {
         entries.filter(|entry| !entry.as_ref().is_ok_and(|(key, _)| is_outside(key))).collect()
     }
 
+    /// The same for all keys, in the order of the backend's keys and behind one of them.
+    pub fn windows_after(
+        &self,
+        after: Option<&Bytes>,
+        (from, to): (i64, i64),
+        depth: Depth,
+    ) -> Entries<'_, Bytes, Stamped> {
+        let (layout, from) = (self.layout, from.max(self.live_from()));
+        let start = after.cloned().map_or(Included(Layout::first_key(layout.segment(from))), Excluded);
+        let end = Excluded(Layout::first_key(layout.segment(to) + 1));
+        let is_outside = move |key: &[u8]| layout.time(key).is_some_and(|time| time < from || time > to);
+        let entries = self.range((start, end), depth);
+        Box::new(entries.filter(move |entry| !entry.as_ref().is_ok_and(|(key, _)| is_outside(key))))
+    }
+
     fn live_from(&self) -> i64 {
         self.layout
             .retention_ms()

@@ -3,6 +3,8 @@
 use std::marker::PhantomData;
 use std::ops::{Bound, RangeBounds};
 
+use bytes::Bytes;
+
 use super::access::Access;
 use super::{Layout, Writable};
 use crate::serdes::bytes_of;
@@ -36,6 +38,7 @@ impl<K: Serde, V: Serde, A: Access> KeyValueStore<K, V, A> {
     }
 
     /// The same with the timestamps of the values' records.
+    #[doc(hidden)]
     pub fn page_timestamped(&self, keys: impl RangeBounds<K>, count: usize) -> Result<Vec<(K, V, i64)>> {
         let serialized = |bound: Bound<&K>| match bound {
             Bound::Included(key) => bytes_of(key).map(Bound::Included),
@@ -76,21 +79,35 @@ impl<K: Serde, V: Serde, A: Access> WindowStore<K, V, A> {
 
     /// The windows of a key that start within these times, oldest first.
     pub fn fetch(&self, key: &K, starts: impl RangeBounds<i64>) -> Result<Vec<(Windowed<K>, V)>> {
-        self.fetch_timestamped(Some(key), starts).map(pairs)
+        self.fetch_timestamped(key, starts).map(pairs)
     }
 
     /// The same for all keys.
     pub fn fetch_all(&self, starts: impl RangeBounds<i64>) -> Result<Vec<(Windowed<K>, V)>> {
-        self.fetch_timestamped(None, starts).map(pairs)
+        let (from, to) = inclusive(&starts);
+        self.0.reader().entries(|store, depth| store.windows(None, from, to, depth)).map(pairs)
     }
 
-    /// The same for one key or all, with the timestamps of the values' records.
+    /// [`Self::fetch`] with the timestamps of the values' records.
+    #[doc(hidden)]
     pub fn fetch_timestamped(
         &self,
-        key: Option<&K>,
+        key: &K,
         starts: impl RangeBounds<i64>,
     ) -> Result<Vec<(Windowed<K>, V, i64)>> {
-        windows(&self.0, key, &starts)
+        let (from, to) = inclusive(&starts);
+        self.0.reader().windows(key, from, to)
+    }
+
+    /// The same for all keys, `count` windows at a time. `after` is where the last call has ended.
+    #[doc(hidden)]
+    pub fn scan(
+        &self,
+        starts: impl RangeBounds<i64>,
+        after: &mut Option<Bytes>,
+        count: usize,
+    ) -> Result<Vec<(Windowed<K>, V, i64)>> {
+        self.0.reader().scan(inclusive(&starts), after, count)
     }
 }
 
@@ -120,14 +137,26 @@ impl<K: Serde, V: Serde, A: Access> SessionStore<K, V, A> {
         Ok(pairs(sessions))
     }
 
-    /// The sessions of one key or all that end within these times, with the timestamps of the
-    /// values' records.
+    /// The sessions of a key that end within these times, with the timestamps of their records.
+    #[doc(hidden)]
     pub fn fetch_timestamped(
         &self,
-        key: Option<&K>,
+        key: &K,
         ends: impl RangeBounds<i64>,
     ) -> Result<Vec<(Session<K>, V, i64)>> {
-        windows(&self.0, key, &ends)
+        let (from, to) = inclusive(&ends);
+        self.0.reader().windows(key, from, to)
+    }
+
+    /// The same for all keys, `count` sessions at a time. `after` is where the last call has ended.
+    #[doc(hidden)]
+    pub fn scan(
+        &self,
+        ends: impl RangeBounds<i64>,
+        after: &mut Option<Bytes>,
+        count: usize,
+    ) -> Result<Vec<(Session<K>, V, i64)>> {
+        self.0.reader().scan(inclusive(&ends), after, count)
     }
 }
 
@@ -146,18 +175,6 @@ fn of_kind<A: Access>(access: A, kind: &str, fits: fn(Layout) -> bool) -> Result
     match fits(declared.layout) {
         true => Ok(access),
         false => Err(ErrorKind::Topology.because(format!("{} is no {kind} store", declared.name))),
-    }
-}
-
-fn windows<W: Serde, V: Serde>(
-    access: &impl Access,
-    key: Option<&impl Serde>,
-    times: &impl RangeBounds<i64>,
-) -> Result<Vec<(W, V, i64)>> {
-    let (from, to) = inclusive(times);
-    match key {
-        Some(key) => access.reader().windows(key, from, to),
-        None => access.reader().entries(|store, depth| store.windows(None, from, to, depth)),
     }
 }
 
