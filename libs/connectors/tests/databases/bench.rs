@@ -1,19 +1,22 @@
 //! Rows a second and peak memory of a worker: a snapshot of PostgreSQL, its changes, and the JDBC
-//! sink. Java's worker runs Debezium's connectors for both directions.
+//! sink. Java's worker runs Debezium's connectors for both directions, and Ottla's runs its own
+//! and then the same JARs.
 //!
 //! Each rate counts from the first row to the last, so the start of a JVM is not in it.
 
 #[expect(dead_code, reason = "the suite uses the rest")]
 mod worker;
 
+use std::os::unix::fs::symlink;
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 use ottla_tests::databases::{PASSWORD, Postgres, USER};
 use ottla_tests::part::Part;
-use ottla_tests::peer::{Kind, Peer};
-use ottla_tests::program;
+use ottla_tests::peer::{self, Kind, Peer};
+use ottla_tests::{program, tools};
 use tempfile::TempDir;
 
 use self::worker::Runtime;
@@ -29,31 +32,36 @@ const WITHOUT_SCHEMAS: [(&str, &str); 4] = [
 ];
 const STALL_MAX: Duration = Duration::from_secs(180);
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Side {
+    Java,
+    Ottla,
+    /// Ottla's worker with Debezium in its `plugin.path`.
+    Jars,
+}
+
 fn main() {
     let rows = env::args().nth(1).and_then(|rows| rows.parse().ok()).unwrap_or(1_000_000);
     let (broker, server) = (Peer::start(Kind::Ottla, &[]), Postgres::start());
-    let [java, ottla] =
-        [Runtime::Java, Runtime::Ottla].map(|runtime| measure(runtime, rows, &broker, &server));
+    let [java, ottla, jars] =
+        [Side::Java, Side::Ottla, Side::Jars].map(|side| measure(side, rows, &broker, &server));
     println!(
-        "| {rows} rows | Java, rows/s | Ottla, rows/s | ratio | Java, peak MB | Ottla, peak MB \
-         |\n|---|--:|--:|--:|--:|--:|"
+        "| {rows} rows | Java, rows/s | peak MB | Ottla, rows/s | ratio | peak MB | JARs in Ottla, rows/s | ratio \
+         |\n|---|--:|--:|--:|--:|--:|--:|--:|"
     );
-    for ((name, java), ottla) in ["snapshot", "changes", "JDBC sink"].iter().zip(java).zip(ottla) {
+    for (row, name) in ["snapshot", "changes", "JDBC sink"].iter().enumerate() {
+        let [(java, java_mb), (ottla, ottla_mb), (jars, _)] = [java[row], ottla[row], jars[row]];
+        let (of_ottla, of_jars) = (ottla / java, jars / java);
         println!(
-            "| {name} | {:.0} | {:.0} | {:.2} | {} | {} |",
-            java.0,
-            ottla.0,
-            ottla.0 / java.0,
-            java.1,
-            ottla.1
+            "| {name} | {java:.0} | {java_mb} | {ottla:.0} | {of_ottla:.2} | {ottla_mb} | {jars:.0} | {of_jars:.2} |"
         );
     }
 }
 
 /// Rate and peak memory for each of the three.
-fn measure(runtime: Runtime, rows: i64, broker: &Peer, server: &Postgres) -> [(f64, u64); 3] {
+fn measure(side: Side, rows: i64, broker: &Peer, server: &Postgres) -> [(f64, u64); 3] {
     let (name, port, offsets) =
-        (format!("{runtime:?}").to_lowercase(), server.port().to_string(), TempDir::new().expect("a folder"));
+        (format!("{side:?}").to_lowercase(), server.port().to_string(), TempDir::new().expect("a folder"));
     let (bootstrap, copy) = (broker.bootstrap(), format!("{name}_copy"));
     let insert = |first: i64| {
         let transaction = |first: i64| {
@@ -69,9 +77,10 @@ fn measure(runtime: Runtime, rows: i64, broker: &Peer, server: &Postgres) -> [(f
     for database in [&name, &copy] {
         server.sql_in(database, TABLE);
     }
-    let start = |jars| match runtime {
-        Runtime::Java => worker::start(java(jars), &bootstrap, offsets.path()),
-        Runtime::Ottla => worker::standalone(runtime, &bootstrap, offsets.path()),
+    let start = |jars| match side {
+        Side::Java => worker::start(java(jars), &bootstrap, offsets.path()),
+        Side::Ottla => worker::standalone(Runtime::Ottla, &bootstrap, offsets.path()),
+        Side::Jars => worker::start(with_plugin(jars, offsets.path()), &bootstrap, offsets.path()),
     };
     let capture = |worker: &Part, prefix: &str, more: &[(&str, &str)]| {
         let settings = [
@@ -121,19 +130,25 @@ fn measure(runtime: Runtime, rows: i64, broker: &Peer, server: &Postgres) -> [(f
 
     let (worker, topic, url) =
         (start("debezium-jdbc-3.2.0"), format!("{prefix}.public.orders"), server.url(&copy));
-    let class = if runtime == Runtime::Java {
-        "io.debezium.connector.jdbc.JdbcSinkConnector"
-    } else {
-        "io.confluent.connect.jdbc.JdbcSinkConnector"
+    let [class, user, table, key_mode] = match side {
+        Side::Ottla => {
+            ["io.confluent.connect.jdbc.JdbcSinkConnector", "connection.user", "table.name.format", "pk.mode"]
+        }
+        Side::Java | Side::Jars => [
+            "io.debezium.connector.jdbc.JdbcSinkConnector",
+            "connection.username",
+            "collection.name.format",
+            "primary.key.mode",
+        ],
     };
     let settings = [
         ("connector.class", class),
         ("topics", &topic),
         ("connection.url", &url),
-        (if runtime == Runtime::Java { "connection.username" } else { "connection.user" }, USER),
+        (user, USER),
         ("connection.password", PASSWORD),
-        (if runtime == Runtime::Java { "collection.name.format" } else { "table.name.format" }, "orders"),
-        (if runtime == Runtime::Java { "primary.key.mode" } else { "pk.mode" }, "record_key"),
+        (table, "orders"),
+        (key_mode, "record_key"),
         ("insert.mode", "upsert"),
     ];
     worker::create(&worker, &copy, settings);
@@ -158,6 +173,20 @@ fn java(jars: &str) -> Command {
         &worker::class_path(jars),
         worker::STANDALONE,
     ])
+}
+
+/// Ottla's worker, with a `plugin.path` in `folder` that has one plugin.
+fn with_plugin(jars: &str, folder: &Path) -> Command {
+    let plugins = folder.join(jars);
+    if fs::create_dir(&plugins).is_ok() {
+        symlink(tools().join(jars), plugins.join(jars)).expect("the folder can be written");
+    }
+    let mut worker = program::command(&[&peer::binary().display().to_string(), "connect-standalone"]);
+    worker.arg(format!("--override=plugin.path={}", plugins.display()));
+    worker.arg(format!("--override=ottla.connect.kafka.libs={}", tools().join("kafka-4.3.1").display()));
+    // Java's worker has this collector too; on two cores a JVM may choose another.
+    worker.env("KAFKA_HEAP_OPTS", "-Xms256M -Xmx2G -XX:+UseG1GC");
+    worker
 }
 
 fn rate(rows: i64, done: impl Fn() -> i64) -> f64 {
