@@ -21,7 +21,7 @@ use crate::broker::{Message, RequestContext};
 use crate::controller::names;
 use crate::controller::{ControllerEvent, ControllerRequest, ControllerResponse};
 use crate::coordinator::Token;
-use crate::metadata::{MetadataImage, Published, TopicImage};
+use crate::metadata::{Endpoint, MetadataImage, Published, TopicImage};
 
 /// The number of a controller request whose response goes to no client.
 const NOBODY: u64 = u64::MAX;
@@ -110,12 +110,8 @@ pub fn answer<S: LogStore>(
         auto_create(env, request.context.clone(), Some(CREATE_TOPICS_VERSION), &missing);
     }
     let image = env.image();
-    let brokers = image.unfenced_brokers().filter_map(|broker| {
-        let (host, port) = cluster_view::endpoint(image, broker.id, &request.context.listener)?;
-        Some(MetadataResponseBroker { node_id: broker.id, host, port, rack: broker.rack.clone() })
-    });
     let response = MetadataResponse {
-        brokers: brokers.collect(),
+        brokers: brokers(env, &request.context.listener),
         cluster_id: Some(image.cluster_id.clone()),
         controller_id: cluster_view::drawn_controller_id(image, env.seed(request)),
         topics,
@@ -134,6 +130,21 @@ pub fn answer<S: LogStore>(
         }
     }
     Ok(Outcome::Reply(request.respond(&response, [])))
+}
+
+/// For librdkafka, a broker that has just died is still listed. If one answer both replaces a
+/// leader and drops it from the list, that client forgets the new leader for up to a second.
+fn brokers<S: LogStore>(env: &Env<'_, '_, S>, listener: &str) -> Vec<MetadataResponseBroker> {
+    let (software, now) = (&env.telemetry.software.0, env.cx.now.monotonic);
+    let is_librdkafka = software.contains("rdkafka") || software.starts_with("confluent-kafka");
+    let lingers = |id: i32| is_librdkafka && env.published.lost.get(&id).is_some_and(|until| *until > now);
+    let listed = env.image().brokers().filter(|broker| !broker.fenced || lingers(broker.id));
+    let described = listed.filter_map(|broker| {
+        let Endpoint { host, port, .. } = broker.endpoint(listener)?;
+        let (host, port, rack) = (host.clone(), i32::from(*port), broker.rack.clone());
+        Some(MetadataResponseBroker { node_id: broker.id, host, port, rack })
+    });
+    described.collect()
 }
 
 /// Until when a successor may be announced for a lost leader of these topics.

@@ -7,9 +7,9 @@ use ottla_base::time::Now;
 use ottla_base::trace::Traces;
 use ottla_log::MemoryStore;
 use ottla_log::record::Compressors;
-use ottla_protocol::messages::FindCoordinatorRequest;
+use ottla_protocol::messages::{ApiVersionsRequest, FindCoordinatorRequest};
 use ottla_protocol::records::metadata::{
-    PartitionRecord, RegisterBrokerRecord, TopicRecord, register_broker_record,
+    FenceBrokerRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord, register_broker_record,
 };
 use ottla_protocol::{Decoder, Encoder, Message as _, encode_request};
 
@@ -123,6 +123,27 @@ fn who_asks_for_a_leader_that_is_lost_hears_of_the_next_one() {
     assert_eq!(world.tell(Instant(0), other_news), None);
     assert_eq!(world.tell(Instant(0), ConnectionEvent::Metadata(published(1, &[2]))), Some(1));
     assert_eq!(world.ask(Instant(0)), Some(1));
+}
+
+#[test]
+fn librdkafka_finds_a_dead_leader_listed_beside_its_successor() {
+    let listed = |software: &str, now| {
+        let mut fenced = Arc::unwrap_or_clone(published(1, &[2]));
+        fenced.image.replay(&FenceBrokerRecord { id: 2, epoch: 0 }.into()).unwrap();
+        let mut world = World::new(Arc::new(fenced));
+        let (client_software_name, client_software_version) = (Str::from(software.to_owned()), "1".into());
+        let greeting =
+            ApiVersionsRequest { client_software_name, client_software_version, ..Default::default() };
+        world.handle(now, received(3, None, &greeting));
+        let request = MetadataRequest { topics: None, ..Default::default() };
+        let answer = world.answer(now, received(VERSION, None, &request)).unwrap();
+        assert_eq!((answer.controller_id, answer.topics[0].partitions[0].leader_id), (1, 1));
+        answer.brokers.iter().map(|broker| broker.node_id).collect::<Vec<_>>()
+    };
+    assert_eq!(listed("librdkafka", Instant(0)), [1, 2]);
+    assert_eq!(listed("confluent-kafka-python", Instant(0)), [1, 2]);
+    assert_eq!(listed("librdkafka", LOST_UNTIL), [1]);
+    assert_eq!(listed("apache-kafka-java", Instant(0)), [1]);
 }
 
 #[test]
