@@ -39,6 +39,10 @@ async fn what_was_done_is_counted() {
             "kafka_server_socket_server_metrics_connection_count 1",
             "kafka_network_requestmetrics_requests_total{request=\"Produce\",version=\"9\"} 2",
             "kafka_network_requestmetrics_totaltime_seconds_count{request=\"Produce\"} 2",
+            "ottla_produce_stage_seconds_count{stage=\"received\"} 2",
+            "ottla_produce_stage_seconds_count{stage=\"validated\"} 2",
+            "ottla_produce_stage_seconds_count{stage=\"appended\"} 2",
+            "ottla_produce_stage_seconds_count{stage=\"replicated\"} 2",
         ] {
             assert!(text.lines().any(|it| it == line), "{line}\nis not in\n{text}");
         }

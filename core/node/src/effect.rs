@@ -159,6 +159,12 @@ impl<S: LogStore, M> Effects<S, M> {
         self.0.push(Effect::Tell(message.into()));
     }
 
+    /// The effects so far, in order.
+    #[doc(hidden)]
+    pub fn as_slice(&self) -> &[Effect<S, M>] {
+        &self.0
+    }
+
     /// Takes what was asked for, in order.
     pub fn drain(&mut self) -> std::vec::Drain<'_, Effect<S, M>> {
         self.0.drain(..)

@@ -8,7 +8,7 @@ use ottla_base::tree::BTreeMap;
 use ottla_protocol::{ApiKey, Str};
 
 use super::clients::ClientMeters;
-use super::requests::{BOUNDS_US, RequestMeters};
+use super::requests::{BOUNDS_US, RequestMeter, RequestMeters};
 use super::{Measured, MeasuredReplica, Meters, OldClients};
 use crate::metadata::Published;
 use crate::metadata::topics::NO_LEADER;
@@ -73,6 +73,17 @@ impl Text {
         }
         self.0.push_str(if labels.is_empty() { " " } else { "} " });
         _ = writeln!(self.0, "{value}");
+    }
+
+    fn histogram(&mut self, name: &str, label: (&str, &dyn Display), meter: &RequestMeter) {
+        let (bucket, mut below) = (format!("{name}_bucket"), 0_u64);
+        for (bound_us, count) in BOUNDS_US.iter().zip(&meter.classes) {
+            below = below.saturating_add(*count);
+            self.sample(&bucket, &[label, ("le", &seconds(*bound_us))], below);
+        }
+        self.sample(&bucket, &[label, ("le", &"+Inf")], meter.count);
+        self.sample(&format!("{name}_sum"), &[label], seconds(meter.total_us));
+        self.sample(&format!("{name}_count"), &[label], meter.count);
     }
 
     fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
@@ -283,16 +294,12 @@ fn requests(text: &mut Text, meters: &RequestMeters) {
     let name = "kafka_network_requestmetrics_totaltime_seconds";
     text.family(name, "histogram", "From when a request is begun to its answer.");
     for (key, meter) in &meters.by_api {
-        let mut below = 0_u64;
-        for (bound_us, count) in BOUNDS_US.iter().zip(&meter.classes) {
-            below = below.saturating_add(*count);
-            let bound = seconds(*bound_us);
-            text.sample(&format!("{name}_bucket"), &[("request", &api(*key)), ("le", &bound)], below);
-        }
-        let rest: [(&str, &dyn Display); 2] = [("request", &api(*key)), ("le", &"+Inf")];
-        text.sample(&format!("{name}_bucket"), &rest, meter.count);
-        text.sample(&format!("{name}_sum"), &[("request", &api(*key))], seconds(meter.total_us));
-        text.sample(&format!("{name}_count"), &[("request", &api(*key))], meter.count);
+        text.histogram(name, ("request", &api(*key)), meter);
+    }
+    let name = "ottla_produce_stage_seconds";
+    text.family(name, "histogram", "The time of Produce requests in each stage.");
+    for (stage, meter) in &meters.by_produce_stage {
+        text.histogram(name, ("stage", &stage.name()), meter);
     }
 }
 

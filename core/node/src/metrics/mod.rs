@@ -13,7 +13,7 @@ pub use old_clients::{OldClient, OldClients};
 use ottla_base::ids::{LogDirId, ShardId, TopicPartition};
 use ottla_base::tree::BTreeMap;
 use ottla_protocol::Str;
-pub use requests::{Answered, RequestMeters};
+pub use requests::{Answered, ProduceStage, RequestMeters};
 
 /// What was done with a replica's records since it was opened; Kafka's `BrokerTopicMetrics`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -33,6 +33,35 @@ pub struct RequestMeter {
     pub request_bytes: u64,
 }
 
+/// The stages of a Produce request. A request with partitions of several shards goes through all
+/// but the last once for each shard.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ProduceStage {
+    /// It is decoded, and waits for its shard.
+    Received,
+    /// The shard's own work: checksums, records, sequences.
+    Validated,
+    /// The writes to the log's files.
+    Appended,
+    /// It waits for replicas, for the disk, or for its transaction's coordinator.
+    Replicated,
+    /// The response is encoded and handed to the socket.
+    Answered,
+}
+
+impl ProduceStage {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Received => "received",
+            Self::Validated => "validated",
+            Self::Appended => "appended",
+            Self::Replicated => "replicated",
+            Self::Answered => "answered",
+        }
+    }
+}
+
 /// Everything that was asked of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestMeters {
@@ -40,9 +69,19 @@ pub struct RequestMeters {
     pub by_api: BTreeMap<i16, RequestMeter>,
     /// How many, by the number of the API and the version.
     pub by_version: BTreeMap<(i16, i16), u64>,
+    pub(super) by_produce_stage: BTreeMap<ProduceStage, RequestMeter>,
 }
 
 impl RequestMeter {
+    fn took(&mut self, took_us: u64) {
+        let class = BOUNDS_US.partition_point(|bound| *bound < took_us);
+        if let Some(class) = self.classes.get_mut(class) {
+            count(class, 1);
+        }
+        count(&mut self.count, 1);
+        count(&mut self.total_us, took_us);
+    }
+
     fn add(&mut self, other: &Self) {
         for (own, other) in self.classes.iter_mut().zip(other.classes) {
             count(own, other);
@@ -62,18 +101,22 @@ impl RequestMeters {
         for (version, meter) in &other.by_version {
             count(self.by_version.entry(*version).or_default(), *meter);
         }
+        for (stage, meter) in &other.by_produce_stage {
+            self.by_produce_stage.entry(*stage).or_default().add(meter);
+        }
+    }
+
+    /// A Produce request has passed a stage.
+    #[doc(hidden)]
+    pub fn passed(&mut self, stage: ProduceStage, took_us: u64) {
+        self.by_produce_stage.entry(stage).or_default().took(took_us);
     }
 
     /// Another one.
     pub fn answered(&mut self, answered: &Answered) {
         let api = answered.api.key();
         let meter = self.by_api.entry(api).or_default();
-        let class = BOUNDS_US.partition_point(|bound| *bound < answered.took_us);
-        if let Some(class) = meter.classes.get_mut(class) {
-            count(class, 1);
-        }
-        count(&mut meter.count, 1);
-        count(&mut meter.total_us, answered.took_us);
+        meter.took(answered.took_us);
         count(&mut meter.request_bytes, answered.request_bytes as u64);
         count(self.by_version.entry((api, answered.version)).or_default(), 1);
     }

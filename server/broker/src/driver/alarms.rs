@@ -109,9 +109,7 @@ impl<S: Durable> Driver<S> {
 
     pub(super) fn tick(&self, storage: Storage, ready: &mut Ready<S>) {
         let is_free = match storage {
-            Storage::Shard(shard) => {
-                self.shards.get(shard).is_some_and(|slot| slot.mailbox.post(ShardEvent::Tick))
-            }
+            Storage::Shard(shard) => return self.post_to_shard(shard, ShardEvent::Tick, ready),
             Storage::Controller => self.controller.mailbox.post(ControllerEvent::Tick),
             Storage::LogDirs => self.log_dirs.mailbox.post(LogDirsEvent::Tick),
             Storage::Lifecycle => self.lifecycle.mailbox.post(LifecycleEvent::Tick),

@@ -4,11 +4,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ottla_node::broker::ShardEvent;
 use ottla_node::metrics::clients::ClientMeters;
-use ottla_node::metrics::{Answered, Facts, Measured, RequestMeters, exposition};
+use ottla_node::metrics::{Facts, Measured, RequestMeters, exposition};
 use tokio::sync::oneshot;
 
 use super::Driver;
-use super::ready::{Ready, Storage};
 use crate::driver::metrics::{Metered, Process};
 use crate::store::Durable;
 
@@ -37,10 +36,9 @@ impl Meters {
         answer
     }
 
-    /// A client's request is over.
-    pub(super) fn answered(&self, client: u64, answered: &Answered) {
-        let counter = &self.requests[(client % COUNTERS as u64) as usize];
-        counter.lock().unwrap_or_else(PoisonError::into_inner).answered(answered);
+    /// The meters that count a client's requests.
+    pub(super) fn requests_of(&self, client: u64) -> MutexGuard<'_, RequestMeters> {
+        self.requests[(client % COUNTERS as u64) as usize].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The metrics that clients push.
@@ -78,13 +76,7 @@ impl Meters {
 impl<S: Durable> Metered for Driver<S> {
     fn measure(&self) -> oneshot::Receiver<Vec<Measured>> {
         let answer = self.meters.ask(self.shards.len());
-        let mut ready = Ready::default();
-        for (index, slot) in self.shards.iter().enumerate() {
-            if slot.mailbox.post(ShardEvent::Measure) {
-                ready.storage(Storage::Shard(index));
-            }
-        }
-        self.run(ready);
+        self.tell_shards(|| ShardEvent::Measure);
         answer
     }
 

@@ -17,6 +17,7 @@ mod ready;
 pub mod service;
 mod session;
 mod slot;
+mod stages;
 mod syncer;
 mod time;
 mod zookeeper;
@@ -35,15 +36,18 @@ use ottla_base::trace::Traces;
 use ottla_log::record::compression::Compressors;
 use ottla_node::broker::log_dirs::LogDirs;
 use ottla_node::broker::{
-    ConnectionEvent, Identity, Lifecycle, Message, Node, Quotas, QuotasEvent, Shard, ShardEvent, router,
+    ConnectionEvent, Identity, Lifecycle, Message, Node, Quotas, QuotasEvent, ShardEvent, router,
 };
 use ottla_node::config::BrokerConfig;
 use ottla_node::controller::MetadataReplica;
 use ottla_node::machine::{Cx, Effect, Effects, Machine, Waiter};
 use ottla_node::metadata::Published;
+use ottla_node::metrics::ProduceStage;
 use ottla_node::zookeeper::ZooKeeper;
+use ottla_protocol::ApiKey;
 use ready::{Leftovers, Ready, Storage};
 use slot::{Seat, Slot, Timer};
+use stages::{Posted, TimedShard};
 use syncer::Syncer;
 pub use time::Clock;
 use tokio::runtime::Handle;
@@ -65,7 +69,7 @@ pub struct Driver<S: Durable> {
     config: Arc<BrokerConfig>,
     identity: Identity,
     pub(crate) security: Arc<Security>,
-    shards: Box<[Slot<S, Shard<S>>]>,
+    shards: Box<[Slot<S, TimedShard<S>>]>,
     controller: Slot<S, MetadataReplica<S>>,
     log_dirs: Slot<S, LogDirs<S>>,
     lifecycle: Slot<S, Lifecycle>,
@@ -83,7 +87,7 @@ pub struct Driver<S: Durable> {
     clock: Clock,
     dispatcher: Dispatcher,
     events: Events,
-    meters: Meters,
+    meters: Arc<Meters>,
     halt: Box<dyn Fn(&str) + Send + Sync>,
     relieved: Notify,
     stopped: Notify,
@@ -130,12 +134,15 @@ impl<S: Durable> Driver<S> {
         }
         traces.take().iter().for_each(logging::happened);
         let (quorum_syncer, syncer) = (Syncer::start(runtime.clone())?, Syncer::start(runtime.clone())?);
+        let meters = Arc::<Meters>::default();
+        let timed = |shard| Slot::new(TimedShard::new(shard, clock, Arc::clone(&meters)), &store);
+        let shards = node.shards.into_iter().map(timed).collect();
         let driver = Arc::new_cyclic(|this| Self {
             this: Weak::clone(this),
             config: node.config,
             security,
             identity: node.lifecycle.identity(),
-            shards: node.shards.into_iter().map(|shard| Slot::new(shard, &store)).collect(),
+            shards,
             controller: Slot::new(node.controller, &store),
             log_dirs: Slot::new(node.log_dirs, &store),
             lifecycle: Slot::new(node.lifecycle, &store),
@@ -152,7 +159,7 @@ impl<S: Durable> Driver<S> {
             clock,
             dispatcher,
             events: Events::default(),
-            meters: Meters::default(),
+            meters,
             halt,
             relieved: Notify::new(),
             stopped: Notify::new(),
@@ -246,11 +253,16 @@ impl<S: Durable> Driver<S> {
     }
 
     fn turn_client(&self, client: &Arc<Client<S>>, ready: &mut Ready<S>) -> bool {
+        let began = self.clock.monotonic();
         let more = self.turn(&client.slot, Some(client), ready, |machine| {
             client.is_logged_in.store(machine.is_logged_in(), Ordering::Release);
             client.set_wants_more(machine.wants_more());
         });
         client.outbox.flush();
+        for _ in 0..std::mem::take(&mut ready.produces_answered) {
+            let took_us = self.clock.monotonic().0.saturating_sub(began.0);
+            self.meters.requests_of(client.id.0).passed(ProduceStage::Answered, took_us);
+        }
         if client.is_paused_no_more() {
             self.dispatcher.wake(Arc::clone(&client.resumed));
         }
@@ -355,7 +367,8 @@ impl<S: Durable> Driver<S> {
             Effect::Answered(answered) => {
                 let connection = client.map_or(0, |client| client.id.0);
                 logging::answered(connection, &answered);
-                self.meters.answered(connection, &answered);
+                self.meters.requests_of(connection).answered(&answered);
+                ready.produces_answered += usize::from(answered.api == ApiKey::Produce);
             }
             Effect::OldClient(old) => {
                 if self.meters.clients().old.meet(&old) {
@@ -402,12 +415,7 @@ impl<S: Durable> Driver<S> {
                     ready.client(client);
                 }
             }
-            Message::Shard(ShardId(shard), event) => {
-                let shard = usize::from(shard);
-                if self.shards.get(shard).is_some_and(|slot| slot.mailbox.post(event)) {
-                    ready.storage(Storage::Shard(shard));
-                }
-            }
+            Message::Shard(ShardId(shard), event) => self.post_to_shard(usize::from(shard), event, ready),
             Message::Controller(event) => {
                 if self.controller.mailbox.post(event) {
                     ready.storage(Storage::Controller);
@@ -436,6 +444,19 @@ impl<S: Durable> Driver<S> {
         }
     }
 
+    fn post_to_shard(&self, shard: usize, event: ShardEvent, ready: &mut Ready<S>) {
+        if self.shards.get(shard).is_some_and(|slot| slot.mailbox.post(Posted::new(event, &self.clock))) {
+            ready.storage(Storage::Shard(shard));
+        }
+    }
+
+    /// Tells every shard the same, and drives them.
+    fn tell_shards(&self, event: impl Fn() -> ShardEvent) {
+        let mut ready = Ready::default();
+        (0..self.shards.len()).for_each(|shard| self.post_to_shard(shard, event(), &mut ready));
+        self.run(ready);
+    }
+
     fn syncer(&self, waiter: Waiter) -> &Syncer<S> {
         match waiter {
             Waiter::Controller | Waiter::ZooKeeper => &self.quorum_syncer,
@@ -459,13 +480,7 @@ impl<S: Durable> Watched for Driver<S> {
     }
 
     fn survey(&self) {
-        let mut ready = Ready::default();
-        for (index, slot) in self.shards.iter().enumerate() {
-            if slot.mailbox.post(ShardEvent::Survey) {
-                ready.storage(Storage::Shard(index));
-            }
-        }
-        self.run(ready);
+        self.tell_shards(|| ShardEvent::Survey);
     }
 }
 

@@ -24,6 +24,8 @@ pub(super) enum Storage {
 pub(super) struct Ready<S: Durable> {
     clients: VecDeque<Arc<Client<S>>>,
     storage: Vec<Storage>,
+    /// Responses to Produce that the present turn of a client has not flushed yet.
+    pub(super) produces_answered: usize,
 }
 
 /// Machines whose thread is busy with another one; any thread that has nothing else to do takes
@@ -74,7 +76,7 @@ impl<S: Durable> Ready<S> {
 
 impl<S: Durable> Default for Ready<S> {
     fn default() -> Self {
-        Self { clients: VecDeque::new(), storage: Vec::new() }
+        Self { clients: VecDeque::new(), storage: Vec::new(), produces_answered: 0 }
     }
 }
 

@@ -21,6 +21,7 @@ use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use error::store_error;
@@ -41,6 +42,8 @@ const OPEN_FILES_MAX_OF_TOOLS: usize = 16;
 #[derive(Clone, Debug)]
 pub struct FileStore {
     shared: Arc<Shared>,
+    /// The time that this handle has spent in appends.
+    appending: Duration,
 }
 
 #[derive(Debug)]
@@ -58,6 +61,12 @@ pub trait Durable: LogStore<File = File, Slice = Slice> + Clone + Send + Sync + 
     fn sync_directory(&self, path: &str) -> Result<(), StoreError>;
     /// Waits until all that was written below the directory is on the device.
     fn sync_tree(&self, path: &str) -> Result<(), StoreError>;
+
+    /// The time that this handle has spent in appends, if it measures that.
+    #[doc(hidden)]
+    fn appending(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 impl FileStore {
@@ -74,7 +83,7 @@ impl FileStore {
     }
 
     fn with(open: OpenFiles) -> Self {
-        Self { shared: Arc::new(Shared { files: Mutex::default(), open }) }
+        Self { shared: Arc::new(Shared { files: Mutex::default(), open }), appending: Duration::ZERO }
     }
 
     fn files(&self) -> MutexGuard<'_, BTreeMap<String, Weak<Inner>>> {
@@ -211,7 +220,10 @@ impl LogStore for FileStore {
     }
 
     fn append(&mut self, file: &File, parts: &[IoSlice<'_>]) -> Result<(), StoreError> {
-        self.perform_on("append to", file, |open| open.append(parts))
+        let began = Instant::now();
+        let appended = self.perform_on("append to", file, |open| open.append(parts));
+        self.appending += began.elapsed();
+        appended
     }
 
     fn read_at(&mut self, file: &File, at: u64, into: &mut [u8]) -> Result<usize, StoreError> {
@@ -276,6 +288,10 @@ impl Durable for FileStore {
     fn sync_tree(&self, path: &str) -> Result<(), StoreError> {
         tree::sync(&self.shared.open, Path::new(path))
             .map_err(|error| store_error(path, "sync all below", &error))
+    }
+
+    fn appending(&self) -> Duration {
+        self.appending
     }
 }
 
