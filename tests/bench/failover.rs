@@ -1,11 +1,10 @@
 //! `cargo xtask bench --failover`: how long producers wait when a broker dies, hangs or is
 //! restarted.
 //!
-//! Three combined nodes with default settings hold one partition with three replicas. Apache
-//! Kafka's Java producer and librdkafka (kcat) write in the same run, at acks=all and otherwise
-//! with defaults. Both are restarted for each fault, because clients back off from nodes they have
-//! lost before. The result is the longest gap between two acknowledgements, from the fault until
-//! all replicas are in sync again.
+//! Three combined nodes with default settings hold one partition with three replicas. Four
+//! clients write in the same run, at acks=all and otherwise with defaults. They are restarted for
+//! each fault, because clients back off from nodes they have lost before. The result is the longest
+//! gap between two acknowledgements, from the fault until all replicas are in sync again.
 
 mod topology;
 
@@ -17,6 +16,7 @@ use ottla_tests::peer::cluster::{Cluster, Roles};
 
 use self::topology::Topology;
 use crate::load::Producer;
+use crate::replicated::REPLICATION;
 
 const TOPIC: &str = "failover";
 /// What the Java client writes to while a leader hangs: one partition for each node.
@@ -25,12 +25,6 @@ const SPREAD: &str = "spread";
 const CALM: Duration = Duration::from_secs(1);
 /// How long a process is stopped.
 const HANG: Duration = Duration::from_secs(15);
-/// The usual replication settings for three nodes.
-const REPLICATION: &[(&str, &str)] = &[
-    ("default.replication.factor", "3"),
-    ("min.insync.replicas", "2"),
-    ("offsets.topic.replication.factor", "3"),
-];
 
 /// The fault applied to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,7 +111,12 @@ impl Run {
         self.topology.lead(TOPIC, 0, leader);
         self.topology.until_whole(TOPIC);
         let brokers = self.cluster.brokers();
-        self.producers = vec![Producer::librdkafka(&brokers, TOPIC), Producer::java(&brokers, TOPIC, 1)];
+        self.producers = vec![
+            Producer::librdkafka(&brokers, TOPIC),
+            Producer::confluent_kafka(&brokers, TOPIC),
+            Producer::franz_go(&brokers, TOPIC),
+            Producer::java(&brokers, TOPIC, 1),
+        ];
         self.until_acknowledged(Instant::now());
         // The first requests are the slowest.
         thread::sleep(CALM);
@@ -207,7 +206,7 @@ fn print(measured: &[Measured]) {
         (Case::Restarted, "rolling restart"),
     ];
     for (case, what) in rows {
-        for client in ["librdkafka", "Java"] {
+        for client in ["kcat", "confluent-kafka", "franz-go", "Java"] {
             let cell = |kind: Kind| {
                 let of = |one: &&Measured| (one.kind, one.case, one.client) == (kind, case, client);
                 let mut gaps: Vec<u128> = measured.iter().filter(of).map(|one| one.gap.as_millis()).collect();

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ottla_tests::program::java;
+use ottla_tests::program::{java, python};
+use ottla_tests::{root, tools};
 
 /// Records of each producer in a second.
 const RATE: u32 = 200;
@@ -28,12 +29,28 @@ impl Producer {
     pub fn java(brokers: &str, topic: &str, partitions: i32) -> Self {
         let (partitions, rate) = (partitions.to_string(), RATE.to_string());
         let arguments = [brokers, topic, &partitions, &rate];
-        let mut java = java("tests/bench/Acknowledged.java", &arguments);
+        Self::start("Java", &mut java("tests/bench/load/Acknowledged.java", &arguments))
+    }
+
+    /// Python's client on today's librdkafka, idempotent.
+    pub fn confluent_kafka(brokers: &str, topic: &str) -> Self {
+        let mut python = Command::new(python());
+        python.arg(root().join("tests/bench/load/acknowledged.py")).args([brokers, topic, &RATE.to_string()]);
+        Self::start("confluent-kafka", &mut python)
+    }
+
+    pub fn franz_go(brokers: &str, topic: &str) -> Self {
+        let mut client = Command::new(tools().join("acknowledged.go/debug/client"));
+        Self::start("franz-go", client.args([brokers, topic, &RATE.to_string()]))
+    }
+
+    /// A program that prints the partition of each acknowledged record.
+    fn start(name: &'static str, program: &mut Command) -> Self {
         let mut child =
-            java.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("java");
+            program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect(name);
         let (input, said) = (child.stdin.take(), child.stdout.take().expect("piped"));
         let acknowledged = listen(BufReader::new(said), |line| line.parse().ok());
-        Self { name: "Java", child, acknowledged, input }
+        Self { name, child, acknowledged, input }
     }
 
     /// librdkafka, by kcat. It asks for acknowledgements whenever it has read a line.
@@ -55,7 +72,7 @@ impl Producer {
                 thread::sleep(Duration::from_secs(1) / RATE);
             }
         });
-        Self { name: "librdkafka", child, acknowledged, input: None }
+        Self { name: "kcat", child, acknowledged, input: None }
     }
 
     /// Whether anything was acknowledged after `since`.

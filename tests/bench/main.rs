@@ -7,6 +7,8 @@
 mod client;
 mod coordinators;
 mod failover;
+mod growth;
+mod latency;
 mod load;
 mod partitions;
 mod plain;
@@ -24,6 +26,7 @@ use ottla_tests::wire::create_topic;
 const RECORD_BYTES: u64 = 1000;
 /// The record size in compressed runs, which send twice as many records.
 const SMALL_BYTES: u64 = 100;
+const UNBATCHED_RECORDS: u64 = 200_000;
 const PARTITIONS: i32 = 4;
 /// Records in a second, and how many, where a producer does not linger.
 const PACE: [&str; 2] = ["10000", "200000"];
@@ -32,8 +35,10 @@ const WARM_UP_RECORDS: u64 = 200_000;
 
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    if let [plain::OPTION, port] = arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        return plain::receive_and_write(port);
+    match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        [plain::OPTION, port] => return plain::receive_and_write(port),
+        [latency::OPTION, kind, seconds, load] => return latency::measure(kind, seconds, load),
+        _ => {}
     }
     let value = |name: &str| arguments.iter().skip_while(|it| *it != name).nth(1).map(String::as_str);
     let option = |name, default: u64| value(name).map_or(default, |it| it.parse().expect("a number"));
@@ -41,6 +46,18 @@ fn main() {
     let with_kafka = !has("--ottla-only");
     let mut kinds = vec![Kind::Ottla, Kind::Kafka];
     kinds.retain(|kind| !has(if *kind == Kind::Kafka { "--ottla-only" } else { "--kafka-only" }));
+    let before = value("--before").map(|path| fs::canonicalize(path).expect("an earlier binary"));
+    if has("--latency") {
+        return latency::measure_all(
+            option("--rounds", 5),
+            option("--seconds", 40),
+            &kinds,
+            before.as_deref(),
+        );
+    }
+    if has("--growth") {
+        return growth::measure_all(option("--records", UNBATCHED_RECORDS));
+    }
     if has("--failover") {
         return failover::measure(option("--rounds", 10), value("--only"), &kinds);
     }
@@ -61,7 +78,6 @@ fn main() {
         return partitions::measure(i32::try_from(partitions).expect("partitions"), with_kafka);
     }
     let (rounds, records) = (option("--rounds", 3), option("--records", 1_000_000));
-    let before = value("--before").map(|path| fs::canonicalize(path).expect("an earlier binary"));
     let coordinators =
         if before.is_some() { String::new() } else { coordinators::rows(rounds, records, &kinds) };
     if has("--coordinators") {
@@ -106,6 +122,7 @@ struct Figures {
     produce_cpu_per_gb: f64,
     consume_cpu_per_gb: f64,
     small_cpu_per_million: f64,
+    unbatched_cpu_us: f64,
     paced_p50_us: f64,
     paced_p99_us: f64,
     peak_rss_mb: f64,
@@ -122,6 +139,7 @@ impl Figures {
             produce_cpu_per_gb: of(|it| it.produce_cpu_per_gb),
             consume_cpu_per_gb: of(|it| it.consume_cpu_per_gb),
             small_cpu_per_million: of(|it| it.small_cpu_per_million),
+            unbatched_cpu_us: of(|it| it.unbatched_cpu_us),
             paced_p50_us: of(|it| it.paced_p50_us),
             paced_p99_us: of(|it| it.paced_p99_us),
             peak_rss_mb: of(|it| it.peak_rss_mb),
@@ -161,13 +179,15 @@ fn measure(mut peer: Peer, records: u64) -> Figures {
     assert!(peer.stop(), "{:?} did not stop in time", peer.kind());
     peer.restart();
     let first_answer = peer.started_within();
-    for topic in ["warm-up", "bench", "small", "paced"] {
+    for topic in ["warm-up", "bench", "small", "paced", "unbatched"] {
         create_topic(peer.address(), topic, PARTITIONS);
     }
     produce(&peer.bootstrap(), "warm-up", WARM_UP_RECORDS);
     consume(&peer, "warm-up", WARM_UP_RECORDS);
     // Before the disk has gigabytes to write.
     let (paced_p50_us, paced_p99_us) = pace(&peer.bootstrap());
+    let idle = cpu(peer.pid());
+    growth::unbatched(&peer, "unbatched", growth::IN_FLIGHT, UNBATCHED_RECORDS);
     let gigabytes = (records * RECORD_BYTES) as f64 / 1e9;
     let start = cpu(peer.pid());
     let produced = produce(&peer.bootstrap(), "bench", records);
@@ -184,6 +204,7 @@ fn measure(mut peer: Peer, records: u64) -> Figures {
         produce_cpu_per_gb: (between - start).as_secs_f64() / gigabytes,
         consume_cpu_per_gb: (end - between).as_secs_f64() / gigabytes,
         small_cpu_per_million: small_cpu.as_secs_f64() / (small as f64 / 1e6),
+        unbatched_cpu_us: (start - idle).as_secs_f64() * 1e6 / UNBATCHED_RECORDS as f64,
         paced_p50_us,
         paced_p99_us,
         peak_rss_mb: memory_kb(peer.pid(), "VmHWM:") as f64 / 1000.0,
@@ -297,6 +318,7 @@ fn print_table((other, theirs): (&str, &Figures), ottla: &Figures, rounds: u64, 
     row("broker CPU-seconds per GB produced", |it| it.produce_cpu_per_gb, 2);
     row("broker CPU-seconds per GB consumed", |it| it.consume_cpu_per_gb, 2);
     row("broker CPU-seconds per million records of 100 bytes, lz4", |it| it.small_cpu_per_million, 3);
+    row("broker CPU-µs per unbatched record of 100 bytes", |it| it.unbatched_cpu_us, 1);
     row("acknowledged at 10,000 records/s, no linger, p50, µs", |it| it.paced_p50_us, 0);
     row("the same, p99, µs", |it| it.paced_p99_us, 0);
     row("peak resident memory, MB", |it| it.peak_rss_mb, 0);

@@ -10,7 +10,8 @@ use ottla_tests::peer::cluster::{Cluster, Roles};
 
 use crate::{PARTITIONS, RECORD_BYTES, cpu, memory_kb, produce};
 
-const REPLICATION: &[(&str, &str)] = &[
+/// The usual replication settings for three nodes.
+pub const REPLICATION: &[(&str, &str)] = &[
     ("default.replication.factor", "3"),
     ("min.insync.replicas", "2"),
     ("offsets.topic.replication.factor", "3"),

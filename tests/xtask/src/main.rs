@@ -49,8 +49,11 @@ cargo xtask <command>
                         starts, stops and kills a node with so many partitions, beside Apache Kafka
   bench --replicated [--rounds N] [--records N] [--ottla-only | --kafka-only]
                         throughput, CPU and memory of three nodes with three replicas, beside Apache Kafka's
+  bench --latency [--rounds N] [--seconds N] [--before BINARY] [--ottla-only]
+                        the time to an acknowledgement of three replicas at 20,000 records/s, with a plot
+  bench --growth        CPU and memory with 20 to 2,000 connections, and with 1,000 and 10,000 groups
   bench --failover [--rounds N] [--only kills|restarts|hangs] [--ottla-only | --kafka-only]
-                        how long a librdkafka and a Java producer wait when a node of three is killed, stopped
+                        how long the producers of four clients wait when a node of three is killed, stopped
                         or restarted, beside Apache Kafka (12 minutes)
   scale [--partitions N]
                         what the metadata of a million partitions on a hundred brokers costs, in time, memory and,
@@ -109,11 +112,17 @@ fn bench(arguments: &[&str]) -> Outcome {
     if let Some(measured) = parts::bench(arguments) {
         return measured;
     }
-    let example = if arguments.contains(&"--client") { "client_bench" } else { "streams_bench" };
-    if example == "streams_bench" {
+    if !arguments.contains(&"--client") {
         tools::kafka()?;
     }
-    let build = format!("cargo build --release --package ottla-server --bin ottla --example {example}");
+    if arguments.contains(&"--failover") {
+        tools::python()?;
+        tools::franz_go("tests/bench/load/acknowledged.go")?;
+    }
+    let examples = [("--client", "client"), ("--latency", "paced"), ("--streams", "streams")];
+    let examples = examples.iter().filter(|(option, _)| arguments.contains(option));
+    let examples: String = examples.map(|(_, name)| format!(" --example {name}_bench")).collect();
+    let build = format!("cargo build --release --package ottla-server --bin ottla{examples}");
     run(command(build.split(' ')), BENCH_MAX)?;
     run(command(format!("cargo build {} --example bench", phases::WHOLE).split(' ')), BENCH_MAX)?;
     let mut bench = command([repository::target().join("debug/examples/bench")]);

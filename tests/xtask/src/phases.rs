@@ -271,7 +271,7 @@ const DEEP: &[Phase] = &[
             tools::kafka()?;
             tools::python()?;
             tools::npm()?;
-            tools::franz_go()?;
+            tools::franz_go("tests/tests/security/programs/franz.go")?;
             live(&["security", "http_server"], given)
         },
     },

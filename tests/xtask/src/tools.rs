@@ -255,8 +255,8 @@ pub fn old_clients() -> Outcome {
     kafka_3()
 }
 
-pub fn franz_go() -> Outcome {
-    in_go("tests/tests/security/programs/franz.go", &["github.com/twmb/franz-go v1.22.3"])
+pub fn franz_go(program: &str) -> Outcome {
+    in_go(program, &["github.com/twmb/franz-go v1.22.3"])
 }
 
 pub fn in_go(path: &str, libraries: &[&str]) -> Outcome {
