@@ -2,9 +2,9 @@
 //!
 //! Nothing here decides anything about Kafka. Each module imports only those before it: `system`,
 //! `logging` and `memory`; `store` keeps bytes in files; `security` has TLS and logins; `driver`
-//! lets threads drive the core's machines; `lag` watches groups; `listeners` and `http` carry frames;
-//! `node` is a node's life from its configuration to its clean stop; `console` serves the console
-//! without a node.
+//! lets threads drive the core's machines; `lag` watches groups; `listeners` and `http` carry
+//! frames; `node` is a node's life from its configuration to its clean stop; `console` serves the
+//! console without a node.
 
 #[doc(hidden)]
 pub mod console;

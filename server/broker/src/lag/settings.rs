@@ -42,7 +42,7 @@ impl Settings {
             Some("ERR") => Status::Err,
             Some(_) => return Err(keys.blame(THRESHOLD, "it is WARN or ERR")),
         };
-        // Receivers of alarms mostly have public certificates, not those of the cluster's authority.
+        // A receiver of alarms mostly has a public certificate, not one of the cluster's authority.
         let webhook = keys.get(WEBHOOK).map(|url| Endpoint::parse(url, &Keys::default()));
         let webhook = webhook.transpose().map_err(|sentence| keys.blame(WEBHOOK, sentence))?;
         Ok(Self {
