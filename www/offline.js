@@ -1,7 +1,7 @@
 // Keeps the page for when there is no network. What the network has comes first: nobody is left with an old page.
 const CACHE = "ottla";
 const fonts = ["fonts/ottla-sans.woff2", "fonts/ottla-more.woff2", "fonts/ottla-lessons.woff2"];
-const lessons = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 21, 22, 23, 24, 26, 27].map((number) => `lessons/${number}.json`);
+const lessons = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27].map((number) => `lessons/${number}.json`);
 const programs = ["page.js", "page_bg.wasm", "boot.js", "engine.js", "engine_bg.wasm", "engine-worker.js"];
 const styles = ["tokens.css", "page.css", "drawing.css", "panels.css", "streams.css", "parts.css", "screens.css"];
 const own = ["./", ...programs, ...styles, "icon.svg", ...fonts, ...lessons];

@@ -44,7 +44,7 @@ function walk() {
     }
   }
   if (boxes.length < 10) faults.add("the page is blank");
-  for (const part of document.querySelectorAll("html, .steps, .stage:has(.picture, .streams)")) {
+  for (const part of document.querySelectorAll("html, .steps, .stage:has(.picture, .board, .streams)")) {
     if (part.scrollWidth > part.clientWidth + 1) faults.add(`scrolls sideways: ${part.className}`);
   }
   for (const card of document.querySelectorAll(".narrow .instance")) {
@@ -268,6 +268,18 @@ const SCENES = {
     await page.locator(".editor").waitFor({ state: "detached" });
     await page.locator(".sketch").filter({ hasText: "kafka-4:9095" }).waitFor();
     await look(page, "listeners");
+  }],
+  connect: [{ query: "&tab=connect" }, async (page) => {
+    await look(page, "no-worker");
+    for (const name of ["worker 켜기", "파일 connector 추가", "worker 추가", "8084번 worker 강제 종료"]) await page.getByRole("button", { name }).click();
+    await counts(page, { ".job.moved": 2 });
+    await look(page, "connect");
+  }],
+  sql: [{ query: "&lesson=20", theme: "dark" }, async (page) => {
+    const sum = "SELECT item, SUM(qty) AS total FROM orders GROUP BY item;";
+    await type(page, `ksql -e "SET 'auto.offset.reset'='earliest'; CREATE TABLE kappa AS ${sum} ${sum}"`);
+    await counts(page, { ".box.agreed": 2 });
+    await look(page, "sql");
   }],
   present: [{ start: "group", query: "&present" }, async (page) => {
     assert.ok(await page.locator(".shortcuts").isVisible());

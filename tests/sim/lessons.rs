@@ -26,6 +26,10 @@ pub fn print_all() -> bool {
                 return false;
             }
         };
+        // These are played by the tests of `ottla-web`, which have Connect and SQL.
+        if lesson.begin().missed_parts() > 0 {
+            continue;
+        }
         let answers = [("solution", &lesson.solution), ("wrong", &lesson.wrong)]
             .map(|(name, answer)| (name, typed(&lesson, answer)));
         for (name, mut session) in answers.into_iter().chain(asked(&lesson).map(|asked| ("question", asked)))

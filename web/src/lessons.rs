@@ -24,10 +24,13 @@ const LESSONS: &[(u8, Text, &str, &str)] = &[
     (16, Text::ChapterKeeping, "retention", "Retention"),
     (17, Text::ChapterStreams, "join", "Joins"),
     (18, Text::ChapterStreams, "window", "Windows"),
+    (19, Text::ChapterStreams, "Connect와 worker 장애", "Connect and a killed worker"),
+    (20, Text::ChapterStreams, "Lambda와 Kappa", "Lambda and Kappa"),
     (21, Text::ChapterOperating, "advertised.listeners", "advertised.listeners"),
     (22, Text::ChapterOperating, "max.poll.interval.ms", "max.poll.interval.ms"),
     (23, Text::ChapterOperating, "토픽 비우기", "Emptying a topic"),
     (24, Text::ChapterOperating, "broker 늘리고 줄이기", "Scaling out and in"),
+    (25, Text::ChapterMore, "SQL: stream과 table", "SQL: streams and tables"),
     (26, Text::ChapterMore, "lag의 상태 읽기", "Reading a lag's status"),
     (27, Text::ChapterMore, "share group과 큐", "Queues with share groups"),
 ];

@@ -19,12 +19,15 @@ pub use self::host::{Host, Sight};
 pub use crate::files::{BYTES_MAX as FILES_BYTES_MAX, Files};
 use crate::job::Job;
 use crate::nodes::CONFIG;
-use crate::{Goal, View};
+use crate::{Goal, LineKind, LineView, View};
 
 /// The scripts in Kafka's `bin`, without `.sh`.
 pub(crate) const SCRIPTS: [&str; 2] = ["connect-distributed", "connect-standalone"];
 /// The other commands. `sql` is one only behind `ottla`.
 pub(crate) const PROGRAMS: [&str; 3] = ["curl", "ksql", "ksql-server-start"];
+
+const NOT_LOADED: &str =
+    "Connect and SQL could not be loaded. They need the network once: try again when it is back";
 
 /// The goals that parts judge. `N` is a number, and other capitals are names.
 const GOALS: [&str; 10] = [
@@ -158,10 +161,23 @@ impl Slot {
 
 fn absent(name: &str, is_simulated: bool) -> Exit {
     let reason = match is_simulated {
-        true => "Connect and SQL could not be loaded. They need the network once: try again when it is back",
+        true => NOT_LOADED,
         false => "this page runs it only on the playground's own cluster. Run it on your computer",
     };
     Exit { stdout: String::new(), stderr: format!("{name}: {reason}\n"), code: 127 }
+}
+
+/// A view for the time in which the parts are still on their way. `None` if it shows no command
+/// that has missed them.
+pub fn while_loading(mut view: View) -> Option<View> {
+    let has_missed = |line: &mut LineView| line.kind == LineKind::Err && line.text.ends_with(NOT_LOADED);
+    let terminal = view.terminals.iter_mut().find_map(|it| it.lines.pop_if(has_missed).map(|_| it))?;
+    let news = [
+        (LineKind::Korean, "Connect와 SQL을 내려받는 중입니다…"),
+        (LineKind::English, "Loading Connect and SQL…"),
+    ];
+    terminal.lines.extend(news.map(|(kind, text)| LineView { kind, text: text.to_owned() }));
+    Some(view)
 }
 
 impl PartJob {
@@ -261,5 +277,7 @@ mod tests {
         let terminal = &session.view().terminals[0];
         assert!(terminal.lines.iter().any(|line| line.text == "topics=connect-test"));
         assert_eq!(terminal.exit_code, Some(127));
+        let mut loading = super::while_loading(session.view()).unwrap();
+        assert_eq!(loading.terminals[0].lines.pop().unwrap().text, "Loading Connect and SQL…");
     }
 }

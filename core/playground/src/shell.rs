@@ -155,6 +155,10 @@ impl Terminal {
     /// Closes its window, which interrupts its program.
     pub fn hang_up(&mut self, world: &mut Machines) {
         self.interrupt(world);
+        // The prompts of SQL outlive Ctrl-C.
+        if self.process().and_then(|id| world.program(id)?.job.part()).is_some() {
+            self.end_of_input(world);
+        }
         (self.is_closed, self.editor) = (true, None);
     }
 

@@ -29,6 +29,7 @@ use ottla_connect_api::host::{Command, Event, InstanceId};
 use ottla_connect_api::{Catalogue, Error, Properties};
 use ottla_log::record::Compressors;
 
+#[cfg(feature = "native")]
 pub(crate) use self::checks::provider_paths;
 use self::jobs::Jobs;
 pub use self::overview::{ConnectorOverview, JobOverview};

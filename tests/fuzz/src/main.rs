@@ -6,12 +6,13 @@ use std::sync::OnceLock;
 use libfuzzer_sys::fuzz_target;
 use ottla_tests::fuzz::Entry;
 
-const ENTRIES: [&[Entry]; 8] = [
+const ENTRIES: [&[Entry]; 10] = [
     ottla_tests::fuzz::ENTRIES,
     ottla_connect::fuzz::ENTRIES,
     ottla_connect_api::fuzz::ENTRIES,
     ottla_connectors::fuzz::ENTRIES,
     ottla_lake::fuzz::ENTRIES,
+    ottla_playground_parts::fuzz::ENTRIES,
     ottla_registry::fuzz::ENTRIES,
     ottla_schema::fuzz::ENTRIES,
     ottla_sql::fuzz::ENTRIES,

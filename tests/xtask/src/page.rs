@@ -71,7 +71,9 @@ impl Quality {
     /// Cargo with these words. The same packages are named wherever something is compiled for
     /// WebAssembly, so that it is compiled once.
     pub fn cargo(self, words: &str) -> Command {
-        self.bare_cargo(&format!("{words} --package ottla-core --package ottla-web --package ottla-console"))
+        let packages =
+            "ottla-core ottla-web ottla-playground-parts ottla-console".replace(' ', " --package ");
+        self.bare_cargo(&format!("{words} --package {packages}"))
     }
 
     /// The same without packages.
@@ -293,7 +295,11 @@ pub fn is_stale() -> bool {
     let sources = [
         "web",
         "core",
+        "libs/connect/src",
+        "libs/connect-api/src",
         "libs/schema/src",
+        "libs/sql/src",
+        "libs/state-topic/src",
         "libs/streams/src",
         "www",
         "Trunk.toml",

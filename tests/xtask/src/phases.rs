@@ -385,7 +385,8 @@ const DEEP: &[Phase] = &[
             page::build_if_stale()?;
             tools::python()?;
             build(&[], given)?;
-            let tests = "first_page slips tools accessible boxes keyboard teacher offline attached notes";
+            let tests =
+                "first_page slips tools accessible boxes keyboard teacher offline parts attached notes";
             let visit = |test| run(command(["node", &format!("tests/browser/{test}.mjs")]), given.limit);
             tests.split(' ').try_for_each(visit)
         },

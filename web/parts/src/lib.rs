@@ -11,6 +11,8 @@ mod cards;
 mod connect;
 mod curl;
 mod daemons;
+#[doc(hidden)]
+pub mod fuzz;
 mod replayed;
 mod sql;
 #[cfg(test)]

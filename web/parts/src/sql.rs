@@ -24,7 +24,7 @@ use ottla_playground::parts::{Command, Host, Process, Sight};
 use ottla_sim::ProcessId;
 use ottla_tools::Exit;
 
-use self::options::Options;
+pub(crate) use self::options::Options;
 use self::prompt::Prompt;
 use self::scan::Offsets;
 use self::select::{Answer, Kind};

@@ -10,6 +10,7 @@ use wasm_bindgen_futures::{JsFuture, spawn_local};
 
 use super::{Engine, Errand, Stretch};
 use crate::link::{Look, Tempo, decode, encode};
+use crate::playground::parts::while_loading;
 use crate::playground::{Handover, Input, Session, Sheet};
 
 /// The worker's function that takes the state, and the variable in which it keeps that.
@@ -36,10 +37,21 @@ impl Engine {
     pub(super) fn hands_over(&mut self) -> bool {
         let Some(session) = &self.session else { return false };
         if session.missed_parts() > std::mem::replace(&mut self.missed_parts, session.missed_parts()) {
+            while_loading(session.view()).into_iter().for_each(|view| self.reporter.show(view, true));
             let Self { is_playing, errand, stretch, tempo, speed, sheet, setup, .. } = *self;
             let (session, early, look) = (session.hand_over(), self.early.clone(), self.look.clone());
-            let state =
-                encode(&State { session, early, is_playing, errand, stretch, tempo, speed, look, sheet, setup });
+            let state = encode(&State {
+                session,
+                early,
+                is_playing,
+                errand,
+                stretch,
+                tempo,
+                speed,
+                look,
+                sheet,
+                setup,
+            });
             if let Ok(loaded) = self.load_parts(&state) {
                 let is_away = self.is_away.clone();
                 is_away.set(true);

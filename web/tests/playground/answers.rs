@@ -4,7 +4,7 @@ use ottla_web::lessons::steps;
 use ottla_web::playground::{Lesson, Session, type_lines};
 use serde::Deserialize;
 
-use crate::{chosen_lessons, file, lesson, say, screens};
+use crate::{begin, chosen_lessons, file, lesson, say, screens};
 
 /// The members of a lesson's file that only this test reads.
 #[derive(Deserialize)]
@@ -76,7 +76,7 @@ fn a_second_right_answer_reaches_its_goal_and_a_second_wrong_one_does_not() {
             serde_json::from_str(&file(number)).unwrap_or_else(|error| panic!("lesson {number}: {error}"));
         assert!(!also_right.is_empty() && !also_wrong.is_empty(), "lesson {number} lacks an answer");
         // The sessions in which each goal is the next.
-        let mut starts = vec![lesson.begin()];
+        let mut starts = vec![begin(&lesson)];
         for (answers, is_right) in [(also_right, true), (also_wrong, false)] {
             for answer in answers {
                 while starts.len() <= answer.first() {

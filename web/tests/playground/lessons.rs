@@ -6,7 +6,7 @@ use ottla_web::i18n::Lang;
 use ottla_web::lessons::{all, steps};
 use ottla_web::playground::{Input, Session, type_slowly};
 
-use crate::{chosen_lessons, lesson, screens};
+use crate::{begin, chosen_lessons, lesson, screens};
 
 /// Pauses after each line: reading takes longer than pressing buttons.
 const PACES_US: [u64; 2] = [0, 3_000_000];
@@ -22,7 +22,7 @@ fn the_solution_of_each_lesson_solves_it_and_the_wrong_answer_does_not() {
     let mut faults = Vec::new();
     for number in chosen_lessons() {
         let lesson = lesson(number);
-        let (start, goals) = (lesson.begin(), lesson.goals.len());
+        let (start, goals) = (begin(&lesson), lesson.goals.len());
         assert!(reached(&start) < goals, "lesson {number} begins solved");
         assert_eq!(lesson.parts.len(), goals, "lesson {number} has a second hint for each goal");
         for pause_us in PACES_US {
@@ -61,7 +61,7 @@ fn the_second_hints_solve_each_lesson_as_the_page_shows_them() {
     let mut faults = Vec::new();
     for number in chosen_lessons() {
         let lesson = lesson(number);
-        let mut session = lesson.begin();
+        let mut session = begin(&lesson);
         for goal in 0..lesson.goals.len() {
             for step in steps(&lesson, Some(goal)) {
                 if reached(&session) == goal {
@@ -92,7 +92,7 @@ fn a_command_in_a_hint_can_be_typed_as_it_stands() {
                 || code.starts_with("docker ")
                 || (code.starts_with("sim ") && code.contains("--"))
         };
-        let start = lesson.begin();
+        let start = begin(&lesson);
         for command in codes.filter(is_command).collect::<BTreeSet<_>>() {
             let mut session = start.clone();
             session.input(Input::OpenTerminal { terminal: 7 });

@@ -24,6 +24,11 @@ fn lesson(number: u8) -> Lesson {
     Lesson::parse(&file(number)).unwrap_or_else(|error| panic!("lesson {number}: {error}"))
 }
 
+/// With Connect and SQL, which a page loads if the lesson needs them.
+fn begin(lesson: &Lesson) -> Session {
+    lesson.begin_with(Some(ottla_playground_parts::new()))
+}
+
 fn say(session: &mut Session, lines: &[&str]) {
     type_lines(session, &lines.iter().copied().map(str::to_owned).collect::<Vec<_>>());
 }

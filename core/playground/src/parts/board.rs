@@ -102,6 +102,6 @@ impl Boards {
 impl Board {
     fn vacant(sentence: Phrase, why: Phrase, button: Phrase, line: &str) -> Self {
         let action = Some((Card::new("go", button, ""), line.to_owned()));
-        Self { sentence, numbers: Phrase::default(), action, cards: vec![Card::new("about", "", why)] }
+        Self { sentence, numbers: Phrase::default(), action, cards: vec![Card::new("explanation", "", why)] }
     }
 }

@@ -119,6 +119,6 @@ pub fn absolute(directory: &str, path: &str) -> String {
     }
 }
 
-fn directories() -> [&'static str; 6] {
-    ["/", "/opt", "/opt/kafka", BIN, CONFIG, "/bin"]
+fn directories() -> [&'static str; 7] {
+    ["/", "/opt", "/opt/kafka", BIN, CONFIG, "/bin", "/tmp"]
 }

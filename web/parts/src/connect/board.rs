@@ -37,7 +37,9 @@ impl Workers {
         let routes = topics.into_iter().take(ROUTES_MAX).map(|topic| picture.route(topic));
         board.cards = [workers].into_iter().chain(routes).collect();
         (board.sentence, board.numbers) = picture.caption();
-        board.action = picture.action().or(board.action.take());
+        if picture.alive().next().is_some() {
+            board.action = picture.action().filter(|_| running(sight).all(|(_, worker)| worker.is_ready));
+        }
     }
 }
 
@@ -72,7 +74,7 @@ impl<'a> Picture<'a> {
             let note = if known.was_stopped {
                 Phrase::new("종료됨", "stopped")
             } else {
-                Phrase::new("죽음", "dead")
+                Phrase::new("강제 종료됨", "dead")
             };
             let waiting = |job| job_card(job, "waiting", Phrase::new("멈춤", "not running"));
             return Card::new("box dead", title, note).with(self.orphans(id).take(JOBS_MAX).map(waiting));
@@ -94,7 +96,7 @@ impl<'a> Picture<'a> {
             Some(port) if state == "RUNNING" => job_card(
                 &job,
                 "moved",
-                Phrase::new(format!(":{port}에서 넘겨받음"), format!("taken over from :{port}")),
+                Phrase::new(format!("{port}번에서 넘겨받음"), format!("taken over from :{port}")),
             ),
             _ => job_card(&job, "", state.into()),
         }
@@ -109,8 +111,8 @@ impl<'a> Picture<'a> {
             let files = Card::group("stop", users.iter().map(|(_, connector)| self.file(connector)));
             let names: Vec<_> = users.iter().map(|(_, connector)| connector.name.as_str()).collect();
             let arrow = match users.iter().all(|(group, connector)| self.has_running_task(group, connector)) {
-                true => Card::new("arrow", names.join(", "), ""),
-                false => Card::new("arrow waiting", names.join(", "), Phrase::new("멈춤", "not running")),
+                true => Card::new("passage", names.join(", "), ""),
+                false => Card::new("passage waiting", names.join(", "), Phrase::new("멈춤", "not running")),
             };
             (!users.is_empty()).then_some(if is_source { [files, arrow] } else { [arrow, files] })
         };
@@ -181,7 +183,7 @@ impl<'a> Picture<'a> {
         let (_, gone) = self.history.workers.iter().rfind(|(id, _)| self.orphans(**id).next().is_some())?;
         let port = gone.port;
         let sentence = Phrase::new(
-            format!(":{port} worker가 사라져 태스크가 멈췄습니다."),
+            format!("{port}번 worker가 사라져 태스크가 멈췄습니다."),
             format!("Worker :{port} is gone, and its tasks stand still."),
         );
         let outlook = match self.alive().any(|known| known.group == gone.group) {
@@ -195,11 +197,12 @@ impl<'a> Picture<'a> {
     fn of_takeover(&self) -> Option<(Phrase, Phrase)> {
         let (_, place) = self.history.takeovers().next()?;
         let taken = self.history.takeovers().filter(|(_, other)| other.port == place.port);
-        let (names, port) =
-            (short(&taken.map(|(job, _)| job.name()).collect::<Vec<_>>().join(", ")), place.port);
+        let names = short(&taken.map(|(job, _)| job.name()).collect::<Vec<_>>().join(", "));
+        // No line breaks between a task's name and its number.
+        let (names, port) = (names.replace('-', "-\u{2060}"), place.port);
         Some((
             Phrase::new(
-                format!(":{port} worker가 {names} 태스크를 넘겨받았습니다."),
+                format!("{port}번 worker가 {names} 태스크를 넘겨받았습니다."),
                 format!("Worker :{port} has taken over {names}."),
             ),
             Phrase::new("저장된 offset부터 이어 갑니다", "It goes on from the saved offsets"),
@@ -226,7 +229,7 @@ impl<'a> Picture<'a> {
         }
     }
 
-    /// Connectors, then a second worker, then the death of one. `None` while no worker runs.
+    /// Connectors, then a second worker, then the death of one.
     fn action(&self) -> Option<(Card, String)> {
         let (ports, first) = (self.alive().map(|known| known.port).collect::<Vec<_>>(), self.alive().next()?);
         let go = |korean, english, line| (Card::new("go", Phrase::new(korean, english), ""), line);
@@ -237,7 +240,7 @@ impl<'a> Picture<'a> {
                 go("파일 connector 추가", "Add file connectors", example(first.port))
             }
             Some((id, Known { port, .. })) => {
-                let name = Phrase::new(format!(":{port} worker 죽이기"), format!("Kill worker :{port}"));
+                let name = Phrase::new(format!("{port}번 worker 강제 종료"), format!("Kill worker :{port}"));
                 (Card::new("kill", name, ""), format!("kill -9 {}", Sight::pid(*id)))
             }
             None if ports.len() == WORKERS_MAX => return None,

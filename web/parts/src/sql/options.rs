@@ -20,7 +20,7 @@ ksql [OPTIONS] [http://localhost:8088]                       also keeps queries 
   --output table|csv|json";
 
 #[derive(Debug)]
-pub(super) struct Options {
+pub(crate) struct Options {
     /// It is `ksql`.
     pub(super) has_server: bool,
     pub(super) bootstrap: Vec<Target>,
@@ -31,7 +31,7 @@ pub(super) struct Options {
 }
 
 impl Options {
-    pub(super) fn read(command: &Command) -> Result<Self, Exit> {
+    pub(crate) fn read(command: &Command) -> Result<Self, Exit> {
         if command.arguments.iter().any(|word| word == "--help" || word == "-h") {
             return Err(printed(HELP));
         }

@@ -80,6 +80,9 @@ impl Prompt {
         match words.split_whitespace().collect::<Vec<_>>()[..] {
             ["exit" | "quit" | "\\q"] => (self.is_script, self.typed) = (true, String::new()),
             ["help" | "?" | "도움말"] if self.typed.is_empty() => tool.output.stdout += HELP,
+            ["clear" | "history"] if self.typed.is_empty() => {
+                tool.output.stderr += &format!("The prompt of the tab has no {words}.\n");
+            }
             ["output", format] if self.typed.is_empty() => match format.parse() {
                 Ok(format) => self.cx.format = format,
                 Err(choices) => tool.output.stderr += &format!("{choices}\n"),

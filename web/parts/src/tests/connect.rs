@@ -1,10 +1,6 @@
 //! Connect's workers, and `curl`.
 
-use ottla_base::rng::Rng;
-use ottla_playground::parts::Command;
-
 use super::{Tab, words};
-use crate::curl::Curl;
 
 const STANDALONE: &str = "bin/connect-standalone.sh config/connect-standalone.properties \
     config/connect-file-source.properties config/connect-file-sink.properties";
@@ -96,40 +92,4 @@ fn a_slip_is_answered_with_its_cause() {
     ] {
         tab.says(line, said);
     }
-}
-
-#[test]
-fn no_command_line_makes_curl_panic() {
-    let pieces = [
-        "-",
-        "--",
-        "-X",
-        "-d",
-        "@",
-        "-sX",
-        "--json",
-        "-H",
-        ":",
-        "/",
-        "?",
-        "://",
-        "localhost",
-        "8083",
-        "한",
-        "1",
-    ];
-    let mut rng = Rng::from_seed(1);
-    let mut pick = |count: usize| rng.below(count as u64) as usize;
-    let accepted = (0..20_000).filter(|_| {
-        let arguments =
-            (0..pick(4)).map(|_| (0..=pick(3)).map(|_| pieces[pick(pieces.len())]).collect()).collect();
-        Curl::new(&Command {
-            name: "curl".into(),
-            arguments,
-            directory: "/".into(),
-            files: Default::default(),
-        })
-        .is_ok()
-    });
-    assert!((1..10_000).contains(&accepted.count()));
 }

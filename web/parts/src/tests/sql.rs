@@ -27,6 +27,7 @@ fn a_topic_is_asked_without_a_server() {
     tab.types(&["echo 'SELECT 6 * 7 AS x;' > a.sql"]);
     for (line, said) in [
         ("ottla sql --output json -f a.sql", r#"{"X":42}"#),
+        ("ottla sql \"SELECT FORMAT_TIMESTAMP(FROM_UNIXTIME(0), 'HH:mm', 'Asia/Seoul')\"", "09:00"),
         ("cat a.sql | ottla sql", "42"),
         ("ottla sql 'SHOW TOPICS'", " exam-topic  |          2 |"),
         ("ottla sql 'DESCRIBE `exam-topic`'", "CREATE STREAM"),

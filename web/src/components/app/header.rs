@@ -77,7 +77,11 @@ impl App {
                 self.click(Msg::Tab(*tab)),
             )
         };
-        region("nav", "panes", self.text(Text::Panes), Tab::BAR.iter().map(tab).collect())
+        // The parts of a real cluster are in its console.
+        let is_shown =
+            |(tab, _): &&(Tab, _)| !self.settings.is_attached || !matches!(tab, Tab::Connect | Tab::Sql);
+        let shown = Tab::BAR.iter().filter(is_shown);
+        region("nav", "panes", self.text(Text::Panes), shown.map(tab).collect())
     }
 
     pub(super) fn dock(&self) -> Html {
