@@ -43,12 +43,13 @@ try {
   await page.getByRole("button", { name: "Kill worker :8084" }).click();
   await page.locator(".say").getByText("Worker :8083 has taken over").waitFor();
 
-  // The work is replayed after a reload, without a network.
+  // Once it has been loaded, it needs no network.
   await page.evaluate(() => navigator.serviceWorker.ready);
-  await page.waitForFunction(() => caches.match("engine-parts_bg.wasm"));
+  while (!(await page.evaluate(() => caches.match("engine-parts_bg.wasm").then(Boolean)))) await page.waitForTimeout(100);
   server.close();
   await page.reload();
-  await page.locator(".say").getByText("Worker :8083 has taken over").waitFor();
+  await type(page, "ottla sql 'SELECT 6 * 7'");
+  await says(page, /^\s+42$/, HANGS);
   console.log("ok  parts");
 } finally {
   await browser.close();
