@@ -10,7 +10,7 @@ use crate::output::{refuse, say};
 use crate::{parts, scripts, tools};
 
 /// What `config` holds.
-const FILES: [(&str, &str); 11] = [
+const FILES: [(&str, &str); 12] = [
     ("connect-distributed.properties", include_str!("../deploy/config/connect-distributed.properties")),
     ("connect-file-sink.properties", include_str!("../deploy/config/connect-file-sink.properties")),
     ("connect-file-source.properties", include_str!("../deploy/config/connect-file-source.properties")),

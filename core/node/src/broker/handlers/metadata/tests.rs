@@ -132,8 +132,7 @@ fn librdkafka_finds_a_dead_leader_listed_beside_its_successor() {
         fenced.image.replay(&FenceBrokerRecord { id: 2, epoch: 0 }.into()).unwrap();
         let mut world = World::new(Arc::new(fenced));
         let (client_software_name, client_software_version) = (Str::from(software.to_owned()), "1".into());
-        let greeting =
-            ApiVersionsRequest { client_software_name, client_software_version, ..Default::default() };
+        let greeting = ApiVersionsRequest { client_software_name, client_software_version };
         world.handle(now, received(3, None, &greeting));
         let request = MetadataRequest { topics: None, ..Default::default() };
         let answer = world.answer(now, received(VERSION, None, &request)).unwrap();
