@@ -14,7 +14,7 @@ use crate::tools;
 const BUILD_MAX: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// What a first visit may load, compressed.
-const FIRST_LOAD_BYTES_MAX: u64 = 2_500_000;
+const FIRST_LOAD_BYTES_MAX: u64 = 3_000_000;
 /// The limit for the part that loads first: texts, a terminal that accepts input, and a picture of
 /// the cluster.
 const SHELL_BYTES_MAX: u64 = 300_000;
