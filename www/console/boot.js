@@ -26,10 +26,9 @@ document.documentElement.lang = setting("lang", navigator.language.startsWith("k
 document.documentElement.dataset.theme = setting("theme", isDark ? ["dark", "light"] : ["light", "dark"]);
 history.replaceState(null, "", address.pathname + address.search);
 
-try {
-  const program = await import(absolute("console.js"));
-  await program.default({ module_or_path: absolute("console_bg.wasm") });
-} catch (error) {
-  const text = document.querySelector(".before");
-  if (text) text.textContent = `콘솔을 켜지 못했습니다. The console did not start. ${error}`;
-}
+import(absolute("console.js"))
+  .then((program) => program.default({ module_or_path: absolute("console_bg.wasm") }))
+  .catch((error) => {
+    const text = document.querySelector(".before");
+    if (text) text.textContent = `콘솔을 켜지 못했습니다. The console did not start. ${error}`;
+  });

@@ -250,6 +250,7 @@ export const gate = {
     await visitor.page.keyboard.type("made.here\n");
     await visitor.row("clicks").waitFor();
     await visitor.row("made.here").waitFor({ state: "detached" });
+    await until("the deletion", async () => !(await cluster.tool("kafka-topics --list")).includes("made.here"));
   },
 
   async "chosen records are sent again byte for byte"(visitor, cluster) {

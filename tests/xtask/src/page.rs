@@ -27,8 +27,8 @@ const LATER: [&str; 5] = ["engine-parts", "preview.png", "lessons/", "fonts/ottl
 /// The console's folder, and all that it may load, compressed.
 const CONSOLE: &str = "console";
 const CONSOLE_BYTES_MAX: u64 = 600_000;
-/// The console's program for Avro and Protobuf, which it loads when a record needs it. It is compiled
-/// alone, or its features of `ottla-schema` would come into the other programs.
+/// The console's program for Avro and Protobuf, which it loads when a record needs it. It is
+/// compiled alone, or its features of `ottla-schema` would come into the other programs.
 const FORMATS: &str = "formats";
 /// The fonts are for records in Hangul, on a system that has no font for them.
 const CONSOLE_LATER: [&str; 2] = [FORMATS, "fonts/"];

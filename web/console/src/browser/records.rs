@@ -212,7 +212,7 @@ impl Bounds {
             return Err(Problem::Invalid(t!("파티션 {only}번은 없습니다.", "There is no partition {only}.")));
         }
         let time = if let Start::Time(ms) = query.start { ms } else { LATEST };
-        // The high watermark is asked for before the end, so only an open transaction ends below it.
+        // The high watermark is asked for first, so only an open transaction ends below it.
         let asked = [(EARLIEST, false), (time, false), (LATEST, query.is_committed)];
         let ask = |(at, is_committed)| kafka::isolated_offsets(slice::from_ref(&topic), at, is_committed);
         let offsets = join_all(asked.map(ask)).await;

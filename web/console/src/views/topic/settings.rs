@@ -42,7 +42,8 @@ pub(super) fn Settings(TopicProps { topic }: &TopicProps) -> Html {
     let table = settings.show(|settings| {
         Table::new(t("설정", "Settings"), settings)
             .column(t("키", "Key"), |setting| {
-                el(if setting.is_own { "b" } else { "span" }, "", [text(&setting.key)])
+                let parts = setting.key.split_inclusive('.').flat_map(|part| [text(part), el("wbr", "", [])]);
+                el(if setting.is_own { "b" } else { "span" }, "", parts.collect::<Vec<_>>())
             })
             .column(t("값", "Value"), |setting| {
                 let Some(value) = &setting.value else { return null() };
