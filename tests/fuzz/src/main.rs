@@ -6,11 +6,12 @@ use std::sync::OnceLock;
 use libfuzzer_sys::fuzz_target;
 use ottla_tests::fuzz::Entry;
 
-const ENTRIES: [&[Entry]; 10] = [
+const ENTRIES: &[&[Entry]] = &[
     ottla_tests::fuzz::ENTRIES,
     ottla_connect::fuzz::ENTRIES,
     ottla_connect_api::fuzz::ENTRIES,
     ottla_connectors::fuzz::ENTRIES,
+    ottla_console::fuzz::ENTRIES,
     ottla_lake::fuzz::ENTRIES,
     ottla_playground_parts::fuzz::ENTRIES,
     ottla_registry::fuzz::ENTRIES,
@@ -23,7 +24,7 @@ fuzz_target!(|input: &[u8]| {
     static ENTRY: OnceLock<fn(&[u8])> = OnceLock::new();
     let entry = ENTRY.get_or_init(|| {
         let name = std::env::var("OTTLA_FUZZ_ENTRY").expect("OTTLA_FUZZ_ENTRY");
-        ENTRIES.into_iter().flatten().find(|(other, _)| *other == name).expect("an entry").1
+        ENTRIES.iter().copied().flatten().find(|(other, _)| *other == name).expect("an entry").1
     });
     entry(input);
 });

@@ -58,9 +58,8 @@ fn known_entries() -> Outcome<Vec<String>> {
     let parts = ["connect", "connect-api", "connectors", "lake", "registry", "schema", "sql", "sql-server"];
     let of_parts = parts.map(|part| format!("libs/{part}/src/fuzz.rs"));
     let mut names = Vec::new();
-    for path in
-        ["tests/src/fuzz/mod.rs", "web/parts/src/fuzz.rs"].map(str::to_owned).into_iter().chain(of_parts)
-    {
+    let others = ["tests/src/fuzz/mod.rs", "web/console/src/fuzz.rs", "web/parts/src/fuzz.rs"];
+    for path in others.map(str::to_owned).into_iter().chain(of_parts) {
         let source = fs::read_to_string(root().join(path))?;
         let list = source.split("const ENTRIES").nth(1).and_then(|rest| rest.split("];").next());
         names.extend(list.unwrap_or_default().split('"').skip(1).step_by(2).map(str::to_owned));
