@@ -22,7 +22,8 @@ SENTENCES = HERE.parent.parent / "web" / "src"
 LESSONS = HERE.parent / "lessons"
 ENGINE = HERE.parent.parent / "core" / "playground" / "src"
 PARTS = HERE.parent.parent / "web" / "parts" / "src"
-CONSOLE = [HERE.parent.parent / "web" / "console" / "src", HERE.parent.parent / "core" / "lag" / "src"]
+LAG = HERE.parent.parent / "core" / "lag" / "src"
+CONSOLE = [HERE.parent.parent / "web" / "console" / "src", LAG]
 # The sentences of the first screen, by their keys.
 FIRST = re.compile(
     r"Text::(?:Chapter\w+|Setup\w*|Starting\w*|About|Alive|AwaitedHint|Cluster|CopyLink|Crumb|Dare|GetIt|Groups"
@@ -37,6 +38,7 @@ WEIGHTS = (400, 400, 600)
 
 def main() -> None:
     own = letters(LESSONS, "*.json").union(*(letters(folder, "*.rs") for folder in (SENTENCES, ENGINE, PARTS)))
+    own |= letters(LAG, "cause.rs")
     first = {letter for letter in own if not "가" <= letter <= "힣"} | set(map(chr, range(0x20, 0x7F)))
     first |= set("".join(FIRST.findall((SENTENCES / "i18n" / "ko.rs").read_text())))
     first |= letters(SENTENCES, "lessons.rs") | letters(SENTENCES, "header.rs")
