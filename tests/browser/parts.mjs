@@ -10,7 +10,7 @@ const COUNT = "ottla sql 'SELECT COUNT(*) * 21 AS answer FROM early'";
 const ENGINE = "/engine-parts_bg.wasm";
 
 let [requests, isServed] = [0, false];
-const server = await serve(DIST, (/** @type {string} */ path) => {
+const server = await serve(DIST, (path) => {
   requests += Number(path === ENGINE);
   if (path === ENGINE && !isServed) throw new Error("not there");
 });

@@ -14,7 +14,11 @@ const TYPES = {
   ".woff2": "font/woff2",
 };
 
-/** What `answer` gives for a path, or promises, is served instead of a file. */
+/**
+ * What `answer` gives for a path, or promises, is served instead of a file.
+ * @param {string} folder
+ * @param {(path: string) => unknown} answer
+ */
 export async function serve(folder, answer = () => undefined) {
   const server = createServer(async (request, response) => {
     const path = normalize(decodeURIComponent(new URL(request.url, "http://host").pathname));
