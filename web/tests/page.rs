@@ -227,8 +227,7 @@ async fn an_empty_cluster_names_the_command_that_fills_it() {
 
 #[wasm_bindgen_test]
 async fn groups_show_their_lag_in_both_languages() {
-    for (lang, title) in [(Lang::Ko, "파티션 할당 이력"), (Lang::En, "Assignment history")]
-    {
+    for (lang, title) in [(Lang::Ko, "파티션 할당 이력"), (Lang::En, "Assignment history")] {
         let props = LagProps {
             lang,
             pasts: Rc::default(),
