@@ -1,7 +1,7 @@
 //! A real cluster at a glance: its topics and groups, the furthest behind first.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::mem::take;
 
 use crate::caption::{Caption, own_topics, written};
 use crate::draw::shorten;
@@ -22,13 +22,14 @@ impl Front {
         if self.group.is_none() {
             self.group = groups(view).first().filter(|(_, lag)| *lag > 0).map(|(id, _)| (*id).to_owned());
         }
-        let digits: BTreeMap<String, _> =
-            topics(view).into_iter().map(|(name, lag)| (name.to_owned(), lag.checked_ilog10())).collect();
-        view.topics.sort_by_cached_key(|topic| {
-            let is_behind_front = self.topic.as_ref() != Some(&topic.name);
-            (is_behind_front, Reverse(digits.get(&topic.name).copied().flatten()), written(topic) == 0)
+        let lags: Vec<_> = topics(view).into_iter().map(|(name, lag)| (name.to_owned(), lag)).collect();
+        view.topics = sorted(take(&mut view.topics), |topic| {
+            let digits = lags.iter().find(|it| it.0 == topic.name).and_then(|it| it.1.checked_ilog10());
+            (self.topic.as_ref() != Some(&topic.name), Reverse(digits), written(topic) == 0)
         });
-        view.groups.sort_by_key(|group| (self.group.as_ref() != Some(&group.id), Reverse(lag(group))));
+        view.groups = sorted(take(&mut view.groups), |group| {
+            (self.group.as_ref() != Some(&group.id), Reverse(lag(group)))
+        });
     }
 }
 
@@ -39,18 +40,29 @@ pub fn groups(view: &View) -> Vec<(&str, i64)> {
 
 /// The topics, each with the lag of the group that is furthest behind in it.
 pub fn topics(view: &View) -> Vec<(&str, i64)> {
-    let mut worst: BTreeMap<&str, i64> = own_topics(view).map(|topic| (topic.name.as_str(), 0)).collect();
+    let mut worst: Vec<(&str, i64)> = own_topics(view).map(|topic| (topic.name.as_str(), 0)).collect();
     for offsets in view.groups.iter().flat_map(|group| group.offsets.chunk_by(|a, b| a.topic == b.topic)) {
-        if let Some(worst) = worst.get_mut(offsets[0].topic.as_str()) {
+        if let Some((_, worst)) = worst.iter_mut().find(|it| it.0 == offsets[0].topic) {
             *worst = offsets.iter().map(|offset| offset.lag.max(0)).sum::<i64>().max(*worst);
         }
     }
-    ranked(worst.into_iter().collect())
+    ranked(worst)
 }
 
-fn ranked(mut lags: Vec<(&str, i64)>) -> Vec<(&str, i64)> {
-    lags.sort_unstable_by_key(|(name, lag)| (Reverse(*lag), *name));
-    lags
+fn ranked(lags: Vec<(&str, i64)>) -> Vec<(&str, i64)> {
+    sorted(lags, |(name, lag)| (Reverse(*lag), *name))
+}
+
+/// A stable sort by insertion. Each use of the library's sorts adds 4 kB to the page's shell.
+fn sorted<T, K: Ord>(items: Vec<T>, key: impl Fn(&T) -> K) -> Vec<T> {
+    let (mut keys, mut sorted) = (Vec::new(), Vec::new());
+    for item in items {
+        let own = key(&item);
+        let at = keys.partition_point(|other| *other <= own);
+        keys.insert(at, own);
+        sorted.insert(at, item);
+    }
+    sorted
 }
 
 fn lag(group: &GroupView) -> i64 {
