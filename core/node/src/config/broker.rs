@@ -487,10 +487,15 @@ mod tests {
             let of_group = ["group.consumer.", "group.share.", "group.streams."]
                 .iter()
                 .any(|it| key.name.starts_with(it));
+            // The server reads these itself, for `ottla console` too.
+            let of_console = ["ottla.lag.", "ottla.console.", "ottla.http.host.names"]
+                .iter()
+                .any(|it| key.name.starts_with(it));
             let known = BY_HAND.contains(&key.name)
                 || BrokerConfig::FIELD_KEYS.contains(&key.name)
                 || of_topic
                 || of_group
+                || of_console
                 || super::super::settings::is_of_secure_listeners(key);
             assert!(known, "{} is honoured by nobody", key.name);
         }

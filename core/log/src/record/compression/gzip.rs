@@ -3,11 +3,8 @@
 //! The frame is written and read here, around raw deflate: what the decoder brings for it would be
 //! a second implementation of CRC-32.
 
-use std::io::Write;
-
-use flate2::Compression;
 use flate2::bufread::DeflateDecoder;
-use flate2::write::DeflateEncoder;
+use miniz_oxide::deflate::compress_to_vec;
 
 use super::{DecompressError, read_bounded};
 use crate::crc::{CrcAlgorithm, checksum};
@@ -16,28 +13,26 @@ use crate::crc::{CrcAlgorithm, checksum};
 const MAGIC: [u8; 3] = [0x1f, 0x8b, 8];
 /// Behind the deflated bytes: their CRC-32 and their number, both little endian.
 const TRAILER_BYTES: usize = 8;
+const LEVEL_DEFAULT: i32 = 6;
+const LEVEL_MAX: i32 = 9;
 const HEADER_CRC: u8 = 2;
 const EXTRA: u8 = 4;
 const NAME: u8 = 8;
 const COMMENT: u8 = 16;
 
 pub(super) fn compress(input: &[u8], level: Option<i32>, output: &mut Vec<u8>) {
-    let level = level
-        .and_then(|level| u32::try_from(level).ok())
-        .map_or(Compression::default(), |level| Compression::new(level.min(Compression::best().level())));
+    let level = level.filter(|level| *level >= 0).map_or(LEVEL_DEFAULT, |level| level.min(LEVEL_MAX));
     // What kind of compressor it was: the slowest, the fastest, or another.
-    let kind = match level.level() {
-        9.. => 2,
+    let kind = match level {
+        LEVEL_MAX => 2,
         1 => 4,
         _ => 0,
     };
     output.extend_from_slice(&MAGIC);
     // No flags, no time, and an unknown operating system.
     output.extend_from_slice(&[0, 0, 0, 0, 0, kind, 255]);
-    let mut encoder = DeflateEncoder::new(&mut *output, level);
-    // Writing to memory does not fail.
-    let _ = encoder.write_all(input).and_then(|()| encoder.try_finish());
-    drop(encoder);
+    // Not through flate2: any other crate of a build can switch its backend, and with it the bytes.
+    output.extend_from_slice(&compress_to_vec(input, u8::try_from(level).unwrap_or_default()));
     output.extend_from_slice(&trailer(input));
 }
 
@@ -120,13 +115,14 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_those_of_another_encoder() {
+    fn the_frame_is_that_of_another_encoder() {
         for (level, kind) in [(None, 6), (Some(1), 1), (Some(9), 9)] {
             let mut own = Vec::new();
             compress(b"what is written here is written there", level, &mut own);
             let mut other = flate2::write::GzEncoder::new(Vec::new(), Compression::new(kind));
             other.write_all(b"what is written here is written there").unwrap();
-            assert_eq!(own, other.finish().unwrap(), "level {level:?}");
+            let frame = |bytes: &[u8]| [&bytes[..10], &bytes[bytes.len() - TRAILER_BYTES..]].concat();
+            assert_eq!(frame(&own), frame(&other.finish().unwrap()), "level {level:?}");
         }
     }
 
