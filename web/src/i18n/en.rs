@@ -300,9 +300,7 @@ pub fn text(key: Text) -> &'static str {
         Text::LegendProduce => "produce: a request to write",
         Text::LegendFetch => "fetch: a request to read or replicate",
         Text::LegendControl => "any other request",
-        Text::About => {
-            "Ottla is Kafka in one binary. This is no animation: the real broker runs here as WebAssembly. "
-        }
+        Text::About => "Ottla is Kafka in one binary. No animation: this is the real broker. ",
         Text::GetIt => "Get Ottla",
         Text::Undo => "Undo",
         Text::MarkBroken => "rule broken",

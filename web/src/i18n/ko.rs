@@ -298,9 +298,7 @@ pub fn text(key: Text) -> &'static str {
         Text::LegendProduce => "produce: 쓰기 요청",
         Text::LegendFetch => "fetch: 읽기와 복제 요청",
         Text::LegendControl => "그 밖의 요청",
-        Text::About => {
-            "Ottla는 바이너리 하나로 된 Kafka입니다. 애니메이션이 아니라 실제 broker가 WebAssembly로 돕니다. "
-        }
+        Text::About => "Ottla는 바이너리 하나로 된 Kafka입니다. 애니메이션이 아니라 실제 broker입니다. ",
         Text::GetIt => "Ottla 받기",
         Text::Undo => "입력 되돌리기",
         Text::MarkBroken => "규칙 위반",
