@@ -51,12 +51,13 @@ struct SettingsProps {
 fn Settings(SettingsProps { topic, old, on_close }: &SettingsProps) -> Html {
     let (name, typed) = (use_state(|| topic.clone()), use_state(|| old.clone()));
     let cluster = use_load((), 0, |()| kafka::metadata(None));
+    // The list is drawn before its topics have come, so that it gets the focus.
     let choice = || {
-        cluster.show(|cluster| {
-            let topics = cluster.topics.iter().filter(|it| !it.is_internal).map(|it| (&*it.name, &*it.name));
-            let options: Vec<_> = [("", t("토픽 고르기", "Choose one"))].into_iter().chain(topics).collect();
-            Field::of(t("토픽", "Topic"), &name).required().select(&options)
-        })
+        let (failure, cluster) = (cluster.problem(), cluster.value().unwrap_or_default());
+        let topics = cluster.topics.iter().filter(|it| !it.is_internal).map(|it| (&*it.name, &*it.name));
+        let options: Vec<_> = [("", t("토픽 고르기", "Choose one"))].into_iter().chain(topics).collect();
+        let list = Field::of(t("토픽", "Topic"), &name).required().select(&options);
+        all([list, failure.as_ref().map(problem).unwrap_or_default()])
     };
     let (mut command, mut changed, mut fields) = (lake("add", &name), Config::default(), Vec::new());
     for (key, option, values) in SETTINGS {
