@@ -146,9 +146,6 @@ pub struct Membership {
     embedded: Option<Embedded>,
     is_standalone: bool,
     coordinator_backoff_ms: i64,
-    /// `retry.backoff.ms` after the coordinator was found. Brokers name a dead one until another is
-    /// elected, so the next lookup waits until then.
-    next_lookup: Instant,
     /// Set if the caller may hold a rebalance for long: the next heartbeat while it does.
     held_heartbeat: Option<Instant>,
 }
@@ -174,7 +171,6 @@ impl Membership {
             embedded: None,
             is_standalone: false,
             coordinator_backoff_ms: 0,
-            next_lookup: Instant(0),
             held_heartbeat: None,
         }
     }
@@ -223,8 +219,7 @@ impl Membership {
     pub fn lose_coordinator(&mut self, now: Instant) {
         self.coordinator = None;
         if !matches!(self.state, State::Left | State::FindingCoordinator(_)) {
-            let not_before = now.plus_ms(self.coordinator_backoff_ms).max(self.next_lookup);
-            self.state = State::Idle { not_before };
+            self.state = State::Idle { not_before: now.plus_ms(self.coordinator_backoff_ms) };
         }
     }
 
@@ -502,7 +497,6 @@ impl Membership {
         match target {
             Some(target) => {
                 self.coordinator = Some(target);
-                self.next_lookup = now.plus_ms(session.config().retry_backoff_ms);
                 // The group moves with its members and their generation.
                 self.state = match self.needs_join {
                     _ if self.is_standalone => State::Standalone,

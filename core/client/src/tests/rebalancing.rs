@@ -25,10 +25,7 @@ struct Group {
 
 impl Group {
     fn joined() -> Self {
-        Self::joined_with(ConsumerOptions { coordinator_backoff_ms: 100, ..ConsumerOptions::default() })
-    }
-
-    fn joined_with(options: ConsumerOptions) -> Self {
+        let options = ConsumerOptions { coordinator_backoff_ms: 100, ..ConsumerOptions::default() };
         let mut group = Self {
             brokers: Brokers::new(&[(1, 0)]),
             consumer: member_that_commits(false).with_options(options),
@@ -144,14 +141,6 @@ fn a_retried_commit_is_not_overtaken_and_a_foreign_partition_is_refused() {
 #[test]
 fn a_coordinator_that_keeps_failing_is_looked_up_after_a_pause() {
     let mut group = Group::joined();
-    group.heartbeat_error = ErrorCode::NotCoordinator;
-    let lookups = group.pass(1_000).into_iter().filter(|api| *api == ApiKey::FindCoordinator).count();
-    assert!((5..=10).contains(&lookups), "{lookups}");
-}
-
-#[test]
-fn by_default_lookups_of_a_failing_coordinator_are_a_retry_backoff_apart() {
-    let mut group = Group::joined_with(ConsumerOptions::default());
     group.heartbeat_error = ErrorCode::NotCoordinator;
     let lookups = group.pass(1_000).into_iter().filter(|api| *api == ApiKey::FindCoordinator).count();
     assert!((5..=10).contains(&lookups), "{lookups}");
