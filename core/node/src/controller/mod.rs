@@ -317,7 +317,9 @@ impl<S: LogStore> MetadataReplica<S> {
             }
             // Without fast fencing the new leaders would come too late for waiting clients.
             ControllerEvent::Lost(broker) if self.config.ottla_broker_fast_fencing_enable => {
-                self.note_lost(cx.now.monotonic, broker);
+                let now = cx.now.monotonic;
+                self.lost.retain(|_, until| *until > now);
+                self.lost.insert(broker, now.plus_ms(NEWS_MS));
                 if self.has_published {
                     self.publish_again(cx);
                 }

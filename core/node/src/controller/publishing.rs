@@ -8,7 +8,7 @@ use ottla_base::trace::TraceEvent;
 use ottla_log::LogStore;
 use ottla_protocol::records::metadata::RemoveTopicRecord;
 
-use super::{MetadataReplica, NEWS_MS, Told};
+use super::{MetadataReplica, Told};
 use crate::effect::{Cx, Effect};
 use crate::metadata::{MetadataDelta, MetadataImage, Published};
 use crate::quorum::OpenError;
@@ -48,12 +48,6 @@ impl<S: LogStore> MetadataReplica<S> {
         self.publish_image(cx, image, delta, high_watermark);
     }
 
-    /// A link to a broker has broken, or the broker was fenced without having asked for it.
-    pub(super) fn note_lost(&mut self, now: Instant, broker: i32) {
-        self.lost.retain(|_, until| *until > now);
-        self.lost.insert(broker, now.plus_ms(NEWS_MS));
-    }
-
     /// The metadata is as it was, and what else is published is not.
     pub(super) fn publish_again(&mut self, cx: &mut Cx<'_, S, impl Told>) {
         let (image, end_offset) = (self.published.clone(), self.quorum().high_watermark());
@@ -68,11 +62,6 @@ impl<S: LogStore> MetadataReplica<S> {
         delta: MetadataDelta,
         end_offset: i64,
     ) {
-        let was_serving = |id: &i32| self.published.broker(*id).is_some_and(|it| !it.fenced);
-        let has_died = |id: &i32| image.broker(*id).is_some_and(|it| it.fenced && !it.in_controlled_shutdown);
-        let dead: Vec<_> =
-            delta.brokers_changed.iter().filter(|id| was_serving(id) && has_died(id)).collect();
-        dead.into_iter().for_each(|broker| self.note_lost(cx.now.monotonic, *broker));
         self.has_published = true;
         self.published = image;
         let published = self.to_publish(delta, end_offset);

@@ -51,8 +51,8 @@ pub struct Published {
     pub leader_id: i32,
     /// The finalized `kraft.version`, which the log's own control records hold.
     pub kraft_version: i16,
-    /// Brokers that were just fenced, or to which a link of this node has just broken. Until that
-    /// time a Metadata request waits for the successors of those that lead.
+    /// Brokers to which a link of this node has just broken, and until when it is worth waiting to
+    /// hear who leads what they led.
     pub lost: SmallMap<i32, Instant>,
 }
 
