@@ -174,7 +174,8 @@ fn double(text: &str) -> Option<f64> {
     is_exact.then_some(value)
 }
 
-/// Reads a value, and gives the smallest type that holds a part of it. Null, `[]` and `{}` have none.
+/// Reads a value, and gives the smallest type that holds a part of it. Null, `[]` and `{}` have
+/// none.
 #[cold]
 fn infer(reader: &mut Reader<'_>, depth: usize) -> Result<Option<Type>, JsonError> {
     let mut kind = None;
