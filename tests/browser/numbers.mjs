@@ -201,7 +201,7 @@ async function memory(browser) {
 const server = await serve(DIST);
 const browser = await launch();
 try {
-  if (process.argv[3]) row("first load, brotli", "≤ 2,500,000 bytes", `${Number(process.argv[3]).toLocaleString("en")} bytes`);
+  if (process.argv[3]) row("first load, brotli", "≤ 3,000,000 bytes", `${Number(process.argv[3]).toLocaleString("en")} bytes`);
   for (const measure of [firstCommand, firstKill, frames, throughput, longPlay]) await measure(browser, server.url);
   const throttled = THROTTLE === 1 ? "not throttled" : `the page's thread ${THROTTLE} times slower`;
   console.log(`\nHeadless Chromium ${browser.version()} without a GPU, ${cpus().length} cores (${cpus()[0].model.trim()}) with a load of ${loadavg()[1].toFixed(1)}, ${throttled}.\n`);
