@@ -8,8 +8,8 @@ import { join } from "node:path";
 import { BROKER, DIST, LAPTOP, launch, open, says, type } from "./page.mjs";
 import { serve } from "./serve.mjs";
 
-/** Files that are not the page's, or are kept only once they have been needed. */
-const ELSEWHERE = /^(engine-parts.*|offline\.js|preview\.png|fonts\/OFL\.txt|.*\.br)$/;
+/** Files that are not the playground's, or are kept only once they have been needed. */
+const ELSEWHERE = /^(console\/.*|engine-parts.*|offline\.js|preview\.png|fonts\/OFL\.txt|.*\.br)$/;
 
 const host = await mkdtemp(join(tmpdir(), "ottla-"));
 await symlink(DIST, join(host, "kafka"));
