@@ -47,17 +47,20 @@ export const solutionOf = (number) => JSON.parse(readFileSync(join(ROOT, `www/le
 
 /** Moves the focus with Tab or Shift Tab; it has to be visible on the way. */
 export async function reach(page, wanted) {
-  for (let presses = 0; presses < TABS_MAX; presses++) {
-    const [isSeen, position] = await wanted.evaluate((wanted) => {
-      const { width, height } = document.activeElement.getBoundingClientRect();
-      return [width * height > 0, document.activeElement.compareDocumentPosition(wanted)];
+  const passed = [];
+  while (passed.length < TABS_MAX) {
+    const [isSeen, position, name] = await wanted.evaluate((wanted) => {
+      const focused = document.activeElement;
+      const { width, height } = focused.getBoundingClientRect();
+      return [width * height > 0, focused.compareDocumentPosition(wanted), [focused.localName, ...focused.classList].join(".")];
     });
+    passed.push(name);
     assert.ok(isSeen, "the focus can be seen");
     if (position === 0) return;
     const PRECEDING = 2;
     await page.keyboard.press(position & PRECEDING ? "Shift+Tab" : "Tab");
   }
-  throw new Error(`${wanted} is more than ${TABS_MAX} presses away`);
+  throw new Error(`${wanted} is more than ${TABS_MAX} presses away: ${passed.join(" ")}`);
 }
 
 /** An element lies wholly inside the part of another one that can be seen. */

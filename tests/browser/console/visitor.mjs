@@ -158,6 +158,21 @@ export class Visitor {
     await this.page.keyboard.press("Enter");
   }
 
+  /**
+   * Types into a page that is behind with drawing: Yew pauses after 16 ms of work, by a timer.
+   * @param {string} text
+   */
+  async typeWhileBusy(text) {
+    await this.page.evaluate(() => {
+      const [now, later] = [Date.now, setTimeout];
+      let spent = 0;
+      Date.now = () => now() + (spent += 16);
+      Object.assign(window, { setTimeout: (/** @type {() => void} */ run, ms = 0) => later(run, Math.max(ms, 500)) });
+      addEventListener("keyup", ({ key }) => key === "Enter" && (Object.assign(window, { setTimeout: later }), (Date.now = now)));
+    });
+    await this.page.keyboard.type(text);
+  }
+
   /** The last command that the page shows. @returns {Promise<string>} */
   command() {
     return this.page.locator(".command pre").last().textContent();
@@ -190,16 +205,16 @@ export class Visitor {
   }
 
   /**
-   * Takes pictures of the view as it is, light on a laptop and dark on a phone in English, and the
-   * other way round in Korean. Gives what axe finds, and whether the page scrolls sideways.
+   * Takes pictures of the view as it is, on a phone and on a laptop, light and dark. Gives what axe
+   * finds, and whether the page scrolls sideways.
    * @param {string} name
    */
   async inspect(name) {
     const { page, settings } = this;
     if (!(await page.evaluate("'axe' in window"))) await page.evaluate(readFileSync(resolved("axe-core"), "utf8"));
     const faults = [];
-    for (const viewport of [PHONE, LAPTOP]) {
-      const theme = (viewport === PHONE) === (settings.lang === "en") ? "dark" : "light";
+    const looks = [PHONE, LAPTOP].flatMap((viewport) => ["light", "dark"].map((theme) => ({ viewport, theme })));
+    for (const { viewport, theme } of looks) {
       const place = `console-${name}-${viewport.width}-${settings.lang}-${theme}`;
       await page.setViewportSize(viewport);
       await page.evaluate((/** @type {string} */ theme) => (document.documentElement.dataset.theme = theme), theme);

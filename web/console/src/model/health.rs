@@ -1,4 +1,4 @@
-//! What is wrong with a cluster, and how fast its logs grow.
+//! A cluster's faults (offline and under-replicated partitions, full disks) and its logs' growth.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

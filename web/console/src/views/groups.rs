@@ -1,4 +1,4 @@
-//! All groups, the furthest behind first.
+//! All groups, those in trouble first.
 
 mod group;
 mod requests;
@@ -67,12 +67,15 @@ fn summary(first: &GroupStatus, groups: &[GroupStatus]) -> Html {
     if first.status == Status::Ok && first.totallag == Some(0) {
         return headline(Tone::Good, t("뒤처진 그룹이 없습니다", "No group is behind"), count);
     }
-    let id = &first.group;
-    let sentence = match first.totallag.map(format::count) {
+    // The list goes by status and age, so its first may lack a single record.
+    let behind = groups.iter().filter(|group| group.totallag > Some(0));
+    let group = behind.max_by_key(|group| (group.totallag, &group.group)).unwrap_or(first);
+    let id = &group.group;
+    let sentence = match group.totallag.map(format::count) {
         Some(lag) => t!("가장 뒤처진 그룹: {id} (lag {lag})", "{id} is furthest behind, by {lag}"),
         None => t!("lag을 알 수 없는 그룹: {id}", "The lag of {id} is unknown"),
     };
-    headline(tone(first.status), sentence, cause(&first.cause))
+    headline(tone(group.status), sentence, cause(&group.cause))
 }
 
 fn no_groups() -> Html {

@@ -32,7 +32,7 @@ pub(super) fn Schemas() -> Html {
             .column("Subject", |it| named("subject", &plain(&it["subject"])))
             .by_text(|it| plain(&it["subject"]))
             .text(t("형식", "Format"), |it| it.get("schema").map_or("", |_| format_of(it)).to_owned())
-            .narrow()
+            .medium()
             .number(t("최신 버전", "Latest version"), |it| it["version"].as_i64())
             .number(t("스키마 ID", "Schema id"), |it| it["id"].as_i64())
             .minor()

@@ -23,6 +23,7 @@ pub(super) fn Quotas() -> Html {
         );
         Table::new(t("쿼터", "Quotas"), quotas)
             .text(t("대상", "Entity"), entity)
+            .class("quarter")
             .column(t("제한", "Limits"), limits)
             .class("mono")
             .column(t("작업", "Action"), move |it| small(t("수정", "Edit"), opens(&dialogs, Some(it))))

@@ -8,6 +8,8 @@ use crate::model::health::Storage;
 use crate::prelude::*;
 use crate::views::lag::{cause, group_route, tone};
 
+const TRACE_CHARS_MAX: usize = 200;
+
 /// Of groups, and of connectors. Their own pages have the rest.
 const NAMED_MAX: usize = 5;
 
@@ -105,10 +107,12 @@ pub(super) fn of_connectors(connectors: &Json) -> Vec<Finding> {
         let status = &connector["status"];
         let mut states = status["tasks"].as_array().unwrap_or_default().iter().chain([&status["connector"]]);
         let trace = states.find(|it| it["state"].as_str() == Some("FAILED"))?["trace"].as_str();
+        let line = trace.unwrap_or_default().lines().next().unwrap_or_default();
+        let cut = line.char_indices().nth(TRACE_CHARS_MAX).and_then(|(at, _)| line.get(..at));
         Some(Finding {
             tone: Tone::Bad,
             sentence: t!("실패한 커넥터: {name}", "The connector {name} has failed"),
-            detail: trace.unwrap_or_default().lines().next().unwrap_or_default().chars().take(200).collect(),
+            detail: cut.map_or_else(|| line.to_owned(), |cut| format!("{cut}…")),
             route: Some(Route::to("connector").with("name", name)),
         })
     });
