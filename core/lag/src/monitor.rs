@@ -129,7 +129,7 @@ impl Monitor {
         of_step.into_iter().chain(of_links).min()
     }
 
-    /// What the shell is to do.
+    /// The connections to open or close and the requests to send, since the last call.
     pub fn take_effects(&mut self) -> Vec<LinkEffect> {
         self.session().take_effects()
     }

@@ -298,7 +298,7 @@ impl Sight<'_> {
         group.offsets.iter().find_map(|one| {
             let printed = self.printed_by(name).filter(|it| it.0 == one.topic && it.1 == one.partition);
             let printed = printed.map(|(.., offset)| offset).into_set();
-            // What comes after the last of them may be on its way.
+            // Records after the last printed one may still be on their way.
             let offset = (0..*printed.last()?).find(|offset| !printed.contains(offset))?;
             Some((one.topic.as_str(), one.partition, offset))
         })

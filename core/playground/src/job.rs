@@ -23,7 +23,7 @@ impl Job {
         if let Self::Streams(instance) = self { Some(instance) } else { None }
     }
 
-    /// What stands before the line that it reads.
+    /// The prompt of a job that waits for a line.
     pub fn prompt(&self) -> Option<&str> {
         self.tool().and_then(Tool::prompt).or_else(|| self.part()?.prompt())
     }

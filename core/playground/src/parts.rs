@@ -83,7 +83,7 @@ pub trait Process: Any + Debug + Send {
     /// When it wants a tick.
     fn deadline(&self) -> Option<Instant>;
 
-    /// What to do with its links to brokers.
+    /// The connections to open or close and the requests to send, since the last call.
     fn take_effects(&mut self) -> Vec<LinkEffect>;
 
     /// `None` while it runs.

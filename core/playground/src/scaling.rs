@@ -119,7 +119,7 @@ impl Scaling {
     }
 }
 
-/// Those of internal topics count too.
+/// The number of replicas on a broker, with those of internal topics.
 pub fn replicas_on(image: &MetadataImage, broker: i32) -> usize {
     let partitions = image.topics_by_name().flat_map(|topic| topic.partitions.values());
     partitions.filter(|partition| partition.replicas.contains(&broker)).count()

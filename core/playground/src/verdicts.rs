@@ -11,7 +11,7 @@ use crate::headline::{Headline, short};
 use crate::sketch::Sheet;
 use crate::view::{self, GroupView, OffsetView};
 
-/// Those that a partition can have.
+/// Burrow's statuses of a group on a partition.
 pub const STATUSES: [&str; 6] = ["OK", "WARN", "ERR", "STOP", "STALL", "REWIND"];
 /// A group is out of sight while its coordinator moves. After this long it counts as deleted.
 const UNSEEN_MS_MAX: i64 = 30_000;

@@ -285,7 +285,7 @@ impl Caller {
         self.allowing(operation, Kind::Topic, topics.filter(may_exist).collect()).await
     }
 
-    /// Those of the groups that the caller may describe.
+    /// Keeps the groups on which the caller has the right Describe.
     pub async fn describable_groups<'a>(
         &self,
         groups: impl Iterator<Item = &'a str>,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axum::http::{Method, Request, StatusCode, Uri, header};
+use axum::http::{Method, Request, StatusCode, header};
 use bytes::Bytes;
 use ottla_auth::Keys;
 use ottla_link::http_client;
@@ -70,11 +70,9 @@ impl Answer {
 
 /// Refuses a URL that is not one of HTTP, or that would need quoting in a line for attaching.
 pub(crate) fn is_https(url: &str) -> Result<bool, String> {
-    let is_plain = url.chars().all(|letter| letter.is_ascii_alphanumeric() || ":/.-_[]%~".contains(letter));
-    let uri = url.parse::<Uri>().ok().filter(|uri| uri.host().is_some() && is_plain);
-    match uri.as_ref().and_then(Uri::scheme_str) {
-        Some("http") => Ok(false),
-        Some("https") => Ok(true),
-        _ => Err("the address is http://HOST:PORT or https://HOST:PORT, with a path or without".into()),
+    let is_https = http_client::is_https(url)?;
+    match url.chars().find(|letter| !letter.is_ascii_alphanumeric() && !":/.-_[]%~".contains(*letter)) {
+        Some(letter) => Err(format!("the address cannot hold `{letter}`")),
+        None => Ok(is_https),
     }
 }

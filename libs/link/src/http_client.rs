@@ -16,6 +16,23 @@ use crate::transport::Transport;
 
 const REDIRECTS_MAX: usize = 5;
 
+/// Checks a URL that a setting names, and says whether it needs TLS. The error does not repeat the
+/// URL, which may hold a secret.
+pub fn is_https(url: &str) -> Result<bool, String> {
+    let has_host = |url: &Uri| url.host().is_some_and(|host| !host.is_empty());
+    let is_http = |url: &Uri| matches!(url.scheme_str(), Some("http" | "https"));
+    let url = url.parse().ok().filter(|url| is_http(url) && has_host(url));
+    let url = url.ok_or("the address is http://HOST[:PORT][/PATH], or the same with https")?;
+    let authority = url.authority().map_or("", |authority| authority.as_str());
+    if authority.contains('@') {
+        return Err("a name and a password before the host are not sent: leave them out".to_owned());
+    }
+    if url.port().is_none() && url.host() != Some(authority) {
+        return Err("the port is not a number up to 65535".to_owned());
+    }
+    Ok(url.scheme_str() == Some("https"))
+}
+
 /// Sends a request and reads its whole response. A GET follows redirects within its scheme; other
 /// methods do not, because their credentials are meant for one server.
 pub async fn send(

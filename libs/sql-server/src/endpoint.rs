@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream, Bytes};
-use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, header};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::StreamExt as _;
 use ottla_auth::Keys;
@@ -27,12 +27,7 @@ pub(crate) struct Endpoint {
 impl Endpoint {
     /// `https://` takes the `ssl.*` of `keys`. The error is a sentence.
     pub(crate) fn new(url: &str, keys: &Keys) -> Result<Self, String> {
-        let uri = url.parse::<Uri>().ok().filter(|uri| uri.host().is_some() && !url.contains('@'));
-        let tls = match uri.as_ref().and_then(Uri::scheme_str) {
-            Some("http") => None,
-            Some("https") => Some(Connector::new(keys)?),
-            _ => return Err("the address has to be http://host:port or https://host:port".into()),
-        };
+        let tls = http_client::is_https(url)?.then(|| Connector::new(keys)).transpose()?;
         Ok(Self { url: url.trim_end_matches('/').to_owned(), tls })
     }
 

@@ -131,5 +131,8 @@ fn a_wrong_url_stops_the_start() {
     let file = folder
         .write("console.properties", "listeners=http://127.0.0.1:0\nottla.console.sql.url=localhost:8088");
     let ended = ottla_tests::program::run(own(&["console", &file]));
-    assert!(ended.err.contains("console.properties:2: ottla.console.sql.url: it is http://"), "{ended:?}");
+    assert!(
+        ended.err.contains("console.properties:2: ottla.console.sql.url: the address is http://"),
+        "{ended:?}"
+    );
 }

@@ -2,6 +2,7 @@
 
 use axum::http::Uri;
 use ottla_lag::{RuleSet, Rules, Status};
+use ottla_link::http_client::is_https;
 use ottla_link::tls::Connector;
 use ottla_node::security::Keys;
 
@@ -56,21 +57,8 @@ impl Endpoint {
     /// `trusted` has the keys `ssl.truststore.*`. The error does not repeat the URL, which may hold
     /// a secret.
     pub(crate) fn parse(url: &str, trusted: &Keys) -> Result<Self, String> {
-        let has_host = |url: &Uri| url.host().is_some_and(|host| !host.is_empty());
-        let url = url
-            .parse()
-            .ok()
-            .filter(|url: &Uri| matches!(url.scheme_str(), Some("http" | "https")) && has_host(url));
-        let url = url.ok_or("it is http://HOST[:PORT][/PATH], or the same with https")?;
-        let authority = url.authority().map_or("", |authority| authority.as_str());
-        if authority.contains('@') {
-            return Err("a name and a password before the host are not sent: leave them out".to_owned());
-        }
-        if url.port().is_none() && url.host() != Some(authority) {
-            return Err("its port is not a number up to 65535".to_owned());
-        }
-        let tls = (url.scheme_str() == Some("https")).then(|| Connector::nameless(trusted)).transpose()?;
-        Ok(Self { url, tls })
+        let tls = is_https(url)?.then(|| Connector::nameless(trusted)).transpose()?;
+        Ok(Self { url: url.parse::<Uri>().map_err(|error| error.to_string())?, tls })
     }
 }
 
