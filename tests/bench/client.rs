@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use ottla_tests::peer::{Kind, Peer, binary};
+use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::program::{command, run};
 use ottla_tests::proxy::Proxy;
 use ottla_tests::wire::create_topic;
@@ -20,7 +20,7 @@ const MODES: [&str; 2] = ["produce", "consume"];
 
 /// `records` are of 1000 bytes; there are five times as many small ones, and half over the proxy.
 pub fn measure_all(rounds: u64, records: u64) {
-    let programs = [librdkafka(), binary().with_file_name("examples").join("client_bench")];
+    let programs = [librdkafka(), crate::example("client_bench")];
     let version = run(command(&[&programs[0].display().to_string()])).ok();
     let mut table =
         format!("\n| | librdkafka {} | ottla-kafka | ratio |\n|---|--:|--:|--:|\n", version.trim());
@@ -82,7 +82,7 @@ fn cpu_of_children() -> Duration {
 }
 
 fn librdkafka() -> PathBuf {
-    let program = binary().with_file_name("librdkafka_bench");
+    let program = crate::example("librdkafka_bench");
     let line = ["cc", "-O2", "-Wall", "-Werror", "tests/bench/client/librdkafka.c", "-lrdkafka", "-o"];
     let mut compiler = command(&line);
     compiler.arg(&program);

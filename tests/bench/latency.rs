@@ -9,8 +9,8 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use ottla_tests::peer::Kind;
 use ottla_tests::peer::cluster::{Cluster, Roles};
-use ottla_tests::peer::{Kind, binary};
 
 use crate::{RECORD_BYTES, median, replicated};
 
@@ -63,7 +63,7 @@ impl Side {
     fn run(&self, seconds: u64) -> Curve {
         let mut side = Command::new(std::env::current_exe().expect("this program"));
         side.args([OPTION, &format!("{:?}", self.kind), &seconds.to_string()]);
-        side.arg(binary().with_file_name("examples").join("paced_bench")).envs(self.variable.clone());
+        side.arg(crate::example("paced_bench")).envs(self.variable.clone());
         let mut latencies: Vec<f64> = printed(side).lines().map(|line| line.parse().expect("µs")).collect();
         latencies.sort_by(f64::total_cmp);
         let curve =

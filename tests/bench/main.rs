@@ -1,6 +1,6 @@
 //! Ottla beside Apache Kafka in one run: Apache Kafka's own ProducerPerformance and
 //! ConsumerPerformance against each broker in turn, what the broker spent from `/proc`, and a table
-//! for `docs/measured.md`. `--coordinators` measures only its rows of transactions and groups.
+//! for `docs/measured.md`. `--coordinators` measures transactions and groups instead.
 //!
 //! `cargo xtask --help` names the other measurements.
 
@@ -17,6 +17,7 @@ mod streams;
 mod tls;
 
 use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use ottla_tests::peer::{Kind, Peer};
@@ -32,6 +33,8 @@ const PARTITIONS: i32 = 4;
 const PACE: [&str; 2] = ["10000", "200000"];
 /// Sent and read before anything is measured: a JVM wants to be warm.
 const WARM_UP_RECORDS: u64 = 200_000;
+const KAFKA: &str = "Apache Kafka 4.3.1";
+const BEFORE: &str = "before";
 
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -78,23 +81,23 @@ fn main() {
         return partitions::measure(i32::try_from(partitions).expect("partitions"), with_kafka);
     }
     let (rounds, records) = (option("--rounds", 3), option("--records", 1_000_000));
-    let coordinators =
-        if before.is_some() { String::new() } else { coordinators::rows(rounds, records, &kinds) };
     if has("--coordinators") {
-        return print!("{coordinators}");
+        return print!("{}", coordinators::rows(rounds, records, &kinds));
     }
-    let other = if before.is_some() { "before" } else { "Apache Kafka 4.3.1" };
-    let (mut measured, mut plain) = ([Vec::new(), Vec::new()], Vec::new());
+    let sides = [with_kafka.then_some(KAFKA), before.is_some().then_some(BEFORE), Some("Ottla")];
+    let mut sides: Vec<_> = sides.into_iter().flatten().map(|name| (name, Vec::new())).collect();
+    let mut plain = Vec::new();
     for round in 1..=rounds {
-        let mut sides: Vec<_> = [other, "Ottla"].into_iter().zip(&mut measured).collect();
-        // The second meets the page cache as the first has left it, so they take turns.
-        sides.rotate_left(usize::from(round.is_multiple_of(2)));
-        for (name, into) in sides {
+        // Each meets the page cache as the one before has left it, so they take turns.
+        let mut turns: Vec<_> = sides.iter_mut().collect();
+        let first = round as usize % turns.len();
+        turns.rotate_left(first);
+        for (name, into) in turns {
             println!("round {round} of {rounds}: {name}, {records} records of {RECORD_BYTES} bytes");
-            let peer = match &before {
-                _ if name != other => Peer::start(Kind::Ottla, &[]),
-                Some(binary) => Peer::start_binary(binary),
-                None => Peer::start(Kind::Kafka, &[]),
+            let peer = match (*name, &before) {
+                (KAFKA, _) => Peer::start(Kind::Kafka, &[]),
+                (BEFORE, Some(binary)) => Peer::start_binary(binary),
+                _ => Peer::start(Kind::Ottla, &[]),
             };
             let figures = measure(peer, records);
             println!("  {figures:.3?}");
@@ -103,9 +106,9 @@ fn main() {
         plain.push(plain::cpu_per_gb(records));
         println!("  receiving and writing alone: {:.3} CPU-seconds per GB", plain[plain.len() - 1]);
     }
-    let [theirs, ottla] = measured.map(|rounds| Figures::median(&rounds));
-    print_table((other, &theirs), &ottla, rounds, records);
-    print!("{coordinators}");
+    let sides: Vec<_> = sides.iter().map(|(name, rounds)| (*name, Figures::median(rounds))).collect();
+    let ((_, ottla), others) = sides.split_last().expect("Ottla is a side");
+    print_table(others, ottla, rounds, records);
     let plain = median(plain);
     println!(
         "\nA process that receives as much from one connection and writes it to a file spends {plain:.2} CPU-seconds per GB: Ottla {:.2} times that.",
@@ -167,6 +170,12 @@ fn compared<const N: usize>(
         format!("| {what} | {one:.digits$} | {other:.digits$} | {:.2} |\n", other / one)
     };
     rows.into_iter().enumerate().map(row).collect()
+}
+
+/// One of the optimised programs that `cargo xtask bench` has built. `OTTLA_BIN` may lie elsewhere.
+fn example(name: &str) -> PathBuf {
+    let own = std::env::current_exe().expect("this program");
+    own.ancestors().nth(3).expect("target/debug/examples/bench").join("release/examples").join(name)
 }
 
 fn median(mut values: Vec<f64>) -> f64 {
@@ -303,14 +312,17 @@ fn memory_kb(pid: u32, name: &str) -> u64 {
     line.split_whitespace().nth(1).and_then(|number| number.parse().ok()).expect("kilobytes")
 }
 
-fn print_table((other, theirs): (&str, &Figures), ottla: &Figures, rounds: u64, records: u64) {
+fn print_table(others: &[(&str, Figures)], ottla: &Figures, rounds: u64, records: u64) {
     println!(
         "\n{records} records of {RECORD_BYTES} bytes, {PARTITIONS} partitions, acks=all; the median of {rounds} rounds\n"
     );
-    println!("| | {other} | Ottla | ratio |\n|---|---:|---:|---:|");
+    let names: String = others.iter().map(|(name, _)| format!(" {name} | Ottla / it |")).collect();
+    println!("| | Ottla |{names}\n|---|---:|{}", "---:|---:|".repeat(others.len()));
     let row = |what: &str, field: fn(&Figures) -> f64, digits: usize| {
-        let (one, other) = (field(theirs), field(ottla));
-        println!("| {what} | {one:.digits$} | {other:.digits$} | {:.2} |", other / one);
+        let ours = field(ottla);
+        let cells =
+            |(_, it): &(&str, Figures)| format!(" {:.digits$} | {:.2} |", field(it), ours / field(it));
+        println!("| {what} | {ours:.digits$} |{}", others.iter().map(cells).collect::<String>());
     };
     row("produced, records/s", |it| it.produced_per_second, 0);
     row("produce latency p99, ms", |it| it.produce_p99_ms, 0);

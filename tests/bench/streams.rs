@@ -8,7 +8,7 @@ use ottla_core::record::{BatchBuilder, BatchOptions, Compressors};
 use ottla_core::rng::Rng;
 use ottla_tests::load::Client;
 use ottla_tests::peer::configured::Folder;
-use ottla_tests::peer::{Kind, Peer, binary};
+use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::program::{class_path, command, run};
 
 use crate::{PARTITIONS, compared, cpu, memory_kb};
@@ -108,7 +108,7 @@ fn fill(peer: &Peer, topic: &str, count: u64, mut record: impl FnMut(u64) -> (u6
 fn application(kind: Kind, classes: &Folder) -> Command {
     let jars = format!("{}:{}", classes.path(""), class_path());
     match kind {
-        Kind::Ottla => Command::new(binary().with_file_name("examples").join("streams_bench")),
+        Kind::Ottla => Command::new(crate::example("streams_bench")),
         Kind::Kafka => command(&[
             "java",
             "-Xmx1g",

@@ -14,7 +14,7 @@ const UNLINTED: &str = "tests/lint/unlinted.txt";
 /// there is a file for it.
 pub fn phase(given: &Given) -> Outcome {
     let listing = quiet(command("git ls-files -z --cached --others --exclude-standard".split(' ')))?;
-    let unlinted = fs::read_to_string(root().join(UNLINTED))?;
+    let unlinted = unlinted()?;
     let is_new = |file: &&str| root().join(file).is_file() && !unlinted.lines().any(|old| old == *file);
     let languages: [(&[&str], fn(&[&str], &Given) -> Outcome); 4] = [
         (&[".py"], python),
@@ -32,6 +32,11 @@ pub fn phase(given: &Given) -> Outcome {
         }
     }
     outcome
+}
+
+/// The older files, one on each line.
+pub fn unlinted() -> Outcome<String> {
+    Ok(fs::read_to_string(root().join(UNLINTED))?)
 }
 
 fn python(files: &[&str], given: &Given) -> Outcome {

@@ -36,8 +36,9 @@ cargo xtask <command>
   test --record         asks Apache Kafka again what the tests have recorded of it
   cluster N             runs N nodes on this machine, each a broker and a controller, until Ctrl-C; data in ./data-cluster
   bench [--rounds N] [--records N]
-                        throughput, CPU and memory beside Apache Kafka, as a table for docs/measured.md
-  bench --before BINARY the same beside an earlier build of Ottla
+                        throughput, CPU and memory beside Apache Kafka, as a table for docs/measured.md;
+                        every bench measures OTTLA_BIN if that is set, and else a release build
+  bench --before BINARY the same with a column for an earlier build of Ottla; --ottla-only leaves Kafka out
   bench --coordinators | --tls | --streams [--rounds N] [--records N] [--ottla-only | --kafka-only]
                         only transactions and a large group; both brokers with TLS; Streams in Java and in Rust
   bench --client [--rounds N] [--records N]
@@ -122,11 +123,14 @@ fn bench(arguments: &[&str]) -> Outcome {
     let examples = [("--client", "client"), ("--latency", "paced"), ("--streams", "streams")];
     let examples = examples.iter().filter(|(option, _)| arguments.contains(option));
     let examples: String = examples.map(|(_, name)| format!(" --example {name}_bench")).collect();
-    let build = format!("cargo build --release --package ottla-server --bin ottla{examples}");
-    run(command(build.split(' ')), BENCH_MAX)?;
+    let binary = parts::optimised()?;
+    if !examples.is_empty() {
+        let build = format!("cargo build --release --package ottla-server{examples}");
+        run(command(build.split(' ')), BENCH_MAX)?;
+    }
     run(command(format!("cargo build {} --example bench", phases::WHOLE).split(' ')), BENCH_MAX)?;
     let mut bench = command([repository::target().join("debug/examples/bench")]);
-    bench.args(arguments).env("OTTLA_BIN", repository::target().join("release/ottla"));
+    bench.args(arguments).env("OTTLA_BIN", binary);
     run(bench, BENCH_MAX)
 }
 

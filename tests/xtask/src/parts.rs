@@ -57,7 +57,7 @@ const fn phase(name: &'static str, budget_s: u64, about: &'static str, run: fn(&
     Phase { name, budget_s, about, advice, run }
 }
 
-/// `cargo xtask bench --PART …`, if the arguments name a part. `OTTLA_BIN` spares the build.
+/// `cargo xtask bench --PART …`, if the arguments name a part.
 pub fn bench(arguments: &[&str]) -> Option<Outcome> {
     let (part, rest) = arguments.split_first()?;
     let benches: &[fn(&Path, &[&str]) -> Outcome] = match *part {
@@ -72,7 +72,8 @@ pub fn bench(arguments: &[&str]) -> Option<Outcome> {
     Some(optimised().and_then(|binary| benches.iter().try_for_each(|bench| bench(&binary, rest))))
 }
 
-fn optimised() -> Outcome<PathBuf> {
+/// The binary to measure. `OTTLA_BIN` spares the build.
+pub fn optimised() -> Outcome<PathBuf> {
     const BUILD_MAX: Duration = Duration::from_secs(60 * 60);
     if let Some(binary) = std::env::var_os("OTTLA_BIN") {
         return Ok(binary.into());

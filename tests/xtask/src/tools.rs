@@ -249,7 +249,7 @@ pub fn old_clients() -> Outcome {
     compiled(
         "tests/clients/old/kafka_crate.rs",
         ("Cargo.toml", manifest),
-        "cargo build --quiet --target-dir .",
+        &["cargo build --quiet --target-dir ."],
     )?;
     java_11()?;
     kafka_3()
@@ -262,18 +262,23 @@ pub fn franz_go(program: &str) -> Outcome {
 pub fn in_go(path: &str, libraries: &[&str]) -> Outcome {
     debian(&[("go", "golang-go")])?;
     let module = format!("module client\ngo 1.19\nrequire (\n{}\n)\n", libraries.join("\n"));
-    compiled(path, ("go.mod", &module), "go build -mod=mod -buildvcs=false -o debug/client")
+    let mut steps = vec!["go build -mod=mod -buildvcs=false -o debug/client"];
+    // Here, and not with the other linters, because it needs the libraries.
+    steps.extend((!crate::lint::unlinted()?.lines().any(|old| old == path)).then_some("go vet -mod=mod"));
+    compiled(path, ("go.mod", &module), &steps)
 }
 
 /// Builds a program of one file in a folder of its name.
-fn compiled(path: &str, (file, manifest): (&str, &str), build: &str) -> Outcome {
+fn compiled(path: &str, (file, manifest): (&str, &str), steps: &[&str]) -> Outcome {
     let (text, source) = (fs::read_to_string(root().join(path))?, path.rsplit('/').next().unwrap_or(path));
     installed(source, &format!("{manifest}{text}"), |place| {
         fs::write(place.join(source), &text)?;
         fs::write(place.join(file), manifest)?;
-        let mut build = command(build.split(' '));
-        build.current_dir(place);
-        run(build, INSTALL_MAX)
+        steps.iter().try_for_each(|step| {
+            let mut step = command(step.split(' '));
+            step.current_dir(place);
+            run(step, INSTALL_MAX)
+        })
     })
 }
 
