@@ -12,9 +12,13 @@ use crate::{RECORD_BYTES, cpu};
 pub const OPTION: &str = "--receive-and-write";
 /// As much as a batch of the measured producer.
 const PIECE: usize = 64 << 10;
+/// A virtual machine gives freed memory back to its host after a while, and using it again costs
+/// more than the write itself. The brokers pay that, so this must not inherit their pages.
+const SETTLE: Duration = Duration::from_secs(15);
 
 /// CPU-seconds per GB of such a process that is sent as much as `records` records.
 pub fn cpu_per_gb(records: u64) -> f64 {
+    std::thread::sleep(SETTLE);
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = listener.local_addr().expect("bound").port();
     let program = std::env::current_exe().expect("this program");

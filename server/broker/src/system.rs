@@ -32,6 +32,7 @@ mod tests {
                     let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
                     let mut file = tempfile::tempfile().unwrap();
                     file.write_all(b"0123456789").unwrap();
+                    begin_writing(file.as_fd(), 0..10);
                     stop_pacing(socket.as_fd());
                     assert!(is_cached(file.as_fd(), 3));
                     let pieces = [IoSlice::new(b"a"), IoSlice::new(b"bc")];

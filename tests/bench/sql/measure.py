@@ -19,6 +19,7 @@ from pathlib import Path
 LOOKS_MAX = 20
 COUNT = "SELECT city, COUNT(*) AS n FROM {} GROUP BY city ORDER BY city"
 DUCKDB = f"""import duckdb
+duckdb.execute("SET enable_progress_bar = false")
 source = "read_json('/dev/stdin', format='newline_delimited', columns={{city: 'VARCHAR'}})"
 for city, n in duckdb.execute("{COUNT}".format(source)).fetchall():
     print(f"{{city}},{{n}}")"""

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -54,6 +55,8 @@ impl Readers {
 pub(super) struct Inode {
     /// Bytes; valid once `open` has been there.
     len: AtomicU64,
+    /// Held while `len` and the file's own length may differ.
+    resizing: Mutex<()>,
 }
 
 /// An open descriptor. The cache holds at most one for each file, others only during a call.
@@ -124,7 +127,10 @@ impl State {
 impl Open {
     /// Takes a descriptor on `inode` into use.
     pub(super) fn new(file: std::fs::File, inode: Arc<Inode>) -> io::Result<Self> {
-        inode.len.store(file.metadata()?.len(), Ordering::Release);
+        // Whoever is resizing through an older descriptor knows the length, and will store it.
+        if let Ok(_resizing) = inode.resizing.try_lock() {
+            inode.len.store(file.metadata()?.len(), Ordering::Release);
+        }
         Ok(Self { file, inode })
     }
 
@@ -141,21 +147,28 @@ impl Open {
         self.inode.len.load(Ordering::Acquire)
     }
 
-    /// Writes all parts behind the end; what was written of a failed append is cut off again.
-    pub(super) fn append(&self, parts: &[IoSlice<'_>]) -> io::Result<()> {
+    fn resizing(&self) -> MutexGuard<'_, ()> {
+        self.inode.resizing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Writes all parts behind the end, and says where they are. What was written of a failed
+    /// append is cut off again.
+    pub(super) fn append(&self, parts: &[IoSlice<'_>]) -> io::Result<Range<u64>> {
+        let _resizing = self.resizing();
         let begin = self.len();
         let total: usize = parts.iter().map(|part| part.len()).sum();
         let mut written = 0;
         while written < total {
             match self.write_from(parts, written, begin) {
-                Ok(0) => return self.cut_back(begin, io::ErrorKind::WriteZero.into()),
+                Ok(0) => return Err(self.cut_back(begin, io::ErrorKind::WriteZero.into())),
                 Ok(bytes) => written += bytes,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return self.cut_back(begin, error),
+                Err(error) => return Err(self.cut_back(begin, error)),
             }
         }
-        self.inode.len.store(begin + total as u64, Ordering::Release);
-        Ok(())
+        let end = begin + total as u64;
+        self.inode.len.store(end, Ordering::Release);
+        Ok(begin..end)
     }
 
     /// One write of the rest of `parts` after `written` bytes. The parts start at position `begin`.
@@ -178,11 +191,11 @@ impl Open {
 
     /// Removes a partial append, and returns why it was partial. Should even that fail, the next
     /// append overwrites it.
-    fn cut_back(&self, len: u64, cause: io::Error) -> io::Result<()> {
+    fn cut_back(&self, len: u64, cause: io::Error) -> io::Error {
         if let Err(error) = self.file.set_len(len) {
             tracing::error!(target: "kafka.log", %error, %cause, len, "a partial append could not be cut back");
         }
-        Err(cause)
+        cause
     }
 
     /// Reads until `into` is full or the file ends.
@@ -200,6 +213,7 @@ impl Open {
     }
 
     pub(super) fn set_len(&self, len: u64) -> io::Result<()> {
+        let _resizing = self.resizing();
         self.file.set_len(len)?;
         self.inode.len.store(len, Ordering::Release);
         Ok(())

@@ -14,6 +14,7 @@ mod slice;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod writeback;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -31,6 +32,7 @@ use open_files::OpenFiles;
 use ottla_log::store::{Entry, LogStore, StoreError, Volume};
 pub(crate) use shortage::DescriptorShares;
 pub use slice::Slice;
+use writeback::Writeback;
 
 /// Descriptors kept open when the limit of the process is not known to be smaller.
 pub const OPEN_FILES_MAX: usize = 4_096;
@@ -51,6 +53,7 @@ struct Shared {
     /// Every logical file that is still referenced, by its current path.
     files: Mutex<BTreeMap<String, Weak<Inner>>>,
     open: OpenFiles,
+    writeback: Writeback,
 }
 
 /// What a driver needs of a store beyond what machines may do: to make durable, off their path.
@@ -83,7 +86,8 @@ impl FileStore {
     }
 
     fn with(open: OpenFiles) -> Self {
-        Self { shared: Arc::new(Shared { files: Mutex::default(), open }), appending: Duration::ZERO }
+        let shared = Shared { files: Mutex::default(), open, writeback: Writeback::default() };
+        Self { shared: Arc::new(shared), appending: Duration::ZERO }
     }
 
     fn files(&self) -> MutexGuard<'_, BTreeMap<String, Weak<Inner>>> {
@@ -134,7 +138,7 @@ impl FileStore {
         &self,
         verb: &str,
         file: &File,
-        mut operation: impl FnMut(&Open) -> io::Result<T>,
+        mut operation: impl FnMut(&Arc<Open>) -> io::Result<T>,
     ) -> Result<T, StoreError> {
         let open = self.shared.open.get(&file.0)?;
         let performed = self.shared.open.waiting(|| operation(&open));
@@ -221,7 +225,9 @@ impl LogStore for FileStore {
 
     fn append(&mut self, file: &File, parts: &[IoSlice<'_>]) -> Result<(), StoreError> {
         let began = Instant::now();
-        let appended = self.perform_on("append to", file, |open| open.append(parts));
+        let append =
+            |open: &Arc<Open>| open.append(parts).map(|bytes| self.shared.writeback.appended(open, bytes));
+        let appended = self.perform_on("append to", file, append);
         self.appending += began.elapsed();
         appended
     }
@@ -259,16 +265,18 @@ impl LogStore for FileStore {
     fn remove(&mut self, path: &str) -> Result<(), StoreError> {
         let path = normal(path);
         self.keep_for_slices(&path);
-        self.perform("remove", &path, || match fs::symlink_metadata(&path)?.is_dir() {
-            true => fs::remove_dir_all(&path),
-            false => fs::remove_file(&path),
-        })?;
-        let mut files = self.files();
-        for (path, file) in Self::under(&files, &path) {
-            files.remove(&path);
-            file.removed();
-        }
-        Ok(())
+        self.shared.writeback.removing(&path, || {
+            self.perform("remove", &path, || match fs::symlink_metadata(&path)?.is_dir() {
+                true => fs::remove_dir_all(&path),
+                false => fs::remove_file(&path),
+            })?;
+            let mut files = self.files();
+            for (path, file) in Self::under(&files, &path) {
+                files.remove(&path);
+                file.removed();
+            }
+            Ok(())
+        })
     }
 }
 

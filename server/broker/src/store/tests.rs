@@ -148,6 +148,21 @@ fn a_full_disk_cuts_the_append_back() {
 }
 
 #[test]
+fn a_long_file_is_whole_and_its_descriptors_go_after_its_removal() {
+    let (mut store, directory, path) = store();
+    let file = store.create(&path).expect("created");
+    let piece = |number: u8| vec![number; 1_000_003];
+    for number in 0..10 {
+        store.append(&file, &[IoSlice::new(&piece(number))]).expect("appended");
+    }
+    assert!(fs::read(&path).expect("read") == (0..10).map(piece).collect::<Vec<_>>().concat());
+    store.remove(&path).expect("removed");
+    assert_eq!(store.list(&directory.path().display().to_string()), Ok(Vec::new()));
+    let mut looks = (0..6_000).inspect(|_| std::thread::sleep(std::time::Duration::from_millis(10)));
+    assert!(looks.any(|_| descriptors_in(&directory) == 0));
+}
+
+#[test]
 fn errors_name_the_path() {
     let (mut store, directory, _) = store();
     let path = directory.path().display().to_string();

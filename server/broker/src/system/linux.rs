@@ -3,7 +3,8 @@
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, IoSlice, IoSliceMut};
-use std::os::fd::BorrowedFd;
+use std::ops::Range;
+use std::os::fd::{AsRawFd as _, BorrowedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
@@ -31,6 +32,15 @@ pub fn send_file(
 pub fn is_cached(file: BorrowedFd<'_>, position: u64) -> bool {
     let read = rustix::io::preadv2(file, &mut [IoSliceMut::new(&mut [0])], position, ReadWriteFlags::NOWAIT);
     read != Err(Errno::AGAIN)
+}
+
+/// Has a part of a file written to the device, and does not wait. A later sync still hears of a
+/// write that fails.
+#[allow(unsafe_code)]
+pub(crate) fn begin_writing(file: BorrowedFd<'_>, part: Range<u64>) {
+    let (start, bytes) = (part.start.cast_signed(), (part.end - part.start).cast_signed());
+    // SAFETY: it takes an open descriptor and numbers.
+    unsafe { libc::sync_file_range(file.as_raw_fd(), start, bytes, libc::SYNC_FILE_RANGE_WRITE) };
 }
 
 /// Chooses a congestion control that sends packets without timers between them.

@@ -3,6 +3,7 @@
 use std::env;
 use std::fs::{self, File};
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::process::{self, Command};
@@ -29,6 +30,8 @@ pub fn send_file(
 pub fn is_cached(_file: BorrowedFd<'_>, _position: u64) -> bool {
     true
 }
+
+pub(crate) fn begin_writing(_file: BorrowedFd<'_>, _part: Range<u64>) {}
 
 pub fn stop_pacing(_socket: BorrowedFd<'_>) {}
 

@@ -1,0 +1,82 @@
+//! Keeps the disk out of the way of appends.
+//!
+//! Left alone, the system gathers gigabytes and writes them at once. It allocates their blocks
+//! meanwhile, behind all that IO, and an append to the same file waits for it. So a thread has a
+//! growing file written step by step. That promises nothing: a failure is left for the next sync.
+//! The same thread frees removed segments.
+
+use std::fs;
+use std::ops::Range;
+use std::os::fd::AsFd as _;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, OnceLock, Weak};
+use std::thread::Builder;
+
+use super::file::Open;
+use crate::system;
+
+/// A file is written whenever its length passes a multiple of this.
+const STEP_BYTES: u64 = 1 << 20;
+/// A shorter file is freed sooner than the thread is woken.
+const LONG_FILE_BYTES: u64 = 1 << 20;
+/// On a volume with less room a removed file is freed at once: the next write may need its blocks.
+const ROOM_BYTES_MIN: u64 = 1 << 30;
+/// Jobs that wait for the thread. Some hold a descriptor.
+const JOBS_MAX: usize = 32;
+
+/// The way to the thread, which starts with the first job and ends with the store.
+#[derive(Debug, Default)]
+pub(super) struct Writeback(OnceLock<SyncSender<Job>>);
+
+enum Job {
+    Write(Weak<Open>, Range<u64>),
+    /// A removed file's pages and blocks are freed with its last descriptor.
+    Close(fs::File),
+}
+
+impl Writeback {
+    /// Writes whole steps only: a page that is being written may hold up an append to it.
+    pub(super) fn appended(&self, open: &Arc<Open>, bytes: Range<u64>) {
+        let [start, end] = [bytes.start, bytes.end].map(|position| position - position % STEP_BYTES);
+        if start < end {
+            self.add(Job::Write(Arc::downgrade(open), start..end));
+        }
+    }
+
+    /// Runs `remove`, which then only takes the name of a long file away.
+    pub(super) fn removing<T>(&self, path: &str, remove: impl FnOnce() -> T) -> T {
+        let is_long = fs::symlink_metadata(path).is_ok_and(|it| it.is_file() && it.len() >= LONG_FILE_BYTES);
+        let kept = is_long.then(|| fs::File::open(path).ok()).flatten().filter(has_room);
+        let removed = remove();
+        if let Some(file) = kept {
+            self.add(Job::Close(file));
+        }
+        removed
+    }
+
+    /// Never waits. If the thread is behind or missing, the system writes in its own time, and a
+    /// descriptor is closed here.
+    fn add(&self, job: Job) {
+        let start = || {
+            let (jobs, received) = sync_channel(JOBS_MAX);
+            _ = Builder::new().name("ottla-writeback".into()).spawn(|| received.into_iter().for_each(work));
+            jobs
+        };
+        _ = self.0.get_or_init(start).try_send(job);
+    }
+}
+
+fn work(job: Job) {
+    match job {
+        Job::Write(open, bytes) => {
+            if let Some(open) = open.upgrade() {
+                system::begin_writing(open.file().as_fd(), bytes);
+            }
+        }
+        Job::Close(file) => drop(file),
+    }
+}
+
+fn has_room(file: &fs::File) -> bool {
+    rustix::fs::fstatvfs(file).is_ok_and(|it| it.f_bavail.saturating_mul(it.f_frsize) >= ROOM_BYTES_MIN)
+}
