@@ -131,9 +131,9 @@ impl<Note> ByteMap<Note> {
             self.used_bytes -= entry.size();
         } else {
             self.len += 1;
-            if let Some(order) = self.order.get_mut() {
-                order.insert(Bytes::copy_from_slice(key), bucket.slot);
-            }
+        }
+        if let Some(order) = self.order.get_mut().filter(|_| old.is_none() || !entry.has_value) {
+            order.insert(Bytes::copy_from_slice(key), bucket.slot);
         }
         entry.set_value(value, bytes);
         bucket.hint = entry.start as u32;
@@ -154,6 +154,13 @@ impl<Note> ByteMap<Note> {
             order.remove(entry.key(&self.bytes));
         }
         Some(note)
+    }
+
+    /// Lets ranges pass over a key without a value, until it is inserted again.
+    pub fn hide_from_ranges(&mut self, key: &[u8]) {
+        if let Some(order) = self.order.get_mut() {
+            order.remove(key);
+        }
     }
 
     /// The entries that stay get new slots.

@@ -69,6 +69,11 @@ impl Cache {
         self.next_number = self.next_number.saturating_add(1);
     }
 
+    /// For a deletion that covers nothing in the layers below.
+    pub fn hide_from_ranges(&mut self, key: &[u8]) {
+        self.entries.hide_from_ranges(key);
+    }
+
     fn input(&mut self, RecordMetadata { topic, partition, .. }: &RecordMetadata) -> u32 {
         let known = self.inputs.iter().position(|it| it.1 == *partition && it.0 == *topic);
         known.unwrap_or_else(|| {

@@ -147,6 +147,15 @@ impl Store {
     }
 
     pub fn range(&self, range: KeyRange, depth: Depth) -> Entries<'_, Bytes, Stamped> {
+        self.range_over(Some(&*self.backend), range, depth)
+    }
+
+    fn range_over<'a>(
+        &'a self,
+        backend: Option<&'a dyn Backend>,
+        range: KeyRange,
+        depth: Depth,
+    ) -> Entries<'a, Bytes, Stamped> {
         let is_empty = match &range {
             (Included(from), Included(to)) => from > to,
             (Included(from) | Excluded(from), Included(to) | Excluded(to)) => from >= to,
@@ -155,7 +164,8 @@ impl Store {
         if is_empty {
             return Box::new(std::iter::empty());
         }
-        let mut entries = self.backend.range(range.clone());
+        let mut entries =
+            backend.map_or_else(|| Box::new(std::iter::empty()) as _, |it| it.range(range.clone()));
         if depth >= Depth::Pending {
             entries = overlay(entries, self.pending.range(range.clone()));
         }
@@ -181,7 +191,9 @@ impl Store {
         let newest = layout.segment(self.checkpoint.observed_time);
         let cached = self.cached_segments.range(first..=last).copied().filter(|segment| *segment > newest);
         let segments = (first..=last.min(newest)).chain(cached);
-        let entries = segments.flat_map(|segment| self.range(Layout::range(segment, key, from, to), depth));
+        let backend = (depth == Depth::Committed || from <= self.kept_after).then_some(&*self.backend);
+        let entries =
+            segments.flat_map(|it| self.range_over(backend, Layout::range(it, key, from, to), depth));
         let is_outside = |key: &[u8]| layout.time(key).is_some_and(|time| time < from || time > to);
         entries.filter(|entry| !entry.as_ref().is_ok_and(|(key, _)| is_outside(key))).collect()
     }
@@ -221,8 +233,13 @@ impl Store {
         value: Option<Stamped<&[u8]>>,
         context: Cached<&Headers, &RecordMetadata>,
     ) {
-        self.cached_segments.extend(self.layout.time(key).map(|time| self.layout.segment(time)));
+        let time = self.layout.time(key);
+        self.cached_segments.extend(time.map(|time| self.layout.segment(time)));
         self.cache.insert(key, value.map(|value| value.0), context);
+        // Each record of a session deletes its last key, which mostly has never left the cache.
+        if value.is_none() && time > Some(self.kept_after) && self.pending.get(key).is_none() {
+            self.cache.hide_from_ranges(key);
+        }
     }
 
     /// The cached keys, in the order of their last writes.
@@ -430,6 +447,33 @@ mod tests {
         let again = Store::open(Layout::KeyValue, backend)?;
         assert_eq!(keys(&again, Depth::Cache), ["a", "c"]);
         assert_eq!(again.checkpoint.offsets[&3], 2);
+        Ok(())
+    }
+
+    #[test]
+    fn ranges_of_windows_agree_with_a_map_through_deletions_flushes_and_commits() -> Result {
+        let layout = Layout::Window { retention_ms: 1_000_000, has_duplicates: false };
+        let mut store = Store::open(layout, Arc::new(Memory::default()))?;
+        let (mut rng, mut starts, mut key) =
+            (ottla_base::rng::Rng::from_seed(1), BTreeSet::new(), Vec::new());
+        for step in 0..3_000 {
+            let [start, from] = [(); 2].map(|()| step / 10 + rng.below(6) as i64);
+            let value = VALUE.filter(|_| rng.below(2) == 0);
+            store.key_for(&Windowed { key: 7_i32, start, end: start }, &mut key)?;
+            store.cache(&key, value, Cached { timestamp: 0, headers: &Vec::new(), metadata: None });
+            _ = if value.is_some() { starts.insert(start) } else { starts.remove(&start) };
+            if rng.below(20) == 0 {
+                for slot in store.cached_slots() {
+                    let (key, value, _) = store.evict(slot, &mut key).expect("it is cached");
+                    store.put(key, value);
+                }
+                if rng.below(2) == 0 {
+                    store.commit()?;
+                }
+            }
+            let found = store.windows(Some(&7_i32.to_be_bytes()), from, i64::MAX, Depth::Cache)?;
+            assert!(found.iter().filter_map(|(key, _)| layout.time(key)).eq(starts.range(from..).copied()));
+        }
         Ok(())
     }
 
