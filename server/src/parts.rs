@@ -84,6 +84,10 @@ pub(crate) fn run(command: &Command, arguments: &[String]) -> ExitCode {
     if std::env::var_os(IS_CHILD).is_some() {
         std::thread::spawn(end_with_parent);
     }
+    if command.name == LAKE.command {
+        // Its writers move between threads, and each would keep the buffers of a commit.
+        ottla_broker::memory::keep_few_heaps();
+    }
     let ended = ottla_http::logging::start().and_then(|()| (command.run)(arguments));
     ended.map_or_else(|sentence| refuse(&sentence), |()| ExitCode::SUCCESS)
 }
