@@ -154,7 +154,9 @@ fn measure(side: Side, rows: i64, broker: &Peer, server: &Postgres) -> [(f64, u6
     worker::create(&worker, &copy, settings);
     let copied =
         || server.sql_in(&copy, "SELECT coalesce(max(id), 0) FROM orders").parse().expect("a number");
-    [snapshot, changes, (rate(rows, copied), peak_megabytes(&worker))]
+    let measured = [snapshot, changes, (rate(rows, copied), peak_megabytes(&worker))];
+    println!("{side:?}: {measured:.0?}");
+    measured
 }
 
 /// With the options of Kafka's own script.

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::phase::Given;
-use crate::phases::{live_tests, suites};
+use crate::phases::{WHOLE, live_tests, suites};
+use crate::repository::target;
 use crate::shell::{Outcome, command, run};
 use crate::tools;
 
@@ -27,7 +28,8 @@ pub fn bench(binary: &Path, arguments: &[&str]) -> Outcome {
     databases()?;
     debezium()?;
     tools::jars("debezium-jdbc-3.2.0", "tests/peers/debezium-jdbc.xml")?;
-    let mut bench = command("cargo run --package ottla-connectors --example connectors_bench --".split(' '));
+    run(command(format!("cargo build {WHOLE} --example connectors_bench").split(' ')), BENCH_MAX)?;
+    let mut bench = command([target().join("debug/examples/connectors_bench")]);
     bench.args(arguments).env("OTTLA_BIN", binary);
     run(bench, BENCH_MAX)
 }
