@@ -279,7 +279,7 @@ mod tests {
             ("partition.by=bucket(4, id)", ":1: partition.by: it is none, or hour"),
             ("topics=a,(b", ":1: topics: (b is no name and no pattern"),
             ("snapshot.retention.ms=-1", ":1: snapshot.retention.ms: it is at least"),
-            ("advertised.url=http://a'b", ":1: advertised.url: the address is"),
+            ("advertised.url=http://a'b", ":1: advertised.url: the address cannot hold `'`"),
         ];
         for (lines, expected) in faults {
             let sentence = read(lines).unwrap_err();
