@@ -55,6 +55,8 @@ struct Entry<Note> {
     key_len: u32,
     value_len: u32,
     has_value: bool,
+    /// It was taken out of the order.
+    is_hidden: bool,
     /// `None` once the entry is removed.
     note: Option<Note>,
 }
@@ -122,7 +124,14 @@ impl<Note> ByteMap<Note> {
         let bucket = found.or_insert(Bucket { hash, slot: next, hint: 0 }).into_mut();
         if bucket.slot == next {
             let (start, key_len) = (bytes.len(), key.len() as u32);
-            entries.push(Entry { start, key_len, value_len: 0, has_value: false, note: None });
+            entries.push(Entry {
+                start,
+                key_len,
+                value_len: 0,
+                has_value: false,
+                is_hidden: false,
+                note: None,
+            });
             bytes.extend_from_slice(key);
         }
         let entry = &mut entries[bucket.slot.0 as usize];
@@ -132,7 +141,8 @@ impl<Note> ByteMap<Note> {
         } else {
             self.len += 1;
         }
-        if let Some(order) = self.order.get_mut().filter(|_| old.is_none() || !entry.has_value) {
+        let is_unlisted = std::mem::take(&mut entry.is_hidden) || old.is_none();
+        if let Some(order) = self.order.get_mut().filter(|_| is_unlisted) {
             order.insert(Bytes::copy_from_slice(key), bucket.slot);
         }
         entry.set_value(value, bytes);
@@ -156,10 +166,10 @@ impl<Note> ByteMap<Note> {
         Some(note)
     }
 
-    /// Lets ranges pass over a key without a value, until it is inserted again.
+    /// Lets ranges pass over a key, until it is inserted again.
     pub fn hide_from_ranges(&mut self, key: &[u8]) {
-        if let Some(order) = self.order.get_mut() {
-            order.remove(key);
+        if let Some(slot) = self.order.get_mut().and_then(|order| order.remove(key)) {
+            self.entries[slot.0 as usize].is_hidden = true;
         }
     }
 
