@@ -32,7 +32,7 @@ function walk() {
         const [style, edge] = [getComputedStyle(around), around.getBoundingClientRect()];
         if (style.overflow === "visible" && around.tagName !== "svg") continue;
         for (const [axis, from, to] of [["x", edge.left, edge.right], ["y", edge.top, edge.bottom]]) {
-          const isMeant = style.overflow.includes("auto") || style.textOverflow === "ellipsis";
+          const isMeant = style.overflow.includes("auto") || style.textOverflow === "ellipsis" || style.webkitLineClamp !== "none";
           if (!isMeant && (box[axis][0] < from - 1 || box[axis][1] > to + 1)) faults.add(`cut off: ${text}`);
           box[axis] = [Math.max(box[axis][0], from), Math.min(box[axis][1], to)];
         }
@@ -134,7 +134,7 @@ const SCENES = {
     await page.locator(".arrow").first().waitFor({ state: "attached" });
     await look(page, "space-time");
     await page.locator(".play").click();
-    await page.locator(".panes button").nth(4).click();
+    await page.locator(".panes button").last().click();
     await page.locator(".frames .choices-of button").filter({ hasText: "×" }).first().click();
     await page.locator(".fields button").first().waitFor();
     await look(page, "wire");
@@ -185,7 +185,7 @@ const SCENES = {
     await type(page, "docker kill kafka-1");
     await page.locator(".predict").waitFor();
     assert.match(await page.locator(".predict h2").textContent(), /broker\u00a04/);
-    await marked(page, "broker 추가");
+    await marked(page, "broker 합류");
     assert.deepEqual(await texts(page, ".cell:has(.ring) .letter"), ["paid"], "the record that broker 4 lacks");
     await look(page, "question");
     await page.keyboard.press("2");

@@ -15,7 +15,8 @@ const ELSEWHERE = [
   [/zookeeper-server-start\.sh/, "There is no ZooKeeper to start or stop"],
   [/kafka-server-start\.sh/, "broker 1 is running"],
   [/^(pip|python) /, "이 탭에는 Python이 없습니다"],
-  [/^(scalac?|connect-\w+\.sh) /, "command not found"],
+  [/^scalac? /, "command not found"],
+  [/^connect-distributed\.sh /, "Kafka Connect started"],
   [/^exec 3<>/, "syntax error"],
 ];
 
@@ -23,7 +24,10 @@ const TERMINALS_MAX = 4;
 
 /** Notes with their commands: line, terminal, text, and what happens then. */
 function notes() {
-  const source = readFileSync(join(ROOT, "tests/tests/notes/commands.rs"), "utf8");
+  const source = readFileSync(join(ROOT, "tests/tests/notes/commands.rs"), "utf8")
+    // A tab has the tools already.
+    .replace("ottla install-tools . && ", "")
+    .replace(/r#"(.*)"#/g, (_, raw) => JSON.stringify(raw));
   const text = String.raw`"((?:[^"\\]|\\.)*)"`;
   const command = new RegExp(String.raw`\bat\(\s*(\d+),\s*${text},\s*${text},\s*(\w+)(?:\(\s*${text}(?:,\s*${text})?,?\s*\))?`, "g");
   return source.split("pub const ").slice(1).map((note) => ({
@@ -38,6 +42,7 @@ const unescaped = (text) => JSON.parse(`"${text}"`);
 
 async function play(browser, url, note) {
   const { page, complaints } = await open(browser, url, { lang: "ko", viewport: { width: 1440, height: 900 } });
+  await page.locator(".app:not(.awaited)").waitFor();
   const names = [];
   /** Terminals whose program is not here. */
   const silent = new Set();
