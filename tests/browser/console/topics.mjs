@@ -247,7 +247,8 @@ export const gate = {
 
     await visitor.press("Delete topic");
     assert.ok(await visitor.control("Delete").isDisabled());
-    await visitor.typeWhileBusy("made.here\n");
+    await visitor.page.keyboard.type("made.here");
+    await visitor.press("Delete");
     await visitor.row("clicks").waitFor();
     await visitor.row("made.here").waitFor({ state: "detached" });
     await until("the deletion", async () => !(await cluster.tool("kafka-topics --list")).includes("made.here"));

@@ -158,21 +158,6 @@ export class Visitor {
     await this.page.keyboard.press("Enter");
   }
 
-  /**
-   * Types into a page that is behind with drawing: Yew pauses after 16 ms of work, by a timer.
-   * @param {string} text
-   */
-  async typeWhileBusy(text) {
-    await this.page.evaluate(() => {
-      const [now, later] = [Date.now, setTimeout];
-      let spent = 0;
-      Date.now = () => now() + (spent += 16);
-      Object.assign(window, { setTimeout: (/** @type {() => void} */ run, ms = 0) => later(run, Math.max(ms, 500)) });
-      addEventListener("keyup", ({ key }) => key === "Enter" && (Object.assign(window, { setTimeout: later }), (Date.now = now)));
-    });
-    await this.page.keyboard.type(text);
-  }
-
   /** The last command that the page shows. @returns {Promise<string>} */
   command() {
     return this.page.locator(".command pre").last().textContent();
