@@ -55,7 +55,7 @@ struct Entry<Note> {
     key_len: u32,
     value_len: u32,
     has_value: bool,
-    /// It was taken out of the order.
+    /// `hide_from_ranges` has taken the key out of `order`.
     is_hidden: bool,
     /// `None` once the entry is removed.
     note: Option<Note>,

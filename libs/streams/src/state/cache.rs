@@ -69,7 +69,7 @@ impl Cache {
         self.next_number = self.next_number.saturating_add(1);
     }
 
-    /// For a deletion that covers nothing in the layers below.
+    /// Lets ranges skip a deletion whose key is neither pending nor in the backend.
     pub fn hide_from_ranges(&mut self, key: &[u8]) {
         self.entries.hide_from_ranges(key);
     }

@@ -127,7 +127,8 @@ impl State {
 impl Open {
     /// Takes a descriptor on `inode` into use.
     pub(super) fn new(file: std::fs::File, inode: Arc<Inode>) -> io::Result<Self> {
-        // Whoever is resizing through an older descriptor knows the length, and will store it.
+        // An append or a truncation may be running on a descriptor that the cache has dropped. It
+        // stores the new length itself, and a length read now could overwrite that with an old one.
         if let Ok(_resizing) = inode.resizing.try_lock() {
             inode.len.store(file.metadata()?.len(), Ordering::Release);
         }

@@ -160,7 +160,8 @@ struct FormProps {
 }
 
 /// A busy Yew lets keys in before it has drawn the previous ones. Enter would then find the button
-/// still disabled, or send the fields as they were. So it acts in an effect, which runs last.
+/// still disabled, or send the fields as they were. So Enter clicks the button from an effect.
+/// That does not cover every case: on a very busy page an Enter can still be lost.
 #[component]
 fn Form(FormProps { class, on_submit, children }: &FormProps) -> Html {
     let (node, enters) = (use_node_ref(), use_state(|| 0_u32));
