@@ -247,11 +247,23 @@ export const gate = {
 
     await visitor.press("Delete topic");
     assert.ok(await visitor.control("Delete").isDisabled());
-    await visitor.page.keyboard.type("made.here");
-    await visitor.press("Delete");
+    await visitor.page.keyboard.type("made.here\n");
     await visitor.row("clicks").waitFor();
     await visitor.row("made.here").waitFor({ state: "detached" });
     await until("the deletion", async () => !(await cluster.tool("kafka-topics --list")).includes("made.here"));
+  },
+
+  async "a busy page loses no key"(visitor, cluster) {
+    await visitor.openLoaded("topics");
+    await visitor.reach(visitor.control("Create topic"));
+    await visitor.keepBusy();
+    await visitor.page.keyboard.type("\ntyped.ahead\n");
+    await until("the topic", async () => /^typed.ahead$/m.test(await cluster.tool("kafka-topics --list")));
+    await visitor.openLoaded("topic", { name: "typed.ahead", tab: "settings" });
+    await visitor.reach(visitor.control("Delete topic"));
+    await visitor.keepBusy();
+    await visitor.page.keyboard.type("\ntyped.ahead\n");
+    await until("its deletion", async () => !(await cluster.tool("kafka-topics --list")).includes("typed.ahead"));
   },
 
   async "chosen records are sent again byte for byte"(visitor, cluster) {

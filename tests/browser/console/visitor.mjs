@@ -158,6 +158,16 @@ export class Visitor {
     await this.page.keyboard.press("Enter");
   }
 
+  /** From now on Yew pauses at every chance, and for long: its 16 ms are always over, and timers are late. */
+  async keepBusy() {
+    await this.page.evaluate(() => {
+      const [now, later] = [Date.now, setTimeout];
+      let spent = 0;
+      Date.now = () => now() + (spent += 16);
+      Object.assign(window, { setTimeout: (/** @type {() => void} */ run, ms = 0) => later(run, Math.max(ms, 100)) });
+    });
+  }
+
   /** The last command that the page shows. @returns {Promise<string>} */
   command() {
     return this.page.locator(".command pre").last().textContent();

@@ -2,7 +2,7 @@
 
 use wasm_bindgen::closure::Closure;
 
-use crate::browser::{address, document};
+use crate::browser::{address, document, input};
 use crate::model::server::Server;
 use crate::model::words::set_korean;
 use crate::prelude::*;
@@ -12,6 +12,7 @@ use crate::views::{PAGES, sections};
 pub fn start() {
     let Some(root) = document().get_element_by_id("console") else { return };
     root.set_text_content(None);
+    input::draw_at_once();
     yew::Renderer::<App>::with_root(root).render();
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod address;
 pub(crate) mod clock;
 pub(crate) mod files;
 pub(crate) mod http;
+pub(crate) mod input;
 pub(crate) mod kafka;
 mod links;
 pub(crate) mod records;

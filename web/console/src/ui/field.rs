@@ -143,7 +143,8 @@ pub(crate) fn checkbox(label: impl AsRef<str>, is_on: bool, on_change: Callback<
 
 /// Without a visible label, for a row of a table.
 pub(crate) fn bare_checkbox(label: Option<String>, is_on: bool, on_change: Callback<bool>) -> Html {
-    let onchange =
-        on_change.reform(|event: Event| event.target_unchecked_into::<HtmlInputElement>().checked());
-    html! { <input type="checkbox" aria-label={label} checked={is_on} {onchange}/> }
+    // `change` comes after the click has been drawn, which would put the old state back.
+    let onclick =
+        on_change.reform(|event: MouseEvent| event.target_unchecked_into::<HtmlInputElement>().checked());
+    html! { <input type="checkbox" aria-label={label} checked={is_on} {onclick}/> }
 }

@@ -1,7 +1,5 @@
 //! The shapes of a page: its title, sections, tabs, badges and buttons.
 
-use wasm_bindgen::JsCast as _;
-use web_sys::{HtmlElement, HtmlInputElement};
 use yew::prelude::*;
 use yew::virtual_dom::VTag;
 
@@ -149,37 +147,8 @@ fn styled_button(class: &'static str, label: &str, on_click: Callback<()>) -> Ht
 
 /// A form that the Enter key sends.
 pub(crate) fn form(class: &'static str, on_submit: Callback<()>, children: Vec<Html>) -> Html {
-    html! { <Form {class} {on_submit}>{ all(children) }</Form> }
-}
-
-#[derive(PartialEq, Properties)]
-struct FormProps {
-    class: &'static str,
-    on_submit: Callback<()>,
-    children: Html,
-}
-
-/// A busy Yew lets keys in before it has drawn the previous ones. Enter would then find the button
-/// still disabled, or send the fields as they were. So Enter clicks the button from an effect.
-/// That does not cover every case: on a very busy page an Enter can still be lost.
-#[component]
-fn Form(FormProps { class, on_submit, children }: &FormProps) -> Html {
-    let (node, enters) = (use_node_ref(), use_state(|| 0_u32));
-    let form = node.clone();
-    use_effect_with(*enters, move |enters| {
-        let form = form.cast::<HtmlElement>().filter(|_| *enters > 0);
-        let button = form.and_then(|form| form.query_selector("[type=submit]").ok()?);
-        button.iter().for_each(|button| button.unchecked_ref::<HtmlElement>().click());
-    });
-    let onkeydown = move |event: KeyboardEvent| {
-        let is_in_field = event.target_dyn_into::<HtmlInputElement>().is_some();
-        if is_in_field && event.key() == "Enter" && !event.is_composing() {
-            event.prevent_default();
-            enters.set(*enters + 1);
-        }
-    };
     let onsubmit = on_submit.reform(|event: SubmitEvent| event.prevent_default());
-    html! { <form ref={node} class={*class} {onsubmit} {onkeydown}>{ children.clone() }</form> }
+    html! { <form {class} {onsubmit}>{ all(children) }</form> }
 }
 
 /// The button that sends a [`form`].

@@ -302,7 +302,9 @@ impl App {
             let stays = view.terminals.iter().find(|terminal| terminal.running.is_none());
             let stays = stays.or(view.terminals.first()).map_or(0, |terminal| terminal.id);
             let others = view.terminals.iter().map(|terminal| terminal.id).filter(|id| *id != stays);
-            (self.put_away, self.active) = (others.collect(), stays);
+            // So does one that the visitor has opened while the engine was loading.
+            let others = others.filter(|id| Some(*id) != self.opening);
+            (self.put_away, self.active) = (others.collect(), self.opening.unwrap_or(stays));
         }
         let is_there = |id: u8| view.terminals.iter().any(|terminal| terminal.id == id);
         self.opening.take_if(|id| is_there(*id));
