@@ -5,7 +5,7 @@ use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -31,13 +31,17 @@ pub(super) struct State {
     pub(super) open: Option<Arc<Open>>,
     pub(super) inode: Arc<Inode>,
     pub(super) readers: Arc<Readers>,
+    /// Spans all slices since the last time that none was out.
+    sliced: Range<u64>,
 }
 
 /// What the slices of one inode share; its count of holders tells whether any are out.
 #[derive(Debug, Default)]
 pub(super) struct Readers {
-    /// Their descriptor, once the inode has lost its name.
+    /// Their descriptor, once the file has lost its name or their bytes.
     kept: OnceLock<(Arc<Open>, OwnedSemaphorePermit)>,
+    /// Held from the choice of a descriptor to the end of the read.
+    reading: RwLock<()>,
 }
 
 impl Readers {
@@ -45,8 +49,17 @@ impl Readers {
         self.kept.get_or_init(|| kept);
     }
 
-    pub(super) fn kept(&self) -> Option<Arc<Open>> {
-        self.kept.get().map(|(open, _)| Arc::clone(open))
+    pub(super) fn kept(&self) -> Option<&Arc<Open>> {
+        self.kept.get().map(|(open, _)| open)
+    }
+
+    pub(super) fn reading(&self) -> RwLockReadGuard<'_, ()> {
+        self.reading.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A read that has begun may be on the file's own descriptor.
+    pub(super) fn wait_for_reads(&self) {
+        drop(self.reading.write());
     }
 }
 
@@ -91,7 +104,8 @@ impl fmt::Debug for File {
 
 impl Inner {
     pub(super) fn new(path: String) -> Self {
-        let state = State { path: Some(path), open: None, inode: Arc::default(), readers: Arc::default() };
+        let (inode, readers) = Default::default();
+        let state = State { path: Some(path), open: None, inode, readers, sliced: 0..0 };
         Self { state: Mutex::new(state), used: AtomicBool::new(true) }
     }
 
@@ -121,6 +135,18 @@ impl Inner {
 impl State {
     pub(super) fn has_slices_out(&self) -> bool {
         Arc::strong_count(&self.readers) > 1
+    }
+
+    /// Spans the slices that are out.
+    pub(super) fn sliced(&self) -> Option<Range<u64>> {
+        self.has_slices_out().then(|| self.sliced.clone())
+    }
+
+    /// Notes one more slice.
+    pub(super) fn slice(&mut self, bytes: &Range<u64>) -> Arc<Readers> {
+        let others = self.sliced().unwrap_or_else(|| bytes.clone());
+        self.sliced = others.start.min(bytes.start)..others.end.max(bytes.end);
+        Arc::clone(&self.readers)
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::collections::VecDeque;
 use std::fs;
-use std::io::{self, Read as _};
+use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -10,7 +11,7 @@ use ottla_log::store::StoreError;
 use tokio::sync::Semaphore;
 
 use super::error::store_error;
-use super::file::{Inner, Inode, Open, Readers, State};
+use super::file::{Inner, Open, Readers, State};
 use super::shortage::{self, is_shortage};
 
 /// Second chance: a file that was used since the hand last passed stays open.
@@ -65,7 +66,7 @@ impl OpenFiles {
             let mut state = file.state();
             match Arc::ptr_eq(&state.readers, readers) {
                 true => self.open(file, &mut state),
-                false => readers.kept().ok_or_else(|| io::ErrorKind::NotFound.into()),
+                false => readers.kept().cloned().ok_or_else(|| io::ErrorKind::NotFound.into()),
             }
         })
     }
@@ -95,41 +96,39 @@ impl OpenFiles {
         self.entered(file);
     }
 
-    /// Before a file loses its name: the slices that are out get a descriptor of their own. Beyond
-    /// the bound they get none, and their clients have to connect and fetch again.
+    /// Before a file loses its name: the slices that are out get a descriptor of their own.
     pub(super) fn keep_for_slices(&self, file: &Arc<Inner>) {
-        if !file.state().has_slices_out() {
-            return;
+        if file.state().has_slices_out() {
+            self.redirect_slices(file, || self.get(file).ok());
         }
+    }
+
+    /// Gives the slices that are out another descriptor. Beyond the bound they get none, and their
+    /// clients have to connect and fetch again.
+    fn redirect_slices(&self, file: &Inner, open: impl FnOnce() -> Option<Arc<Open>>) -> Arc<Readers> {
         let permit = Arc::clone(&self.nameless).try_acquire_owned().ok();
-        let kept = permit.and_then(|permit| Some((self.get(file).ok()?, permit)));
+        let kept = permit.and_then(|permit| Some((open()?, permit)));
         let mut state = file.state();
         let readers = std::mem::take(&mut state.readers);
         if let Some(kept) = kept {
             readers.keep(kept);
         }
+        readers
     }
 
-    /// Cuts a file to `len` bytes. While slices of it are out its inode keeps its length: the kept
-    /// prefix becomes a new file under the same name, and the old one dies with its last slice.
+    /// Cuts a file to `len` bytes. If slices that are out reach further, they get a copy.
     pub(super) fn truncate(&self, file: &Arc<Inner>, len: u64) -> Result<(), StoreError> {
         let open = self.get(file)?;
         let path = file.state().path.clone().ok_or(StoreError::NotFound)?;
-        let failed = |error: io::Error| store_error(&path, "truncate", &error);
         if len >= open.len() {
             return Ok(());
         }
-        if !file.state().has_slices_out() {
-            return self.waiting(|| open.set_len(len)).map_err(failed);
+        let sliced = file.state().sliced();
+        if let Some(bytes) = sliced.filter(|bytes| bytes.end > len) {
+            let copy = || self.with_room(|| nameless_copy(&path, &bytes)).ok().map(Arc::new);
+            self.redirect_slices(file, copy).wait_for_reads();
         }
-        self.keep_for_slices(file);
-        let replace = || {
-            let mut state = file.state();
-            copy_prefix(&path, len)?;
-            (state.open, state.inode) = (None, Arc::<Inode>::default());
-            Ok(())
-        };
-        self.waiting(replace).map_err(failed)
+        self.waiting(|| open.set_len(len)).map_err(|error| store_error(&path, "truncate", &error))
     }
 
     fn clock(&self) -> MutexGuard<'_, VecDeque<Weak<Inner>>> {
@@ -167,16 +166,15 @@ fn shrink_to(clock: &mut VecDeque<Weak<Inner>>, target: usize) {
     }
 }
 
-/// Copies the first `len` bytes of the file at `path` into a new file that then takes its place.
-/// The name that it has until then is one that Kafka and we remove when a log is opened.
-fn copy_prefix(path: &str, len: u64) -> io::Result<()> {
+/// A sparse file with these bytes of the file at `path`, at the same positions. The name that it
+/// has for a moment is one that Kafka and we remove when a log is opened.
+fn nameless_copy(path: &str, bytes: &Range<u64>) -> io::Result<Open> {
     let temporary = format!("{path}.truncated.deleted");
-    let mut copy = fs::File::create(&temporary)?;
-    let copied = io::copy(&mut fs::File::open(path)?.take(len), &mut copy)?;
-    if copied < len {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    // The prefix may be durable already: the rename must not undo that.
-    copy.sync_data()?;
-    fs::rename(&temporary, path)
+    let mut copy = fs::File::options().read(true).write(true).create(true).truncate(true).open(&temporary)?;
+    fs::remove_file(&temporary)?;
+    let mut original = fs::File::open(path)?;
+    original.seek(SeekFrom::Start(bytes.start))?;
+    copy.seek(SeekFrom::Start(bytes.start))?;
+    io::copy(&mut original.take(bytes.end - bytes.start), &mut copy)?;
+    Open::new(copy, Arc::default())
 }

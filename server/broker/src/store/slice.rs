@@ -26,7 +26,7 @@ pub struct Slice {
 
 impl Slice {
     pub(super) fn new(store: Arc<Shared>, file: File, range: Range<u64>) -> Self {
-        let readers = Arc::clone(&file.0.state().readers);
+        let readers = file.0.state().slice(&range);
         Self { store, file, readers, range, lent: OnceLock::new() }
     }
 
@@ -37,6 +37,7 @@ impl Slice {
     /// One `sendfile` of at most `bytes_max` bytes from its beginning. Returns how many were sent.
     pub(crate) fn send_to(&self, socket: impl AsFd, bytes_max: u64) -> io::Result<usize> {
         let count = usize::try_from(self.len().min(bytes_max)).unwrap_or(0);
+        let _reading = self.readers.reading();
         system::send_file(socket.as_fd(), self.open()?.file().as_fd(), self.range.start, count)
     }
 
@@ -91,6 +92,7 @@ impl Slice {
 
     /// Fills `into`, which is no longer than the slice, from its beginning.
     pub fn read_into(&self, into: &mut [u8]) -> io::Result<()> {
+        let _reading = self.readers.reading();
         if !into.is_empty() && self.open()?.read_at(self.range.start, into)? < into.len() {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -110,6 +112,6 @@ impl std::fmt::Debug for Slice {
 impl AsFd for Slice {
     fn as_fd(&self) -> BorrowedFd<'_> {
         let open = || self.store.open.waiting(|| self.open()).expect("the file of a slice can be opened");
-        self.lent.get_or_init(open).file().as_fd()
+        self.readers.kept().unwrap_or_else(|| self.lent.get_or_init(open)).file().as_fd()
     }
 }

@@ -95,7 +95,7 @@ fn a_file_follows_the_rename_of_its_directory_after_its_descriptor_was_closed() 
 }
 
 #[test]
-fn truncation_leaves_the_inode_of_a_slice_alone() {
+fn truncation_leaves_a_slice_its_bytes() {
     let (mut store, directory, path) = store();
     let file = store.create(&path).expect("created");
     store.append(&file, &[IoSlice::new(b"0123456789")]).expect("appended");
@@ -113,15 +113,29 @@ fn truncation_leaves_the_inode_of_a_slice_alone() {
 }
 
 #[test]
-fn truncation_without_slices_keeps_the_inode() {
+fn truncation_keeps_the_inode_and_copies_no_more_than_slices_span() {
+    use std::os::fd::AsFd as _;
     use std::os::unix::fs::MetadataExt as _;
-    let (mut store, _directory, path) = store();
+    const LEN: u64 = 8 << 20;
+    let (mut store, directory, path) = store();
     let file = store.create(&path).expect("created");
-    store.append(&file, &[IoSlice::new(b"0123456789")]).expect("appended");
-    let before = fs::metadata(&path).expect("metadata").ino();
-    drop(store.slice(&file, 0..10).expect("slice"));
-    store.truncate(&file, 5).expect("truncated");
-    assert_eq!((fs::metadata(&path).expect("metadata").ino(), store.len(&file)), (before, Ok(5)));
+    store.append(&file, &[IoSlice::new(&vec![7; LEN as usize])]).expect("appended");
+    let inode = || fs::metadata(&path).expect("metadata").ino();
+    let before = inode();
+    drop(store.slice(&file, 0..LEN).expect("slice"));
+
+    let below = store.slice(&file, LEN - 100..LEN - 50).expect("slice");
+    store.truncate(&file, LEN - 10).expect("truncated");
+    assert_eq!(descriptors_in(&directory), 1);
+
+    let across = store.slice(&file, LEN - 30..LEN - 10).expect("slice");
+    store.truncate(&file, LEN - 20).expect("truncated");
+    store.append(&file, &[IoSlice::new(&[8; 20])]).expect("appended");
+    assert_eq!(below.read().expect("read")[..], [7; 50]);
+    assert_eq!(across.read().expect("read")[..], [7; 20]);
+    assert_eq!((inode(), store.len(&file)), (before, Ok(LEN)));
+    let copied_blocks = rustix::fs::fstat(across.as_fd()).expect("its copy").st_blocks;
+    assert!(copied_blocks.unsigned_abs() * 512 <= LEN / 2, "{copied_blocks}");
 }
 
 #[test]
