@@ -21,8 +21,9 @@ use crate::replicated::REPLICATION;
 const TOPIC: &str = "failover";
 /// What the Java client writes to while a leader hangs: one partition for each node.
 const SPREAD: &str = "spread";
-/// Producers run for so long before something is done to the cluster.
-const CALM: Duration = Duration::from_secs(1);
+/// Producers run for so long before something is done to the cluster. For five seconds after its
+/// first Metadata answer, franz-go asks for no other (`MetadataMinAge`), whatever happens.
+const CALM: Duration = Duration::from_secs(5);
 /// How long a process is stopped.
 const HANG: Duration = Duration::from_secs(15);
 
