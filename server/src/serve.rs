@@ -28,7 +28,7 @@ pub(crate) fn serve(arguments: &[String], is_zookeeper: bool, started: Instant) 
 }
 
 /// The same with clients of the node, which `start` starts and its result stops.
-pub(crate) fn serve_with<T>(
+pub(crate) fn serve_with<T: 'static>(
     arguments: &[String],
     is_zookeeper: bool,
     started: Instant,
@@ -59,7 +59,9 @@ pub(crate) fn serve_with<T>(
                     resolve(arguments.file.as_deref(), &overrides, false).map(|(resolved, _)| resolved.config)
                 }
             });
-            end(numbered.and_then(|config| node::run_with(config, started, start)))
+            end(numbered.and_then(|config| {
+                node::run_with(config, started, Box::new(|config, parts| Box::new(start(config, parts))))
+            }))
         }
         Err(sentences) => refuse(&sentences),
     }

@@ -5,6 +5,7 @@ pub mod format;
 pub mod joining;
 pub mod znodes;
 
+use std::any::Any;
 use std::io::Write as _;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -40,20 +41,20 @@ const STOP_MAX: Duration = Duration::from_secs(60);
 /// disk.
 const SPARE_WORKERS: usize = 2;
 
+/// Not generic, so that a node's tasks are compiled in this crate: `cargo xtask dist` trains them
+/// in another program than `ottla`.
+type Start<'a> = Box<dyn FnOnce(&BrokerConfig, &Parts) -> Box<dyn Any> + 'a>;
+
 /// Runs a node until it is told to stop. The error is a sentence.
 pub fn run(config: BrokerConfig, started: Instant) -> Result<(), String> {
-    run_with(config, started, |_, _| ())
+    run_with(config, started, Box::new(|_, _| Box::new(())))
 }
 
 /// The same, and calls `start` once clients can connect, with the ports that were bound and the
 /// console's parts. Its result is dropped before the node stops, so the clients that it has started
 /// can end cleanly.
 #[doc(hidden)]
-pub fn run_with<T>(
-    config: BrokerConfig,
-    started: Instant,
-    start: impl FnOnce(&BrokerConfig, &Parts) -> T,
-) -> Result<(), String> {
+pub fn run_with(config: BrokerConfig, started: Instant, start: Start<'_>) -> Result<(), String> {
     system::keep_few_heaps();
     logging::end_on_panic();
     metrics::begin();
@@ -83,11 +84,7 @@ fn raise_descriptor_limit() {
     }
 }
 
-async fn live<T>(
-    mut config: BrokerConfig,
-    started: Instant,
-    start: impl FnOnce(&BrokerConfig, &Parts) -> T,
-) -> Result<(), String> {
+async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> Result<(), String> {
     let of_console = console::Settings::read(&config)?;
     lock::unify_metadata_dir(&mut config);
     let _locks = DirectoryLocks::for_start(&config)?;

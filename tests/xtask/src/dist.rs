@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -10,9 +10,11 @@ use crate::repository::{root, target};
 use crate::shell::{Failure, Outcome, command, quiet, run};
 use crate::{page, tools};
 
-const BUILD_MAX: Duration = Duration::from_secs(60 * 60);
+const BUILD_MAX: Duration = Duration::from_secs(2 * 60 * 60);
 const PACK_MAX: Duration = Duration::from_secs(5 * 60);
+const TRAINING_MAX: Duration = Duration::from_secs(15 * 60);
 const BINARY: &str = "ottla";
+const TRAINING: &str = "training";
 const ARM_LINUX: &str = "aarch64-unknown-linux-gnu";
 const ARM_MAC: &str = "aarch64-apple-darwin";
 
@@ -27,11 +29,9 @@ pub fn dist(arguments: &[&str]) -> Outcome {
     };
     let mut build = cargo_for(triple, &host)?;
     page::build_if_stale()?;
-    // Named, so that build scripts are not linked statically as well.
-    build.args(["--profile", "distribution", "--package", "ottla-server", "--target", triple]);
-    if triple.contains("linux") {
-        build.env("RUSTFLAGS", "-C target-feature=+crt-static");
-    }
+    // Another system's program cannot be trained here.
+    let profile = (triple == host).then(|| train(triple)).transpose()?;
+    aim(&mut build, triple, BINARY, profile.map(|file| format!("-Cprofile-use={}", file.display())));
     run(build, BUILD_MAX)?;
     let name = format!("ottla-{}-{triple}", env!("CARGO_PKG_VERSION"));
     let place = target().join("dist");
@@ -40,7 +40,7 @@ pub fn dist(arguments: &[&str]) -> Outcome {
         fs::remove_dir_all(&place)?;
     }
     fs::create_dir_all(&folder)?;
-    fs::copy(target().join(triple).join("distribution").join(BINARY), folder.join(BINARY))?;
+    fs::copy(built(triple, BINARY), folder.join(BINARY))?;
     for file in ["LICENSE", "README.md"] {
         fs::copy(root().join(file), folder.join(file))?;
     }
@@ -66,6 +66,37 @@ pub fn dist(arguments: &[&str]) -> Outcome {
     fs::write(place.join("SHA256SUMS"), quiet(sum)?)?;
     println!("{}\n{}", place.join(&archive).display(), place.join("SHA256SUMS").display());
     Ok(())
+}
+
+/// Completes Cargo's command for one program.
+fn aim(cargo: &mut Command, triple: &str, program: &str, flag: Option<String>) {
+    // Both packages each time: the names in a profile depend on the features of their dependencies.
+    cargo.args(["--package", "ottla-server", "--package", "ottla-training", "--bin", program]);
+    // The target is named, so that build scripts do not get the flags as well.
+    cargo.args(["--profile", "distribution", "--target", triple]);
+    let is_static = triple.contains("linux").then(|| "-Ctarget-feature=+crt-static".to_owned());
+    cargo.env("CARGO_ENCODED_RUSTFLAGS", is_static.into_iter().chain(flag).collect::<Vec<_>>().join("\x1f"));
+}
+
+fn built(triple: &str, program: &str) -> PathBuf {
+    target().join(triple).join("distribution").join(program)
+}
+
+/// Runs instrumented nodes under load, and gives the file of their profile.
+fn train(triple: &str) -> Outcome<PathBuf> {
+    let mut merge = command([tools::llvm("llvm-profdata")?]);
+    let (counts, profile) = (target().join("training"), target().join("training.profdata"));
+    if counts.exists() {
+        fs::remove_dir_all(&counts)?;
+    }
+    let mut build = command(["cargo", "build"]);
+    aim(&mut build, triple, TRAINING, Some(format!("-Cprofile-generate={}", counts.display())));
+    run(build, BUILD_MAX)?;
+    run(command([built(triple, TRAINING)]), TRAINING_MAX)?;
+    // `--sparse` leaves out what never ran. It would count as cold, also for the parts that need it.
+    merge.args(["merge", "--sparse", "--output"]).args([&profile, &counts]);
+    run(merge, PACK_MAX)?;
+    Ok(profile)
 }
 
 /// Cargo's build for a target, with the C compiler and the linker that it needs.

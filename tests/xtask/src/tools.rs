@@ -92,6 +92,17 @@ pub fn rust_target(triple: &str) -> Outcome {
         .map_err(|failure| failure.advise(format!("install the target {triple} of your compiler")))
 }
 
+/// A program of the compiler's own LLVM.
+pub fn llvm(program: &str) -> Outcome<PathBuf> {
+    let libraries = quiet(command("rustc --print target-libdir".split(' ')))?;
+    let path = Path::new(libraries.trim()).with_file_name("bin").join(program);
+    if !path.exists() {
+        run(command("rustup component add llvm-tools".split(' ')), INSTALL_MAX)
+            .map_err(|failure| failure.advise("install the component llvm-tools of your compiler"))?;
+    }
+    Ok(path)
+}
+
 /// The folder with Zig, which compiles C and links for a Mac, and with Cargo's wrapper for it.
 pub fn zig() -> Outcome<PathBuf> {
     python_packages("zig", &["ziglang==0.15.2", "cargo-zigbuild==0.24.1"])?;

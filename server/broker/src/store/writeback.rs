@@ -80,3 +80,29 @@ fn work(job: Job) {
 fn has_room(file: &fs::File) -> bool {
     rustix::fs::fstatvfs(file).is_ok_and(|it| it.f_bavail.saturating_mul(it.f_frsize) >= ROOM_BYTES_MIN)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::IoSlice;
+
+    use ottla_log::store::LogStore as _;
+
+    use super::*;
+    use crate::store::FileStore;
+
+    #[test]
+    fn appends_ask_for_each_whole_step_once() {
+        let (mut store, directory) = (FileStore::new(4), tempfile::tempdir().expect("a directory"));
+        let (jobs, received) = sync_channel(JOBS_MAX);
+        store.shared.writeback.0.set(jobs).expect("no thread yet");
+        let file = store.create(&format!("{}/a.log", directory.path().display())).expect("created");
+        for bytes in [STEP_BYTES - 1, 1, 5, 2 * STEP_BYTES, 5] {
+            store.append(&file, &[IoSlice::new(&vec![0; bytes as usize])]).expect("appended");
+        }
+        let asked = received.try_iter().filter_map(|job| match job {
+            Job::Write(_, bytes) => Some(bytes),
+            Job::Close(_) => None,
+        });
+        assert_eq!(asked.collect::<Vec<_>>(), [0..STEP_BYTES, STEP_BYTES..3 * STEP_BYTES]);
+    }
+}
