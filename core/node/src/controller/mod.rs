@@ -80,7 +80,7 @@ use self::suspects::Suspects;
 use crate::config::BrokerConfig;
 use crate::coordinator::Token;
 use crate::effect::{Cx, Effect, LinkOwner, SyncCompletion, Waiter};
-use crate::metadata::{MetadataDelta, MetadataImage, MetadataRecord, Published};
+use crate::metadata::{LOST_LISTED_MS, MetadataDelta, MetadataImage, MetadataRecord, Published};
 use crate::quorum::raft::{Quorum, QuorumEffect, QuorumEvent, Request as QuorumRequest};
 use crate::quorum::{self, OpenError, Opened};
 use crate::replicated_log::ReplicatedLog;
@@ -318,7 +318,7 @@ impl<S: LogStore> MetadataReplica<S> {
             // Without fast fencing the new leaders would come too late for waiting clients.
             ControllerEvent::Lost(broker) if self.config.ottla_broker_fast_fencing_enable => {
                 let now = cx.now.monotonic;
-                self.lost.retain(|_, until| *until > now);
+                self.lost.retain(|_, until| until.plus_ms(LOST_LISTED_MS) > now);
                 self.lost.insert(broker, now.plus_ms(NEWS_MS));
                 if self.has_published {
                     self.publish_again(cx);

@@ -36,6 +36,10 @@ pub use state::MetadataState;
 pub use topics::{PartitionRegistration, TopicImage};
 pub use version::MetadataVersion;
 
+/// How long librdkafka still finds a lost broker listed after the wait for news has ended, ms. That
+/// client may ask only with its next scan of topics, up to a second after the loss.
+pub(crate) const LOST_LISTED_MS: i64 = 1_000;
+
 /// A committed image with what changed since the one published before it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Published {

@@ -21,7 +21,7 @@ use crate::broker::{Message, RequestContext};
 use crate::controller::names;
 use crate::controller::{ControllerEvent, ControllerRequest, ControllerResponse};
 use crate::coordinator::Token;
-use crate::metadata::{Endpoint, MetadataImage, Published, TopicImage};
+use crate::metadata::{Endpoint, LOST_LISTED_MS, MetadataImage, Published, TopicImage};
 
 /// The number of a controller request whose response goes to no client.
 const NOBODY: u64 = u64::MAX;
@@ -137,7 +137,8 @@ pub fn answer<S: LogStore>(
 fn brokers<S: LogStore>(env: &Env<'_, '_, S>, listener: &str) -> Vec<MetadataResponseBroker> {
     let (software, now) = (&env.telemetry.software.0, env.cx.now.monotonic);
     let is_librdkafka = software.contains("rdkafka") || software.starts_with("confluent-kafka");
-    let lingers = |id: i32| is_librdkafka && env.published.lost.get(&id).is_some_and(|until| *until > now);
+    let is_recent = |until: &Instant| until.plus_ms(LOST_LISTED_MS) > now;
+    let lingers = |id: i32| is_librdkafka && env.published.lost.get(&id).is_some_and(is_recent);
     let listed = env.image().brokers().filter(|broker| !broker.fenced || lingers(broker.id));
     let described = listed.filter_map(|broker| {
         let Endpoint { host, port, .. } = broker.endpoint(listener)?;

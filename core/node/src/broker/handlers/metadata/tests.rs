@@ -141,7 +141,8 @@ fn librdkafka_finds_a_dead_leader_listed_beside_its_successor() {
     };
     assert_eq!(listed("librdkafka", Instant(0)), [1, 2]);
     assert_eq!(listed("confluent-kafka-python", Instant(0)), [1, 2]);
-    assert_eq!(listed("librdkafka", LOST_UNTIL), [1]);
+    assert_eq!(listed("librdkafka", LOST_UNTIL.plus_ms(600)), [1, 2], "at its next scan of topics");
+    assert_eq!(listed("librdkafka", LOST_UNTIL.plus_ms(LOST_LISTED_MS)), [1]);
     assert_eq!(listed("apache-kafka-java", Instant(0)), [1]);
 }
 
