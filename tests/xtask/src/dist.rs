@@ -93,7 +93,7 @@ fn train(triple: &str) -> Outcome<PathBuf> {
     aim(&mut build, triple, TRAINING, Some(format!("-Cprofile-generate={}", counts.display())));
     run(build, BUILD_MAX)?;
     run(command([built(triple, TRAINING)]), TRAINING_MAX)?;
-    // `--sparse` leaves out what never ran. It would count as cold, also for the parts that need it.
+    // `--sparse` leaves out what never ran. It would count as cold, also in the parts.
     merge.args(["merge", "--sparse", "--output"]).args([&profile, &counts]);
     run(merge, PACK_MAX)?;
     Ok(profile)
