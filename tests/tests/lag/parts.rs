@@ -26,11 +26,11 @@ impl Echo {
         thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 let (head, body) = read_request(&stream);
-                write!(
+                // A client that has left must not end the part for the next one.
+                _ = write!(
                     stream,
                     "HTTP/1.1 207 X\r\nContent-Type: text/html\r\nSet-Cookie: a=b\r\n\r\n{head}{body}\n"
-                )
-                .unwrap();
+                );
                 if head.contains("/stream ") {
                     _ = (stream.read(&mut [0]), ended.send(()));
                 }

@@ -121,7 +121,7 @@ pub fn curl(url: &str, options: &[&str]) -> String {
 /// The head of the request on a connection, in lower case, and its body.
 pub fn read_request(stream: &TcpStream) -> (String, String) {
     let (mut reader, mut head) = (BufReader::new(stream), String::new());
-    while reader.read_line(&mut head).expect("a line") > 2 {}
+    while reader.read_line(&mut head).is_ok_and(|bytes| bytes > 2) {}
     let head = head.to_lowercase();
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
     let mut body = String::new();
