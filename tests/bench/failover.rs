@@ -22,7 +22,7 @@ const TOPIC: &str = "failover";
 /// What the Java client writes to while a leader hangs: one partition for each node.
 const SPREAD: &str = "spread";
 /// Producers run for so long before something is done to the cluster. For five seconds after its
-/// first Metadata answer, franz-go asks for no other (`MetadataMinAge`), whatever happens.
+/// first Metadata answer, a broken connection does not make franz-go ask again (`MetadataMinAge`).
 const CALM: Duration = Duration::from_secs(5);
 /// How long a process is stopped.
 const HANG: Duration = Duration::from_secs(15);

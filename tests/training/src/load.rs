@@ -11,7 +11,8 @@ const PARTITIONS: i32 = 4;
 const PRODUCERS: usize = 4;
 const READY_MAX: Duration = Duration::from_secs(60);
 
-/// What each producer sends: `rounds` times it sends `records` and waits for them.
+/// One producer's work: in each of `rounds` it sends `records` records with values of `bytes`
+/// bytes, and waits for their acknowledgements.
 #[derive(Clone, Copy)]
 struct Load {
     rounds: usize,
@@ -42,7 +43,7 @@ pub(crate) async fn run(servers: &str) -> Outcome {
         for replicas in [3, 1] {
             let topic = Str::from(format!("load-{number}-{replicas}"));
             let created = async {
-                // It is refused until all brokers have registered.
+                // A topic with three replicas is refused until all three brokers have registered.
                 while admin.create_topic(&topic, PARTITIONS, replicas).await.is_err() {
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }

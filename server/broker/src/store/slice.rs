@@ -11,7 +11,7 @@ use super::Shared;
 use super::file::{File, Open, Readers};
 use crate::system;
 
-/// (inode, range). It takes a descriptor from the store's cache only while it is read, so answers
+/// (file, range). It takes a descriptor from the store's cache only while it is read, so answers
 /// that wait for their clients hold none. The store keeps the bytes readable if the file is
 /// truncated, replaced or removed.
 #[derive(Clone)]
