@@ -107,7 +107,7 @@ async function greetsStrangers(browser, url) {
   page.setDefaultTimeout(HANGS);
   const picture = await page.locator('meta[property="og:image"]').getAttribute("content");
   assert.equal((await fetch(new URL(picture ?? "", url))).headers.get("content-type"), "image/png");
-  assert.match((await page.locator(".about a").getAttribute("href")) ?? "", /^https:/);
+  assert.equal(await page.locator(".about a").count(), process.env.OTTLA_REPOSITORY ? 1 : 0);
   await page.locator(".acks").click();
   await page.locator(".say h2").filter({ hasText: "acks=1 lost" }).waitFor();
   /** @param {string} name */

@@ -15,8 +15,10 @@ impl App {
         element("p", "about", vec![self.text(Text::About).into(), self.get_link()])
     }
 
+    /// Nothing, unless the build was given the address of a repository.
     pub(super) fn get_link(&self) -> Html {
-        html! { <a href={env!("CARGO_PKG_REPOSITORY")}>{ self.text(Text::GetIt) }</a> }
+        let address = option_env!("OTTLA_REPOSITORY").filter(|address| !address.is_empty());
+        address.map(|href| html! { <a {href}>{ self.text(Text::GetIt) }</a> }).unwrap_or_default()
     }
 
     pub(super) fn acks_button(&self, name: Text) -> Html {
