@@ -1,25 +1,23 @@
 # Ottla with Kafka's scripts in /opt/kafka. From the top of the repository:
 #   docker build -f server/deploy/Dockerfile -t ottla/kafka .
-FROM rust:1.95-trixie AS page
+FROM rust:1.95-trixie AS build
+# `--build-arg DIST_OPTIONS=--pgo` optimises the broker by a profile.
+ARG DIST_OPTIONS=
+# The playground links to this address, if there is one.
+ARG OTTLA_REPOSITORY=
 WORKDIR /ottla
 COPY . .
-RUN cargo xtask page
-
-FROM rust:1.95-alpine AS build
-RUN apk add --no-cache musl-dev gcc
-WORKDIR /ottla
-COPY . .
-COPY --from=page /ottla/dist dist
-RUN cargo build --release --package ottla-server
+RUN cargo xtask dist $DIST_OPTIONS && mv target/dist/ottla-*/ /archive
 
 FROM debian:stable-slim AS root
 RUN apt-get update && apt-get install -y --no-install-recommends bash-static busybox-static
-COPY --from=build /ottla/target/release/ottla /ottla
+COPY --from=build /archive/ottla /ottla
 COPY server/deploy/image /image
 RUN /image/assemble.sh /root-of-image /ottla /bin/bash-static /bin/busybox
 
 FROM scratch
 COPY --from=root /root-of-image /
+COPY --from=build /archive/LICENSE /archive/THIRD-PARTY-NOTICES.txt /usr/share/doc/ottla/
 # For identity providers at https addresses.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 USER 1000:1000

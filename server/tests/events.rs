@@ -1,8 +1,5 @@
 //! `/events`: a watcher receives the current state, then each event.
 
-#[allow(dead_code)]
-mod kafka;
-
 use std::collections::VecDeque;
 
 use futures_util::StreamExt as _;
@@ -13,6 +10,8 @@ use ottla_server::store::FileStore;
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{WebSocketStream, client_async};
+
+use crate::kafka;
 
 /// A client of `/events`, with its unread events.
 struct Watcher {

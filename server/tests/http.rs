@@ -1,13 +1,10 @@
 //! The page's server and its WebSockets: access rules and traffic.
 
-#[allow(dead_code)]
-mod echo;
-
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use echo::{Echo, configured};
+use crate::echo::{Echo, configured};
 use futures_util::{SinkExt as _, StreamExt as _};
 use ottla_client::network::Target;
 use ottla_node::metrics::Measured;

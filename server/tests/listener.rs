@@ -1,15 +1,13 @@
 //! Framing, order, slices, back-pressure and limits of the Kafka listener, in front of a service
 //! that is no broker.
 
-mod echo;
-
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use crate::echo::{Echo, WAITING_MAX, configured};
 use bytes::{BufMut as _, BytesMut};
-use echo::{Echo, WAITING_MAX, configured};
 use ottla_server::dispatcher::Dispatcher;
 use ottla_server::kafka_listener::{KafkaListener, Limits, Stops};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

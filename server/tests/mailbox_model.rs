@@ -2,10 +2,6 @@
 
 use std::sync::Arc;
 
-mod sync {
-    pub(crate) use loom::sync::{Mutex, MutexGuard};
-}
-
 #[path = "../broker/src/driver/mailbox.rs"]
 #[allow(dead_code, unreachable_pub)]
 mod mailbox;

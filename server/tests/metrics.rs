@@ -1,11 +1,10 @@
 //! `/metrics`: the counters reflect a node's activity.
 
-#[allow(dead_code)]
-mod kafka;
-
 use ottla_server::store::FileStore;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+
+use crate::kafka;
 
 async fn scrape(node: &kafka::Running<FileStore>) -> String {
     let mut stream = TcpStream::connect(node.serve_http().await).await.expect("connected");

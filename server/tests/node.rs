@@ -1,8 +1,5 @@
 //! A node over files: what a client wrote is there after a clean stop and after none.
 
-#[allow(dead_code)]
-mod kafka;
-
 use std::time::Duration;
 
 use ottla_log::record::compression::Compressors;
@@ -12,6 +9,8 @@ use ottla_protocol::messages::list_offsets_request::{
 };
 use ottla_protocol::{ErrorCode, Records};
 use ottla_server::store::FileStore;
+
+use crate::kafka;
 
 fn fetch_request(offset: i64, max_wait_ms: i32) -> FetchRequest {
     let partitions = vec![FetchPartition {

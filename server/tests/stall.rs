@@ -1,9 +1,6 @@
 //! A disk that stalls under one shard: other shards, groups, metadata and the page are served
 //! meanwhile.
 
-#[allow(dead_code)]
-mod kafka;
-
 use std::io::IoSlice;
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,6 +18,8 @@ use ottla_protocol::messages::sync_group_request::SyncGroupRequest;
 use ottla_server::store::{Durable, File, FileStore, Slice};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+
+use crate::kafka;
 
 /// How often everybody else is served during the stall.
 const ROUNDS: usize = 30;

@@ -2,7 +2,7 @@
 //
 //   node tests/browser/lighthouse.mjs [DIST]   (`cargo xtask page-numbers` installs it)
 import { join } from "node:path";
-import { DIST, ROOT, ROOT_ONLY } from "./page.mjs";
+import { DIST, ROOT, ROOT_ONLY, chromiumPath } from "./page.mjs";
 import { serve } from "./serve.mjs";
 
 const WANTED = { performance: 90, accessibility: 100 };
@@ -13,7 +13,7 @@ const { default: desk } = await part("lighthouse/core/config/desktop-config.js")
 const { launch } = await part("chrome-launcher/dist/index.js");
 
 const server = await serve(DIST);
-const chrome = await launch({ chromePath: process.env.CHROMIUM ?? "/usr/bin/chromium", chromeFlags: ["--headless=new", ...ROOT_ONLY, "--disable-gpu"] });
+const chrome = await launch({ chromePath: chromiumPath(), chromeFlags: ["--headless=new", ...ROOT_ONLY, "--disable-gpu"] });
 for (const [name, config] of [["phone", undefined], ["desk", desk]]) {
   const { lhr } = await lighthouse(server.url, { port: chrome.port, onlyCategories: Object.keys(WANTED) }, config);
   const scores = Object.keys(WANTED).map((category) => Math.round(lhr.categories[category].score * 100));

@@ -1,8 +1,8 @@
 // What every test of the page begins with: a browser, a page, and its terminals.
 import assert from "node:assert/strict";
-import { readFileSync, readdirSync } from "node:fs";
+import { existsSync, readFileSync, readdirSync } from "node:fs";
 import { createRequire } from "node:module";
-import { dirname, join, resolve } from "node:path";
+import { delimiter, dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 export const ROOT = resolve(dirname(fileURLToPath(import.meta.url)), "../..");
@@ -11,9 +11,16 @@ export const DIST = resolve(process.argv[2] ?? join(ROOT, "dist"));
 /** Chromium has no sandbox for root, and wants to be told so. */
 export const ROOT_ONLY = process.getuid?.() === 0 ? ["--no-sandbox"] : [];
 
+/** The browser that CHROMIUM names, or else one on the PATH. */
+export function chromiumPath() {
+  const folders = (process.env.PATH ?? "").split(delimiter);
+  const paths = ["chromium", "chromium-browser", "google-chrome"].flatMap((name) => folders.map((folder) => join(folder, name)));
+  return process.env.CHROMIUM ?? paths.find(existsSync) ?? assert.fail("chromium is not on the PATH: install it, or name it in CHROMIUM");
+}
+
 export function launch() {
   return playwright().chromium.launch({
-    executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
+    executablePath: chromiumPath(),
     args: ["--disable-gpu", "--disable-dev-shm-usage", ...ROOT_ONLY],
   });
 }

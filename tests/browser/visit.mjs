@@ -2,7 +2,7 @@
 //
 //   node tests/browser/visit.mjs [DIST] [SCREENSHOTS]
 //
-// Needs playwright-core (looked for in .tools, or as NODE_PATH says) and /usr/bin/chromium (or CHROMIUM).
+// Needs playwright-core (looked for in .tools, or as NODE_PATH says) and chromium on the PATH (or CHROMIUM).
 import assert from "node:assert/strict";
 import { mkdir } from "node:fs/promises";
 import { join, resolve } from "node:path";

@@ -157,11 +157,17 @@ impl Drop for Postgres {
     }
 }
 
-/// Debian keeps the programs of each release in a folder of their own.
+/// Debian keeps the programs of each release in a folder of their own, which no PATH has.
 fn postgres_programs() -> PathBuf {
     let releases = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let folders = releases.map(|release| release.path().join("bin"));
-    folders.filter(|folder| folder.join("initdb").exists()).max().expect("Debian's postgresql is installed")
+    folder_with("initdb", releases.map(|release| release.path().join("bin")))
+}
+
+/// The first folder that has a program: one of the PATH, or else of `others`.
+fn folder_with(program: &str, others: impl IntoIterator<Item = PathBuf>) -> PathBuf {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let found = std::env::split_paths(&path).chain(others).find(|folder| folder.join(program).is_file());
+    found.unwrap_or_else(|| panic!("{program} is not on the PATH"))
 }
 
 /// MariaDB with a binary log of rows.
@@ -191,7 +197,8 @@ impl MariaDb {
     /// The same with more options.
     pub fn restart_with(&mut self, options: &[&str]) {
         self.stop();
-        let mut server = self.program("/usr/sbin/mariadbd");
+        let folder = folder_with("mariadbd", ["/usr/sbin".into()]);
+        let mut server = self.program(&format!("{}/mariadbd", folder.display()));
         server.args(options);
         server.args(["--bind-address=127.0.0.1", &format!("--port={}", self.port())]);
         server.args(["socket", "pid-file"].map(|name| format!("--{name}={}", self.0.path(name))));
@@ -252,7 +259,7 @@ impl S3 {
     pub fn start() -> Self {
         let mut s3 = Self(Server::new());
         let port = s3.0.port;
-        let mut moto = Command::new(crate::tools().join("s3/bin/python"));
+        let mut moto = Command::new(crate::program::python());
         moto.args(["-m", "moto.server", "-H", "127.0.0.1", "-p", &port.to_string()]);
         moto.envs([("AWS_EC2_METADATA_DISABLED", "true"), ("MOTO_S3_IGNORE_SUBDOMAIN_BUCKETNAME", "true")]);
         s3.0.start(moto, || TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok());

@@ -15,8 +15,9 @@ const DIRECTORY_IDS: [&str; 3] =
 
 /// One test, since a process has one network.
 #[test]
+#[ignore = "needs root"]
 fn controllers_on_every_interface_are_found_from_other_machines() {
-    let Some(network) = Network::of(4) else { return println!("skipped: network namespaces need root") };
+    let network = Network::of(4).expect("only root may make network namespaces");
     let at = |id| network.address(id);
     let list = |entry: &dyn Fn(usize) -> String| (1..=3).map(entry).collect::<Vec<_>>().join(",");
 

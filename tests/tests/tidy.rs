@@ -87,12 +87,12 @@ fn the_files_that_documents_name_exist() {
 }
 
 #[test]
-fn nothing_is_left_for_later_or_ignored() {
+fn nothing_is_left_for_later_or_ignored_without_a_reason() {
     let marks = [
         "to".to_owned() + "do!(",
         "FIX".to_owned() + "ME",
         "// XX".to_owned() + "X",
-        "#[ign".to_owned() + "ore",
+        "#[ign".to_owned() + "ore]",
     ];
     let faults = lines_with(&rust_files(), &marks);
     report(&faults);

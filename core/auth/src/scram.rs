@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine as _};
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit as _, Mac};
 use ottla_protocol::Bytes;
 use sha2::{Digest as _, Sha256, Sha512};
 use subtle::ConstantTimeEq as _;

@@ -41,8 +41,8 @@ const STOP_MAX: Duration = Duration::from_secs(60);
 /// disk.
 const SPARE_WORKERS: usize = 2;
 
-/// Not generic, so that a node's tasks are compiled in this crate: `cargo xtask dist` trains them
-/// in another program than `ottla`.
+/// Not generic, so that a node's tasks are compiled in this crate: `cargo xtask dist --pgo` trains
+/// them in another program than `ottla`.
 type Start<'a> = Box<dyn FnOnce(&BrokerConfig, &Parts) -> Box<dyn Any> + 'a>;
 
 /// Runs a node until it is told to stop. The error is a sentence.
@@ -182,7 +182,7 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
             }
         });
     }
-    announce(&config, &addresses, &pages, started);
+    announce(&config, &addresses, &pages, &console.parts, started);
 
     let signal = signals.next().await;
     tracing::info!(target: "kafka.server", signal, "stopping");
@@ -359,7 +359,7 @@ fn web(
 }
 
 /// Prints the startup summary for the operator.
-fn announce(config: &BrokerConfig, kafka: &[String], pages: &[String], started: Instant) {
+fn announce(config: &BrokerConfig, kafka: &[String], pages: &[String], parts: &Parts, started: Instant) {
     let mut block = format!("Ottla {}, node {}\n", crate::VERSION, config.node_id);
     let mut line = |name: &str, values: &[String]| {
         if !values.is_empty() {
@@ -378,6 +378,7 @@ fn announce(config: &BrokerConfig, kafka: &[String], pages: &[String], started: 
     if page::is_there() && config.process_roles.broker {
         line("console", &pages.iter().map(|page| format!("{page}console/")).collect::<Vec<_>>());
     }
+    parts.started().for_each(|(name, url)| line(name, std::slice::from_ref(url)));
     line("data", &config.log_dirs);
     line("ready", &[format!("after {} ms", started.elapsed().as_millis())]);
     // Scripts that start a broker wait for these words.

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::program::{class_path, command, java_with, run};
 
-use crate::on_each_peer;
+use crate::clients::on_each_peer;
 
 /// Compiles the client program once.
 fn classes() -> &'static Path {

@@ -5,7 +5,7 @@ use ottla_tests::peer::configured::beside;
 use ottla_tests::program::{Ended, command, run_with};
 use ottla_tests::wire::create_topic;
 
-use crate::on_each_peer;
+use crate::clients::on_each_peer;
 
 fn kcat(peer: &Peer, arguments: &[&str], input: &str) -> Ended {
     let mut kcat = command(&["kcat", "-b", &peer.bootstrap(), "-m", "15"]);

@@ -3,7 +3,7 @@
 use ottla_tests::peer::Peer;
 use ottla_tests::program::{command, run};
 
-use crate::on_each_peer;
+use crate::clients::on_each_peer;
 
 fn scenario(peer: &Peer, name: &str) {
     let mut node = command(&["node", "tests/clients/node/kafkajs.js", &peer.bootstrap(), name]);

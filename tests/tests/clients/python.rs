@@ -3,7 +3,7 @@
 use ottla_tests::peer::Peer;
 use ottla_tests::program::{command, python, run};
 
-use crate::on_each_peer;
+use crate::clients::on_each_peer;
 
 fn scenario(peer: &Peer, program: &str, name: &str) {
     let program = format!("tests/clients/python/{program}.py");

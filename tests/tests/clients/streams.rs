@@ -4,7 +4,7 @@ use std::fs;
 
 use ottla_tests::program::{java, run};
 
-use crate::on_each_peer;
+use crate::clients::on_each_peer;
 
 /// The demo counts, ends, and goes on counting in another life that has nothing but the changelog.
 #[test]

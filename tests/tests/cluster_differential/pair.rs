@@ -8,7 +8,7 @@ use ottla_tests::peer::Kind;
 use ottla_tests::peer::cluster::{Cluster, Quorum, Roles};
 use ottla_tests::program::{Dialogue, Ended, java};
 
-use crate::{known, masks};
+use crate::cluster_differential::{known, masks};
 
 /// How long a change may take to reach every node. A new node's JVM has to start within it, beside
 /// seven others.

@@ -15,8 +15,8 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiKey, Str, Uuid};
 use ottla_tests::peer::{Peer, chosen};
 
-use crate::family;
-use crate::session::{Session, advertised, advertised_by_kafka};
+use crate::differential::family;
+use crate::differential::session::{Session, advertised, advertised_by_kafka};
 
 #[test]
 fn api_versions() {

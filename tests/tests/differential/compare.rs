@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::known::{KNOWN, Known};
-use crate::transcript::{Noted, Transcript};
+use crate::differential::known::{KNOWN, Known};
+use crate::differential::transcript::{Noted, Transcript};
 
 /// (scenario, label, API, path, Apache Kafka's value, the other's).
 type Difference = (String, String, String, String, String, String);

@@ -12,8 +12,8 @@ use ottla_protocol::{ApiKey, ErrorCode, Str, Uuid};
 use ottla_tests::batch::Batch;
 use ottla_tests::peer::{Peer, chosen};
 
-use crate::family;
-use crate::session::{Session, advertised, versions_of_both};
+use crate::differential::family;
+use crate::differential::session::{Session, advertised, versions_of_both};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;

@@ -17,8 +17,8 @@ use ottla_protocol::records::embedded::consumer_protocol_assignment::TopicPartit
 use ottla_protocol::records::embedded::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use ottla_protocol::{ApiKey, Encoder, Message, Str, Uuid};
 
-use crate::session::Session;
-use crate::{configs, family, groups};
+use crate::differential::session::Session;
+use crate::differential::{configs, family, groups};
 
 const GROUP_RESOURCE: i8 = 32;
 

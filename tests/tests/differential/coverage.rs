@@ -8,8 +8,8 @@ use std::sync::{Mutex, PoisonError};
 use ottla_protocol::ApiKey;
 use ottla_tests::peer::{Kind, Peer};
 
-use crate::compare::Differences;
-use crate::session::advertised;
+use crate::differential::compare::Differences;
+use crate::differential::session::advertised;
 
 /// How often this test program calls [`ended`].
 const FAMILIES: usize = 45;

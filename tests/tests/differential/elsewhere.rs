@@ -45,12 +45,12 @@ use ottla_tests::peer::cluster::{Cluster, Roles};
 use ottla_tests::peer::{Kind, chosen};
 use ottla_tests::recorded::{self, Files};
 
-use crate::compare::Differences;
-use crate::session::{
+use crate::differential::compare::Differences;
+use crate::differential::session::{
     KEPT, Ranges, Session, advertised, advertised_by_kafka, advertised_by_kafkas_controller, versions_of_both,
 };
-use crate::transcript::Transcript;
-use crate::{configs, fetch, groups, offsets, produce};
+use crate::differential::transcript::Transcript;
+use crate::differential::{configs, fetch, groups, offsets, produce};
 
 const FAMILY: &str = "elsewhere";
 const PREFIX: &str = "d-elsewhere-";

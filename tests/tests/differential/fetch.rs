@@ -5,8 +5,8 @@ use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, Forgot
 use ottla_protocol::{ApiKey, Str, Uuid};
 use ottla_tests::batch::Batch;
 
-use crate::family;
-use crate::session::{KEPT, Session};
+use crate::differential::family;
+use crate::differential::session::{KEPT, Session};
 
 #[test]
 fn fetch() {

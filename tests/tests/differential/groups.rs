@@ -22,8 +22,8 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, ErrorCode, Str, Uuid};
 
-use crate::family;
-use crate::session::Session;
+use crate::differential::family;
+use crate::differential::session::Session;
 
 #[test]
 fn find_coordinator() {

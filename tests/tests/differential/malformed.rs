@@ -1,15 +1,11 @@
 //! Malformed bodies for every API and version that both brokers advertise. Both must close the
 //! connection, or give the same answer.
 
-#[path = "../../codec/common/mod.rs"]
-#[allow(dead_code)]
-mod common;
-
 use ottla_protocol::{ApiKey, registry};
 
-use self::common::random::{Random, fill};
-use crate::family;
-use crate::session::Session;
+use crate::differential::family;
+use crate::differential::session::Session;
+use crate::messages::random::{Random, fill};
 
 #[test]
 fn malformed_bodies() {
@@ -30,7 +26,7 @@ fn bodies(session: &mut Session) {
         ),
     ];
     let group = session.name("group");
-    crate::groups::ready(session, &group);
+    crate::differential::groups::ready(session, &group);
     session.producer_id();
     for (api, version) in served(session) {
         for (label, body) in cases {
@@ -52,7 +48,8 @@ fn cut_off(session: &mut Session) {
         for number in 0..3 {
             let mut message = (entry.make)();
             fill(&mut *message, version, &mut random);
-            let body = common::encode(entry, version, &*message).expect("a message of its own version");
+            let body =
+                crate::messages::encode(entry, version, &*message).expect("a message of its own version");
             if body.is_empty() {
                 continue;
             }

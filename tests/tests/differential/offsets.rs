@@ -9,8 +9,8 @@ use ottla_protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest, OffsetF
 use ottla_protocol::{ApiKey, Str};
 use ottla_tests::batch::Batch;
 
-use crate::family;
-use crate::session::{KEPT, Session};
+use crate::differential::family;
+use crate::differential::session::{KEPT, Session};
 
 #[test]
 fn list_offsets() {

@@ -13,9 +13,9 @@ use ottla_tests::peer::kafka_3::{Kafka3, RELEASE};
 use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::recorded::{self, Files};
 
-use crate::old_versions::lines;
-use crate::session::{KEPT, Session, advertised, versions_of_both};
-use crate::{fetch, offsets, produce};
+use crate::differential::old_versions::lines;
+use crate::differential::session::{KEPT, Session, advertised, versions_of_both};
+use crate::differential::{fetch, offsets, produce};
 
 const START: i64 = 1_700_000_000_000;
 /// The name under which the recording has what Apache Kafka reads from the files.

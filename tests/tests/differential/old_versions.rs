@@ -15,9 +15,9 @@ use ottla_tests::peer::kafka_3::{Kafka3, RELEASE};
 use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::recorded;
 
-use crate::session::{KEPT, Session, advertised, versions_of_both};
-use crate::transcript::Transcript;
-use crate::{
+use crate::differential::session::{KEPT, Session, advertised, versions_of_both};
+use crate::differential::transcript::Transcript;
+use crate::differential::{
     Scenario, cluster, compare, configs, coverage, fetch, groups, offsets, produce, security, topics,
     transactions,
 };

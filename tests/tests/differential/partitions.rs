@@ -10,8 +10,8 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, Str};
 
-use crate::family;
-use crate::session::Session;
+use crate::differential::family;
+use crate::differential::session::Session;
 
 #[test]
 fn elect_leaders() {

@@ -9,8 +9,8 @@ use ottla_protocol::messages::{InitProducerIdRequest, MetadataRequest, ProduceRe
 use ottla_protocol::{ApiKey, Records, Str, Uuid};
 use ottla_tests::batch::Batch;
 
-use crate::family;
-use crate::session::{KEPT, Session};
+use crate::differential::family;
+use crate::differential::session::{KEPT, Session};
 
 #[test]
 fn produce() {
@@ -200,7 +200,7 @@ fn topics(session: &mut Session) {
     twice.topic_data.extend(request(-1, &topic, 1, good()).topic_data);
     session.ask("a topic twice", &twice);
     let group = session.name("group");
-    crate::groups::ready(session, &group);
+    crate::differential::groups::ready(session, &group);
     let offsets = Str::from("__consumer_offsets");
     let internal = session.quietly(&MetadataRequest {
         topics: Some(vec![MetadataRequestTopic { name: Some(offsets.clone()), ..Default::default() }]),

@@ -21,8 +21,8 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiKey, Request, Str, Uuid};
 use ottla_tests::batch::Batch;
 
-use crate::family;
-use crate::session::{KEPT, Session};
+use crate::differential::family;
+use crate::differential::session::{KEPT, Session};
 
 #[test]
 fn client_quotas() {

@@ -12,8 +12,8 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, Bytes};
 
-use crate::family;
-use crate::session::Session;
+use crate::differential::family;
+use crate::differential::session::Session;
 
 #[test]
 fn sasl() {

@@ -21,7 +21,7 @@ use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::recorded;
 use ottla_tests::wire::Wire;
 
-use crate::transcript::{Answer, Transcript};
+use crate::differential::transcript::{Answer, Transcript};
 
 /// For topics whose records carry old timestamps: retention, which looks after half a minute, must
 /// not meet the comparison.

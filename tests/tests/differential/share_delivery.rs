@@ -17,8 +17,8 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiKey, Str, Uuid};
 use ottla_tests::batch::Batch;
 
-use crate::family;
-use crate::session::{KEPT, Session};
+use crate::differential::family;
+use crate::differential::session::{KEPT, Session};
 
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;

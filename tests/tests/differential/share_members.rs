@@ -3,9 +3,9 @@
 use ottla_protocol::ApiKey;
 use ottla_protocol::messages::{ShareGroupDescribeRequest, ShareGroupHeartbeatRequest as Heartbeat};
 
-use crate::consumer_groups::{administer, commit, configured};
-use crate::family;
-use crate::session::Session;
+use crate::differential::consumer_groups::{administer, commit, configured};
+use crate::differential::family;
+use crate::differential::session::Session;
 
 #[test]
 fn share_members() {

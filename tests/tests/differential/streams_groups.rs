@@ -6,9 +6,9 @@ use ottla_protocol::messages::streams_group_heartbeat_request::{
 use ottla_protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest as Heartbeat};
 use ottla_protocol::{ApiKey, Str};
 
-use crate::consumer_groups::{administer, commit, configured, settle};
-use crate::family;
-use crate::session::Session;
+use crate::differential::consumer_groups::{administer, commit, configured, settle};
+use crate::differential::family;
+use crate::differential::session::Session;
 
 const AT_ONCE: &[(&str, &str)] = &[
     ("streams.assignment.interval.ms", "0"),
@@ -170,7 +170,7 @@ fn obstacles(session: &mut Session) {
     existing.subtopologies[1].state_changelog_topics[0].name = wider;
     for (label, topology) in [("joined", joined), ("fixed", fixed), ("existing", existing)] {
         let group = session.name(label);
-        crate::groups::ready(session, &group);
+        crate::differential::groups::ready(session, &group);
         session.ask(label, &join(&group, "a", &topology));
     }
 }

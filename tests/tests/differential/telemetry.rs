@@ -10,9 +10,9 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiKey, Bytes, Uuid};
 use ottla_tests::peer::{Kind, Peer};
 
-use crate::configs::{CLIENT_METRICS, SET, incremental};
-use crate::family;
-use crate::session::{self, Session};
+use crate::differential::configs::{CLIENT_METRICS, SET, incremental};
+use crate::differential::family;
+use crate::differential::session::{self, Session};
 
 /// The shortest that Kafka takes, in ms.
 const INTERVAL_MS: u64 = 100;

@@ -16,8 +16,8 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, Str, Uuid};
 
-use crate::family;
-use crate::session::Session;
+use crate::differential::family;
+use crate::differential::session::Session;
 
 #[test]
 fn create_topics() {

@@ -19,8 +19,8 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiKey, ErrorCode, Str, Uuid};
 use ottla_tests::batch::Batch;
 
-use crate::family;
-use crate::session::{KEPT, Session};
+use crate::differential::family;
+use crate::differential::session::{KEPT, Session};
 
 const STEPS: usize = 150;
 

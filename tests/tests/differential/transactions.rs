@@ -6,8 +6,8 @@ use ottla_protocol::messages::{DescribeProducersRequest, WriteTxnMarkersRequest}
 use ottla_protocol::{ApiKey, Str};
 use ottla_tests::batch::Batch;
 
-use crate::family;
-use crate::session::{KEPT, Session};
+use crate::differential::family;
+use crate::differential::session::{KEPT, Session};
 
 #[test]
 fn write_txn_markers() {

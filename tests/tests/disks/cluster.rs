@@ -11,8 +11,8 @@ use ottla_tests::peer::cluster::{Cluster, Quorum, Roles};
 use ottla_tests::peer::{Kind, chosen};
 use ottla_tests::program;
 
-use crate::places::{Small, bring_back, take_away};
-use crate::writer::{TOPIC, Writer, metadata_of};
+use crate::disks::places::{Small, bring_back, take_away};
+use crate::disks::writer::{TOPIC, Writer, metadata_of};
 
 const NODES: usize = 3;
 const PARTITIONS: i32 = 4;
@@ -196,8 +196,9 @@ fn a_directory_that_fails_is_left_to_the_other_nodes() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_full_disk_is_left_to_the_other_nodes_until_there_is_room() {
-    let Some(disk) = Small::mount("full-of-three") else { return };
+    let disk = Small::mount("full-of-three");
     let mut bench = Bench::start(Kind::Ottla, "full", Some(disk.0.join("data")));
     disk.fill();
     bench.write_until_it_is_left_out();

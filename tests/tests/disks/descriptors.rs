@@ -11,8 +11,8 @@ use ottla_tests::batch::Batch;
 use ottla_tests::load::Client;
 use ottla_tests::wire::{Wire, frame};
 
-use crate::machine::{Machine, record};
-use crate::writer::TOPIC;
+use crate::disks::machine::{Machine, record};
+use crate::disks::writer::TOPIC;
 
 const OPEN_FILES_MAX: u32 = 128;
 const PARTITIONS: i32 = 200;

@@ -14,7 +14,7 @@ use ottla_tests::peer::configured::{Folder, Node, beside, own};
 use ottla_tests::peer::free_ports;
 use ottla_tests::program::{self, Ended};
 
-use crate::writer::TOPIC;
+use crate::disks::writer::TOPIC;
 
 pub const PARTITIONS: i32 = 4;
 const CLUSTER_ID: &str = "Vt6ZAsSRQzKTlHsmVVl1bw";

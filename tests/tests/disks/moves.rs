@@ -8,7 +8,7 @@ use ottla_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDi
 use ottla_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 use ottla_tests::peer::{Kind, Peer, check, chosen};
 
-use crate::writer::{TOPIC, Writer};
+use crate::disks::writer::{TOPIC, Writer};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

@@ -9,17 +9,13 @@ use std::process::Command;
 pub struct Small(pub PathBuf);
 
 impl Small {
-    /// `None` without the right to mount one.
-    pub fn mount(name: &str) -> Option<Self> {
+    pub fn mount(name: &str) -> Self {
         let path = std::env::temp_dir().join(format!("ottla-{name}-{}", std::process::id()));
         fs::create_dir_all(&path).expect("a directory");
         let mounted =
             Command::new("mount").args(["-t", "tmpfs", "-o", "size=16m", "tmpfs"]).arg(&path).status();
-        if mounted.is_ok_and(|status| status.success()) {
-            return Some(Self(path));
-        }
-        eprintln!("NOT RUN: this user may not mount a small file system");
-        None
+        assert!(mounted.is_ok_and(|status| status.success()), "only root may mount a file system");
+        Self(path)
     }
 
     /// Takes some room.

@@ -4,8 +4,8 @@
 use ottla_tests::peer::configured::own;
 use ottla_tests::program;
 
-use crate::machine::{Machine, record};
-use crate::writer::{TOPIC, metadata_of};
+use crate::disks::machine::{Machine, record};
+use crate::disks::writer::{TOPIC, metadata_of};
 
 const LOST: &str = "ottla.log.lost";
 

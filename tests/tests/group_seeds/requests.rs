@@ -19,7 +19,7 @@ use ottla_protocol::messages::{
     OffsetDeleteRequest, SyncGroupRequest,
 };
 
-use crate::Client;
+use crate::group_seeds::Client;
 
 /// A request of client `at`; `None`: it restarts and forgets who it was.
 pub fn random(rng: &mut Rng, group: &str, clients: &[Client], at: usize) -> Option<[GroupRequest; 2]> {

@@ -17,7 +17,7 @@ use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use ottla_protocol::messages::{FetchRequest, JoinGroupRequest, MetadataRequest, ProduceRequest};
 use ottla_tests::wire::frame;
 
-use crate::{IDLE, SLOW_READERS, SLOW_WRITERS};
+use crate::hostile::{IDLE, SLOW_READERS, SLOW_WRITERS};
 
 /// All of them.
 pub struct Attackers {

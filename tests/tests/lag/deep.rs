@@ -15,7 +15,7 @@ use ottla_tests::peer::{Kind, Peer, chosen, free_ports};
 use ottla_tests::program::{command, run_with};
 use serde_json::{Value, json};
 
-use crate::site::{Site, address, get, has, read_request, until};
+use crate::lag::site::{Site, address, get, has, read_request, until};
 
 /// A webhook's URL, and the notices that it takes. It fails its first request.
 fn webhook() -> (String, Receiver<Value>) {

@@ -10,7 +10,7 @@ use ottla_tests::peer::configured::{Folder, beside, own};
 use ottla_tests::peer::{Kind, Peer, free_ports};
 use serde_json::json;
 
-use crate::site::{address, curl, get, has, read_request};
+use crate::lag::site::{address, curl, get, has, read_request};
 
 /// A part that answers with the request. At `/stream` it sends one line, and waits for the end of
 /// the connection.

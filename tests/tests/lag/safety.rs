@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use tungstenite::Message;
 use tungstenite::client::IntoClientRequest as _;
 
-use crate::parts::Echo;
-use crate::site::{address, curl, has};
+use crate::lag::parts::Echo;
+use crate::lag::site::{address, curl, has};
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 

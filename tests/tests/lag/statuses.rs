@@ -8,7 +8,7 @@ use ottla_tests::peer::{chosen, free_ports};
 use ottla_tests::program::run;
 use serde_json::{Value, json};
 
-use crate::site::{Site, get, has, until};
+use crate::lag::site::{Site, get, has, until};
 
 #[test]
 fn burrows_api_the_metrics_and_the_command_tell_the_same() {

@@ -20,14 +20,16 @@ const INSIDE: &str = "OTTLA_TEST_INSIDE";
 /// How long an output may take to appear.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Runs the body of the test `name` on a new machine.
-pub fn on_a_machine(name: &str, body: impl FnOnce()) {
+/// Runs the body of this test on a new machine.
+pub fn on_a_machine(body: impl FnOnce()) {
     if env::var_os(INSIDE).is_some() {
         prepare();
         return body();
     }
     let namespaces =
         ["--user", "--map-root-user", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
+    let thread = std::thread::current();
+    let name = thread.name().expect("a test names its thread");
     let mut again = Command::new("unshare");
     again.args(namespaces).arg(env::current_exe().expect("this test")).args([name, "--exact", "--nocapture"]);
     let status = again.env(INSIDE, "1").status().expect("unshare runs");

@@ -22,7 +22,7 @@ use ottla_protocol::{Request, Str, Uuid};
 use ottla_tests::peer::cluster::{Cluster, Roles};
 use ottla_tests::wire::Wire;
 
-use crate::Kind::{Kafka, Ottla};
+use crate::quorum::Kind::{Kafka, Ottla};
 
 #[test]
 fn every_version_that_is_passed_on_is_answered_alike() {

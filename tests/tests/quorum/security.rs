@@ -15,7 +15,7 @@ use ottla_protocol::{Decoder, Encoder, ErrorCode, Message as _, Request, Respons
 use ottla_tests::peer::cluster::{Cluster, Roles};
 use ottla_tests::wire::Wire;
 
-use crate::Kind::{Kafka, Ottla};
+use crate::quorum::Kind::{Kafka, Ottla};
 
 #[test]
 fn what_concerns_security_is_answered_alike() {

@@ -1,39 +1,32 @@
 //! The work of a request is bounded by its size: when an array and the node's state both grow
 //! fourfold, the instructions grow little more. A join of the two would grow sixteenfold.
 //!
-//! The program runs itself under Callgrind. Arguments name the APIs to try; without any, all are.
-
-// The other suite of this folder uses the rest.
-#![allow(dead_code)]
-
-mod node;
-mod requests;
+//! The test runs itself under Callgrind. `OTTLA_TEST_FAMILY` names one API to try.
 
 use std::process::Command;
 
 use bytes::Bytes;
 use ottla_tests::fuzz::Broker;
 
-use self::node::Node;
-use self::requests::{Case, Shape};
+use super::node::Node;
+use super::requests::{Case, Shape};
 
 const SIZES: [usize; 2] = [128, 512];
 /// Fourfold, and the logarithm of ordered maps.
 const GROWTH_MAX: f64 = 5.6;
-const COUNTED: &str = "--counted";
+const COUNTED: &str = "OTTLA_TEST_COUNTED";
 
-fn main() {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let apis: Vec<&str> =
-        arguments.iter().map(String::as_str).filter(|word| !word.starts_with('-')).collect();
-    let mut cases = requests::cases();
+#[test]
+fn instructions_grow_with_the_size() {
+    let api = std::env::var("OTTLA_TEST_FAMILY").ok();
+    let mut cases = super::requests::cases();
     cases.retain(|case| !matches!(case.shape, Shape::LongNames(_)));
-    cases.retain(|case| apis.is_empty() || apis.contains(&case.api.name()));
-    assert!(!cases.is_empty(), "none of {apis:?} has an array");
-    if arguments.iter().any(|word| word == COUNTED) {
+    cases.retain(|case| api.as_ref().is_none_or(|api| api == case.api.name()));
+    assert!(!cases.is_empty(), "{api:?} has no array");
+    if std::env::var_os(COUNTED).is_some() {
         return play(&cases);
     }
-    let counts = count(&apis, SIZES.len() * cases.len());
+    let counts = count(SIZES.len() * cases.len());
     let (small, large) = counts.split_at(cases.len());
     let mut faults = 0;
     for ((case, small), large) in cases.iter().zip(small).zip(large) {
@@ -61,7 +54,7 @@ fn counted_exchange(broker: &mut Broker, case: &Case, frame: Bytes) {
 }
 
 /// The instructions of each call of [`counted_exchange`].
-fn count(apis: &[&str], calls: usize) -> Vec<u64> {
+fn count(calls: usize) -> Vec<u64> {
     const FUNCTION: &str = concat!(module_path!(), "::counted_exchange");
     let folder = tempfile::tempdir().expect("a folder");
     let out = folder.path().join("out");
@@ -70,8 +63,8 @@ fn count(apis: &[&str], calls: usize) -> Vec<u64> {
         .args([format!("--toggle-collect={FUNCTION}"), format!("--dump-after={FUNCTION}")])
         .arg(format!("--callgrind-out-file={}", out.display()))
         .arg(std::env::current_exe().expect("this program"))
-        .arg(COUNTED)
-        .args(apis)
+        .args(["--exact", std::thread::current().name().expect("a test names its thread")])
+        .env(COUNTED, "1")
         .status();
     assert!(status.expect("valgrind has to be installed").success());
     let read = |call: usize| {

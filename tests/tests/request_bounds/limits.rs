@@ -3,8 +3,8 @@
 use ottla_protocol::messages::*;
 use ottla_protocol::{ErrorCode, Str};
 
-use crate::node::{ALL_OPERATIONS, Client, Node, TOPIC, TOPIC_RESOURCE, acl, streams_join};
-use crate::{heap, take_turn};
+use crate::heap;
+use crate::request_bounds::node::{ALL_OPERATIONS, Client, Node, TOPIC, TOPIC_RESOURCE, acl, streams_join};
 
 fn describe_configs(node: &mut Node, resource_type: i8, names: impl Iterator<Item = String>) -> Vec<i16> {
     let resources = names.map(|name| describe_configs_request::DescribeConfigsResource {
@@ -18,21 +18,18 @@ fn describe_configs(node: &mut Node, resource_type: i8, names: impl Iterator<Ite
 
 #[test]
 fn a_broker_is_described_twice_however_its_id_is_spelled() {
-    let _turn = take_turn();
     let spellings = (1..20).map(|width| format!("{:0width$}", 1));
     assert_eq!(describe_configs(&mut Node::new(), 4, spellings), [0, 0]);
 }
 
 #[test]
 fn the_defaults_of_two_thousand_names_are_described_at_once() {
-    let _turn = take_turn();
     let errors = describe_configs(&mut Node::new(), 16, (0..2_001).map(|number| number.to_string()));
     assert_eq!(errors[1_999..], [0, ErrorCode::InvalidRequest.code()]);
 }
 
 #[test]
 fn only_the_first_megabyte_of_error_messages_is_sent() {
-    let _turn = take_turn();
     let topic = describe_producers_request::TopicRequest {
         name: "?".repeat(249).into(),
         partition_indexes: (0..10_000).collect(),
@@ -53,7 +50,6 @@ fn only_the_first_megabyte_of_error_messages_is_sent() {
 
 #[test]
 fn a_long_group_id_is_served_until_it_stands_above_many_partitions() {
-    let _turn = take_turn();
     let mut node = Node::new();
     let fetch = |partitions| OffsetFetchRequest {
         group_id: "g".repeat(32_767).into(),
@@ -70,7 +66,6 @@ fn a_long_group_id_is_served_until_it_stands_above_many_partitions() {
 
 #[test]
 fn a_fetch_session_keeps_no_name_that_no_topic_can_have() {
-    let _turn = take_turn();
     let mut node = Node::new();
     let mut fetch = |session_id, session_epoch, length| {
         let topic = fetch_request::FetchTopic {
@@ -90,7 +85,6 @@ fn a_fetch_session_keeps_no_name_that_no_topic_can_have() {
 
 #[test]
 fn a_request_about_the_quorum_has_no_more_elements_than_others() {
-    let _turn = take_turn();
     // Without an authorizer, which would read the request first.
     let mut node = Node { broker: ottla_tests::fuzz::Broker::start(&[]), topic_id: Default::default() };
     node.broker.connect(Client::Admin.id(), "PLAINTEXT");
@@ -101,7 +95,6 @@ fn a_request_about_the_quorum_has_no_more_elements_than_others() {
 
 #[test]
 fn the_topics_of_a_request_grow_by_ten_thousand_partitions_together() {
-    let _turn = take_turn();
     let topics = [TOPIC, "u"].map(|name| create_partitions_request::CreatePartitionsTopic {
         name: name.into(),
         count: 6_000,
@@ -114,7 +107,6 @@ fn the_topics_of_a_request_grow_by_ten_thousand_partitions_together() {
 
 #[test]
 fn a_request_compiles_a_hundred_patterns_of_subscriptions() {
-    let _turn = take_turn();
     let resources = ["first", "second"].map(|name| {
         let patterns: Vec<_> = (0..60).map(|number| format!("client_id={number}")).collect();
         let value = Some(patterns.join(",").into());
@@ -131,7 +123,6 @@ fn a_request_compiles_a_hundred_patterns_of_subscriptions() {
 
 #[test]
 fn an_acl_is_listed_under_two_of_the_filters_that_delete_it() {
-    let _turn = take_turn();
     let mut node = Node::new();
     node.must(
         3,
@@ -152,7 +143,6 @@ fn an_acl_is_listed_under_two_of_the_filters_that_delete_it() {
 
 #[test]
 fn a_filter_of_unknown_states_lists_no_group() {
-    let _turn = take_turn();
     let mut node = Node::new();
     let mut listed = |states: &[&str]| {
         let states_filter = states.iter().copied().map(Str::from).collect();
@@ -163,7 +153,6 @@ fn a_filter_of_unknown_states_lists_no_group() {
 
 #[test]
 fn a_topology_is_refused_for_a_long_id_or_for_too_many_inputs() {
-    let _turn = take_turn();
     let mut node = Node::new();
     let mut long_id = streams_join("long", "member", 0, &[]);
     long_id.topology.as_mut().expect("a join has one").subtopologies[0].subtopology_id =

@@ -10,7 +10,7 @@ use ottla_protocol::{
 use ottla_tests::batch::Batch;
 use ottla_tests::fuzz::empty;
 
-use crate::node::*;
+use crate::request_bounds::node::*;
 
 /// One array of one request, and how it grows.
 #[derive(Clone, Debug)]

@@ -3,8 +3,7 @@
 
 use ottla_protocol::messages::*;
 
-use crate::node::{Client, GROUP_RESOURCE, Node, TOPIC, TOPIC_RESOURCE, acl, streams_join};
-use crate::take_turn;
+use crate::request_bounds::node::{Client, GROUP_RESOURCE, Node, TOPIC, TOPIC_RESOURCE, acl, streams_join};
 
 const READ: i8 = 3;
 const CREATE: i8 = 5;
@@ -33,7 +32,6 @@ fn has_orders(node: &mut Node) -> bool {
 
 #[test]
 fn a_later_heartbeat_creates_a_deleted_topic_only_with_create() {
-    let _turn = take_turn();
     let mut node = node();
     node.create_topics(["orders".to_owned()]);
     let joined = node.ask(Client::Stranger, 0, &streams_join("app", "kim", 0, &["orders"]));
@@ -61,7 +59,6 @@ fn a_later_heartbeat_creates_a_deleted_topic_only_with_create() {
 
 #[test]
 fn a_member_creates_no_topic_of_a_topology_that_another_has_brought() {
-    let _turn = take_turn();
     let mut node = node();
     let joined = node.ask(Client::Stranger, 0, &streams_join("app", "kim", 7, &["orders"]));
     assert_eq!(joined.error_code, 0);
@@ -73,7 +70,6 @@ fn a_member_creates_no_topic_of_a_topology_that_another_has_brought() {
 
 #[test]
 fn a_member_with_an_older_topology_is_told_no_partition_that_it_may_not_describe() {
-    let _turn = take_turn();
     let mut node = Node::new();
     allow(&mut node, READ, GROUP_RESOURCE, "app");
     let told = |answer: StreamsGroupHeartbeatResponse| -> usize {

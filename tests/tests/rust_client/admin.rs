@@ -7,7 +7,7 @@ use ottla_kafka::protocol::messages::ListTransactionsRequest;
 use ottla_kafka::{Admin, CommittedOffset, Destination, Error, ErrorCode, TopicPartition};
 use ottla_tests::peer::{Peer, chosen};
 
-use crate::{block_on, config_of, create, eventually, fill, on_each_peer};
+use crate::rust_client::{block_on, config_of, create, eventually, fill, on_each_peer};
 
 fn code<T: std::fmt::Debug>(outcome: Result<T, Error>) -> Option<ErrorCode> {
     outcome.unwrap_err().code()

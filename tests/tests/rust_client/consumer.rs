@@ -10,7 +10,7 @@ use ottla_kafka::{
 };
 use ottla_tests::peer::{Peer, chosen};
 
-use crate::{block_on, config_of, create, eventually, fill, number, on_each_peer};
+use crate::rust_client::{block_on, config_of, create, eventually, fill, number, on_each_peer};
 
 #[test]
 fn an_assigned_consumer_seeks_pauses_and_keeps_offsets_of_its_choice() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ottla_kafka::{Admin, Config, Producer, ProducerRecord};
 use ottla_tests::peer::{Peer, chosen, ottla_binary};
 
-use crate::{HANG, block_on, config_of, create, eventually, number, read_all};
+use crate::rust_client::{HANG, block_on, config_of, create, eventually, number, read_all};
 
 const KILLS: i64 = 6;
 /// Each start finds at least so many records to copy.

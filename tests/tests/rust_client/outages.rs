@@ -14,7 +14,7 @@ use ottla_tests::program::{command, run, run_with};
 use ottla_tests::proxy::Proxy;
 use ottla_tests::wire::create_topic;
 
-use crate::{block_on, config_of, create, number, read_all};
+use crate::rust_client::{block_on, config_of, create, number, read_all};
 
 const SECURITY: &str = "org.apache.kafka.common.security";
 
@@ -90,7 +90,7 @@ fn a_tool_with_acks_0_writes_all_its_requests_before_it_ends() {
     let options = "--topic unacknowledged --num-records 400 --record-size 50000 --throughput -1 --command-property acks=0";
     run(tool("kafka-producer-perf-test", &peer.bootstrap(), options)).ok();
     let consumer = Consumer::new(&config_of(&peer.bootstrap())).unwrap();
-    block_on(crate::eventually(async || {
+    block_on(crate::rust_client::eventually(async || {
         (consumer.watermarks(&partitions[0]).await == Ok(0..400)).then_some(())
     }));
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::FutureExt as _;
 use ottla_kafka::{Admin, BorrowedRecord, Error, ErrorCode, Producer, ProducerRecord};
 
-use crate::{create, eventually, number, on_each_peer, read_all};
+use crate::rust_client::{create, eventually, number, on_each_peer, read_all};
 
 #[test]
 fn records_of_every_codec_and_acks_are_written_in_order_where_their_deliveries_say() {
@@ -48,7 +48,7 @@ fn a_flush_ends_beside_a_busy_sender_and_does_not_linger() {
             (Producer::new(&config.set("linger.ms", "3600000")).unwrap(), AtomicBool::new(false));
         std::thread::scope(|scope| {
             scope.spawn(|| {
-                let give_up = std::time::Instant::now() + crate::HANG;
+                let give_up = std::time::Instant::now() + crate::rust_client::HANG;
                 while !is_done.load(Ordering::Relaxed) && std::time::Instant::now() < give_up {
                     producer.send(ProducerRecord::new("flushed", "busy"));
                     std::thread::sleep(std::time::Duration::from_micros(200));
@@ -56,7 +56,7 @@ fn a_flush_ends_beside_a_busy_sender_and_does_not_linger() {
             });
             for _ in 0..5 {
                 let delivery = producer.send(ProducerRecord::new("flushed", "mine"));
-                crate::block_on(producer.flush()).unwrap();
+                crate::rust_client::block_on(producer.flush()).unwrap();
                 assert!(delivery.outcome().unwrap().is_ok());
             }
             is_done.store(true, Ordering::Relaxed);

@@ -1,7 +1,7 @@
 //! Certificates that Java's validator takes, and the causes for which others are refused.
 
-use crate::pki::{Served, made, succeeds};
-use crate::support::refused;
+use crate::security::pki::{Served, made, succeeds};
+use crate::security::support::refused;
 
 const MUTUAL: &str = "client.auth=required truststore.location=roots.crt";
 

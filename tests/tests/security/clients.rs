@@ -3,7 +3,9 @@
 use ottla_tests::peer::chosen;
 use ottla_tests::program::{command, java, python, run, run_with};
 
-use crate::support::{CLAIMS, OAUTH, Secured, allowing, password_client, refused, token, tool, trusting};
+use crate::security::support::{
+    CLAIMS, OAUTH, Secured, allowing, password_client, refused, token, tool, trusting,
+};
 
 const PROGRAMS: &str = "tests/tests/security/programs";
 const PASSWORDS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];

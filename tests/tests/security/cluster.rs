@@ -5,8 +5,8 @@ use ottla_tests::peer::configured::{Folder, Node};
 use ottla_tests::peer::{Kind, free_ports};
 use ottla_tests::recorded::{Source, source};
 
-use crate::side_doors::topics_seen;
-use crate::support::*;
+use crate::security::side_doors::topics_seen;
+use crate::security::support::*;
 
 const MECHANISM: &str = "SCRAM-SHA-512";
 

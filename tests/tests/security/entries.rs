@@ -4,8 +4,8 @@ use ottla_tests::peer::configured::{beside, own};
 use ottla_tests::peer::free_ports;
 use ottla_tests::program::{command, run};
 
-use crate::pki::{Served, made, succeeds};
-use crate::support::{AUTHORIZER, refused, shell};
+use crate::security::pki::{Served, made, succeeds};
+use crate::security::support::{AUTHORIZER, refused, shell};
 
 const MUTUAL: &str = "client.auth=required truststore.location=root.crt";
 const PASSWORDS: &str = "keystore.password=store-pw key.password=key-pw";

@@ -10,7 +10,7 @@ use ottla_tests::peer::{Kind, chosen};
 use ottla_tests::program::{java, run};
 use ottla_tests::wire::{Wire, frame};
 
-use crate::support::*;
+use crate::security::support::*;
 
 fn is_served(wire: &mut Wire) -> bool {
     wire.call(&MetadataRequest::default(), 9).is_ok_and(|answer| !answer.brokers.is_empty())

@@ -4,7 +4,7 @@ use ottla_tests::peer::configured::{Folder, Node, own};
 use ottla_tests::peer::{Kind, free_ports};
 use ottla_tests::program::{Ended, run};
 
-use crate::support::shell;
+use crate::security::support::shell;
 
 /// `cert NAME ISSUER EXTENSIONS [OPTION]…` writes `NAME.crt`, and `NAME.pem` with key and chain.
 /// The key is `NAME.key`, on P-256 unless `key` has made it; the subject is `$subject` or the name.

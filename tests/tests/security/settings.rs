@@ -5,7 +5,7 @@ use ottla_protocol::messages::AlterConfigsRequest;
 use ottla_protocol::messages::alter_configs_request::AlterConfigsResource;
 use ottla_tests::peer::Kind;
 
-use crate::support::*;
+use crate::security::support::*;
 
 const BROKER: i8 = 4;
 

@@ -16,7 +16,7 @@ use ottla_tests::wire::{frame, response};
 use tungstenite::client::IntoClientRequest as _;
 use tungstenite::{Message, WebSocket};
 
-use crate::support::*;
+use crate::security::support::*;
 
 fn websocket(port: u16, path: &str, login: &str) -> Option<WebSocket<TcpStream>> {
     let mut request = format!("ws://localhost:{port}{path}").into_client_request().unwrap();

@@ -4,7 +4,7 @@ use ottla_tests::peer::configured::{Folder, Node, own};
 use ottla_tests::peer::{Kind, free_ports};
 use ottla_tests::program::run;
 
-use crate::support::*;
+use crate::security::support::*;
 
 const LIST: &str = "kafka-topics --list";
 

@@ -4,9 +4,9 @@
 use ottla_core::zookeeper::jute::Writer;
 use ottla_tests::peer::Kind;
 
-use crate::client::Client;
-use crate::peer::ZooKeeper;
-use crate::script::{describe, request};
+use crate::zookeeper::client::Client;
+use crate::zookeeper::peer::ZooKeeper;
+use crate::zookeeper::script::{describe, request};
 
 /// A line is one request; a server that has ended the connection gets a new session.
 const SCRIPT: &str = "\

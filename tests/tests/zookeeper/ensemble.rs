@@ -8,8 +8,8 @@ use ottla_tests::peer::chosen;
 use ottla_tests::peer::cluster::{Cluster, Quorum, Roles};
 use ottla_tests::program::{command, compiled_for_java_11, java_11, java_with, python, run};
 
-use crate::client::Client;
-use crate::peer::{ZooKeeper, jars};
+use crate::zookeeper::client::Client;
+use crate::zookeeper::peer::{ZooKeeper, jars};
 
 #[test]
 fn curator_and_its_recipes() {

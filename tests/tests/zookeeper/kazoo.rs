@@ -3,7 +3,7 @@
 use ottla_tests::peer::chosen;
 use ottla_tests::program::{command, python, run};
 
-use crate::peer::ZooKeeper;
+use crate::zookeeper::peer::ZooKeeper;
 
 fn scenario(name: &str) {
     for kind in chosen() {

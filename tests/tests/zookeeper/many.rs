@@ -5,8 +5,8 @@ use std::fs;
 use ottla_core::zookeeper::jute::Writer;
 use ottla_tests::peer::Kind;
 
-use crate::client::Client;
-use crate::peer::ZooKeeper;
+use crate::zookeeper::client::Client;
+use crate::zookeeper::peer::ZooKeeper;
 
 const SESSIONS: usize = 5_000;
 const WATCHES: usize = 10;

@@ -6,8 +6,8 @@ use std::fs;
 use ottla_tests::peer::{Kind, binary};
 use ottla_tests::program::{command, java_11, run, run_with};
 
-use crate::client::Client;
-use crate::peer::{ZooKeeper, jars};
+use crate::zookeeper::client::Client;
+use crate::zookeeper::peer::{ZooKeeper, jars};
 
 #[test]
 fn it_reads_on_where_it_has_ended() {

@@ -12,8 +12,8 @@ use ottla_core::tools::json::Json;
 use ottla_tests::peer::Kind;
 use ottla_tests::program::{command, from_base64, java_with, run_with};
 
-use crate::client::Client;
-use crate::peer::{ZooKeeper, jars, java};
+use crate::zookeeper::client::Client;
+use crate::zookeeper::peer::{ZooKeeper, jars, java};
 
 /// How long a broker of then may take to register, and its znodes to come to rest, on a busy
 /// machine.

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::program::command;
 
-use crate::client::Client;
+use crate::zookeeper::client::Client;
 
 /// One that listens, and ends with the value.
 pub struct ZooKeeper {

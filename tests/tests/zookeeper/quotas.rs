@@ -3,7 +3,7 @@
 use ottla_tests::peer::{Kind, binary};
 use ottla_tests::program::{command, run_with};
 
-use crate::peer::{ZooKeeper, jars};
+use crate::zookeeper::peer::{ZooKeeper, jars};
 
 const SESSION: &str = "\
 create /a 12345

@@ -3,7 +3,7 @@
 
 use ottla_core::zookeeper::jute::{Malformed, Reader, Writer};
 
-use crate::client::Answer;
+use crate::zookeeper::client::Answer;
 
 /// Requests by their names: the operation, and its fields as they follow each other in the line and
 /// on the wire (path or text, data, ACL, int, long, watch).

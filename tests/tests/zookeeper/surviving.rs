@@ -3,9 +3,9 @@
 use ottla_core::zookeeper::jute::{Reader, Writer};
 use ottla_tests::peer::{Kind, Peer};
 
-use crate::client::Client;
-use crate::peer::ZooKeeper;
-use crate::script::request;
+use crate::zookeeper::client::Client;
+use crate::zookeeper::peer::ZooKeeper;
+use crate::zookeeper::script::request;
 
 const ROUNDS: usize = 5;
 const WRITES: usize = 40;

@@ -1,4 +1,4 @@
-//! `cargo xtask dist`: one archive with everything that a server needs.
+//! `cargo xtask dist` and `install`: an optimised binary with the pages inside.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -6,9 +6,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use crate::page::{self, Quality};
 use crate::repository::{root, target};
 use crate::shell::{Failure, Outcome, command, quiet, run};
-use crate::{page, tools};
+use crate::system::{Need, require};
+use crate::{notices, tools};
 
 const BUILD_MAX: Duration = Duration::from_secs(2 * 60 * 60);
 const PACK_MAX: Duration = Duration::from_secs(5 * 60);
@@ -18,19 +20,37 @@ const TRAINING: &str = "training";
 const ARM_LINUX: &str = "aarch64-unknown-linux-gnu";
 const ARM_MAC: &str = "aarch64-apple-darwin";
 
+/// `cargo install` names the folder, and warns if no PATH has it.
+pub fn install(arguments: &[&str]) -> Outcome {
+    let mut install = command("cargo install --locked --force --path".split(' '));
+    install.arg(root().join("server")).env("OTTLA_PAGE", Quality::Published.folder());
+    match arguments {
+        [] => {}
+        ["--root", folder] => _ = install.arg("--root").arg(std::path::absolute(folder)?),
+        _ => return Err(Failure::usage("install: the only option is --root FOLDER")),
+    }
+    println!("[1/2] the pages");
+    page::build_if_stale()?;
+    println!("[2/2] the binary");
+    run(install, BUILD_MAX)
+}
+
 /// Builds the page and a binary that has it, and packs that with Kafka's scripts and files. On
 /// Linux the binary is static.
 pub fn dist(arguments: &[&str]) -> Outcome {
     let host = tools::host()?;
-    let triple = match arguments {
+    let (pgo, arguments): (Vec<&str>, Vec<&str>) = arguments.iter().partition(|word| **word == "--pgo");
+    let triple = match &arguments[..] {
         [] => &*host,
         ["--target", triple] if [&*host, ARM_LINUX, ARM_MAC].contains(triple) => triple,
         _ => return Err(Failure::usage(format!("dist: --target is {host}, {ARM_LINUX} or {ARM_MAC}"))),
     };
+    if !pgo.is_empty() && triple != host {
+        return Err(Failure::usage(format!("dist: --pgo runs the program, so its target is {host}")));
+    }
     let mut build = cargo_for(triple, &host)?;
     page::build_if_stale()?;
-    // Another system's program cannot be trained here.
-    let profile = (triple == host).then(|| train(triple)).transpose()?;
+    let profile = (!pgo.is_empty()).then(|| train(triple)).transpose()?;
     aim(&mut build, triple, BINARY, profile.map(|file| format!("-Cprofile-use={}", file.display())));
     run(build, BUILD_MAX)?;
     let name = format!("ottla-{}-{triple}", env!("CARGO_PKG_VERSION"));
@@ -41,9 +61,10 @@ pub fn dist(arguments: &[&str]) -> Outcome {
     }
     fs::create_dir_all(&folder)?;
     fs::copy(built(triple, BINARY), folder.join(BINARY))?;
-    for file in ["LICENSE", "README.md"] {
+    for file in ["LICENSE", "README.md", "CHANGELOG.md"] {
         fs::copy(root().join(file), folder.join(file))?;
     }
+    notices::write(triple, &folder)?;
     let mut install = match triple {
         _ if triple == host => command([folder.join(BINARY)]),
         ARM_LINUX => command(["qemu-aarch64".into(), folder.join(BINARY)]),
@@ -73,7 +94,8 @@ fn aim(cargo: &mut Command, triple: &str, program: &str, flag: Option<String>) {
     // Both packages each time: the names in a profile depend on the features of their dependencies.
     cargo.args(["--package", "ottla-server", "--package", "ottla-training", "--bin", program]);
     // The target is named, so that build scripts do not get the flags as well.
-    cargo.args(["--profile", "distribution", "--target", triple]);
+    cargo.args(["--profile", "distribution", "--target", triple, "--locked"]);
+    cargo.env("OTTLA_PAGE", Quality::Published.folder());
     let is_static = triple.contains("linux").then(|| "-Ctarget-feature=+crt-static".to_owned());
     cargo.env("CARGO_ENCODED_RUSTFLAGS", is_static.into_iter().chain(flag).collect::<Vec<_>>().join("\x1f"));
 }
@@ -104,16 +126,17 @@ fn cargo_for(triple: &str, host: &str) -> Outcome<Command> {
     if triple == host {
         return Ok(command(["cargo", "build"]));
     }
-    tools::rust_target(triple)?;
     if triple == ARM_MAC {
+        require(&[Need::Target(ARM_MAC)])?;
         let programs = tools::zig()?;
         let mut build = command([programs.join("cargo-zigbuild")]);
         build.arg("build").env("CARGO_ZIGBUILD_PYTHON_PATH", programs.join("python"));
         return Ok(build);
     }
-    tools::debian(&[
-        ("aarch64-linux-gnu-gcc", "gcc-aarch64-linux-gnu libc6-dev-arm64-cross"),
-        ("qemu-aarch64", "qemu-user"),
+    require(&[
+        Need::Target(ARM_LINUX),
+        Need::Packages("gcc-aarch64-linux-gnu libc6-dev-arm64-cross", "command -v aarch64-linux-gnu-gcc"),
+        Need::Packages("qemu-user", "command -v qemu-aarch64"),
     ])?;
     let mut build = command(["cargo", "build"]);
     build.env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", "aarch64-linux-gnu-gcc");

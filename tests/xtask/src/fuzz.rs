@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::phase::{Depth, Given};
-use crate::phases::WHOLE;
 use crate::repository::{root, target};
 use crate::shell::{Failure, Outcome, command, run};
+use crate::suites::suites;
 use crate::tools;
 
 /// What `-Z sanitizer-coverage` of nightly compilers would come to.
@@ -43,9 +43,7 @@ pub fn fuzz(arguments: &[&str]) -> Outcome {
 
 /// Random bytes, then libFuzzer at every entry.
 pub fn phase(given: &Given) -> Outcome {
-    let mut test = command(format!("cargo test {WHOLE} --test fuzz").split(' '));
-    test.env("OTTLA_FUZZ_SEED", given.seed.to_string());
-    run(test, given.limit)?;
+    suites(&["broker::fuzz"]).env("OTTLA_FUZZ_SEED", given.seed).run(given)?;
     let (program, entries) = (build()?, known_entries()?);
     entries.iter().enumerate().try_for_each(|(done, entry)| {
         let share = given.share(entries.len() - done).as_secs();

@@ -40,10 +40,10 @@ pub fn unlinted() -> Outcome<String> {
 }
 
 fn python(files: &[&str], given: &Given) -> Outcome {
-    let programs = tools::python_linters()?;
+    let programs = tools::python()?;
     let ruff = check(programs.join("ruff"), "check --no-cache --config tests/lint/ruff.toml", files, given);
     // One at a time: scripts in different folders may have the same name.
-    let options = "--strict --ignore-missing-imports --follow-imports=skip --cache-dir=.tools/mypy-cache";
+    let options = "--strict --no-site-packages --ignore-missing-imports --follow-imports=skip --cache-dir=.tools/mypy-cache";
     ruff.and(files.iter().try_for_each(|file| check(programs.join("mypy"), options, &[file], given)))
 }
 
@@ -62,7 +62,6 @@ fn javascript(files: &[&str], given: &Given) -> Outcome {
 }
 
 fn shell(files: &[&str], given: &Given) -> Outcome {
-    tools::debian(&[("shellcheck", "shellcheck")])?;
     check("shellcheck".into(), "--external-sources", files, given)
 }
 
@@ -70,12 +69,18 @@ fn java(files: &[&str], given: &Given) -> Outcome {
     tools::kafka()?;
     tools::streams()?;
     // The manifests of Kafka's jars name jars that are not there, which `path` would warn of.
-    let options = "-Xlint:all,-path -Werror -proc:none -cp .tools/kafka-4.3.1/*:.tools/streams-4.3.1/* -d";
+    let options = "-J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC -Xlint:all,-path -Werror -proc:none \
+        -cp .tools/kafka-4.3.1/*:.tools/streams-4.3.1/* -d";
     let classes = target().join("lint-classes").display().to_string();
-    files.iter().try_for_each(|file| {
+    let folder = |file: &str| file.rsplit_once('/').map_or(".", |(folder, _)| folder).to_owned();
+    files.chunk_by(|a, b| folder(a) == folder(b)).try_for_each(|files| {
         // A class may use those beside it.
-        let folder = file.rsplit_once('/').map_or(".", |(folder, _)| folder);
-        check("javac".into(), options, &[&classes, "-sourcepath", folder, file], given)
+        check(
+            "javac".into(),
+            options,
+            &[&[&classes, "-sourcepath", &folder(files[0])], files].concat(),
+            given,
+        )
     })
 }
 

@@ -4,14 +4,19 @@ mod cluster;
 mod dist;
 mod fuzz;
 mod lint;
+mod notices;
 mod page;
 mod parts;
 mod phase;
 mod phases;
 mod pure;
+mod released;
 mod repository;
 mod shell;
 mod sim;
+mod suites;
+mod system;
+mod test;
 mod tools;
 mod up;
 
@@ -24,11 +29,13 @@ const HELP: &str = "\
 cargo xtask <command>
 
   up [--release] [--override KEY=VALUE]…
-                        builds the broker and runs it, builds the playground and the parts meanwhile, and says
-                        what to open and to try; --release takes longer to build and is for loads
-  test [--only PHASE]… [--from PHASE] [--list]
-                        what every change must pass: installs what is missing, runs each phase and prints a
-                        table; the same tests for every state of the sources
+                        builds the broker and runs it, builds the playground, the parts and the console meanwhile,
+                        and lists their addresses; --release takes longer to build and is for loads
+  install [--root FOLDER]
+                        installs an optimised `ottla`, with the pages inside, into ~/.cargo/bin or FOLDER/bin
+  test [--only PHASE]… [--from PHASE] [--list] [--no-skip]
+                        what every change must pass: lists and installs what is missing, runs each phase and
+                        prints a table; a phase whose programs cannot be installed is skipped, unless --no-skip
   test --full [--only PHASE] [--seed N]
                         the deep run, with live peers and random seeds: up to 15 minutes for each phase
   test --long [--only PHASE] [--seed N]
@@ -65,9 +72,10 @@ cargo xtask <command>
                         plants bugs, each of which must be caught; --fixed plays what every test run plays; --hashes prints what each seed did
   fuzz [ENTRY]… [--seconds N]
                         libFuzzer at every entry for bytes of others, 30 s each
-  dist [--target TRIPLE]
+  dist [--pgo | --target TRIPLE]
                         one archive in target/dist: a binary with the page inside, Kafka's scripts and files;
-                        from Linux also for aarch64-unknown-linux-gnu and aarch64-apple-darwin
+                        from Linux also for aarch64-unknown-linux-gnu and aarch64-apple-darwin; --pgo first
+                        runs three nodes under load, and optimises by their profile
   page [--tested] [playground|console]
                         builds both, or one, into dist and prints what each part weighs; --tested builds
                         unoptimised and in a fraction of the time, into target/dist-tested
@@ -87,11 +95,12 @@ fn main() -> ExitCode {
     let outcome = match *command {
         "up" => up::up(rest),
         "cluster" => cluster::cluster(rest),
-        "test" => phases::test(rest),
+        "test" => test::test(rest),
         "bench" => bench(rest),
         "scale" => scale(rest),
         "sim" => sim::sim(rest),
         "fuzz" => fuzz::fuzz(rest),
+        "install" => dist::install(rest),
         "dist" => dist::dist(rest),
         "page" => page::page(rest),
         "page-numbers" => page::numbers(),
@@ -128,7 +137,7 @@ fn bench(arguments: &[&str]) -> Outcome {
         let build = format!("cargo build --release --package ottla-server{examples}");
         run(command(build.split(' ')), BENCH_MAX)?;
     }
-    run(command(format!("cargo build {} --example bench", phases::WHOLE).split(' ')), BENCH_MAX)?;
+    run(command(format!("cargo build {} --example bench", suites::WHOLE).split(' ')), BENCH_MAX)?;
     let mut bench = command([repository::target().join("debug/examples/bench")]);
     bench.args(arguments).env("OTTLA_BIN", binary);
     run(bench, BENCH_MAX)

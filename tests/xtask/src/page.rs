@@ -1,4 +1,6 @@
-//! The playground and the console: built, their parts weighed.
+//! Builds the playground and the console.
+
+mod weights;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,39 +8,32 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use crate::repository::{root, target, target_aside};
+pub use self::weights::ledger;
+use self::weights::weigh;
+use crate::repository::{root, target};
 use crate::shell::{Failure, Outcome, command, run};
-use crate::tools;
+use crate::suites::WHOLE;
+use crate::system::{CHROMIUM, WASM, require};
+use crate::{tools, up};
 
-/// `cargo xtask up` builds the page at low priority, so a busy machine takes several times as long.
 const BUILD_MAX: Duration = Duration::from_secs(2 * 60 * 60);
 
-/// What a first visit may load, compressed.
-const FIRST_LOAD_BYTES_MAX: u64 = 3_000_000;
-/// The limit for the part that loads first: texts, a terminal that accepts input, and a picture of
-/// the cluster.
-const SHELL_BYTES_MAX: u64 = 300_000;
-
-/// What a visit loads once the page can be used ...
-const BESIDE: [&str; 5] = ["engine", "parts.css", "fonts/ottla-more", "offline.js", "icon.svg"];
-/// ... and what it loads with a lesson, or never.
-const LATER: [&str; 5] = ["engine-parts", "preview.png", "lessons/", "fonts/ottla-lessons", "fonts/OFL"];
-
-/// The console's folder, and all that it may load, compressed.
-const CONSOLE: &str = "console";
-const CONSOLE_BYTES_MAX: u64 = 600_000;
-/// The console's program for Avro and Protobuf, which it loads when a record needs it. It is
-/// compiled alone, or its features of `ottla-schema` would come into the other programs.
+/// The same packages are named wherever something is compiled for WebAssembly, so that their
+/// dependencies have one set of features.
+pub const PACKAGES: &str = "-p ottla-core -p ottla-web -p ottla-playground-parts -p ottla-console";
+pub const FORMATS_PACKAGE: &str = "-p ottla-console-formats";
+/// The console's program for Avro and Protobuf, which it loads when a record needs it.
 const FORMATS: &str = "formats";
-/// The fonts are for records in Hangul, on a system that has no font for them.
-const CONSOLE_LATER: [&str; 2] = [FORMATS, "fonts/"];
+const CONSOLE: &str = "console";
 
 /// What a build is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Quality {
     /// Small and fast, for visitors.
     Published,
-    /// Compiled in a fraction of the time and with all checks, for tests.
+    /// Compiled in a fraction of the time, for `cargo xtask up`.
+    Quick,
+    /// The same with all checks, for tests.
     Tested,
 }
 
@@ -47,6 +42,7 @@ impl Quality {
     pub fn folder(self) -> PathBuf {
         match self {
             Self::Published => root().join("dist"),
+            Self::Quick => target().join("dist-quick"),
             Self::Tested => target().join("dist-tested"),
         }
     }
@@ -54,42 +50,57 @@ impl Quality {
     fn profile(self) -> &'static str {
         match self {
             Self::Published => "page",
+            Self::Quick => "quick",
             Self::Tested => "dev",
         }
     }
 
-    fn target(self) -> PathBuf {
-        if self == Self::Published { target() } else { target_aside() }
+    /// A program as the compiler leaves it.
+    fn module(self, name: &str) -> PathBuf {
+        let folder = if self == Self::Tested { "debug" } else { self.profile() };
+        target().join(format!("wasm32-unknown-unknown/{folder}/{name}.wasm"))
     }
 
-    /// Where its programs are compiled.
-    fn programs(self) -> PathBuf {
-        let folder = if self == Self::Published { "page" } else { "debug" };
-        self.target().join("wasm32-unknown-unknown").join(folder)
-    }
-
-    /// Cargo with these words. The same packages are named wherever something is compiled for
-    /// WebAssembly, so that it is compiled once.
+    /// Cargo with these words, for the packages of the pages.
     pub fn cargo(self, words: &str) -> Command {
-        let packages =
-            "ottla-core ottla-web ottla-playground-parts ottla-console".replace(' ', " --package ");
-        self.bare_cargo(&format!("{words} --package {packages}"))
+        // Its features of `ottla-schema` would make the other programs larger.
+        let formats = if self == Self::Published { "" } else { FORMATS_PACKAGE };
+        self.bare_cargo(&format!("{words} {PACKAGES} {formats}"))
     }
 
     /// The same without packages.
     pub fn bare_cargo(self, words: &str) -> Command {
         let words = format!("cargo {words} --target wasm32-unknown-unknown --profile {}", self.profile());
-        let mut cargo = command(words.split(' '));
+        let mut cargo = command(words.split_whitespace());
         // The page's tests play too few worlds to be worth an optimised simulator.
-        cargo.args(["--config", "profile.dev.package.ottla-sim.opt-level=0"]);
-        cargo.env("CARGO_TARGET_DIR", self.target());
+        for name in ["base", "protocol", "sim"] {
+            cargo.arg(format!("--config=profile.dev.package.ottla-{name}.opt-level=0"));
+        }
+        cargo.env("CARGO_INCREMENTAL", "0");
         cargo
+    }
+
+    /// Compiles `web/bindgen` as a part of the native build that is there anyway.
+    pub fn build_bindgen(self) -> Command {
+        match self {
+            // The example turns on the features that tests have.
+            Self::Tested => command(["cargo", "build", WHOLE, "--bin=bindgen", "--example=produce"]),
+            _ => up::cargo("quick", "--bin bindgen"),
+        }
+    }
+
+    /// Makes a program one that JavaScript loads. `None` if that has been done.
+    pub fn bind(self, name: &str, folder: &Path) -> Option<Command> {
+        let profile = if self == Self::Tested { "debug" } else { "quick" };
+        let bindgen = command([&target().join(profile).join("bindgen"), &self.module(name), folder]);
+        // The script is written last.
+        (modified(&folder.join(format!("{name}.js"))) <= modified(&self.module(name))).then_some(bindgen)
     }
 }
 
 /// A document with all that it loads.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Document {
+pub enum Document {
     Playground,
     Console,
 }
@@ -98,8 +109,45 @@ impl Document {
     const ALL: [Self; 2] = [Self::Playground, Self::Console];
 
     /// Its folder below `www`, or below a build.
-    fn within(self, top: PathBuf) -> PathBuf {
+    pub fn within(self, top: PathBuf) -> PathBuf {
         if self == Self::Console { top.join(CONSOLE) } else { top }
+    }
+
+    /// Copies the files that its `index.html` names for Trunk, which takes minutes to be installed.
+    /// Gives the programs that it names.
+    pub fn copy_into(self, folder: &Path) -> Outcome<Vec<Program>> {
+        let www = self.within(root().join("www"));
+        fs::create_dir_all(folder)?;
+        let (mut html, mut programs) = (String::new(), Vec::new());
+        for line in fs::read_to_string(www.join("index.html"))?.lines() {
+            let value = |name: &str| {
+                let found =
+                    line.split_once(&format!(" {name}=\"")).and_then(|(_, rest)| rest.split_once('"'));
+                found.map(|(value, _)| value.to_owned())
+            };
+            let asset = line.contains(" data-trunk ").then(|| value("rel").zip(value("href"))).flatten();
+            match asset {
+                None => html.push_str(&format!("{line}\n")),
+                Some((rel, manifest)) if rel == "rust" => {
+                    let attribute = |name| value(name).unwrap_or_default();
+                    programs.push(Program {
+                        manifest: www.join(manifest),
+                        name: attribute("data-bin"),
+                        level: attribute("data-wasm-opt"),
+                        options: attribute("data-wasm-opt-params"),
+                    });
+                }
+                Some((rel, path)) => {
+                    let name = path.trim_start_matches("../");
+                    copy(&www.join(&path), &folder.join(name))?;
+                    if rel == "css" {
+                        html.push_str(&format!("  <link rel=\"stylesheet\" href=\"{name}\">\n"));
+                    }
+                }
+            }
+        }
+        fs::write(folder.join("index.html"), html)?;
+        Ok(programs)
     }
 }
 
@@ -124,71 +172,21 @@ pub fn build(quality: Quality) -> Outcome {
     Document::ALL.into_iter().try_for_each(|document| build_document(quality, document))
 }
 
-/// Builds what an `index.html` tells Trunk to build, which takes minutes to be installed.
 fn build_document(quality: Quality, document: Document) -> Outcome {
+    require(&[WASM])?;
+    run(quality.build_bindgen(), BUILD_MAX)?;
     let dist = document.within(quality.folder());
-    let say = |step: &str| {
-        println!("the {}: {step}", if document == Document::Console { CONSOLE } else { "page" });
-        // A server that has no page yet shows this in its place.
-        match dist.join("index.html").exists() {
-            true => Ok(()),
-            false => fs::create_dir_all(&dist).and_then(|()| fs::write(dist.join("building.txt"), step)),
-        }
-    };
-    build_in_steps(quality, document, say)
-        .inspect_err(|_| _ = say("the build has failed: `cargo xtask page` says why"))
-}
-
-fn build_in_steps(
-    quality: Quality,
-    document: Document,
-    say: impl Fn(&str) -> std::io::Result<()>,
-) -> Outcome {
-    let (www, dist) = (document.within(root().join("www")), document.within(quality.folder()));
-    say("1 of 4: installing what builds it")?;
-    tools::page()?;
+    if quality != Quality::Published {
+        return build_into(&dist, quality, document);
+    }
+    tools::npm()?;
     // A server may hand out the last one meanwhile.
     let staged = dist.with_extension("staged");
     remove(&staged)?;
-    fs::create_dir_all(&staged)?;
-    let (mut html, mut programs) = (String::new(), Vec::new());
-    for line in fs::read_to_string(www.join("index.html"))?.lines() {
-        let value = |name: &str| {
-            let found = line.split_once(&format!(" {name}=\"")).and_then(|(_, rest)| rest.split_once('"'));
-            found.map(|(value, _)| value.to_owned())
-        };
-        let asset = line.contains(" data-trunk ").then(|| value("rel").zip(value("href"))).flatten();
-        match asset {
-            None => html.push_str(&format!("{line}\n")),
-            Some((rel, manifest)) if rel == "rust" => {
-                let attribute = |name| value(name).unwrap_or_default();
-                programs.push(Program {
-                    manifest: www.join(manifest),
-                    name: attribute("data-bin"),
-                    level: attribute("data-wasm-opt"),
-                    options: attribute("data-wasm-opt-params"),
-                });
-            }
-            Some((rel, path)) => {
-                let name = path.trim_start_matches("../");
-                copy(&www.join(&path), &staged.join(name))?;
-                if rel == "css" {
-                    html.push_str(&format!("  <link rel=\"stylesheet\" href=\"{name}\">\n"));
-                }
-            }
-        }
-    }
-    fs::write(staged.join("index.html"), html)?;
-    say("2 of 4: compiling, which takes some minutes the first time")?;
-    compile(&programs, quality)?;
-    say("3 of 4: making it small")?;
-    at_once(&programs, |program| bind(&staged, program, quality))?;
-    if quality == Quality::Published {
-        say("4 of 4: compressing")?;
-        let mut compress = command(["node", "www/compress.mjs"]);
-        compress.arg(&staged);
-        run(compress, BUILD_MAX)?;
-    }
+    build_into(&staged, quality, document)?;
+    let mut compress = command(["node", "www/compress.mjs"]);
+    compress.arg(&staged);
+    run(compress, BUILD_MAX)?;
     if dist.join(CONSOLE).is_dir() {
         fs::rename(dist.join(CONSOLE), staged.join(CONSOLE))?;
     }
@@ -196,14 +194,20 @@ fn build_in_steps(
     Ok(fs::rename(staged, dist)?)
 }
 
+fn build_into(folder: &Path, quality: Quality, document: Document) -> Outcome {
+    let programs = document.copy_into(folder)?;
+    compile(&programs, quality)?;
+    at_once(&programs, |program| finish(folder, program, quality))
+}
+
 /// Compiles the engine as the tests have it, and gives its path.
 pub fn tested_engine() -> Outcome<PathBuf> {
     run(Quality::Tested.cargo("build --bin engine"), BUILD_MAX)?;
-    Ok(Quality::Tested.programs().join("engine.wasm"))
+    Ok(Quality::Tested.module("engine"))
 }
 
 /// A program of the page, as Trunk is told of it.
-struct Program {
+pub struct Program {
     manifest: PathBuf,
     name: String,
     /// For `wasm-opt`.
@@ -224,15 +228,14 @@ fn compile(programs: &[Program], quality: Quality) -> Outcome {
     let is_published = quality == Quality::Published;
     // A program for `wasm-opt` is optimised as a whole, from bitcode that its libraries keep. A
     // profile could only ask that of the engine too, where it takes many minutes.
-    let is_whole = |program: &Program| is_published && program.level != "0";
     let (alone, together): (Vec<_>, Vec<_>) =
-        programs.iter().partition(|program| is_whole(program) || program.name == FORMATS);
+        programs.iter().partition(|program| is_published && program.level != "0");
     let mut shared = quality.cargo("build");
     shared.args(together.iter().flat_map(|program| ["--bin", &program.name]));
     let alone = alone.into_iter().map(|program| {
         let mut step = quality.bare_cargo("rustc");
         step.arg("--manifest-path").arg(&program.manifest).args(["--bin", &program.name]);
-        step.args(["--", "-Clto=fat"].into_iter().filter(|_| is_whole(program)));
+        step.args(["--", "-Clto=fat"]);
         step
     });
     let flags = std::env::var("RUSTFLAGS").unwrap_or_default() + " -Cembed-bitcode=yes";
@@ -243,15 +246,12 @@ fn compile(programs: &[Program], quality: Quality) -> Outcome {
 }
 
 /// Makes a program one that JavaScript loads, and small.
-fn bind(into: &Path, Program { name, level, options, .. }: &Program, quality: Quality) -> Outcome {
-    let program = quality.programs().join(format!("{name}.wasm"));
-    let mut bindgen = command(["wasm-bindgen", "--target", "web", "--no-typescript", "--out-name", name]);
-    bindgen.env("PATH", tools::path()).arg("--out-dir").arg(into).arg(program);
+fn finish(into: &Path, Program { name, level, options, .. }: &Program, quality: Quality) -> Outcome {
+    let Some(mut bindgen) = quality.bind(name, into) else { return Ok(()) };
     // As for Trunk, level 0 is none. The engine is too large for `wasm-opt` to be worth its time.
     let is_optimised = quality == Quality::Published && level != "0";
-    if quality == Quality::Published && !is_optimised {
-        bindgen.arg("--remove-name-section");
-    }
+    // `wasm-opt` sorts functions by their names, and a test's backtrace shows them.
+    bindgen.args((is_optimised || quality == Quality::Tested).then_some("--keep-names"));
     run(bindgen, BUILD_MAX)?;
     if !is_optimised {
         return Ok(());
@@ -321,74 +321,11 @@ fn newest(path: &Path) -> Option<SystemTime> {
 
 /// Measures what the playground promises.
 pub fn numbers() -> Outcome {
-    tools::visitor()?;
+    require(&[CHROMIUM])?;
+    tools::npm()?;
     tools::lighthouse()?;
     build_if_stale()?;
     let bytes = ledger()?.to_string();
     run(command(["node", "tests/browser/numbers.mjs", "dist", &bytes]), BUILD_MAX)?;
     run(command(["node", "tests/browser/lighthouse.mjs"]), BUILD_MAX)
-}
-
-/// Weighs both documents, and gives what a first visit of the playground loads.
-pub fn ledger() -> Outcome<u64> {
-    weigh(Document::Console)?;
-    weigh(Document::Playground)
-}
-
-/// Prints what each part of a document weighs, and gives what a first visit loads; fails when that
-/// is too much, or what of it comes first.
-fn weigh(document: Document) -> Outcome<u64> {
-    let (dist, mut parts) = (document.within(Quality::Published.folder()), Vec::new());
-    collect(&dist, &mut parts)?;
-    parts.retain(|part| part.extension().is_none_or(|extension| extension != "br"));
-    parts.retain(|part| !part.starts_with(dist.join(CONSOLE)));
-    parts.sort();
-    println!("{:<60} {:>10} {:>10}", "part", "bytes", "brotli");
-    let (mut shell, mut first_load) = (0, 0);
-    for part in &parts {
-        let plain = part.metadata()?.len();
-        let small = PathBuf::from(format!("{}.br", part.display())).metadata();
-        let brotli = small.map_or(plain, |small| small.len());
-        let name = part.strip_prefix(&dist).unwrap_or(part).display().to_string();
-        let is_of = |names: &[&str]| names.iter().any(|of| name.starts_with(of));
-        let (is_beside, is_later) = match document {
-            Document::Playground => (is_of(&BESIDE), is_of(&LATER)),
-            Document::Console => (!is_of(&CONSOLE_LATER), is_of(&CONSOLE_LATER)),
-        };
-        let when = match (is_beside, is_later) {
-            (_, true) => "later",
-            (true, _) => "",
-            _ => "shell",
-        };
-        println!("{name:<60} {plain:>10} {brotli:>10}  {when}");
-        first_load += if is_later { 0 } else { brotli };
-        shell += if is_later || is_beside { 0 } else { brotli };
-    }
-    if first_load == 0 {
-        return Err(Failure::new("dist is empty").advise("run `cargo xtask page`"));
-    }
-    let limits = match document {
-        Document::Playground => {
-            vec![("shell", shell, SHELL_BYTES_MAX), ("first load", first_load, FIRST_LOAD_BYTES_MAX)]
-        }
-        Document::Console => vec![(CONSOLE, first_load, CONSOLE_BYTES_MAX)],
-    };
-    for (what, bytes, max) in limits {
-        println!("{what:<71} {bytes:>10}  of {max}");
-        if bytes > max {
-            return Err(Failure::new(format!("{what}: {bytes} bytes of at most {max}")));
-        }
-    }
-    Ok(first_load)
-}
-
-fn collect(folder: &Path, into: &mut Vec<PathBuf>) -> Outcome {
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
-        match path.is_dir() {
-            true => collect(&path, into)?,
-            false => into.push(path),
-        }
-    }
-    Ok(())
 }

@@ -16,45 +16,98 @@ use std::time::Duration;
 use crate::phase::{Given, Phase};
 use crate::repository::target;
 use crate::shell::{Outcome, command, run};
+use crate::system::*;
 
 const OF_CONSOLE: &str =
     "run the last `node` above with OTTLA_TEST_ONLY=NAME; its pictures are in .tools/screenshots";
 
 pub const GATE: &[Phase] = &[
-    Phase { advice: OF_CONSOLE, ..phase("parts-console", 150, "the console in Chromium", console::gate) },
-    phase("parts-registry", 90, "the schema registry", registry::gate),
-    phase("parts-lag", 90, "lag, and the console's server", lag::gate),
-    phase("parts-worker", 90, "Connect's workers", worker::gate),
-    phase("parts-plugins", 90, "Connect's converters, transforms and plugin hosts", plugins::gate),
-    phase("parts-connectors", 90, "the connectors in the box", connectors::gate),
-    phase("parts-sql", 90, "SQL's language", sql::gate),
-    phase("parts-sql-server", 90, "SQL's server and tools", sql_server::gate),
-    phase("parts-lake", 90, "topics as Iceberg tables", lake::gate),
+    Phase {
+        advice: OF_CONSOLE,
+        ..phase("parts-console", 150, "the console in Chromium", &[CHROMIUM, NODE, WASM], console::gate)
+    },
+    phase("parts-registry", 90, "the schema registry", &[PYTHON], registry::gate),
+    phase("parts-lag", 90, "lag, and the console's server", &[CURL], lag::gate),
+    phase("parts-worker", 90, "Connect's workers", &[PROCPS], worker::gate),
+    phase(
+        "parts-plugins",
+        90,
+        "Connect's converters, transforms and plugin hosts",
+        &[PROCPS, PYTHON],
+        plugins::gate,
+    ),
+    phase(
+        "parts-connectors",
+        90,
+        "the connectors in the box",
+        &[MARIADB, POSTGRES, PYTHON],
+        connectors::gate,
+    ),
+    phase("parts-sql", 90, "SQL's language", &[PYTHON], sql::gate),
+    phase("parts-sql-server", 90, "SQL's server and tools", &[CURL, NODE, PSQL, PYTHON], sql_server::gate),
+    phase("parts-lake", 90, "topics as Iceberg tables", &[PYTHON], lake::gate),
 ];
 
 pub const DEEP: &[Phase] = &[
     Phase {
         advice: OF_CONSOLE,
-        ..phase("console", 900, "every view of the console, its marks, and with Apache Kafka", console::deep)
+        ..phase(
+            "console",
+            900,
+            "every view of the console, its marks, and with Apache Kafka",
+            &[CHROMIUM, JAVA, NODE, WASM],
+            console::deep,
+        )
     },
-    phase("registry", 600, "the schema registry, with peers and under faults", registry::deep),
-    phase("lag", 600, "lag beside Apache Kafka, against Burrow, and with dead consumers", lag::deep),
-    phase("worker", 600, "Connect's workers, with peers and under faults", worker::deep),
+    phase(
+        "registry",
+        600,
+        "the schema registry, with peers and under faults",
+        &[GO, JAVA, NODE, PYTHON],
+        registry::deep,
+    ),
+    phase(
+        "lag",
+        600,
+        "lag beside Apache Kafka, against Burrow, and with dead consumers",
+        &[BURROW, CURL, JAVA],
+        lag::deep,
+    ),
+    phase("worker", 600, "Connect's workers, with peers and under faults", &[JAVA, PROCPS], worker::deep),
     phase(
         "plugins",
         600,
         "Connect's converters, transforms and plugin hosts, with peers and under faults",
+        &[JAVA, MARIADB, PROCPS, PYTHON],
         plugins::deep,
     ),
-    phase("connectors", 600, "the connectors in the box, with peers and under faults", connectors::deep),
-    phase("sql", 600, "SQL's language, with peers and under faults", sql::deep),
-    phase("sql-server", 600, "SQL's server and tools, with peers and under faults", sql_server::deep),
-    phase("lake", 900, "topics as Iceberg tables, with Spark and under faults", lake::deep),
+    phase(
+        "connectors",
+        600,
+        "the connectors in the box, with peers and under faults",
+        &[JAVA, MARIADB, POSTGRES, PYTHON],
+        connectors::deep,
+    ),
+    phase("sql", 600, "SQL's language, with peers and under faults", &[PYTHON], sql::deep),
+    phase(
+        "sql-server",
+        600,
+        "SQL's server and tools, with peers and under faults",
+        &[CURL, JAVA, NODE, PSQL, PYTHON],
+        sql_server::deep,
+    ),
+    phase("lake", 900, "topics as Iceberg tables, with Spark and under faults", &[JAVA, PYTHON], lake::deep),
 ];
 
-const fn phase(name: &'static str, budget_s: u64, about: &'static str, run: fn(&Given) -> Outcome) -> Phase {
+const fn phase(
+    name: &'static str,
+    budget_s: u64,
+    about: &'static str,
+    needs: &'static [Need],
+    run: fn(&Given) -> Outcome,
+) -> Phase {
     let advice = "run the last `cargo test` above with the name of the test that failed; OTTLA_TEST_KEEP=1 keeps the data";
-    Phase { name, budget_s, about, advice, run }
+    Phase { name, budget_s, about, advice, needs, run }
 }
 
 /// `cargo xtask bench --PART …`, if the arguments name a part.

@@ -2,11 +2,16 @@
 
 use std::env;
 use std::fs::{self, File};
+use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::repository::target;
 use crate::shell::{Failure, Outcome, command};
+use crate::system::Need;
+
+/// The phases and tests that could not run, each with its reason.
+static SKIPPED: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 /// One row of the table that `cargo xtask test` prints.
 pub struct Phase {
@@ -16,6 +21,7 @@ pub struct Phase {
     pub budget_s: u64,
     pub about: &'static str,
     pub advice: &'static str,
+    pub needs: &'static [Need],
     pub run: fn(&Given) -> Outcome,
 }
 
@@ -78,6 +84,17 @@ impl Phase {
             _ => (Duration::from_secs(self.budget_s) * LIMIT_FACTOR).max(LIMIT_MIN),
         }
     }
+}
+
+/// Names a phase or a test that cannot run here, now and below the table.
+pub fn skip(name: &str, reason: &str) {
+    let line = format!("skipped {name}: {reason}");
+    println!("{line}");
+    SKIPPED.lock().expect("no holder panics").push(line);
+}
+
+pub fn skipped() -> Vec<String> {
+    SKIPPED.lock().expect("no holder panics").clone()
 }
 
 struct Row {
@@ -164,6 +181,7 @@ fn print_table(rows: &[Row], took: Duration) {
         println!("{:<22} {:>8.1} {:>8}  {result}", row.name, row.seconds, row.budget_s);
     }
     println!("{:<22} {:>8.1}", "all", took.as_secs_f64());
+    skipped().iter().for_each(|line| println!("{line}"));
     for row in rows {
         if let Some(failure) = &row.failure {
             println!("\n{}: {failure}", row.name);

@@ -8,7 +8,6 @@ use crate::page::{self, Quality};
 use crate::phase::{Depth, Given};
 use crate::repository::target;
 use crate::shell::{Failure, Outcome, command, quiet, run};
-use crate::tools;
 
 /// What reads a clock, the system's randomness, or an unseeded hash order.
 const BANNED: [&str; 8] =
@@ -21,9 +20,9 @@ const FUNCTIONS_MIN: u32 = 2000;
 /// The default run looks at the page's engine, which `visit` compiles anyway. A deep run also links
 /// the code that the engine does not call.
 pub fn phase(given: &Given) -> Outcome {
-    tools::wasm_target()?;
-    let formats = Quality::Tested.bare_cargo("clippy --package ottla-console-formats");
-    for mut clippy in [Quality::Tested.cargo("clippy"), formats] {
+    // The published programs are compiled without the features that `formats` turns on.
+    for packages in [page::PACKAGES, page::FORMATS_PACKAGE] {
+        let mut clippy = Quality::Tested.bare_cargo(&format!("clippy {packages}"));
         clippy.args(["--", "--deny", "warnings"]);
         run(clippy, given.limit)?;
     }

@@ -10,11 +10,5 @@ pub fn root() -> PathBuf {
 
 /// The cargo target folder (`CARGO_TARGET_DIR`, else `target` at the top).
 pub fn target() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
-}
-
-/// The target folder of clippy and of the page's tests. Cargo locks a folder while it compiles, so
-/// only with one of their own can they be compiled while other tests run.
-pub fn target_aside() -> PathBuf {
-    target().join("aside")
+    root().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
 }

@@ -65,8 +65,13 @@ pub fn command<W: AsRef<OsStr>>(words: impl IntoIterator<Item = W>) -> Command {
 }
 
 /// Runs a command with our output, until it ends or `limit` passes.
-pub fn run(mut command: Command, limit: Duration) -> Outcome {
-    println!("$ {}", shown(&command));
+pub fn run(command: Command, limit: Duration) -> Outcome {
+    run_as(&shown(&command), command, limit)
+}
+
+/// The same for a command whose own words are too many to be shown.
+pub fn run_as(name: &str, mut command: Command, limit: Duration) -> Outcome {
+    println!("$ {name}");
     let grouped = !std::io::stdin().is_terminal();
     if grouped {
         command.process_group(0);
@@ -77,13 +82,13 @@ pub fn run(mut command: Command, limit: Duration) -> Outcome {
         if let Some(status) = child.try_wait()? {
             return match status.success() {
                 true => Ok(()),
-                false => Err(Failure::new(format!("`{}` ended with {status}", shown(&command)))),
+                false => Err(Failure::new(format!("`{name}` ended with {status}"))),
             };
         }
         if started.elapsed() > limit {
             stop(&mut child, grouped);
             let seconds = limit.as_secs();
-            return Err(Failure::new(format!("`{}` did not end within {seconds} s", shown(&command))));
+            return Err(Failure::new(format!("`{name}` did not end within {seconds} s")));
         }
         sleep(Duration::from_millis(50));
     }

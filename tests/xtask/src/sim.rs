@@ -5,9 +5,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::phase::{Depth, Given};
-use crate::phases::WHOLE;
 use crate::repository::target;
 use crate::shell::{Failure, Outcome, command, quiet, run};
+use crate::suites::WHOLE;
 use crate::tools;
 
 /// The build that all tests share: there is nothing more to be compiled for it.
@@ -69,12 +69,16 @@ pub fn drawn(given: &Given) -> Outcome {
 /// takes longer than its share of `--full`.
 fn of_streams(given: &Given) -> Outcome {
     let test = |words: &str, from: u64, seeds: u64| {
-        let mut test = command(format!("cargo test --quiet --test faults {words}").split(' '));
+        let mut test = command(format!("cargo test --quiet --test streams {words}").split(' '));
         test.env("OTTLA_STREAMS_SEEDS", format!("{from}..{}", from.saturating_add(seeds)));
         run(test, given.limit)
     };
     if given.depth == Depth::Long {
-        return test(&format!("--profile {FAST} --package ottla-streams"), given.seed, STREAMS_SEEDS);
+        return test(
+            &format!("--profile {FAST} --package ottla-streams faults::"),
+            given.seed,
+            STREAMS_SEEDS,
+        );
     }
     test(&format!("{WHOLE} --no-run"), 0, 0)?;
     let (until, mut done) = (Instant::now() + given.share(SEEDS.len() + 1), 0);

@@ -1,97 +1,160 @@
-//! `cargo xtask up`: from a fresh checkout to a running node, then its playground, then the rest.
+//! `cargo xtask up`: from a fresh checkout to a running node, and then to all the rest.
 
-use std::fs::{self, File};
-use std::process::Child;
-use std::thread::sleep;
-use std::time::Duration;
+mod progress;
 
-use crate::repository::{root, target};
+use std::fs;
+use std::io::{self, BufRead as _, BufReader};
+use std::path::PathBuf;
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use self::progress::{Progress, minutes};
+use crate::page::{self, Document, Quality};
+use crate::repository::target;
 use crate::shell::{Failure, Outcome, command, run};
-use crate::{page, tools};
+use crate::system::{WASM, require};
 
-/// A cold release build on two cores.
-const BUILD_MAX: Duration = Duration::from_secs(40 * 60);
+/// A cold release build on two slow cores.
+const BUILD_MAX: Duration = Duration::from_secs(2 * 60 * 60);
 
-/// Builds the node and runs it until it is stopped. All else is built while it serves.
+/// The steps after the broker's. They run while it serves.
+const STEPS: [(&str, fn(&mut Up) -> Outcome); 4] = [
+    ("the playground", |up| up.pages(Document::Playground, &["page", "engine"])),
+    ("the schema registry, Connect, SQL and the lake", Up::parts),
+    ("the console", |up| up.pages(Document::Console, &["console", "formats"])),
+    ("Connect and SQL in the playground", |up| up.pages(Document::Playground, &["engine-parts"])),
+];
+
+/// A native build. Cargo unifies the features of all packages that are named, but compiles only
+/// the targets' dependencies. So the broker's crates already have the features that the parts need.
+pub fn cargo(profile: &str, words: &str) -> Command {
+    let parts = "-p ottla-connect -p ottla-lake -p ottla-registry -p ottla-sql-server \
+        --features native";
+    let line = format!(
+        "cargo build --profile {profile} -p ottla-server -p ottla-bindgen {parts} --no-default-features {words}"
+    );
+    let mut cargo = command(line.split(' '));
+    // The pages are served from their folder: new ones need no new server.
+    cargo.env("OTTLA_PAGE", "");
+    cargo
+}
+
+struct Up {
+    server: Child,
+    addresses: String,
+    profile: &'static str,
+    quality: Quality,
+    progress: Progress,
+}
+
+/// Builds the node and runs it until it is stopped.
 pub fn up(arguments: &[&str]) -> Outcome {
+    let started = Instant::now();
     let (release, arguments): (Vec<&str>, Vec<&str>) =
         arguments.iter().partition(|word| **word == "--release");
     let profile = if release.is_empty() { "quick" } else { "release" };
-    let binary = target().join(profile).join("ottla");
-    println!("[1/3] the broker (a first build takes some minutes)");
-    let mut broker = command(build(profile));
-    // The playground is served from its folder: a new one needs no new server.
-    broker.arg("--no-default-features").env("OTTLA_PAGE", "");
-    run(broker, BUILD_MAX).map_err(|failure| failure.advise("read the compiler's first error above"))?;
-    println!(
-        "
-Ottla listens on localhost:9092. Ctrl-C stops it; its data stays in ./data. Try, in another terminal:
-
-  echo 'hello' | kcat -b localhost:9092 -P -t greetings
-  kcat -b localhost:9092 -C -t greetings -o beginning -e
-  {} kafka-topics --bootstrap-server localhost:9092 --describe
-",
-        binary.strip_prefix(root()).unwrap_or(&binary).display()
-    );
-    if release.is_empty() {
-        println!("This build is quick to make and slow to run. For loads: cargo xtask up --release\n");
-    }
-    // The node starts the parts from this file as soon as it is there.
-    let with_parts = binary.with_file_name("ottla-with-parts");
-    if with_parts.exists() {
-        fs::remove_file(&with_parts)?;
-    }
-    let mut server = command([&binary]);
-    server.arg("up").args(arguments).env("OTTLA_PAGE", root().join("dist")).env("OTTLA_PARTS", &with_parts);
-    let mut server = server.spawn()?;
-    let xtask = std::env::current_exe()?.display().to_string();
-    let mut has_page = !page::is_stale();
-    if !has_page {
-        println!("[2/3] the playground: http://localhost:8080 shows how far it is");
-        has_page = build_beside(&mut server, "page", &[&xtask, "page"])?;
-    }
-    if has_page {
-        println!(
-            "The playground is http://localhost:8080, and http://localhost:8080/?attach shows this very server."
-        );
-    }
-    println!("[3/3] the schema registry, Connect and SQL: they start when they are built");
-    if build_beside(&mut server, "parts", &build(profile))? {
-        fs::hard_link(&binary, &with_parts)?;
-    }
-    let status = server.wait()?;
-    match status.success() {
-        true => Ok(()),
-        false => Err(Failure::new(format!("the server ended with {status}"))
-            .advise("is another server on port 9092 or 8080? Choose others with `--override listeners=…`")),
-    }
-}
-
-fn build(profile: &str) -> [&str; 6] {
-    ["cargo", "build", "--profile", profile, "--package", "ottla-server"]
-}
-
-/// Runs a build at low priority, so that the server stays responsive. False if the build fails, or
-/// if the server ends first.
-fn build_beside(server: &mut Child, name: &str, words: &[&str]) -> Outcome<bool> {
-    fs::create_dir_all(tools::folder())?;
-    let log = tools::folder().join(format!("{name}.log"));
-    let mut build = command(["nice"].iter().chain(words));
-    build.env("OTTLA_PAGE", "").stdout(File::create(&log)?).stderr(File::options().append(true).open(&log)?);
-    let mut build = build.spawn()?;
-    while server.try_wait()?.is_none() {
-        if let Some(status) = build.try_wait()? {
-            if !status.success() {
-                println!(
-                    "The build of the {name} has failed, and the broker goes on: {} says why.",
-                    log.display()
-                );
+    let steps = STEPS.len() + 1;
+    println!("[1/{steps}] the broker (a first build takes some minutes)");
+    run(cargo(profile, "--bin ottla"), BUILD_MAX)
+        .map_err(|failure| failure.advise("read the compiler's first error above"))?;
+    println!("[1/{steps}] the broker: ready after {}", minutes(started.elapsed()));
+    let mut up = Up::start(profile, &arguments)?;
+    let mut is_whole = true;
+    for (number, (name, step)) in (2..).zip(STEPS) {
+        let title = format!("[{number}/{steps}] {name}");
+        up.progress.begin(&title);
+        match step(&mut up) {
+            _ if up.server.try_wait()?.is_some() => return up.wait(),
+            Ok(()) => println!("{title}: ready after {}", minutes(started.elapsed())),
+            Err(failure) => {
+                println!("{title}: the build has failed, and the broker goes on.\n{failure}");
+                is_whole = false;
             }
-            return Ok(status.success());
         }
-        sleep(Duration::from_millis(200));
     }
-    build.kill()?;
-    build.wait()?;
-    Ok(false)
+    up.progress.end(is_whole);
+    up.summarise(is_whole);
+    up.wait()
+}
+
+impl Up {
+    fn start(profile: &'static str, arguments: &[&str]) -> Outcome<Self> {
+        let quality = if page::is_stale() { Quality::Quick } else { Quality::Published };
+        let progress = Progress::new(&Quality::Quick.folder())?;
+        let [binary, parts] = binaries(profile);
+        _ = fs::remove_file(&parts);
+        let mut server = command([binary]);
+        server.arg("up").args(arguments).env("OTTLA_PAGE", quality.folder());
+        let mut server = server.env("OTTLA_PARTS", parts).stdout(Stdio::piped()).spawn()?;
+        let addresses = read_addresses(server.stdout.take().expect("it is piped"));
+        Ok(Self { server, addresses, profile, quality, progress })
+    }
+
+    fn pages(&mut self, document: Document, programs: &[&str]) -> Outcome {
+        let (quality, folder) = (self.quality, document.within(self.quality.folder()));
+        if quality == Quality::Published {
+            return Ok(());
+        }
+        require(&[WASM])?;
+        self.build([quality.build_bindgen()])?;
+        self.build([quality.cargo(&format!("build --bin {}", programs.join(" --bin ")))])?;
+        self.build(programs.iter().filter_map(|name| quality.bind(name, &folder)))?;
+        document.copy_into(&folder).map(drop)
+    }
+
+    fn parts(&mut self) -> Outcome {
+        self.build([cargo(self.profile, "--bin ottla --features ottla-server/default")])?;
+        let [binary, parts] = binaries(self.profile);
+        Ok(fs::hard_link(binary, parts)?)
+    }
+
+    fn build(&mut self, commands: impl IntoIterator<Item = Command>) -> Outcome {
+        self.progress.run(commands, &mut self.server)
+    }
+
+    fn summarise(&self, is_whole: bool) {
+        let addresses = &self.addresses;
+        let built =
+            if is_whole { "Everything is built" } else { "A step above has failed; the rest is built" };
+        let folder = target().join(self.profile).display().to_string().replace('\'', r"'\''");
+        println!(
+            "
+{built}. Ctrl-C stops Ottla, and keeps its data.
+
+{addresses}
+
+To use `ottla` in another terminal:
+
+  export PATH='{folder}':\"$PATH\"
+
+`cargo xtask install` puts an optimised `ottla` on the PATH for good."
+        );
+        if self.profile == "quick" {
+            println!("This build is quick to make and slow to run. For loads: cargo xtask up --release");
+        }
+    }
+
+    fn wait(mut self) -> Outcome {
+        let status = self.server.wait()?;
+        match status.success() {
+            true => Ok(()),
+            false => Err(Failure::new(format!("the server ended with {status}")).advise(
+                "is another server on port 9092 or 8080? Choose others with `--override listeners=…`",
+            )),
+        }
+    }
+}
+
+/// The binary, and its link from which the node starts the parts as soon as it is there.
+fn binaries(profile: &str) -> [PathBuf; 2] {
+    ["ottla", "ottla-with-parts"].map(|name| target().join(profile).join(name))
+}
+
+/// Shows the node's output. Returns once the node is ready, with the lines that list its addresses.
+fn read_addresses(output: ChildStdout) -> String {
+    let mut output = BufReader::new(output);
+    let lines = (&mut output).lines().map_while(Result::ok).inspect(|line| println!("{line}"));
+    let addresses = Vec::from_iter(lines.take_while(|line| !line.starts_with("  ready"))).join("\n");
+    std::thread::spawn(move || io::copy(&mut output, &mut io::stdout()));
+    addresses
 }

@@ -4,7 +4,7 @@
 //! Times are milliseconds since the epoch. A token is known to clients by its HMAC, which every
 //! node derives from its id.
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit as _, Mac};
 use ottla_base::rng::Rng;
 use ottla_protocol::messages::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse, ExpireDelegationTokenRequest,

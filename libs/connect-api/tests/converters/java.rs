@@ -6,8 +6,8 @@ use ottla_schema::java;
 use ottla_schema::json::{Json, Mapping};
 use ottla_tests::{program, recorded};
 
-use crate::converter;
-use crate::random::Random;
+use crate::converters::converter;
+use crate::converters::random::Random;
 
 type Settings = &'static [(&'static str, &'static str)];
 

@@ -12,8 +12,8 @@ use ottla_tests::part::{Part, eventually};
 use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::program::{command, run_with};
 
-use crate::converter;
-use crate::random::Random;
+use crate::converters::converter;
+use crate::converters::random::Random;
 
 const CLASSES: [(&str, &str); 3] =
     [("AVRO", "AvroConverter"), ("PROTOBUF", "ProtobufConverter"), ("JSON", "JsonSchemaConverter")];
@@ -31,7 +31,7 @@ fn start() -> (Part, Arc<HttpRegistry>, Peer) {
 
 /// The answers of `records.py`, a line for each question.
 fn python(url: &str, mode: &str, questions: &str) -> Vec<Json> {
-    let program = ottla_tests::tools().join("registry-python/bin/python");
+    let program = ottla_tests::program::python();
     let script =
         command(&[program.to_str().unwrap(), "libs/connect-api/tests/converters/records.py", url, mode]);
     run_with(script, questions).ok().lines().map(|line| Json::parse(line).unwrap()).collect()

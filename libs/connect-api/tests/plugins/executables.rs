@@ -6,7 +6,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use ottla_tests::part::eventually;
 use serde_json::json;
 
-use crate::worker::{Worker, consume, produce};
+use crate::plugins::worker::{Worker, consume, produce};
 
 fn with_examples() -> Worker {
     Worker::start(&[], |plugins| {

@@ -12,9 +12,9 @@ use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::program::{class_path, command, run};
 use serde_json::{Value, json};
 
-use crate::cases::Cases;
-use crate::tap::answers;
-use crate::worker::{Worker, consume, debezium, file, produce};
+use crate::plugins::cases::Cases;
+use crate::plugins::tap::answers;
+use crate::plugins::worker::{Worker, consume, debezium, file, produce};
 
 /// Compiles `Probe.java` into a plugin of its own folder.
 fn install_probe(plugins: &str) {

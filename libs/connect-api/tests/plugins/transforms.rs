@@ -9,9 +9,9 @@ use ottla_tests::program::{class_path, java_with, run_with};
 use ottla_tests::recorded::{self, Source};
 use serde_json::Value;
 
-use crate::cases::Cases;
-use crate::tap::answers;
-use crate::worker::{debezium, file};
+use crate::plugins::cases::Cases;
+use crate::plugins::tap::answers;
+use crate::plugins::worker::{debezium, file};
 
 /// Where Java fails and ours goes on.
 const LENIENT: [&str; 5] = [

@@ -41,7 +41,7 @@ impl Algorithm {
     /// In base64.
     pub(crate) fn sign(self, key: &[u8], body: &[u8]) -> String {
         fn sign<M: Mac + hmac::digest::KeyInit>(key: &[u8], body: &[u8]) -> String {
-            let mac = <M as Mac>::new_from_slice(key).expect("an HMAC takes a key of any length");
+            let mac = M::new_from_slice(key).expect("an HMAC takes a key of any length");
             BASE64_STANDARD.encode(mac.chain_update(body).finalize().into_bytes())
         }
         match self {

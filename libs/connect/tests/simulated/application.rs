@@ -17,9 +17,9 @@ use ottla_sim::ProcessId;
 use ottla_sim::checks::Checks;
 use ottla_sim::delivery::{self, Application};
 
-use crate::counter::{Counter, PARTITIONS, TOPIC};
-use crate::ledger::Ledger;
-use crate::process::{Plain, Process, Shell};
+use crate::simulated::counter::{Counter, PARTITIONS, TOPIC};
+use crate::simulated::ledger::Ledger;
+use crate::simulated::process::{Plain, Process, Shell};
 
 type Stage = delivery::Stage<Process>;
 

@@ -8,7 +8,7 @@ use ottla_tests::peer::{Kind, Peer, chosen};
 use ottla_tests::program::run;
 use serde_json::{Value, json};
 
-use crate::site::{Mode, Site, lines, put, until_offset, until_tasks, with};
+use crate::workers::site::{Mode, Site, lines, put, until_offset, until_tasks, with};
 
 pub const EXACTLY_ONCE: &str = "exactly.once.source.support=enabled\n";
 

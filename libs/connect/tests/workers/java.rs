@@ -3,8 +3,8 @@
 use ottla_tests::peer::Kind;
 use serde_json::json;
 
-use crate::distributed::{EXACTLY_ONCE, until_spread};
-use crate::site::{Mode, Site, call, lines, put, until_offset, with};
+use crate::workers::distributed::{EXACTLY_ONCE, until_spread};
+use crate::workers::site::{Mode, Site, call, lines, put, until_offset, with};
 
 /// The name's emoji is escaped in the keys of offsets.
 const SOURCE: &str = "%EC%86%8C%EC%8A%A4%F0%9F%93%84";

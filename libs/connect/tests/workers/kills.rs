@@ -12,8 +12,8 @@ use ottla_tests::peer::Kind;
 use ottla_tests::peer::cluster::{Cluster, Roles};
 use serde_json::json;
 
-use crate::distributed::EXACTLY_ONCE;
-use crate::site::{Mode, Site, lines, put, with};
+use crate::workers::distributed::EXACTLY_ONCE;
+use crate::workers::site::{Mode, Site, lines, put, with};
 
 const FILES: [&str; 3] = ["a", "b", "c"];
 const BROKERS: [(&str, &str); 7] = [

@@ -6,7 +6,7 @@ use ottla_tests::peer::configured::{Node, own};
 use ottla_tests::peer::{Kind, free_ports};
 use serde_json::{Value, json};
 
-use crate::site::{Mode, Site, lines, with};
+use crate::workers::site::{Mode, Site, lines, with};
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 

@@ -5,7 +5,7 @@ use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::recorded;
 use serde_json::{Map, Value, json};
 
-use crate::site::{Mode, Site, call};
+use crate::workers::site::{Mode, Site, call};
 
 const SCRIPT: &str = include_str!("rest.txt");
 /// Fields whose texts differ by nature, or on purpose.

@@ -6,7 +6,7 @@ use ottla_tests::peer::{Kind, Peer, chosen};
 use ottla_tests::program::run;
 use serde_json::json;
 
-use crate::site::{Mode, Site, lines, put, until_offset, until_tasks, with};
+use crate::workers::site::{Mode, Site, lines, put, until_offset, until_tasks, with};
 
 fn start(more: &str) -> (Site, Part) {
     let site = Site::shared(Kind::Ottla);

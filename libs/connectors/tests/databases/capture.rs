@@ -8,8 +8,8 @@ use ottla_tests::databases::{DATABASE, PASSWORD, Postgres};
 use ottla_tests::part::eventually;
 use serde_json::Value as Json;
 
-use crate::databases::{self, Database};
-use crate::{json, take};
+use crate::databases::databases::{self, Database};
+use crate::databases::{json, take};
 
 /// The operation and the key's `id` of each event, such as `c1 d1 -1`, where `-` is a tombstone.
 fn summary(records: &[Record]) -> String {

@@ -7,7 +7,7 @@ use ottla_tests::databases::{MariaDb, PASSWORD, Postgres, USER};
 use rusqlite::types::Value;
 use tempfile::TempDir;
 
-use crate::Settings;
+use crate::databases::Settings;
 
 pub enum Database {
     Postgres(Arc<Postgres>, String),

@@ -4,7 +4,7 @@ use ottla_connect_api::{ErrorKind, Record};
 use ottla_schema::{Schema, SchemaAndValue, Value, decimal};
 use ottla_tests::databases::{DATABASE, MariaDb, Postgres};
 
-use crate::databases::{self, Database};
+use crate::databases::databases::{self, Database};
 
 fn structure(fields: Vec<(&str, Schema, Value)>) -> SchemaAndValue {
     let schema = Schema::structure(fields.iter().map(|(name, schema, _)| (*name, schema.clone())));

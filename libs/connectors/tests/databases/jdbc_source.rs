@@ -4,8 +4,8 @@ use ottla_connect_api::testing::SourceHarness;
 use ottla_connect_api::{Context, Environment, MemoryFiles, Properties, Record, json, properties};
 use ottla_tests::part::eventually;
 
-use crate::databases::Database;
-use crate::take;
+use crate::databases::databases::Database;
+use crate::databases::take;
 
 fn ids(records: &[Record]) -> Vec<i64> {
     records.iter().map(|record| record.value.get("id").and_then(|id| id.as_i64()).expect("an id")).collect()
@@ -36,7 +36,7 @@ fn postgres_is_read() {
         .source()
         .expect("it starts");
     let expected = r#"{"until":9223372036825200000,"day":-735160,"list":"{1,2}","host":"::1"}"#;
-    assert_eq!(crate::json(&take(&mut source, 1)[0].value), expected);
+    assert_eq!(crate::databases::json(&take(&mut source, 1)[0].value), expected);
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn maps_each_type(database: &Database) {
         database.pick("1709212455123", "1709212455123", "1709244855123"),
     );
     assert_eq!(
-        crate::json(&records[1].value),
+        crate::databases::json(&records[1].value),
         format!(
             r#"{{"id":9007199254740993,"yes":{yes},"word":"한글","twice":0.1,"exact":"/2o=","whole":"DA==","raw":"AP8=","day":19782,"clock":47655123,"moment":{moment}}}"#
         )
@@ -186,7 +186,7 @@ fn reads_a_query(database: &Database) {
     let mut source = settings.source().expect("it starts");
     let records = take(&mut source, 3);
     assert_eq!(
-        (ids(&records), &*records[0].topic, crate::json(&records[0].value).as_str()),
+        (ids(&records), &*records[0].topic, crate::databases::json(&records[0].value).as_str()),
         (vec![-1, 3, 4], "answers", r#"{"id":-1,"loud":"A"}"#)
     );
     assert_eq!(json!(source.commit().expect("a commit")[0].partition), json!({"query": "query"}));

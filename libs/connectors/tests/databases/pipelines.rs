@@ -8,9 +8,9 @@ use ottla_tests::peer::{self, Kind, Peer};
 use ottla_tests::recorded::{self, Source};
 use tempfile::TempDir;
 
-use crate::databases::{self, Database};
-use crate::s3;
-use crate::worker::{self, Runtime};
+use crate::databases::databases::{self, Database};
+use crate::databases::s3;
+use crate::databases::worker::{self, Runtime};
 
 const ORDERS: &str = "CREATE TABLE orders (id int PRIMARY KEY, name text, price numeric(9, 2), \
                       free numeric, day date, at timestamp, zoned timestamptz, doc jsonb, raw bytea, \

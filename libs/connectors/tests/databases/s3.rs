@@ -12,7 +12,7 @@ use ottla_tests::databases::S3;
 use ottla_tests::part::call;
 use ottla_tests::program::{command, run};
 
-use crate::Settings;
+use crate::databases::Settings;
 
 const FORMATS: &str = "io.confluent.connect.s3.format";
 const PARTITIONERS: &str = "io.confluent.connect.storage.partitioner";
@@ -210,7 +210,7 @@ fn writes_containers_that_avro_reads(server: &S3) {
         let object = &objects(server, codec)["orders/partition=0/orders+0+0000000000.avro"];
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(&file, object).expect("it is written");
-        let python = ottla_tests::tools().join("s3/bin/python").display().to_string();
+        let python = ottla_tests::program::python().display().to_string();
         let read = run(command(&[&python, "-m", "fastavro", &file.path().display().to_string()])).ok();
         let read = read.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).expect("JSON"));
         assert!(read.eq((0..9000).map(|n| serde_json::json!({"n": n, "city": "서울"}))));

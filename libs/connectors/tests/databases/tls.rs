@@ -7,7 +7,7 @@ use std::path::Path;
 use ottla_tests::databases::{DATABASE, MariaDb, Postgres};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
-use crate::{databases, take};
+use crate::databases::{databases, take};
 
 /// Writes the authorities `ca.pem` and `other.pem`, and certificates for `localhost` and the user.
 fn write_certificates(folder: &Path) {
@@ -52,7 +52,7 @@ fn ask(url: &str, query: &str) -> Option<String> {
     let settings =
         databases::jdbc("Source", url).with(&[("mode", "bulk"), ("topic.prefix", "t"), ("query", query)]);
     let mut source = settings.source().inspect_err(|error| println!("{url}: {error}")).ok()?;
-    Some(crate::json(&take(&mut source, 1)[0].value))
+    Some(crate::databases::json(&take(&mut source, 1)[0].value))
 }
 
 fn check(url: &str, folder: &Path, query: &str, cases: &[(&str, &str, Option<&str>)]) {

@@ -8,6 +8,7 @@ pub mod fuzz;
 mod hash;
 mod host;
 mod identity;
+#[cfg(feature = "rare-ciphers")]
 mod key_exchange;
 mod name;
 mod passwords;
@@ -45,6 +46,9 @@ pub const CLIENT_AUTH: &str = "ssl.client.auth";
 const KEY_STORE: &str = "ssl.keystore.location";
 const VERSIONS: &str = "ssl.enabled.protocols";
 const SUITES: &str = "ssl.cipher.suites";
+const HAS_RARE_CIPHERS: bool = cfg!(feature = "rare-ciphers");
+/// Follows the name of a cipher that this program was built without.
+const NEEDS_RARE_CIPHERS: &str = "(it needs the Cargo feature `rare-ciphers`)";
 
 /// The server's side.
 #[derive(Debug)]
@@ -162,6 +166,7 @@ fn provider(keys: &Keys) -> Result<Arc<CryptoProvider>, String> {
     keys.refuse_plugin("ssl.engine.factory.class")?;
     #[allow(deprecated, reason = "ring lacks post-quantum key exchange; aws-lc takes minutes to build")]
     let (mut provider, wanted) = (rustls::crypto::ring::default_provider(), keys.list(SUITES));
+    #[cfg(feature = "rare-ciphers")]
     provider.kx_groups.push(&key_exchange::P521);
     let name = |it: &rustls::SupportedCipherSuite| format!("{:?}", it.suite()).replace("TLS13_", "TLS_");
     let all: Vec<String> = provider.cipher_suites.iter().map(name).collect();

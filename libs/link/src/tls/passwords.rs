@@ -4,9 +4,7 @@
 use std::cell::Cell;
 
 use cbc::cipher::block_padding::Pkcs7;
-use cbc::cipher::{
-    BlockCipherDecrypt, BlockModeDecrypt as _, InnerIvInit as _, KeyInit as _, StreamCipher as _,
-};
+use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt as _, InnerIvInit as _, KeyInit as _};
 
 use super::der::{Der, OCTET_STRING, SEQUENCE};
 use super::hash::Hash;
@@ -280,7 +278,7 @@ impl Cipher {
     }
 
     /// `secret` is the key followed by the IV. The plain text has to be one sequence.
-    fn decrypt(self, secret: &[u8], mut bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
+    fn decrypt(self, secret: &[u8], bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
         let (key, iv) = secret.split_at(self.key_bytes());
         let plain = match self {
             Self::Aes(16) => cbc(aes::Aes128::new_from_slice(key).ok(), iv, bytes),
@@ -290,10 +288,7 @@ impl Cipher {
             Self::TripleDes(16) => cbc(des::TdesEde2::new_from_slice(key).ok(), iv, bytes),
             Self::TripleDes(_) => cbc(des::TdesEde3::new_from_slice(key).ok(), iv, bytes),
             Self::Rc2(_, bits) => cbc(Some(rc2::Rc2::new_with_eff_key_len(key, bits)), iv, bytes),
-            Self::Rc4(_) => {
-                rc4::Rc4::new_from_slice(key).map_err(|_| Failure::Malformed)?.apply_keystream(&mut bytes);
-                Ok(bytes)
-            }
+            Self::Rc4(_) => rc4(key, bytes),
         }?;
         // One wrong password in 256 leaves a padding that looks right.
         let mut rest = Der(&plain);
@@ -306,6 +301,18 @@ fn cbc<C: BlockCipherDecrypt>(cipher: Option<C>, iv: &[u8], mut bytes: Vec<u8>) 
     let cipher = cipher.filter(|_| bytes.len().is_multiple_of(C::block_size())).ok_or(Failure::Malformed)?;
     let decryptor = cbc::Decryptor::inner_iv_slice_init(cipher, iv).map_err(|_| Failure::Malformed)?;
     Ok(decryptor.decrypt_padded::<Pkcs7>(&mut bytes).map_err(|_| Failure::Password)?.to_vec())
+}
+
+#[cfg(feature = "rare-ciphers")]
+fn rc4(key: &[u8], mut bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
+    use cbc::cipher::StreamCipher as _;
+    rc4::Rc4::new_from_slice(key).map_err(|_| Failure::Malformed)?.apply_keystream(&mut bytes);
+    Ok(bytes)
+}
+
+#[cfg(not(feature = "rare-ciphers"))]
+fn rc4(_key: &[u8], _bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
+    Err(Failure::Unsupported(format!("RC4 {}", super::NEEDS_RARE_CIPHERS)))
 }
 
 fn hash_of(oid: &str) -> Result<Hash, Failure> {

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+#[cfg(feature = "rare-ciphers")]
 use p521::ecdsa::signature::Signer as _;
 use ring::rand::SystemRandom;
 use ring::signature::{self as fast, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, RsaEncoding, RsaKeyPair};
@@ -27,8 +28,10 @@ enum Secret {
     /// ring signs with 2048, 3072 and 4096 bits only, and with no small exponent.
     OtherRsa(rsa::PrivateKey),
     Ecdsa(EcdsaKeyPair),
+    #[cfg(feature = "rare-ciphers")]
     P521(p521::ecdsa::SigningKey),
     Ed25519(Ed25519KeyPair),
+    #[cfg(feature = "rare-ciphers")]
     Ed448(ed448_goldilocks::SigningKey),
 }
 
@@ -96,11 +99,13 @@ impl PrivateKey {
         let (how, scalar) = match key_type {
             KeyType::P256 => (&fast::ECDSA_P256_SHA256_ASN1_SIGNING, padded(32)?),
             KeyType::P384 => (&fast::ECDSA_P384_SHA384_ASN1_SIGNING, padded(48)?),
-            _ => {
+            #[cfg(feature = "rare-ciphers")]
+            KeyType::P521 => {
                 let scalar = padded(66)?;
                 let key = p521::ecdsa::SigningKey::from_slice(&scalar).ok()?;
                 return Some(Self { secret: Secret::P521(key), public: point!(p521, &scalar) });
             }
+            _ => return None,
         };
         let given = fields.all().find(|(tag, _)| *tag == SECOND).and_then(|(_, mut point)| point.bits());
         let public = match given {
@@ -115,15 +120,18 @@ impl PrivateKey {
 
     fn edwards(key_type: KeyType, bytes: &[u8]) -> Option<Self> {
         let seed = Der(bytes).take(OCTET_STRING)?.0;
-        if key_type == KeyType::Ed448 {
-            let key = ed448_goldilocks::SigningKey::try_from(seed).ok()?;
-            return Some(Self {
-                public: key.verifying_key().to_bytes().to_vec(),
-                secret: Secret::Ed448(key),
-            });
+        match key_type {
+            KeyType::Ed25519 => {
+                let pair = Ed25519KeyPair::from_seed_unchecked(seed).ok()?;
+                Some(Self { public: pair.public_key().as_ref().to_vec(), secret: Secret::Ed25519(pair) })
+            }
+            #[cfg(feature = "rare-ciphers")]
+            KeyType::Ed448 => {
+                let key = ed448_goldilocks::SigningKey::try_from(seed).ok()?;
+                Some(Self { public: key.verifying_key().to_bytes().to_vec(), secret: Secret::Ed448(key) })
+            }
+            _ => None,
         }
-        let pair = Ed25519KeyPair::from_seed_unchecked(seed).ok()?;
-        Some(Self { public: pair.public_key().as_ref().to_vec(), secret: Secret::Ed25519(pair) })
     }
 
     pub fn belongs_to(&self, key: &PublicKey) -> bool {
@@ -148,11 +156,13 @@ impl PrivateKey {
             }
             (Secret::OtherRsa(_), _) => None,
             (Secret::Ecdsa(pair), _) => Some(pair.sign(&SystemRandom::new(), text).ok()?.as_ref().to_vec()),
+            #[cfg(feature = "rare-ciphers")]
             (Secret::P521(key), _) => {
                 let signature: p521::ecdsa::Signature = key.try_sign(text).ok()?;
                 Some(signature.to_der().as_bytes().to_vec())
             }
             (Secret::Ed25519(pair), _) => Some(pair.sign(text).as_ref().to_vec()),
+            #[cfg(feature = "rare-ciphers")]
             (Secret::Ed448(key), _) => Some(key.sign_raw(text).to_bytes().to_vec()),
         }
     }

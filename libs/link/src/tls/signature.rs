@@ -12,6 +12,7 @@ use rustls::SignatureScheme;
 
 use super::der::{Der, FIRST, SECOND, SEQUENCE};
 use super::hash::{Hash, with_digest};
+use super::{HAS_RARE_CIPHERS, NEEDS_RARE_CIPHERS};
 
 const RSA_BITS: RangeInclusive<usize> = 2048..=16384;
 const PSS: &str = "1.2.840.113549.1.1.10";
@@ -19,7 +20,7 @@ const PSS: &str = "1.2.840.113549.1.1.10";
 const SALT_LENGTH: u8 = 0xa2;
 
 /// The schemes of handshakes, in Java's order.
-pub const SCHEMES: [(u16, KeyType, Algorithm); 14] = [
+const SCHEMES: [(u16, KeyType, Algorithm); 14] = [
     (0x0403, KeyType::P256, Algorithm::Ecdsa(Hash::Sha256)),
     (0x0503, KeyType::P384, Algorithm::Ecdsa(Hash::Sha384)),
     (0x0603, KeyType::P521, Algorithm::Ecdsa(Hash::Sha512)),
@@ -139,6 +140,7 @@ impl PublicKey {
         match (self.key_type, algorithm) {
             (KeyType::P256, Algorithm::Ecdsa(hash)) => ecdsa!(p256, hash),
             (KeyType::P384, Algorithm::Ecdsa(hash)) => ecdsa!(p384, hash),
+            #[cfg(feature = "rare-ciphers")]
             (KeyType::P521, Algorithm::Ecdsa(hash)) => ecdsa!(p521, hash),
             (_, Algorithm::Pkcs1(hash)) => {
                 let padding = with_digest!(hash, D => Pkcs1v15Sign::new::<D>());
@@ -149,6 +151,7 @@ impl PublicKey {
                 with_digest!(hash, D => key.verify(Pss::<D>::new_with_salt(salt.into()), &digest, signature))
                     .ok()
             }
+            #[cfg(feature = "rare-ciphers")]
             (_, Algorithm::Ed448) => {
                 let key = ed448_goldilocks::VerifyingKey::from_bytes(self.bytes.as_slice().try_into().ok()?);
                 key.ok()?.verify_raw(&signature.try_into().ok()?, text).ok()
@@ -172,7 +175,8 @@ impl KeyType {
             PSS => Ok(Self::RsaPss),
             "1.2.840.10045.2.1" => Self::of_curve(parameters),
             "1.3.101.112" => Ok(Self::Ed25519),
-            "1.3.101.113" => Ok(Self::Ed448),
+            "1.3.101.113" if HAS_RARE_CIPHERS => Ok(Self::Ed448),
+            "1.3.101.113" => Err(format!("Ed448 {NEEDS_RARE_CIPHERS}")),
             "1.2.840.10040.4.1" => Err("DSA".to_owned()),
             "1.3.101.110" | "1.3.101.111" => Err("X25519 or X448, which cannot sign".to_owned()),
             other => Err(format!("of the unknown type {other}")),
@@ -184,7 +188,8 @@ impl KeyType {
         let name = match oid.as_str() {
             "1.2.840.10045.3.1.7" => return Ok(Self::P256),
             "1.3.132.0.34" => return Ok(Self::P384),
-            "1.3.132.0.35" => return Ok(Self::P521),
+            "1.3.132.0.35" if HAS_RARE_CIPHERS => return Ok(Self::P521),
+            "1.3.132.0.35" => &format!("P-521 {NEEDS_RARE_CIPHERS}"),
             "1.2.840.10045.3.1.1" => "P-192",
             "1.3.132.0.33" => "P-224",
             "1.3.132.0.10" => "secp256k1",
@@ -242,6 +247,12 @@ impl Algorithm {
             _ => Ok(self),
         }
     }
+}
+
+/// The schemes that this build can verify.
+pub fn offered_schemes() -> Vec<SignatureScheme> {
+    let is_built = |key_type| HAS_RARE_CIPHERS || !matches!(key_type, KeyType::P521 | KeyType::Ed448);
+    SCHEMES.into_iter().filter(|(_, key_type, _)| is_built(*key_type)).map(|(code, ..)| code.into()).collect()
 }
 
 /// The row of [`SCHEMES`].

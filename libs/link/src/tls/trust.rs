@@ -14,7 +14,7 @@ use rustls::{
 use super::certificate::{Certificate, Role};
 use super::host;
 use super::path::{Anchors, Refusal};
-use super::signature::{Algorithm, SCHEMES, scheme_parts};
+use super::signature::{Algorithm, offered_schemes, scheme_parts};
 
 /// Java reads no message of a handshake beyond 32 KiB.
 const ISSUER_BYTES_MAX: usize = 30_000;
@@ -159,7 +159,7 @@ macro_rules! handshake_signatures {
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            SCHEMES.map(|(code, ..)| SignatureScheme::from(code)).to_vec()
+            offered_schemes()
         }
     };
 }

@@ -1,5 +1,5 @@
 // @ts-check
-// Writes and reads orders with Confluent's serializers for JavaScript; see main.rs.
+// Writes and reads orders with Confluent's serializers for JavaScript; see clients.rs.
 const { readFileSync } = require("node:fs");
 const load = require("node:module").createRequire(`${__dirname}/../../../../.tools/registry-node/`);
 const serdes = load("@confluentinc/schemaregistry");

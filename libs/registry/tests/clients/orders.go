@@ -1,4 +1,4 @@
-// Writes and reads orders with franz-go's client of the registry; see main.rs.
+// Writes and reads orders with franz-go's client of the registry; see clients.rs.
 package main
 
 import (

@@ -1,4 +1,4 @@
-"""Writes and reads orders with Confluent's serializers for Python; see main.rs."""
+"""Writes and reads orders with Confluent's serializers for Python; see clients.rs."""
 
 import base64
 import sys

@@ -13,7 +13,7 @@ use ottla_tests::part::{call, eventually};
 use ottla_tests::peer::chosen;
 use ottla_tests::peer::cluster::{Cluster, Roles};
 
-use crate::{register, schema, start};
+use crate::registry::{register, schema, start};
 
 /// Ends the clients, also when the test fails.
 struct Stop<'a>(&'a AtomicBool);

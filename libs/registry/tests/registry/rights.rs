@@ -7,7 +7,7 @@ use ottla_tests::peer::{chosen, free_ports};
 use ottla_tests::program::run;
 use serde_json::json;
 
-use crate::{BROKERS, START, schema};
+use crate::registry::{BROKERS, START, schema};
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 

@@ -11,10 +11,9 @@ use ottla_schema::json::Json;
 use ottla_schema::{Format, JsonPolicy, ParsedSchema, SchemaError};
 
 #[test]
+#[ignore = "needs OTTLA_CONFLUENT_EXAMPLES"]
 fn confluents_pairs_get_their_verdicts() {
-    let Some(folder) = env::var_os("OTTLA_CONFLUENT_EXAMPLES").map(PathBuf::from) else {
-        return println!("skipped: OTTLA_CONFLUENT_EXAMPLES is not set");
-    };
+    let folder = PathBuf::from(env::var_os("OTTLA_CONFLUENT_EXAMPLES").expect("it names the folder"));
     let mut differences = Vec::new();
     for (format, folder) in [(Format::Json, folder.join("json")), (Format::Protobuf, folder.join("protobuf"))]
     {

@@ -7,12 +7,12 @@ use ottla_sql::Type;
 use ottla_sql::entity::text;
 use ottla_sql::printer::Cell;
 use ottla_sql::syntax::{self, Piece, Statement};
-use pgwire::api::Type as Pg;
 use pgwire::messages::data::ParameterDescription;
 use pgwire::messages::extendedquery::{Bind, BindComplete, CloseComplete, Parse, ParseComplete};
 use pgwire::messages::response::{EmptyQueryResponse, ReadyForQuery, TransactionStatus};
 use pgwire::messages::startup::ParameterStatus;
 use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend};
+use postgres_types::Type as Pg;
 use tokio::sync::Notify;
 
 use super::outcome::{Outcome, is_binary};

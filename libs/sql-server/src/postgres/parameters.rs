@@ -8,7 +8,7 @@ use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::TimeZone;
 use ottla_sql::Type;
 use ottla_sql::syntax::{self, Expr, ExprKind, Literal, Name, Statement};
-use pgwire::api::Type as Pg;
+use postgres_types::Type as Pg;
 
 use super::types::{binary_as_text, pg_type};
 use super::wire::Failure;

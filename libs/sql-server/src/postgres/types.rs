@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use jiff::Timestamp;
 use ottla_sql::{Type, Value, values};
-use pgwire::api::Type as Pg;
+use postgres_types::Type as Pg;
 
 /// From 1970 to 2000, where PostgreSQL's times begin.
 const EPOCH_DAYS: i64 = 10_957;

@@ -5,7 +5,6 @@ use std::net::TcpStream;
 
 use ottla_tests::peer::free_ports;
 use ottla_tests::program::{Ended, command, run};
-use ottla_tests::tools;
 
 use crate::site::{Server, Site, assert_has, sites};
 
@@ -58,7 +57,7 @@ fn psql_asks_topics_and_goes_on_after_an_error() {
 fn psycopg_and_asyncpg_bind_parameters_and_cancel() {
     for site in sites() {
         let (_server, port) = with_all_types(&site, "of_python");
-        let python = tools().join("sql-python/bin/python").display().to_string();
+        let python = ottla_tests::program::python().display().to_string();
         run(command(&[&python, "tests/clients/sql/postgres_drivers.py", &port])).ok();
     }
 }

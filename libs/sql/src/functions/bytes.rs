@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use md5::{Digest as _, Md5};
 
 use super::{Call, Category, Function, form};
 use crate::expression::{Failure, Outcome, coerce, fail};
@@ -24,7 +25,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     BYTES.function("INT_FROM_BYTES", "The number in four bytes, 'BIG_ENDIAN' or else 'LITTLE_ENDIAN'.",
         &[form("bytes BYTES, order STRING? -> INTEGER", |call| Ok(i32::from_be_bytes(big_endian(call)?).into()))]),
     BYTES.function("MD5", "The MD5 digest of the text's UTF-8, in hexadecimal.",
-        &[form("text STRING -> STRING", |call| Ok(hex::encode(md5::compute(call.bytes(0)).0).into()))]),
+        &[form("text STRING -> STRING", |call| Ok(hex::encode(Md5::digest(call.bytes(0))).into()))]),
     BYTES.function("TO_BYTES", "The bytes of a text in 'hex', 'utf8', 'ascii' or 'base64'.",
         &[form("text STRING, encoding STRING -> BYTES", |call| {
             Ok(Encoding::named(call.text(1))?.decode(call.text(0))?.into())

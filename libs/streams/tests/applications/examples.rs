@@ -2,7 +2,7 @@
 
 use ottla_tests::program::Dialogue;
 
-use crate::site::{Running, shared, until};
+use crate::applications::site::{Running, shared, until};
 
 #[test]
 fn word_count() {

@@ -4,7 +4,7 @@ use std::sync::mpsc::channel;
 
 use ottla_streams::*;
 
-use crate::site::{shared, start, until};
+use crate::applications::site::{shared, start, until};
 
 fn counting(topic: &str) -> Topology {
     let builder = StreamsBuilder::new();

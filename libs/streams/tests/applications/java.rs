@@ -3,7 +3,7 @@
 use ottla_tests::peer::{Peer, chosen};
 use ottla_tests::program::java;
 
-use crate::site::{LINES, QUICK, Running, Site, WORD_COUNT};
+use crate::applications::site::{LINES, QUICK, Running, Site, WORD_COUNT};
 
 #[test]
 fn a_word_count_goes_from_java_to_rust_and_back() {
@@ -31,7 +31,9 @@ fn a_word_count_goes_from_java_to_rust_and_back() {
             if protocol == "streams" {
                 let _side_by_side = (in_java(), in_rust());
                 let members = "kafka-streams-groups --describe --members --group streams-wordcount";
-                crate::site::until(|| site.tool(members, "").out.matches("ACTIVE").count() == 2);
+                crate::applications::site::until(|| {
+                    site.tool(members, "").out.matches("ACTIVE").count() == 2
+                });
                 count(4);
             }
         }

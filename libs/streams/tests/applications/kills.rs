@@ -7,7 +7,7 @@ use ottla_base::rng::Rng;
 use ottla_tests::peer::Kind;
 use ottla_tests::peer::cluster::{Cluster, Roles};
 
-use crate::site::{LINES, QUICK, Running, Site, WORD_COUNT};
+use crate::applications::site::{LINES, QUICK, Running, Site, WORD_COUNT};
 
 const REPLICATED: &[(&str, &str)] = &[
     ("default.replication.factor", "3"),

@@ -1,6 +1,6 @@
 //! The quickstart's programs by their classes, and the tool that resets them.
 
-use crate::site::{LINES, Running, WORD_COUNT, shared, until};
+use crate::applications::site::{LINES, Running, WORD_COUNT, shared, until};
 
 #[test]
 fn programs_run_by_their_classes_and_begin_anew_after_a_reset() {

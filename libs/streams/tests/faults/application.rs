@@ -16,7 +16,7 @@ use ottla_streams::runtime::StreamThread;
 use ottla_streams::state::InMemory;
 use ottla_streams::*;
 
-use crate::process::Process;
+use crate::faults::process::Process;
 
 type Stage = delivery::Stage<Process>;
 /// The values of the output by their keys, in their order.

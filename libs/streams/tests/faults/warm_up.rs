@@ -13,7 +13,7 @@ use ottla_streams::runtime::StreamThread;
 use ottla_streams::state::InMemory;
 use ottla_streams::*;
 
-use crate::process::Process;
+use crate::faults::process::Process;
 
 /// In each of two partitions.
 const KEYS: i32 = 200;

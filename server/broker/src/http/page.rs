@@ -28,8 +28,7 @@ static FOLDER: LazyLock<Option<PathBuf>> =
 const BUILDING: &str = "building.txt";
 
 /// Tells the user of a binary without the page how to get it.
-pub const MISSING: &str =
-    "this binary has no page: `cargo xtask dist` in Ottla's repository builds one that has it";
+pub const MISSING: &str = "this binary has no page: `cargo xtask install` or `cargo xtask dist` in Ottla's repository builds one that has it";
 
 /// What a path leads to, as it is or compressed.
 #[derive(Clone)]

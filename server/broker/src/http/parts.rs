@@ -41,6 +41,8 @@ const PASSED_ON: [&str; 4] = ["accept", "authorization", "content-type", "ottla-
 pub struct Parts {
     /// In the order of [`PARTS`].
     endpoints: [OnceLock<Endpoint>; PARTS.len()],
+    /// The listeners that `ottla up` has started, in the same order.
+    listeners: [OnceLock<String>; PARTS.len()],
     /// For their certificates.
     keys: Keys,
     bodies: Bodies,
@@ -59,15 +61,22 @@ impl Parts {
                 _ = endpoint.set(Endpoint::parse(url, &keys).map_err(|sentence| keys.blame(key, sentence))?);
             }
         }
-        Ok(Self { endpoints, keys, bodies: Bodies::default() })
+        Ok(Self { endpoints, listeners: Default::default(), keys, bodies: Bodies::default() })
     }
 
     /// Takes the listener of a part that `ottla up` starts, unless a key names another.
     pub fn add_started(&self, name: &str, listener: &str) {
         let url = listener.replace("://:", "://127.0.0.1:").replace("://0.0.0.0:", "://127.0.0.1:");
-        if let (Some((.., place)), Ok(endpoint)) = (self.find(name), Endpoint::parse(&url, &self.keys)) {
-            _ = place.set(endpoint);
+        let Some(index) = PARTS.iter().position(|(own, ..)| *own == name) else { return };
+        if let Ok(endpoint) = Endpoint::parse(&url, &self.keys) {
+            _ = self.endpoints[index].set(endpoint);
         }
+        _ = self.listeners[index].set(url);
+    }
+
+    /// The name and the listener of each part that `ottla up` starts.
+    pub(crate) fn started(&self) -> impl Iterator<Item = (&'static str, &String)> {
+        PARTS.iter().zip(&self.listeners).filter_map(|((name, ..), url)| Some((*name, url.get()?)))
     }
 
     pub(super) fn describe(&self) -> Value {

@@ -24,7 +24,7 @@ use ottla_tests::recorded;
 use ottla_tests::wire::Wire;
 
 use self::requests::{Author, DOOMED, NAMES, blank, pick, refusals, shown};
-use crate::support::{AUTHORIZER, PLAIN, connect, plain_login};
+use crate::security::support::{AUTHORIZER, PLAIN, connect, plain_login};
 
 const RECORDED_SETS: u64 = 120;
 const REQUESTS_OF_A_SET: usize = 25;

@@ -2,26 +2,26 @@
 
 use crate::page::{self, Quality};
 use crate::phase::Given;
-use crate::phases::build;
 use crate::shell::{Outcome, command, run};
+use crate::suites::build_server;
 use crate::tools;
 
 pub fn gate(given: &Given) -> Outcome {
-    tools::browser()?;
+    tools::npm()?;
     page::build(Quality::Tested)?;
     visit(Quality::Tested, &["gate"], given)
 }
 
 /// The marks are measured in the published page.
 pub fn deep(given: &Given) -> Outcome {
-    tools::browser()?;
+    tools::npm()?;
     tools::kafka()?;
     page::build_if_stale()?;
     visit(Quality::Published, &["deep", "views", "kafka"], given)
 }
 
 fn visit(quality: Quality, runs: &[&str], given: &Given) -> Outcome {
-    build(&[], given)?;
+    build_server()?;
     let mut visit = command(["node", "tests/browser/console.mjs"]);
     visit.arg(quality.folder()).args(runs);
     run(visit, given.limit)

@@ -5,9 +5,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::phase::Given;
-use crate::phases::{WHOLE, live_tests, suites};
 use crate::repository::target;
 use crate::shell::{Outcome, command, run};
+use crate::suites::{WHOLE, suites};
 use crate::tools;
 
 const FAULTS: &str = "faults::";
@@ -15,23 +15,20 @@ const FAULT_SECONDS: &str = "300";
 const BENCH_MAX: Duration = Duration::from_secs(60 * 60);
 
 pub fn gate(given: &Given) -> Outcome {
-    readers()?;
-    suites(&["lake"], given, |test| _ = test.args(["--", "--skip", FAULTS, "--skip", "on_s3"]))
+    tools::python()?;
+    suites(&["lake::lake"]).without(&[FAULTS, "on_s3"]).run(given)
 }
 
 /// Apache Kafka and S3, Spark and Iceberg's own catalog, and five minutes of faults.
 pub fn deep(given: &Given) -> Outcome {
-    readers()?;
-    super::connectors::s3()?;
+    tools::python()?;
     tools::kafka()?;
     tools::python_packages("lake-pyspark", &["pyspark==4.1.4"])?;
     tools::jars("lake-spark", "tests/peers/lake-spark.xml")?;
     tools::jars("iceberg-catalog", "tests/peers/iceberg-catalog.xml")?;
-    live_tests(&["lake", "lake_engines"], &[], given)?;
-    suites(&["lake"], given, |test| {
-        test.env("OTTLA_LAKE_SECONDS", FAULT_SECONDS).env("OTTLA_JEPSEN_SEED", given.seed.to_string());
-        test.args(["--", "--show-output", FAULTS]);
-    })
+    suites(&["lake::lake", "lake::engines"]).run_live(given)?;
+    let faults = suites(&["lake::lake"]).only(&[FAULTS]).option("--show-output");
+    faults.env("OTTLA_LAKE_SECONDS", FAULT_SECONDS).env("OTTLA_JEPSEN_SEED", given.seed).run(given)
 }
 
 /// Measures the optimised binary beside Iceberg's sink in Java. An argument counts the records.
@@ -42,11 +39,4 @@ pub fn bench(binary: &Path, arguments: &[&str]) -> Outcome {
     let mut bench = Command::new(target().join("debug/examples/lake_bench"));
     bench.args(arguments).env("OTTLA_BIN", binary);
     run(bench, BENCH_MAX)
-}
-
-fn readers() -> Outcome {
-    tools::python_packages(
-        "lake-python",
-        &["pyiceberg==0.12.0", "pyarrow==27.0.0", "confluent-kafka==2.16.1"],
-    )
 }

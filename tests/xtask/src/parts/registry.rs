@@ -5,21 +5,15 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::phase::Given;
-use crate::phases::{WHOLE, live, suites};
 use crate::repository::target;
 use crate::shell::{Outcome, command, run};
+use crate::suites::{WHOLE, suites};
 use crate::tools;
 
-const SUITES: [&str; 3] = ["registry", "registry_clients", "schema_rules"];
+const SUITES: [&str; 3] = ["registry::registry", "registry::clients", "schema_rules"];
 const SIMULATED_SEEDS: u64 = 40;
 const BENCH_MAX: Duration = Duration::from_secs(30 * 60);
 
-pub(super) const PYTHON: [&str; 4] = [
-    "confluent-kafka[avro,json,protobuf]==2.16.1",
-    "fastavro==1.14.0",
-    "jsonschema==4.26.0",
-    "protobuf==7.37.1",
-];
 const GO: [&str; 5] = [
     "github.com/twmb/franz-go v1.22.3",
     "github.com/twmb/franz-go/pkg/sr v1.9.0",
@@ -28,21 +22,21 @@ const GO: [&str; 5] = [
     "google.golang.org/protobuf v1.36.12",
 ];
 
+/// Confluent's pairs of schemas are left to the deep phase: the repository may not hold them.
 pub fn gate(given: &Given) -> Outcome {
-    tools::python_packages("registry-python", &PYTHON)?;
-    suites(&SUITES, given, |_| {})
+    tools::python()?;
+    suites(&SUITES).without(&["confluent::"]).run(given)
 }
 
 pub fn deep(given: &Given) -> Outcome {
     tools::kafka()?;
     tools::jars("avro-1.12.1", "tests/peers/avro.xml")?;
-    tools::python_packages("registry-python", &PYTHON)?;
+    tools::python()?;
     tools::npm_packages("registry-node", &["@confluentinc/schemaregistry@1.10.1", "kafkajs@2.2.4"])?;
     tools::in_go("libs/registry/tests/clients/orders.go", &GO)?;
-    live(&SUITES, given)?;
-    suites(&["registry_simulated"], given, |test| {
-        test.env("OTTLA_REGISTRY_SEEDS", format!("{}..{}", given.seed, given.seed + SIMULATED_SEEDS));
-    })
+    suites(&SUITES).run_live(given)?;
+    let seeds = format!("{}..{}", given.seed, given.seed + SIMULATED_SEEDS);
+    suites(&["registry::simulated"]).env("OTTLA_REGISTRY_SEEDS", seeds).run(given)
 }
 
 /// Measures the optimised binary.

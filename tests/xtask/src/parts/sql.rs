@@ -1,8 +1,8 @@
 //! The suites of SQL's language.
 
 use crate::phase::Given;
-use crate::phases::suites;
 use crate::shell::Outcome;
+use crate::suites::suites;
 use crate::tools;
 
 pub fn gate(given: &Given) -> Outcome {
@@ -11,14 +11,12 @@ pub fn gate(given: &Given) -> Outcome {
 
 pub fn deep(given: &Given) -> Outcome {
     let seeds = format!("{}..{}", given.seed, given.seed.saturating_add(given.by_depth([1, 40, 2_000])));
-    suites(&["table_faults"], given, |test| _ = test.env("OTTLA_SQL_SEEDS", seeds))?;
+    suites(&["sql::table_faults"]).env("OTTLA_SQL_SEEDS", seeds).run(given)?;
     (0..given.by_depth([1, 10, 100]))
         .try_for_each(|round| duckdb(given, given.seed.wrapping_add(round), 5_000))
 }
 
 fn duckdb(given: &Given, seed: u64, queries: u64) -> Outcome {
-    tools::python_packages("duckdb", &["duckdb==2.0.1"])?;
-    suites(&["duckdb"], given, |test| {
-        test.env("OTTLA_TEST_SEED", seed.to_string()).env("OTTLA_TEST_QUERIES", queries.to_string());
-    })
+    tools::python()?;
+    suites(&["sql::duckdb"]).env("OTTLA_TEST_SEED", seed).env("OTTLA_TEST_QUERIES", queries).run(given)
 }

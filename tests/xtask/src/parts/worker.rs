@@ -4,25 +4,24 @@ mod bench;
 
 pub use self::bench::bench;
 use crate::phase::Given;
-use crate::phases::{live, suites};
 use crate::shell::Outcome;
+use crate::suites::suites;
 use crate::tools;
 
 const SIMULATED_SEEDS: u64 = 40;
 
 pub fn gate(given: &Given) -> Outcome {
-    suites(&["workers"], given, |test| _ = test.args(["--", "--skip", "java::", "--skip", "kills::"]))
+    suites(&["connect::workers"]).without(&["java::", "kills::"]).run(given)
 }
 
 pub fn deep(given: &Given) -> Outcome {
     tools::kafka()?;
-    live(&["workers"], given)?;
-    suites(&["workers_simulated"], given, |test| {
-        test.env("OTTLA_CONNECT_SEEDS", format!("{}..{}", given.seed, given.seed + SIMULATED_SEEDS));
-    })
+    suites(&["connect::workers"]).run_live(given)?;
+    let seeds = format!("{}..{}", given.seed, given.seed + SIMULATED_SEEDS);
+    suites(&["connect::simulated"]).env("OTTLA_CONNECT_SEEDS", seeds).run(given)
 }
 
 /// Asks Java's worker for its answers to the script of REST calls.
 pub fn record(given: &Given) -> Outcome {
-    suites(&["workers"], given, |test| _ = test.env("OTTLA_TEST_KAFKA", "record").args(["--", "script::"]))
+    suites(&["connect::workers::script"]).env("OTTLA_TEST_KAFKA", "record").run(given)
 }

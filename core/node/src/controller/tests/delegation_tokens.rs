@@ -1,6 +1,6 @@
 //! CreateDelegationToken, RenewDelegationToken, ExpireDelegationToken.
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit as _, Mac};
 use ottla_protocol::messages::create_delegation_token_request::CreatableRenewers;
 use ottla_protocol::messages::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse, ExpireDelegationTokenRequest,

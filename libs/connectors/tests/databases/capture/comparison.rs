@@ -11,9 +11,9 @@ use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::recorded;
 use tempfile::TempDir;
 
-use crate::databases::Database;
-use crate::worker::{self, Runtime};
-use crate::{Settings, json};
+use crate::databases::databases::Database;
+use crate::databases::worker::{self, Runtime};
+use crate::databases::{Settings, json};
 
 const BEFORE: &str = include_str!("before.sql");
 const CHANGES: &str = include_str!("changes.sql");

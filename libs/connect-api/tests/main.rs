@@ -1,0 +1,4 @@
+//! The suites of converters, transforms and plugin hosts.
+
+mod converters;
+mod plugins;

@@ -1,0 +1,4 @@
+//! The suites of Connect's worker.
+
+mod simulated;
+mod workers;

@@ -1,0 +1,4 @@
+//! The suites of the connectors in the box.
+
+mod databases;
+mod mirror;

@@ -1,0 +1,5 @@
+//! The suites of the lake.
+
+mod engines;
+mod lake;
+mod scene;

@@ -1,0 +1,5 @@
+//! The suites of the schema registry.
+
+mod clients;
+mod registry;
+mod simulated;

@@ -1,0 +1,6 @@
+//! The suites of SQL's language.
+
+mod duckdb;
+mod session;
+mod statements;
+mod table_faults;

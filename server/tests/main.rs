@@ -1,0 +1,17 @@
+//! The suites of the binary and of a node's shell.
+
+mod binary;
+mod echo;
+mod events;
+mod http;
+mod kafka;
+mod listener;
+mod mailbox_model;
+mod metrics;
+mod node;
+mod people;
+mod stall;
+mod store_conformance;
+
+// `mailbox.rs` takes its lock from `crate::sync`.
+use loom::sync;

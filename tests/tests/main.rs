@@ -1,0 +1,36 @@
+//! The suites of the broker, its clients and its tools.
+
+mod cleaner;
+mod client_quotas;
+mod clients;
+mod cluster;
+mod cluster_differential;
+mod codec;
+mod codec_bounds;
+mod codec_peers;
+mod config_described;
+mod config_table;
+mod config_verdicts;
+mod controller_decisions;
+mod differential;
+mod disks;
+mod dump_log;
+mod fuzz;
+mod group_seeds;
+mod heap;
+mod hostile;
+mod interchange;
+mod jepsen;
+mod kill9;
+mod lag;
+mod machines;
+mod messages;
+mod metadata_log;
+mod notes;
+mod peers;
+mod quorum;
+mod request_bounds;
+mod rust_client;
+mod security;
+mod tidy;
+mod zookeeper;
