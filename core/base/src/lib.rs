@@ -2,6 +2,8 @@
 
 #![forbid(unsafe_code)]
 
+#[doc(hidden)]
+pub mod backoff;
 pub mod feed;
 pub mod ids;
 pub mod json;

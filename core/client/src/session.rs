@@ -1,5 +1,6 @@
 //! A client's session with a cluster: bootstrap, metadata, and routing of requests to brokers.
 
+use ottla_base::backoff::Backoff;
 use ottla_base::time::Instant;
 use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_protocol::messages::metadata_response::MetadataResponseBroker;
@@ -137,8 +138,7 @@ impl Session {
 
     /// The pause after a failure that follows so many others, in ms.
     pub fn backoff_ms(&self, earlier_failures: u32) -> i64 {
-        let doubled = self.config.retry_backoff_ms.saturating_mul(1 << earlier_failures.min(20));
-        doubled.min(self.retry_backoff_max_ms)
+        Backoff::from_ms(self.config.retry_backoff_ms, self.retry_backoff_max_ms).pause_ms(earlier_failures)
     }
 
     /// `allow.auto.create.topics=false`: no Metadata request lets a broker create a topic.

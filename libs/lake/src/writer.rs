@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ottla_base::backoff::Backoff;
 use ottla_kafka::{CommittedOffset, Consumer, ErrorCode, Offset, TopicPartition};
 use ottla_link::process::{rng, warn_once};
 use tokio::sync::{SemaphorePermit, watch};
@@ -22,8 +23,7 @@ use crate::lake::{Extent, Lake};
 use crate::settings::TableSettings;
 use crate::state::{Entry, LastError, Phase, Status, Stored as _};
 
-const BACKOFF_MIN: Duration = Duration::from_millis(250);
-const BACKOFF_MAX: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::from_ms(250, 10_000);
 /// How often a writer looks for new partitions, and for a new topic of the same name.
 const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// No record tells a writer that only markers or aborted records are left before the end.
@@ -38,7 +38,7 @@ pub(crate) struct Writer {
     topic: String,
     entry: Entry,
     status: Status,
-    backoff: Duration,
+    failures: u32,
 }
 
 /// One run from the table's offsets.
@@ -60,7 +60,7 @@ enum End {
 
 impl Writer {
     pub(crate) fn new(lake: Arc<Lake>, topic: String, entry: Entry) -> Self {
-        Self { lake, topic, entry, status: Status::default(), backoff: BACKOFF_MIN }
+        Self { lake, topic, entry, status: Status::default(), failures: 0 }
     }
 
     /// Writes until `stop` changes, and then commits a last time.
@@ -91,8 +91,8 @@ impl Writer {
                 }
             }
             // Two writers of one table must not stay in step.
-            let pause = self.backoff.mul_f64(0.5 + rng().below(500) as f64 / 1_000.0);
-            self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
+            let pause =
+                BACKOFF.count_failure(&mut self.failures).mul_f64(0.5 + rng().below(500) as f64 / 1_000.0);
             tokio::select! {
                 _ = stop.changed() => return,
                 () = sleep(pause) => {}
@@ -184,7 +184,7 @@ impl Writer {
             self.status.last_error = None;
         }
         self.status.state = if run.ends.is_some() { Phase::CatchingUp } else { Phase::Running };
-        self.backoff = BACKOFF_MIN;
+        self.failures = 0;
         self.publish(&mut run.tables).await
     }
 

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_base::backoff::Backoff;
 use ottla_client::network::{LinkEffect, LinkEvent, LinkId, Target};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
@@ -196,10 +197,9 @@ impl Shared {
         failures.retain(|_, (_, not_before)| now.saturating_duration_since(*not_before) < FAILURES_KEPT);
         let (count, not_before) = failures.entry(target).or_insert((0, now));
         let Timing { reconnect_backoff, reconnect_backoff_max, .. } = self.timing;
-        let pause = reconnect_backoff.saturating_mul(1 << (*count).min(20));
+        let backoff = Backoff::new(reconnect_backoff, reconnect_backoff_max.max(reconnect_backoff));
         let percent = u32::try_from(80 + rng().below(41)).unwrap_or(100);
-        *not_before = now + pause.min(reconnect_backoff_max.max(reconnect_backoff)) * percent / 100;
-        *count = count.saturating_add(1);
+        *not_before = now + backoff.count_failure(count) * percent / 100;
     }
 
     fn failures(&self) -> MutexGuard<'_, HashMap<Target, (u32, Instant)>> {

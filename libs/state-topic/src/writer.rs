@@ -5,6 +5,7 @@
 //! program may write without transactions. So the writer reads up to its own first record before
 //! it commits, and learns the outcome from the topic, not from the coordinator.
 
+use ottla_base::backoff::Backoff;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_client::producer::{TransactionConfig, TransactionStatus};
@@ -16,9 +17,8 @@ use crate::{Config, Error, Record};
 
 /// A writer that dies leaves its transaction open for no longer than this.
 const TRANSACTION_TIMEOUT_MS: i32 = 5_000;
-/// A fenced writer pauses for a random time up to this, which doubles with each further attempt.
-const BACKOFF_MS: u64 = 10;
-const BACKOFF_MAX_MS: u64 = 640;
+/// A fenced writer pauses for a random time up to this, less the first pause.
+const BACKOFF: Backoff = Backoff::from_ms(10, 650);
 /// The topic's own `max.message.bytes` is the limit that counts.
 const REQUEST_BYTES_MAX: usize = 64 << 20;
 
@@ -239,7 +239,7 @@ impl Writer {
     /// Gives the epoch up. The first failure is mostly an old epoch, which needs no pause.
     fn pause(&mut self, now: Instant) -> Step {
         self.retire();
-        let longest = (BACKOFF_MS * ((1 << self.failures.min(10)) - 1)).min(BACKOFF_MAX_MS);
+        let longest = (BACKOFF.pause_ms(self.failures) - BACKOFF.pause_ms(0)).cast_unsigned();
         self.failures += 1;
         Step::Paused { until: now.plus_ms(self.rng.below(longest + 1).cast_signed()) }
     }

@@ -7,12 +7,12 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use ottla_base::backoff::Backoff;
+
 use crate::parts::{IS_CHILD, Part, STOP_MAX};
 
 const POLL: Duration = Duration::from_millis(200);
-const BACKOFF_MIN: Duration = Duration::from_secs(1);
-/// Also the time after which a part counts as having run well.
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+const RESTART_BACKOFF: Backoff = Backoff::from_ms(1_000, 60_000);
 
 /// Dropping it stops the parts, and waits for them.
 #[derive(Debug)]
@@ -50,19 +50,19 @@ impl Supervisor {
         while !self.binary.exists() {
             self.pause(POLL)?;
         }
-        let mut backoff = BACKOFF_MIN;
+        let mut failures = 0;
         loop {
             let started = Instant::now();
             let reason = match self.command().spawn() {
                 Ok(child) => self.watch(child)?,
                 Err(error) => error.to_string(),
             };
-            if started.elapsed() > BACKOFF_MAX {
-                backoff = BACKOFF_MIN;
+            if RESTART_BACKOFF.has_recovered(started.elapsed()) {
+                failures = 0;
             }
+            let backoff = RESTART_BACKOFF.count_failure(&mut failures);
             eprintln!("The part {} has ended ({reason}), and starts again in {backoff:?}.", self.part.name);
             self.pause(backoff)?;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
         }
     }
 

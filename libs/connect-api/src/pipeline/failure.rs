@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::backoff::Backoff;
 use ottla_schema::java::quoted;
 use ottla_schema::json::Json;
 use serde::{Deserialize, Serialize};
@@ -199,7 +200,7 @@ impl Tries {
         if self.count == 0 {
             self.first_ms = now_ms;
         }
-        let delay_ms = (RETRY_DELAY_MIN_MS << self.count.min(20)).min(delay_max_ms);
+        let delay_ms = Backoff::from_ms(RETRY_DELAY_MIN_MS, delay_max_ms).pause_ms(self.count);
         self.count = self.count.saturating_add(1);
         now_ms.saturating_add(delay_ms)
     }

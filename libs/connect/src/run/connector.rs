@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use ottla_base::backoff::Backoff;
 use ottla_base::time::Instant;
 use ottla_connect_api::{Error, ErrorKind, Properties, Result};
 
 use super::Scope;
 use crate::rest::Operation;
 
-const BACKOFF_MS: i64 = 250;
-const BACKOFF_MAX_MS: i64 = 60_000;
+const BACKOFF: Backoff = Backoff::from_ms(250, 60_000);
 
 #[derive(Clone)]
 pub(super) struct Publisher {
@@ -72,7 +72,7 @@ impl Publisher {
             scope.io.wake();
         } else if scope.io.is_due(self.not_before) {
             scope.requests.push((scope.id, Operation::PutTasks(scope.job.connector.clone(), tasks.clone())));
-            self.not_before = scope.io.after_ms((BACKOFF_MS << self.attempts.min(16)).min(BACKOFF_MAX_MS));
+            self.not_before = scope.io.after_ms(BACKOFF.pause_ms(self.attempts));
             (self.is_asking, self.attempts) = (true, self.attempts + 1);
         }
         Ok(())

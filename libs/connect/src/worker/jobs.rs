@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_base::backoff::Backoff;
 use ottla_base::time::Instant;
 use ottla_connect_api::{Catalogue, Error, Result};
 
@@ -19,8 +20,7 @@ use crate::stores::config::{ConfigStore, Restart, TargetState};
 use crate::stores::status::{self, State, Status};
 
 /// The pause before a failed job starts again. It doubles, and begins anew after a longer run.
-const RESTART_BACKOFF_MS: i64 = 1_000;
-const RESTART_BACKOFF_MAX_MS: i64 = 60_000;
+const RESTART_BACKOFF: Backoff = Backoff::from_ms(1_000, 60_000);
 /// A status that another worker has overwritten is written again after this time.
 const REPAIR_MS: i64 = 1_000;
 const TRACE_BYTES_MAX: usize = 32 << 10;
@@ -266,7 +266,7 @@ impl Slot {
         let Some(run) = self.run.take() else { return };
         io.release(run.id);
         io.wake();
-        if io.at().ms_since(run.began) >= RESTART_BACKOFF_MAX_MS {
+        if RESTART_BACKOFF.has_recovered(io.at() - run.began) {
             self.failures_in_a_row = 0;
         }
         match run.failure {
@@ -286,7 +286,7 @@ impl Slot {
         let text = error.to_string();
         let mut trace = self.secrets.remove_from(&text);
         trace.truncate(trace.floor_char_boundary(TRACE_BYTES_MAX));
-        let backoff_ms = (RESTART_BACKOFF_MS << self.failures_in_a_row.min(16)).min(RESTART_BACKOFF_MAX_MS);
+        let backoff_ms = RESTART_BACKOFF.pause_ms(self.failures_in_a_row);
         let restart_at = (!error.is_permanent()).then(|| io.after_ms(backoff_ms));
         trace += &match restart_at {
             Some(_) => format!("\nIt starts again by itself after {} s.", backoff_ms / 1_000),

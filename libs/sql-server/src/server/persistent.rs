@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
+use ottla_base::backoff::Backoff;
 use ottla_kafka::ErrorCode;
 use ottla_link::process::{now_ms, warn_once};
 use ottla_sql::catalog::PersistentQuery;
@@ -25,8 +26,7 @@ use crate::context::environment;
 use crate::error::Result;
 use crate::lock;
 
-/// The pause before a failed query starts again doubles from the first to the second.
-const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+const RESTART_BACKOFF: Backoff = Backoff::from_ms(1_000, 60_000);
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 /// The last errors of a query, which `EXPLAIN` shows.
 const ERRORS_MAX: usize = 10;
@@ -189,7 +189,7 @@ impl Persistent {
 
 async fn watch_over(server: Arc<Server>, query: PersistentQuery, slot: Arc<Slot>) {
     let (this, mut versions, id) = (&server.persistent, server.commands.versions(), &query.id);
-    let (mut revision, mut backoff, mut not_before) = (None, BACKOFF.0, Instant::now());
+    let (mut revision, mut failures, mut not_before) = (None, 0, Instant::now());
     server.log.track(id);
     loop {
         let (wanted, end) = {
@@ -215,9 +215,10 @@ async fn watch_over(server: Arc<Server>, query: PersistentQuery, slot: Arc<Slot>
             }
         }
         if let Some(sentence) = failure {
-            // A query that has run for a while starts again soon.
-            backoff = if not_before.elapsed() > BACKOFF.1 { BACKOFF.0 } else { (backoff * 2).min(BACKOFF.1) };
-            not_before = Instant::now() + backoff;
+            if RESTART_BACKOFF.has_recovered(not_before.elapsed()) {
+                failures = 0;
+            }
+            not_before = Instant::now() + RESTART_BACKOFF.count_failure(&mut failures);
             tracing::error!("{id} has failed: {sentence}");
             slot.fail(sentence);
         }

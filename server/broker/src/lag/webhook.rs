@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::http::{Request, StatusCode, header};
 use bytes::Bytes;
+use ottla_base::backoff::Backoff;
 use ottla_client::Cluster;
 use ottla_lag::{Incidents, Notice, Report, Status};
 use ottla_link::http_client::exchange;
@@ -18,8 +19,9 @@ use super::{CLUSTER, Endpoint};
 /// Further notices are dropped, with a warning.
 const NOTICES_MAX: usize = 10_000;
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Between the attempts at one notice, in s.
-const PAUSES: [u64; 6] = [1, 2, 4, 8, 16, 32];
+/// Further attempts at one notice.
+const RETRIES: u32 = 6;
+const BACKOFF: Backoff = Backoff::from_ms(1_000, 32_000);
 
 pub(super) struct Webhook {
     incidents: Incidents,
@@ -63,7 +65,7 @@ impl Webhook {
 }
 
 async fn deliver(endpoint: &Endpoint, body: &Bytes) -> io::Result<()> {
-    let mut pauses = PAUSES.into_iter();
+    let mut pauses = (0..RETRIES).map(|failures| BACKOFF.pause(failures));
     loop {
         let (error, may_pass) = match post(endpoint, body.clone()).await {
             Ok(status) if status.is_success() => return Ok(()),
@@ -73,7 +75,7 @@ async fn deliver(endpoint: &Endpoint, body: &Bytes) -> io::Result<()> {
             }
             Err(error) => (error, true),
         };
-        sleep(Duration::from_secs(pauses.next().filter(|_| may_pass).ok_or(error)?)).await;
+        sleep(pauses.next().filter(|_| may_pass).ok_or(error)?).await;
     }
 }
 

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri};
 use ottla_auth::jaas::Module;
+use ottla_base::backoff::Backoff;
 use ottla_link::identity_provider::Tokens;
 use ottla_link::tls::Connector;
 use percent_encoding::percent_decode_str;
@@ -32,8 +33,7 @@ pub(super) struct Servers {
     tokens: Option<Tokens>,
     timeout: Duration,
     retries: u32,
-    pause: Duration,
-    max_pause: Duration,
+    backoff: Backoff,
 }
 
 struct Server {
@@ -62,8 +62,7 @@ impl Servers {
             tokens: tokens(keys)?,
             timeout: ms("http.read.timeout.ms", 60_000)?,
             retries: number(keys, "max.retries", 3)?,
-            pause: ms("retries.wait.ms", 1000)?,
-            max_pause: ms("retries.max.wait.ms", 20_000)?,
+            backoff: Backoff::new(ms("retries.wait.ms", 1000)?, ms("retries.max.wait.ms", 20_000)?),
         })
     }
 
@@ -95,10 +94,7 @@ impl Servers {
         for attempt in 0..=self.retries {
             if attempt > 0 {
                 // Half of the limit, which is the mean of Java's random pause.
-                tokio::time::sleep(
-                    self.pause.saturating_mul(1 << (attempt - 1).min(20)).min(self.max_pause) / 2,
-                )
-                .await;
+                tokio::time::sleep(self.backoff.pause(attempt - 1) / 2).await;
             }
             failures.clear();
             let first = self.current.load(Ordering::Relaxed);

@@ -1,0 +1,59 @@
+//! The retry policy of clients and parts: a pause that doubles with each failure, up to a limit.
+//!
+//! Callers add their own jitter, because machines may draw randomness only from their seeds.
+
+use std::time::Duration;
+
+const DOUBLINGS_MAX: u32 = 20;
+
+/// The first pause and the longest.
+#[derive(Clone, Copy, Debug)]
+pub struct Backoff {
+    first_ms: i64,
+    max_ms: i64,
+}
+
+impl Backoff {
+    pub const fn from_ms(first_ms: i64, max_ms: i64) -> Self {
+        Self { first_ms, max_ms }
+    }
+
+    pub fn new(first: Duration, max: Duration) -> Self {
+        let ms = |pause: Duration| i64::try_from(pause.as_millis()).unwrap_or(i64::MAX);
+        Self::from_ms(ms(first), ms(max))
+    }
+
+    /// The pause after a failure that follows so many others.
+    pub fn pause_ms(self, earlier_failures: u32) -> i64 {
+        self.first_ms.saturating_mul(1 << earlier_failures.min(DOUBLINGS_MAX)).min(self.max_ms)
+    }
+
+    pub fn pause(self, earlier_failures: u32) -> Duration {
+        Duration::from_millis(self.pause_ms(earlier_failures).try_into().unwrap_or(0))
+    }
+
+    /// The pause after a failure, which is added to the count.
+    pub fn count_failure(self, failures: &mut u32) -> Duration {
+        self.pause(std::mem::replace(failures, failures.saturating_add(1)))
+    }
+
+    /// Whether work has run for as long as the longest pause. Its failures are then counted anew.
+    pub fn has_recovered(self, ran: Duration) -> bool {
+        ran >= self.pause(u32::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_doubles_up_to_its_limit_and_never_overflows() {
+        let (backoff, mut failures) = (Backoff::from_ms(100, 500), 0);
+        let pauses = [(); 5].map(|()| backoff.count_failure(&mut failures).as_millis());
+        assert_eq!(pauses, [100, 200, 400, 500, 500]);
+        assert_eq!([499, 500].map(|ms| backoff.has_recovered(Duration::from_millis(ms))), [false, true]);
+        assert_eq!(Backoff::from_ms(100, 30).pause_ms(0), 30);
+        assert_eq!(Backoff::new(Duration::MAX, Duration::MAX).pause_ms(u32::MAX), i64::MAX);
+    }
+}
