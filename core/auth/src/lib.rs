@@ -12,6 +12,8 @@ mod mechanism;
 pub mod oauth;
 pub mod properties;
 pub mod scram;
+#[doc(hidden)]
+pub mod secrets;
 mod security_protocol;
 #[doc(hidden)]
 pub mod spelling;

@@ -2,28 +2,12 @@
 
 use std::ops::Range;
 
+pub(crate) use ottla_auth::secrets::HIDDEN;
+use ottla_auth::secrets::{is_secret_key, passwords_in};
 use ottla_connect_api::{Catalogue, Properties};
 
-pub(crate) const HIDDEN: &str = "[hidden]";
 /// A shorter secret would be found in any text.
 const SECRET_BYTES_MIN: usize = 4;
-
-/// The ends of keys that hold secrets, whether or not a plugin defines them as passwords.
-const SECRET_KEYS: [&str; 13] = [
-    "password",
-    "passwd",
-    "passphrase",
-    "secret",
-    "secret.key",
-    "secret.access.key",
-    "token",
-    "api.key",
-    "apikey",
-    "private.key",
-    "jaas.config",
-    "user.info",
-    "keystore.key",
-];
 
 /// The keys of one connector whose values are secret.
 pub(crate) struct Passwords(Vec<String>);
@@ -54,12 +38,9 @@ impl Passwords {
 
     /// In order, and apart. A provider's placeholder is no secret.
     fn ranges(&self, key: &str, value: &str) -> Vec<Range<usize>> {
-        let lower = key.to_ascii_lowercase();
-        let mut ranges = match self.0.iter().any(|known| known == key)
-            || SECRET_KEYS.iter().any(|end| lower.ends_with(end))
-        {
+        let mut ranges = match self.0.iter().any(|known| known == key) || is_secret_key(key) {
             true => Vec::from_iter(Some(0..value.len())),
-            false => in_urls(value),
+            false => passwords_in(value),
         };
         ranges.retain(|range| !range.is_empty() && !is_placeholder(value[range.clone()].trim()));
         ranges
@@ -100,35 +81,6 @@ fn is_placeholder(text: &str) -> bool {
     inner.is_some_and(|inner| inner.contains(':') && !inner.contains('}'))
 }
 
-/// The passwords of `scheme://user:PASSWORD@host` and of `?password=PASSWORD`.
-fn in_urls(value: &str) -> Vec<Range<usize>> {
-    let lower = value.to_ascii_lowercase();
-    if !lower.contains("://") && !lower.trim_start().starts_with("jdbc:") {
-        return Vec::new();
-    }
-    let end_of =
-        |start: usize, ends: &[char]| lower[start..].find(ends).map_or(lower.len(), |length| start + length);
-    let (mut ranges, mut at) = (Vec::new(), 0);
-    while at < lower.len() {
-        let rest = &lower.as_bytes()[at..];
-        if let Some(name) = ["password=", "pwd="].iter().find(|name| rest.starts_with(name.as_bytes())) {
-            let range = at + name.len()..end_of(at, &['&', ';']);
-            at = range.end;
-            ranges.push(range);
-        } else if rest.starts_with(b"://") {
-            let (start, end) = (at + 3, end_of(at + 3, &['/', '?', ';', ' ']));
-            let login = lower[start..end].rsplit_once('@').and_then(|(login, _)| login.split_once(':'));
-            let range =
-                login.map(|(user, password)| start + user.len() + 1..start + user.len() + 1 + password.len());
-            at = range.as_ref().map_or(start, |range| range.end);
-            ranges.extend(range);
-        } else {
-            at += 1;
-        }
-    }
-    ranges
-}
-
 #[cfg(test)]
 mod tests {
     use ottla_connect_api::properties;
@@ -140,6 +92,8 @@ mod tests {
         for (key, value, shown) in [
             ("connection.password", "비밀", HIDDEN),
             ("defined", "x", HIDDEN),
+            ("store.access.key", "x", HIDDEN),
+            ("connection", "Server=h;Password=p;Port=1", "Server=h;Password=[hidden];Port=1"),
             ("producer.override.sasl.jaas.config", "M required password=\"${env:P}\";", HIDDEN),
             ("connection.password", "${file:/a:b}", "${file:/a:b}"),
             ("connection.password", "", ""),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ottla_auth::secrets::is_secret_statement;
 use ottla_sql::syntax;
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
@@ -55,9 +56,7 @@ pub(super) async fn run(shell: &mut Shell) -> Result<(), Stop> {
             Err(ReadlineError::Eof) => return Ok(()),
             Err(error) => return Err(failed(error)),
         };
-        // A connector's properties hold passwords.
-        let is_secret = ["password", "secret", "jaas"].iter().any(|word| input.to_lowercase().contains(word));
-        if !is_secret && editor.add_history_entry(&input).unwrap_or(false) {
+        if !is_secret_statement(&input) && editor.add_history_entry(&input).unwrap_or(false) {
             _ = editor.append_history(&history);
         }
         match command(&input).as_ref().map(|(word, rest)| (word.as_str(), *rest)) {

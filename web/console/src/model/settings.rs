@@ -1,29 +1,13 @@
 //! A connector's configuration, the settings that its plugin defines, and which are secret.
 
 use ottla_auth::properties::parse_properties;
+use ottla_auth::secrets::{self, HIDDEN};
 use ottla_schema::json::Json;
 
 use super::member::{entries, items, plain};
 
 pub(crate) const NAME: &str = "name";
 pub(crate) const CLASS: &str = "connector.class";
-/// Stands for a secret, also in the answers of Ottla's worker.
-const HIDDEN: &str = "[hidden]";
-/// Java's worker shows every value, and plugins often define a secret as a plain string.
-const SECRET_ENDS: [&str; 12] = [
-    "password",
-    "passwd",
-    "passphrase",
-    "secret",
-    "secret.key",
-    "access.key",
-    "token",
-    "api.key",
-    "apikey",
-    "private.key",
-    "jaas.config",
-    "user.info",
-];
 /// Connect ranks them low, but most first connectors fail for them.
 const CONVERTERS: [&str; 2] = ["key.converter", "value.converter"];
 
@@ -96,17 +80,12 @@ impl Config {
 
 /// Whether a value is a secret or holds one. A placeholder of a provider or the worker is none.
 pub(crate) fn is_secret(settings: &[Setting], key: &str, value: &str) -> bool {
-    let authority = value.split_once("://").and_then(|(_, rest)| rest.split('/').next());
-    let has_login =
-        authority.and_then(|it| it.rsplit_once('@')).is_some_and(|(login, _)| login.contains(':'));
     let is_placeholder = value.contains(HIDDEN) || (value.starts_with("${") && value.ends_with('}'));
-    !is_placeholder
-        && (is_secret_key(settings, key) || has_login || value.to_ascii_lowercase().contains("password="))
+    !is_placeholder && (is_secret_key(settings, key) || secrets::may_hold_password(value))
 }
 
 pub(crate) fn is_secret_key(settings: &[Setting], key: &str) -> bool {
-    let lower = key.to_ascii_lowercase();
-    SECRET_ENDS.iter().any(|end| lower.ends_with(end))
+    secrets::is_secret_key(key)
         || settings.iter().any(|setting| setting.key == key && setting.kind == "PASSWORD")
 }
 
@@ -177,6 +156,8 @@ mod tests {
         let settings = [Setting { key: "pin".into(), kind: "PASSWORD".into(), ..Setting::default() }];
         for (key, value, is_masked) in [
             ("pin", "1234", true),
+            ("ssl.keystore.key", "x", true),
+            ("url", "jdbc:sqlserver://db;pwd=x", true),
             ("aws.secret.access.key", "x", true),
             ("url", "jdbc:mysql://db/shop?user=a&Password=x", true),
             ("url", "postgres://a:x@db/shop", true),
