@@ -11,5 +11,7 @@ pub mod planted;
 pub mod rng;
 pub mod small_map;
 pub mod time;
+#[doc(hidden)]
+pub mod time_pattern;
 pub mod trace;
 pub mod tree;

@@ -7,30 +7,12 @@ mod format;
 mod parse;
 mod zone;
 
+use ottla_base::time_pattern::{DAY_MS, Fault, Item, MONTHS, SIMPLE_LETTERS, WEEKDAYS, is_number, read};
 pub use parse::Parsed;
 pub use zone::Zone;
 
-/// How deep optional sections may be nested.
-const OPTIONAL_DEPTH_MAX: usize = 16;
 /// How often a letter may be repeated. A `long` has 19 digits.
 const LETTERS_MAX: usize = 19;
-
-const DAY_MS: i64 = 86_400_000;
-const MONTHS: [&str; 12] = [
-    "January",
-    "February",
-    "March",
-    "April",
-    "May",
-    "June",
-    "July",
-    "August",
-    "September",
-    "October",
-    "November",
-    "December",
-];
-const WEEKDAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 
 /// A pattern, a zone or a text that is not valid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -64,18 +46,21 @@ pub struct TimePattern {
     dialect: Dialect,
 }
 
-#[derive(Clone, Debug)]
-enum Item {
-    Literal(char),
-    Field { letter: char, count: usize },
-    Optional(Vec<Item>),
-}
-
 impl TimePattern {
     /// Fails for a letter that is unknown or repeated too often, and for an open quote.
     pub fn new(pattern: &str, dialect: Dialect) -> Result<Self, TimeError> {
-        let items = items(&mut pattern.chars().peekable(), dialect, 0)
-            .map_err(|reason| TimeError(format!("the time pattern '{pattern}' {reason}")))?;
+        let items =
+            read(pattern, dialect == Dialect::DateTimeFormatter, &|letter| count_max(letter, dialect));
+        let items = items.map_err(|fault| {
+            let reason = match fault {
+                Fault::OpenQuote => "has a quote that is not closed".to_owned(),
+                Fault::TooDeep => "is nested too deeply".to_owned(),
+                Fault::Reserved(letter) => format!("has a '{letter}' outside quotes"),
+                Fault::Unknown(letter) => format!("has the letter '{letter}', which is not supported"),
+                Fault::TooMany(letter) => format!("has too many letters '{letter}'"),
+            };
+            TimeError(format!("the time pattern '{pattern}' {reason}"))
+        })?;
         Ok(Self { items, dialect })
     }
 
@@ -84,42 +69,10 @@ impl TimePattern {
     }
 }
 
-type Letters<'a> = std::iter::Peekable<std::str::Chars<'a>>;
-
-fn items(letters: &mut Letters<'_>, dialect: Dialect, depth: usize) -> Result<Vec<Item>, String> {
-    let has_sections = dialect == Dialect::DateTimeFormatter;
-    let mut found = Vec::new();
-    while let Some(letter) = letters.next() {
-        match letter {
-            '\'' if letters.next_if_eq(&'\'').is_some() => found.push(Item::Literal('\'')),
-            '\'' => loop {
-                match letters.next().ok_or("has a quote that is not closed")? {
-                    '\'' if letters.next_if_eq(&'\'').is_none() => break,
-                    quoted => found.push(Item::Literal(quoted)),
-                }
-            },
-            '[' if has_sections && depth == OPTIONAL_DEPTH_MAX => return Err("is nested too deeply".into()),
-            '[' if has_sections => found.push(Item::Optional(items(letters, dialect, depth + 1)?)),
-            ']' if has_sections && depth > 0 => break,
-            ']' | '{' | '}' | '#' if has_sections => return Err(format!("has a '{letter}' outside quotes")),
-            _ if letter.is_ascii_alphabetic() => {
-                let count = 1 + std::iter::from_fn(|| letters.next_if_eq(&letter)).count();
-                match count_max(letter, dialect) {
-                    0 => return Err(format!("has the letter '{letter}', which is not supported")),
-                    max if count > max => return Err(format!("has too many letters '{letter}'")),
-                    _ => found.push(Item::Field { letter, count }),
-                }
-            }
-            _ => found.push(Item::Literal(letter)),
-        }
-    }
-    Ok(found)
-}
-
 fn count_max(letter: char, dialect: Dialect) -> usize {
     match (dialect, letter) {
         (Dialect::SimpleDateFormat, 'X') => 3,
-        (Dialect::SimpleDateFormat, _) if "GyYMLwWDdFEuaHkKhmsSzZ".contains(letter) => LETTERS_MAX,
+        (Dialect::SimpleDateFormat, _) if SIMPLE_LETTERS.contains(letter) => LETTERS_MAX,
         (Dialect::SimpleDateFormat, _) => 0,
         (_, 'a' | 'F' | 'W') => 1,
         (_, 'd' | 'H' | 'h' | 'K' | 'k' | 'm' | 's' | 'w' | 'V') => 2,
@@ -130,10 +83,6 @@ fn count_max(letter: char, dialect: Dialect) -> usize {
         (_, 'y' | 'u' | 'Y' | 'A' | 'n' | 'N') => LETTERS_MAX,
         _ => 0,
     }
-}
-
-fn is_number(letter: char, count: usize) -> bool {
-    "yuYDdFWwHhKkmsSAnN".contains(letter) || ("MLecQq".contains(letter) && count < 3)
 }
 
 /// Three lines: a pattern, a text and a zone.

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};
+use ottla_base::time_pattern::offset_text;
 
 use super::TimeError;
 
@@ -106,13 +107,4 @@ pub(super) fn offset_seconds(text: &str) -> Option<(i32, &str)> {
         rest = &behind[2..];
     }
     (seconds <= OFFSET_SECONDS_MAX).then_some((sign * seconds, rest))
-}
-
-/// `+09`, `+0900` or `+09:00`. Minutes that are not zero are always written.
-pub(super) fn offset_text(seconds: i32, separator: &str, with_minutes: bool) -> String {
-    let (sign, minutes) = (if seconds < 0 { '-' } else { '+' }, seconds.abs() / 60);
-    match with_minutes || minutes % 60 != 0 {
-        true => format!("{sign}{:02}{separator}{:02}", minutes / 60, minutes % 60),
-        false => format!("{sign}{:02}", minutes / 60),
-    }
 }

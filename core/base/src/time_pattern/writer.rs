@@ -1,0 +1,149 @@
+//! Writing a time by a pattern, in the locale `en_US`.
+
+use std::fmt::Write as _;
+
+use super::{DAY_MS, Item, MONTHS, WEEKDAYS, is_number};
+
+/// A zone as it is at the time to be written, and the rules to write by.
+#[expect(missing_debug_implementations, reason = "it holds a closure")]
+pub struct Writer<'a> {
+    pub offset_seconds: i32,
+    pub zone_id: &'a str,
+    /// Gives the full name for `true`, and else the abbreviation.
+    pub zone_name: &'a dyn Fn(bool) -> String,
+    /// The letters for which the value has fields, unless it has all.
+    pub only: Option<&'a str>,
+    /// The rules are those of `SimpleDateFormat`, not of `DateTimeFormatter`.
+    pub is_old: bool,
+}
+
+/// A time on the clocks of a zone.
+struct Time {
+    epoch_days: i64,
+    year: i64,
+    /// From 1.
+    month: i64,
+    day: i64,
+    day_of_year: i64,
+    /// From Monday, 0.
+    weekday: i64,
+    day_ms: i64,
+}
+
+impl Writer<'_> {
+    /// Fails with a letter for which the value has no field.
+    pub fn write(&self, items: &[Item], epoch_ms: i64) -> Result<String, char> {
+        let local_ms = epoch_ms.saturating_add(i64::from(self.offset_seconds) * 1000);
+        let time = Time::new(local_ms.div_euclid(DAY_MS), local_ms.rem_euclid(DAY_MS));
+        let mut text = String::with_capacity(items.len() * 3);
+        self.items(items, &time, &mut text).map(|()| text)
+    }
+
+    fn items(&self, items: &[Item], time: &Time, text: &mut String) -> Result<(), char> {
+        for item in items {
+            match *item {
+                Item::Literal(letter) => text.push(letter),
+                Item::Field { letter, .. } if self.only.is_some_and(|only| !only.contains(letter)) => {
+                    return Err(letter);
+                }
+                Item::Field { letter, count } if is_number(letter, count) => {
+                    let _ = write!(text, "{:0count$}", self.number(time, letter, count));
+                }
+                Item::Field { letter, count } => text.push_str(&self.word(time, letter, count)),
+                Item::Optional(ref items) => {
+                    let length = text.len();
+                    self.items(items, time, text).unwrap_or_else(|_| text.truncate(length));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn number(&self, time: &Time, letter: char, count: usize) -> i64 {
+        let (hour, nanos) = (time.day_ms / 3_600_000, time.day_ms % 1000 * 1_000_000);
+        let year = |year: i64| if count == 2 { year.rem_euclid(100) } else { year };
+        // In the United States a week begins on Sunday, and belongs to the year of its last day.
+        let from_sunday = (time.weekday + 1) % 7;
+        let saturday = || Time::new(time.epoch_days + 6 - from_sunday, 0);
+        match letter {
+            'u' if self.is_old => time.weekday + 1,
+            'u' => year(time.year),
+            'y' => year(if time.year > 0 { time.year } else { 1 - time.year }),
+            'Y' => year(saturday().year),
+            'w' => (saturday().day_of_year + 6) / 7,
+            'W' => (time.day + 12 - from_sunday) / 7,
+            'F' => (time.day + 6) / 7,
+            'e' | 'c' => from_sunday + 1,
+            'Q' | 'q' => (time.month + 2) / 3,
+            'M' | 'L' => time.month,
+            'D' => time.day_of_year,
+            'd' => time.day,
+            'H' => hour,
+            'k' => (hour + 23) % 24 + 1,
+            'K' => hour % 12,
+            'h' => (hour + 11) % 12 + 1,
+            'm' => time.day_ms / 60_000 % 60,
+            's' => time.day_ms / 1000 % 60,
+            'S' if self.is_old => nanos / 1_000_000,
+            'S' => nanos / 10_i64.pow(9 - count as u32),
+            'A' => time.day_ms,
+            'N' => time.day_ms * 1_000_000,
+            _ => nanos,
+        }
+    }
+
+    fn word(&self, time: &Time, letter: char, count: usize) -> String {
+        let name = |full: &str| match count {
+            ..=3 => full[..3].to_owned(),
+            5 if !self.is_old => full[..1].to_owned(),
+            _ => full.to_owned(),
+        };
+        let seconds = self.offset_seconds;
+        match (letter, count) {
+            ('M' | 'L', _) => name(MONTHS[time.month as usize - 1]),
+            ('E' | 'e' | 'c', _) => name(WEEKDAYS[time.weekday as usize]),
+            ('Q' | 'q', _) => format!("Q{}", self.number(time, 'Q', 1)),
+            ('G', 4) if !self.is_old => if time.year > 0 { "Anno Domini" } else { "Before Christ" }.into(),
+            ('G', _) => if time.year > 0 { "AD" } else { "BC" }.into(),
+            ('a', _) => if time.day_ms < DAY_MS / 2 { "AM" } else { "PM" }.into(),
+            ('V', _) => self.zone_id.to_owned(),
+            ('z', _) => (self.zone_name)(count >= 4),
+            ('Z', _) if count < 4 || self.is_old => offset_text(seconds, "", true),
+            ('O', _) | ('Z', 4) if seconds == 0 => "GMT".into(),
+            ('O', ..=3) => format!(
+                "GMT{}",
+                offset_text(seconds, ":", false).replacen("+0", "+", 1).replacen("-0", "-", 1)
+            ),
+            ('O' | 'Z', 4) => format!("GMT{}", offset_text(seconds, ":", true)),
+            ('X' | 'Z', _) if seconds == 0 => "Z".into(),
+            _ => offset_text(seconds, if count % 2 == 1 && count > 1 { ":" } else { "" }, count > 1),
+        }
+    }
+}
+
+impl Time {
+    /// By the Gregorian calendar; years begin in March, so that a leap day is the last.
+    fn new(epoch_days: i64, day_ms: i64) -> Self {
+        let shifted = epoch_days + 719_468;
+        let (era, of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
+        let year_of_era = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
+        let from_march = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+        let shifted_month = (5 * from_march + 2) / 153;
+        let day = from_march - (153 * shifted_month + 2) / 5 + 1;
+        let month = if shifted_month < 10 { shifted_month + 3 } else { shifted_month - 9 };
+        let year = year_of_era + era * 400 + i64::from(month <= 2);
+        let is_leap = year % 4 == 0 && year % 100 != 0 || year % 400 == 0;
+        let before_march = 59 + i64::from(is_leap);
+        let day_of_year = if month <= 2 { from_march - 305 } else { from_march + before_march + 1 };
+        Self { epoch_days, year, month, day, day_of_year, weekday: (epoch_days + 3).rem_euclid(7), day_ms }
+    }
+}
+
+/// `+09`, `+0900` or `+09:00`. Minutes that are not zero are always written.
+pub fn offset_text(seconds: i32, separator: &str, with_minutes: bool) -> String {
+    let (sign, minutes) = (if seconds < 0 { '-' } else { '+' }, seconds.abs() / 60);
+    match with_minutes || minutes % 60 != 0 {
+        true => format!("{sign}{:02}{separator}{:02}", minutes / 60, minutes % 60),
+        false => format!("{sign}{:02}", minutes / 60),
+    }
+}
