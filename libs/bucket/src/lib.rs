@@ -3,6 +3,8 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]
 
+mod service;
+
 use std::{env, fmt, path};
 
 use object_store::ClientConfigKey;
@@ -47,11 +49,9 @@ pub struct Fault {
 impl Bucket<'_> {
     /// Checks the settings, and calls no address.
     pub fn builder(&self) -> Result<AmazonS3Builder, Fault> {
-        // `reqwest` takes the process's provider. An error says that there is one.
-        #[allow(deprecated, reason = "ring is the only provider here")]
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let variable = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
         let builder = with_credentials((self.key_id, self.secret), variable)?
+            .with_http_connector(service::Connector)
             .with_bucket_name(name(self.name, Setting::Name)?)
             .with_region(name(self.region, Setting::Region)?)
             .with_virtual_hosted_style_request(!self.is_path_style)
@@ -70,14 +70,19 @@ impl Bucket<'_> {
         if let Some(host) = &host {
             url.set_host(Some(host)).map_err(|error| Setting::Name.because(error))?;
         }
-        // Plain HTTP needs no authorities, which a small container lacks.
-        let is_plain = (url.scheme() == "http").to_string();
         Ok(builder
             .with_virtual_hosted_style_request(host.is_some())
             .with_config(Key::S3Endpoint, url.as_str().trim_end_matches('/'))
-            .with_config(Key::Client(ClientConfigKey::AllowHttp), &is_plain)
-            .with_config(Key::Client(ClientConfigKey::NoSystemCertificates), is_plain))
+            .with_allow_http(url.scheme() == "http"))
     }
+}
+
+/// The `Code` or the `Message` of S3's response, if a response has caused the error.
+#[doc(hidden)]
+pub fn response_element<'a>(error: &'a (dyn std::error::Error + 'static), name: &str) -> Option<&'a str> {
+    let mut causes = std::iter::successors(Some(error), |error| error.source());
+    let body = causes.find_map(|cause| cause.downcast_ref::<object_store::RetryError>())?.body()?;
+    Some(body.split_once(&format!("<{name}>"))?.1.split_once('<')?.0)
 }
 
 /// The secret stays out of logs.

@@ -5,7 +5,8 @@ use std::time::Duration;
 use axum::http::{Method, Request, StatusCode, header};
 use bytes::Bytes;
 use ottla_auth::Keys;
-use ottla_link::http_client;
+use ottla_link::http_client::{self, Client};
+use ottla_link::identity_provider::request_token;
 use ottla_link::tls::Connector;
 use serde_json::Value as Json;
 
@@ -18,6 +19,7 @@ pub(crate) struct Endpoint {
     /// Without a slash at its end.
     pub(crate) url: String,
     tls: Option<Connector>,
+    client: Client,
 }
 
 #[derive(Debug)]
@@ -30,10 +32,19 @@ impl Endpoint {
     /// `https://` takes the `ssl.*` of `keys`.
     pub(crate) fn new(url: &str, keys: &Keys) -> Result<Self, String> {
         let tls = is_https(url)?.then(|| Connector::new(keys)).transpose()?;
-        Ok(Self { url: url.trim_end_matches('/').to_owned(), tls })
+        Ok(Self { url: url.trim_end_matches('/').to_owned(), client: Client::direct(tls.clone()), tls })
     }
 
-    /// A body that is no object of JSON is a form.
+    /// The same for a server outside the cluster, which may be behind a proxy.
+    pub(crate) fn external(url: &str, keys: &Keys) -> Result<Self, String> {
+        Self::new(url, keys).map(|it| Self { client: Client::external(it.tls.clone()), ..it })
+    }
+
+    /// Asks an OAuth server, with a client's id, secret and scope.
+    pub(crate) async fn token(&self, credentials: &[String; 3]) -> Result<String, String> {
+        request_token(&self.url, self.tls.clone(), credentials, TIMEOUT).await
+    }
+
     pub(crate) async fn call(
         &self,
         (method, path): (Method, &str),
@@ -41,15 +52,12 @@ impl Endpoint {
         body: String,
     ) -> Result<Answer, String> {
         let failed = |cause: &dyn std::fmt::Display| format!("{} cannot be reached: {cause}", self.url);
-        let is_form = !body.is_empty() && !body.starts_with('{');
-        let media_type = if is_form { "application/x-www-form-urlencoded" } else { "application/json" };
         let mut request = Request::builder().method(method).uri(format!("{}{path}", self.url));
         if let Some(authorization) = authorization {
             request = request.header(header::AUTHORIZATION, authorization);
         }
-        let request = request.header(header::CONTENT_TYPE, media_type).body(Bytes::from(body));
-        let sent =
-            http_client::send(request.map_err(|it| failed(&it))?, self.tls.as_ref(), RESPONSE_BYTES_MAX);
+        let request = request.header(header::CONTENT_TYPE, "application/json").body(Bytes::from(body));
+        let sent = self.client.send(request.map_err(|it| failed(&it))?, RESPONSE_BYTES_MAX);
         let response = tokio::time::timeout(TIMEOUT, sent).await.map_err(|error| failed(&error))?;
         let (head, body) = response.map_err(|error| failed(&error))?.into_parts();
         Ok(Answer { status: head.status, body })

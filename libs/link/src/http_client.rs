@@ -1,20 +1,120 @@
-//! HTTP requests by hyper, over the TCP and TLS of links.
+//! The HTTP client: hyper's pool of connections, over the TCP and TLS of links.
 
-use std::io;
+mod dialer;
+#[cfg(test)]
+mod tests;
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{io, iter};
 
 use bytes::Bytes;
-use http::header::{HOST, LOCATION, USER_AGENT};
+use http::header::{HOST, LOCATION, PROXY_AUTHORIZATION, USER_AGENT};
 use http::{HeaderValue, Method, Request, Response, Uri};
+use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
-use ottla_client::network::Target;
+use hyper_util::client::legacy::{self, ResponseFuture};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
 
-use crate::link;
+use self::dialer::Dialer;
+pub use self::dialer::Proxies;
 use crate::tls::Connector;
-use crate::transport::Transport;
 
 const REDIRECTS_MAX: usize = 5;
+/// Many servers close an idle connection after 5 s, and a request that meets the close is lost.
+const IDLE_MAX: Duration = Duration::from_secs(4);
+/// For each host.
+const IDLE_CONNECTIONS_MAX: usize = 16;
+
+/// Clones share their connections. Each runs on the runtime of the request that has opened it.
+#[derive(Clone, Debug)]
+pub struct Client {
+    pool: Arc<legacy::Client<Dialer, BoxBody<Bytes, io::Error>>>,
+    proxies: Proxies,
+}
+
+impl Client {
+    /// For the nodes and parts of a cluster, which are never behind a proxy.
+    pub fn direct(tls: Option<Connector>) -> Self {
+        Self::new(Dialer { tls, proxies: Proxies::default(), connect_timeout: None })
+    }
+
+    /// For a service outside the cluster: it uses the proxies that the environment names.
+    pub fn external(tls: Option<Connector>) -> Self {
+        Self::new(Dialer { tls, proxies: Proxies::from_environment(), connect_timeout: None })
+    }
+
+    /// For a library that has its own settings.
+    pub fn configured(tls: rustls::ClientConfig, proxies: Proxies, connect_timeout: Duration) -> Self {
+        let tls = Some(Connector(Arc::new(tls)));
+        Self::new(Dialer { tls, proxies, connect_timeout: Some(connect_timeout) })
+    }
+
+    fn new(dialer: Dialer) -> Self {
+        let mut builder = legacy::Client::builder(TokioExecutor::new());
+        builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX);
+        builder.pool_max_idle_per_host(IDLE_CONNECTIONS_MAX).http1_title_case_headers(true);
+        Self { proxies: dialer.proxies.clone(), pool: Arc::new(builder.build(dialer)) }
+    }
+
+    /// Sends a request and reads its whole response. A GET follows redirects within its scheme;
+    /// other methods do not, because their credentials are meant for one server.
+    pub async fn send(
+        &self,
+        mut request: Request<Bytes>,
+        body_bytes_max: usize,
+    ) -> io::Result<Response<Bytes>> {
+        for _ in 0..=REDIRECTS_MAX {
+            let (head, body) = self.open(request.clone()).await?.into_parts();
+            let body = Limited::new(body, body_bytes_max).collect().await.map_err(io::Error::other)?;
+            let response = Response::from_parts(head, body.to_bytes());
+            match redirect(request.uri(), &response).filter(|_| request.method() == Method::GET) {
+                Some(uri) => *request.uri_mut() = uri,
+                None => return Ok(response),
+            }
+        }
+        Err(io::Error::other("too many redirects"))
+    }
+
+    /// Ends with the head of the response. Dropping a body before its end closes the connection.
+    pub async fn open(&self, mut request: Request<Bytes>) -> io::Result<Response<Incoming>> {
+        // A request that is passed on still names the host that it came to.
+        request.headers_mut().remove(HOST);
+        let request = request.map(|body| Full::new(body).map_err(io::Error::other).boxed());
+        self.request(request).await.map_err(|error| io_error(&error))
+    }
+
+    /// The same for a body in pieces, with hyper's own error.
+    pub fn request(&self, mut request: Request<BoxBody<Bytes, io::Error>>) -> ResponseFuture {
+        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("ottla"));
+        // Within a tunnel the proxy's login would reach the server.
+        if request.uri().scheme_str() == Some("http")
+            && let Some(login) = self.proxies.find(request.uri()).and_then(|it| it.basic_auth().cloned())
+        {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, login);
+        }
+        self.pool.request(request)
+    }
+}
+
+/// The cause, which hyper's own text leaves out. Only a failure to connect keeps its kind, by which
+/// callers know that nothing was sent.
+pub fn io_error(error: &legacy::Error) -> io::Error {
+    let cause = error.source().unwrap_or(error);
+    match cause.downcast_ref::<io::Error>().filter(|_| error.is_connect()) {
+        Some(cause) => match cause.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+            Some(of_tls) => io::Error::new(cause.kind(), of_tls.clone()),
+            None => io::Error::new(cause.kind(), cause.to_string()),
+        },
+        None => io::Error::other(with_causes(cause)),
+    }
+}
+
+fn with_causes(error: &dyn Error) -> String {
+    Vec::from_iter(iter::successors(Some(error), |&it| it.source()).map(ToString::to_string)).join(": ")
+}
 
 /// Checks a URL that a setting names, and says whether it needs TLS. The error does not repeat the
 /// URL, which may hold a secret.
@@ -33,29 +133,8 @@ pub fn is_https(url: &str) -> Result<bool, String> {
     Ok(url.scheme_str() == Some("https"))
 }
 
-/// Sends a request and reads its whole response. A GET follows redirects within its scheme; other
-/// methods do not, because their credentials are meant for one server.
-pub async fn send(
-    mut request: Request<Bytes>,
-    tls: Option<&Connector>,
-    body_bytes_max: usize,
-) -> io::Result<Response<Bytes>> {
-    for _ in 0..=REDIRECTS_MAX {
-        let response = exchange(request.clone(), tls, |response| async move {
-            let (head, body) = response.into_parts();
-            let body = Limited::new(body, body_bytes_max).collect().await.map_err(io::Error::other)?;
-            Ok(Response::from_parts(head, body.to_bytes()))
-        })
-        .await?;
-        match redirect(request.uri(), &response).filter(|_| request.method() == Method::GET) {
-            Some(uri) => *request.uri_mut() = uri,
-            None => return Ok(response),
-        }
-    }
-    Err(io::Error::other("too many redirects"))
-}
-
-fn redirect(from: &Uri, response: &Response<Bytes>) -> Option<Uri> {
+/// The address that a response redirects to, if it has the same scheme.
+pub fn redirect<B>(from: &Uri, response: &Response<B>) -> Option<Uri> {
     let location = response.headers().get(LOCATION).filter(|_| response.status().is_redirection())?;
     let mut parts = Uri::try_from(location.as_bytes()).ok()?.into_parts();
     if parts.authority.is_none() {
@@ -64,34 +143,20 @@ fn redirect(from: &Uri, response: &Response<Bytes>) -> Option<Uri> {
     Uri::from_parts(parts).ok().filter(|to| to.scheme() == from.scheme())
 }
 
-/// Sends a request on a connection of its own, which is open until `read` has ended.
+/// [`Client::send`] on a direct connection of its own.
+pub async fn send(
+    request: Request<Bytes>,
+    tls: Option<&Connector>,
+    body_bytes_max: usize,
+) -> io::Result<Response<Bytes>> {
+    Client::direct(tls.cloned()).send(request, body_bytes_max).await
+}
+
+/// [`Client::open`] on a direct connection of its own.
 pub async fn exchange<T, Read: Future<Output = io::Result<T>>>(
-    mut request: Request<Bytes>,
+    request: Request<Bytes>,
     tls: Option<&Connector>,
     read: impl FnOnce(Response<Incoming>) -> Read,
 ) -> io::Result<T> {
-    let uri = request.uri().clone();
-    let host = uri.host().unwrap_or_default();
-    let authority = uri.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
-    request.headers_mut().insert(HOST, HeaderValue::try_from(authority).map_err(io::Error::other)?);
-    request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("ottla"));
-    *request.uri_mut() = uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
-    let port = uri.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });
-    let target = Target { host: host.trim_matches(['[', ']']).into(), port };
-    let Transport { reader, writer } = link::transport(&target, tls).await?;
-    let stream = TokioIo::new(tokio::io::join(reader, writer));
-    let mut builder = hyper::client::conn::http1::Builder::new();
-    let (mut sender, connection) =
-        builder.title_case_headers(true).handshake(stream).await.map_err(io::Error::other)?;
-    let response =
-        async { read(sender.send_request(request.map(Full::new)).await.map_err(io::Error::other)?).await };
-    let connection = async {
-        // Its failure reaches the response.
-        let _ = connection.await;
-        std::future::pending().await
-    };
-    tokio::select! {
-        response = response => response,
-        never = connection => never,
-    }
+    read(Client::direct(tls.cloned()).open(request).await?).await
 }

@@ -14,13 +14,15 @@ use ottla_auth::oauth::{self, JWKS_URL, Signers};
 use ottla_base::json::Json;
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 
+use crate::http_client::Client;
 use crate::process::{now_ms, warn_once};
 use crate::tls::Connector;
-use crate::{http_client, link, links};
+use crate::{link, links};
 
 pub const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 /// A client's id, secret and scope are encoded before they are sent (RFC 6749, section 2.3.1).
 const URLENCODE: &str = "sasl.oauthbearer.header.urlencode";
+const GRANT_TYPE: &str = "grant_type=client_credentials";
 const PATIENCE: Duration = Duration::from_secs(10);
 /// A login waits no longer for a new token while the held one is valid.
 const RENEWAL_PATIENCE: Duration = Duration::from_secs(2);
@@ -123,7 +125,8 @@ pub struct Tokens {
 
 /// The request for a token.
 struct Grant {
-    authorization: String,
+    /// `None` if the form names the client.
+    authorization: Option<String>,
     form: String,
 }
 
@@ -175,12 +178,12 @@ impl Tokens {
                     .blame(TOKEN_URL, "it needs sasl.oauthbearer.client.credentials.client.id and .secret"));
             }
         };
-        let mut form = "grant_type=client_credentials".to_owned();
+        let mut form = GRANT_TYPE.to_owned();
         if let Some(scope) = given("scope", "scope") {
             form.push_str("&scope=");
             form.push_str(&written(scope.trim()));
         }
-        let grant = Grant { authorization: format!("Basic {client}"), form };
+        let grant = Grant { authorization: Some(format!("Basic {client}")), form };
         Ok(Self { endpoint, grant, held: tokio::sync::Mutex::default() })
     }
 
@@ -194,7 +197,7 @@ impl Tokens {
         let mut held = self.held.lock().await;
         if held.renews_ms <= now_ms() {
             let patience = if now_ms() < held.expires_ms { RENEWAL_PATIENCE } else { PATIENCE };
-            match self.fetch(patience).await {
+            match self.endpoint.token(&self.grant, patience).await {
                 Ok(token) => {
                     let expires_ms = oauth::expiry(&token).unwrap_or(0);
                     let is_file = matches!(self.endpoint, Endpoint::File(_));
@@ -218,17 +221,27 @@ impl Tokens {
             }
         }
     }
+}
 
-    async fn fetch(&self, patience: Duration) -> Result<String, TokenError> {
-        let answer = self.endpoint.ask(Some(&self.grant), patience).await?;
-        if let Endpoint::File(path) = &self.endpoint {
-            // A file is empty for a moment while it is replaced in place.
-            let token = Some(answer.trim().to_owned()).filter(|token| !token.is_empty());
-            return token.ok_or_else(|| TokenError::permanent(format!("{path}: it holds no token")));
-        }
-        let token = Json::parse(&answer).and_then(|answer| Some(answer.text("access_token")?.to_owned()));
-        token.ok_or_else(|| TokenError::permanent("the identity provider's answer has no access_token"))
-    }
+/// A new token for a client that is named in the form, as Iceberg's catalogs expect it.
+#[doc(hidden)]
+pub async fn request_token(
+    url: &str,
+    tls: Option<Connector>,
+    [id, secret, scope]: &[String; 3],
+    patience: Duration,
+) -> Result<String, String> {
+    let [id, secret, scope] = [id, secret, scope].map(|text| form_encoded(text));
+    let form = format!("{GRANT_TYPE}&client_id={id}&client_secret={secret}&scope={scope}");
+    let endpoint = Endpoint::Http(url.parse().map_err(|error| format!("{url}: {error}"))?, tls);
+    endpoint.token(&Grant { authorization: None, form }, patience).await.map_err(|error| error.sentence)
+}
+
+/// The sentence of a refusal, in OAuth's form or in Iceberg's, behind a colon.
+fn reason(body: &str) -> Option<String> {
+    let json = Json::parse(body)?;
+    let sentence = json.text("error_description").or_else(|| json.get("error")?.text("message"))?;
+    Some(format!(": {:.300}", sentence.replace(char::is_control, " ")))
 }
 
 /// As `application/x-www-form-urlencoded` writes a value.
@@ -275,6 +288,17 @@ impl Endpoint {
         }
     }
 
+    async fn token(&self, grant: &Grant, patience: Duration) -> Result<String, TokenError> {
+        let answer = self.ask(Some(grant), patience).await?;
+        if let Self::File(path) = self {
+            // A file is empty for a moment while it is replaced in place.
+            let token = Some(answer.trim().to_owned()).filter(|token| !token.is_empty());
+            return token.ok_or_else(|| TokenError::permanent(format!("{path}: it holds no token")));
+        }
+        let token = Json::parse(&answer).and_then(|answer| Some(answer.text("access_token")?.to_owned()));
+        token.ok_or_else(|| TokenError::permanent("the identity provider's answer has no access_token"))
+    }
+
     /// Posts a grant, or else gets the document.
     async fn ask(&self, grant: Option<&Grant>, patience: Duration) -> Result<String, TokenError> {
         let (uri, tls) = match self {
@@ -282,30 +306,33 @@ impl Endpoint {
                 return crate::text::read(path)
                     .map_err(|error| TokenError::permanent(format!("{path}: {error}")));
             }
-            Self::Http(uri, tls) => (uri, tls.as_ref()),
+            Self::Http(uri, tls) => (uri, tls.clone()),
         };
         let failed = |cause: String, is_final| TokenError { sentence: format!("{uri}: {cause}"), is_final };
         let request = Request::builder().uri(uri).header(ACCEPT, "application/json");
         let request = match grant {
-            Some(Grant { authorization, form }) => request
+            Some(Grant { authorization, form }) => authorization
+                .iter()
+                .fold(request, |request, login| request.header(AUTHORIZATION, login))
                 .method(Method::POST)
-                .header(AUTHORIZATION, authorization)
                 .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
                 .body(Bytes::from(form.clone())),
             None => request.body(Bytes::new()),
         };
         let request = request.map_err(|error| failed(error.to_string(), true))?;
+        // Requests are rare and come from any runtime, so no connection is kept.
         let response =
-            tokio::time::timeout(patience, http_client::send(request, tls, ANSWER_BYTES_MAX)).await;
+            tokio::time::timeout(patience, Client::external(tls).send(request, ANSWER_BYTES_MAX)).await;
         let response = response.unwrap_or_else(|late| Err(late.into()));
         let response =
             response.map_err(|error| failed(error.to_string(), link::refusal(&error).is_some()))?;
+        let body = String::from_utf8_lossy(response.body());
         match response.status() {
-            StatusCode::OK => Ok(String::from_utf8_lossy(response.body()).into_owned()),
+            status if status.is_success() => Ok(body.into_owned()),
             status => {
                 let is_busy = matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS);
                 Err(failed(
-                    format!("{:?} {status}", response.version()),
+                    format!("{:?} {status}{}", response.version(), reason(&body).unwrap_or_default()),
                     !is_busy && !status.is_server_error(),
                 ))
             }
@@ -325,7 +352,7 @@ mod tests {
             keys.set("sasl.oauthbearer.client.credentials.client.id", "a:b", "f");
             keys.set("sasl.oauthbearer.client.credentials.client.secret", "c+ d-e", "f");
             keys.set(URLENCODE, flag, "f");
-            let authorization = Tokens::new(&keys, &Module::default()).unwrap().grant.authorization;
+            let authorization = Tokens::new(&keys, &Module::default()).unwrap().grant.authorization.unwrap();
             assert_eq!(authorization, format!("Basic {}", BASE64_STANDARD.encode(expected)), "{flag}");
         }
     }

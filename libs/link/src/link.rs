@@ -23,7 +23,7 @@ use crate::tls::Connector;
 use crate::transport::{Reader, Transport, Writer};
 
 /// How long each step of opening may take (`socket.connection.setup.timeout.ms`).
-const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A renewed login is answered after the requests before it, which may wait for records.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest response of another node that is read: what it may answer to a fetch, and room beside
@@ -211,7 +211,11 @@ pub async fn transport(target: &Target, tls: Option<&Connector>) -> io::Result<T
     shake_hands(connect(target).await?, target, tls).await
 }
 
-async fn shake_hands(stream: TcpStream, target: &Target, tls: Option<&Connector>) -> io::Result<Transport> {
+pub(crate) async fn shake_hands(
+    stream: TcpStream,
+    target: &Target,
+    tls: Option<&Connector>,
+) -> io::Result<Transport> {
     match tls {
         Some(tls) => timeout(SETUP_TIMEOUT, tls.connect(stream, &target.host)).await?,
         None => Ok(Transport::plain(stream)),

@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, header};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::StreamExt as _;
 use ottla_auth::Keys;
-use ottla_link::http_client;
+use ottla_link::http_client::{self, Client};
 use ottla_link::tls::Connector;
 use serde_json::Value as Json;
 
@@ -21,25 +21,30 @@ const LINE_BYTES_MAX: usize = 16 << 20;
 pub(crate) struct Endpoint {
     /// Without a slash at its end.
     pub(crate) url: String,
-    tls: Option<Connector>,
+    is_https: bool,
+    client: Client,
 }
 
 impl Endpoint {
     /// `https://` takes the `ssl.*` of `keys`. The error is a sentence.
     pub(crate) fn new(url: &str, keys: &Keys) -> Result<Self, String> {
         let tls = http_client::is_https(url)?.then(|| Connector::new(keys)).transpose()?;
-        Ok(Self { url: url.trim_end_matches('/').to_owned(), tls })
+        Ok(Self {
+            url: url.trim_end_matches('/').to_owned(),
+            is_https: tls.is_some(),
+            client: Client::direct(tls),
+        })
     }
 
     /// A server with the same scheme and trust.
     pub(crate) fn at(&self, authority: &str) -> Self {
-        let url = format!("http{}://{authority}", if self.tls.is_some() { "s" } else { "" });
-        Self { url, tls: self.tls.clone() }
+        let url = format!("http{}://{authority}", if self.is_https { "s" } else { "" });
+        Self { url, is_https: self.is_https, client: self.client.clone() }
     }
 
     /// The status and the JSON of a response; a body that is none becomes a string.
     pub(crate) async fn call(&self, request: Request<Bytes>, patience: Duration) -> Result<(u16, Json)> {
-        let sent = http_client::send(request, self.tls.as_ref(), RESPONSE_BYTES_MAX);
+        let sent = self.client.send(request, RESPONSE_BYTES_MAX);
         let response = tokio::time::timeout(patience, sent).await.map_err(|error| self.failure(error))?;
         let response = response.map_err(|error| self.failure(error))?;
         let text = || String::from_utf8_lossy(response.body()).trim().into();
@@ -52,10 +57,8 @@ impl Endpoint {
         request: Request<Bytes>,
         read: impl FnOnce(Response<Lines>) -> Read,
     ) -> Result {
-        let read = |response: Response<_>| async {
-            Ok(read(response.map(|it| Lines::new(Body::new(it), LINE_BYTES_MAX))).await)
-        };
-        http_client::exchange(request, self.tls.as_ref(), read).await.map_err(|error| self.failure(error))?
+        let response = self.client.open(request).await.map_err(|error| self.failure(error))?;
+        read(response.map(|it| Lines::new(Body::new(it), LINE_BYTES_MAX))).await
     }
 
     /// A body of `Json::Null` is none.

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::time::Duration;
 
-use object_store::aws::AmazonS3Builder;
 use object_store::{ObjectStore, ObjectStoreExt};
+use ottla_bucket::Bucket;
 use ottla_connect_api::{Record, TopicPartition};
 use ottla_schema::{Schema, SchemaAndValue, Value};
 use ottla_tests::databases::S3;
@@ -33,15 +33,15 @@ pub fn settings(server: &S3, top: &str) -> Settings {
 
 /// The objects below `top`, by the rest of their names.
 pub fn objects(server: &S3, top: &str) -> BTreeMap<String, Vec<u8>> {
-    #[allow(deprecated, reason = "ring is the only provider here")]
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let builder =
-        AmazonS3Builder::new().with_endpoint(server.url()).with_allow_http(true).with_bucket_name(S3::BUCKET);
-    let bucket = builder
-        .with_access_key_id("key-of-tests")
-        .with_secret_access_key("secret-of-tests")
-        .build()
-        .expect("a client");
+    let bucket = Bucket {
+        name: S3::BUCKET,
+        region: "us-east-1",
+        endpoint: Some(&server.url()),
+        is_path_style: true,
+        key_id: Some("key-of-tests"),
+        secret: Some("secret-of-tests"),
+    };
+    let bucket = bucket.builder().expect("its settings").build().expect("a client");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let (mut folders, mut objects) = (vec![object_store::path::Path::from(top)], BTreeMap::new());
     while let Some(folder) = folders.pop() {

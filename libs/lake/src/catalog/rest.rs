@@ -32,8 +32,8 @@ pub(crate) struct Rest {
 enum Login {
     None,
     Token(String),
-    /// OAuth's client credentials as a form, and the server that gives a token for them.
-    Client(Endpoint, String),
+    /// An OAuth server, and the client's id, secret and scope.
+    Client(Endpoint, [String; 3]),
 }
 
 #[derive(Clone)]
@@ -47,7 +47,7 @@ impl Rest {
     /// Calls nothing yet. The error names the file, line and key.
     pub(crate) fn new(url: &str, keys: &Keys) -> Result<Self, String> {
         let own = keys.below("catalog.");
-        let endpoint = Endpoint::new(url, &own).map_err(|why| keys.blame("catalog", why))?;
+        let endpoint = Endpoint::external(url, &own).map_err(|why| keys.blame("catalog", why))?;
         let form = |pairs: &[(&str, &str)]| {
             form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
         };
@@ -57,14 +57,9 @@ impl Rest {
                 let (id, secret) =
                     credential.split_once(':').ok_or_else(|| own.blame("credential", "it is ID:SECRET"))?;
                 let usual = format!("{}/v1/oauth/tokens", endpoint.url);
-                let server = Endpoint::new(keys.get(TOKEN_URL).unwrap_or(&usual), &own);
-                let pairs = [
-                    ("grant_type", "client_credentials"),
-                    ("client_id", id),
-                    ("client_secret", secret),
-                    ("scope", own.get("scope").unwrap_or("catalog")),
-                ];
-                Login::Client(server.map_err(|why| keys.blame(TOKEN_URL, why))?, form(&pairs))
+                let server = Endpoint::external(keys.get(TOKEN_URL).unwrap_or(&usual), &own);
+                let credentials = [id, secret, own.get("scope").unwrap_or("catalog")].map(str::to_owned);
+                Login::Client(server.map_err(|why| keys.blame(TOKEN_URL, why))?, credentials)
             }
             (None, None) => Login::None,
         };
@@ -105,10 +100,7 @@ impl Rest {
         let token = match &self.login {
             Login::None => None,
             Login::Token(token) => Some(token.clone()),
-            Login::Client(server, form) => {
-                let answer = server.call((Method::POST, ""), None, form.clone()).await?.json()?;
-                Some(answer["access_token"].as_str().ok_or("its login has given no token")?.to_owned())
-            }
+            Login::Client(server, credentials) => Some(server.token(credentials).await?),
         };
         let authorization = token.map(|token| format!("Bearer {token}"));
         let asked =

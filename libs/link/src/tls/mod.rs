@@ -57,7 +57,7 @@ pub struct Acceptor {
 
 /// The client's side.
 #[derive(Clone, Debug)]
-pub struct Connector(Arc<ClientConfig>);
+pub struct Connector(pub(crate) Arc<ClientConfig>);
 
 impl Acceptor {
     /// By the keys of a listener.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ottla_base::backoff::Backoff;
 use ottla_client::Cluster;
 use ottla_lag::{Incidents, Notice, Report, Status};
-use ottla_link::http_client::exchange;
+use ottla_link::http_client::Client;
 use ottla_link::process::warn_once;
 use serde::Serialize;
 use tokio::sync::mpsc;
@@ -40,8 +40,9 @@ impl Webhook {
     pub(super) fn start(endpoint: Endpoint, threshold: Status, node: Option<i32>) -> Self {
         let (queue, mut queued) = mpsc::channel(NOTICES_MAX);
         tokio::spawn(async move {
+            let client = Client::external(endpoint.tls.clone());
             while let Some(body) = queued.recv().await {
-                if let Err(error) = deliver(&endpoint, &body).await {
+                if let Err(error) = deliver(&client, &endpoint, &body).await {
                     warn_once(&format!(
                         "ottla.lag.webhook.url: {endpoint:?} has not taken a notice: {error}"
                     ));
@@ -64,10 +65,10 @@ impl Webhook {
     }
 }
 
-async fn deliver(endpoint: &Endpoint, body: &Bytes) -> io::Result<()> {
+async fn deliver(client: &Client, endpoint: &Endpoint, body: &Bytes) -> io::Result<()> {
     let mut pauses = (0..RETRIES).map(|failures| BACKOFF.pause(failures));
     loop {
-        let (error, may_pass) = match post(endpoint, body.clone()).await {
+        let (error, may_pass) = match post(client, endpoint, body.clone()).await {
             Ok(status) if status.is_success() => return Ok(()),
             Ok(status) => {
                 let may_pass = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
@@ -79,9 +80,8 @@ async fn deliver(endpoint: &Endpoint, body: &Bytes) -> io::Result<()> {
     }
 }
 
-async fn post(endpoint: &Endpoint, body: Bytes) -> io::Result<StatusCode> {
+async fn post(client: &Client, endpoint: &Endpoint, body: Bytes) -> io::Result<StatusCode> {
     let request = Request::post(&endpoint.url).header(header::CONTENT_TYPE, "application/json");
     let request = request.body(body).map_err(io::Error::other)?;
-    let answered = exchange(request, endpoint.tls.as_ref(), |response| async move { Ok(response.status()) });
-    timeout(TIMEOUT, answered).await?
+    Ok(timeout(TIMEOUT, client.open(request)).await??.status())
 }

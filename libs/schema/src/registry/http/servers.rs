@@ -1,8 +1,8 @@
 //! The addresses of a registry, its login, and the retries of a request.
 
+use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use std::{fmt, thread};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -11,6 +11,7 @@ use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri};
 use ottla_auth::jaas::Module;
 use ottla_base::backoff::Backoff;
+use ottla_link::http_client::Client;
 use ottla_link::identity_provider::Tokens;
 use ottla_link::tls::Connector;
 use percent_encoding::percent_decode_str;
@@ -39,7 +40,7 @@ pub(super) struct Servers {
 struct Server {
     /// Without a login, and without a slash at its end.
     url: String,
-    tls: Option<Connector>,
+    client: Client,
     headers: HeaderMap,
 }
 
@@ -66,27 +67,9 @@ impl Servers {
         })
     }
 
-    /// The body of a successful answer. The request has a thread of its own, since a runtime cannot
-    /// be entered from within the caller's.
+    /// The body of a successful answer. It may be called within any runtime.
     pub(super) fn send(&self, method: &Method, path: &str, body: Bytes) -> Result<Bytes> {
-        let no_thread = |error| {
-            ErrorKind::Unreachable.because(format_args!("The schema registry cannot be asked: {error}"))
-        };
-        let run = || {
-            let runtime =
-                tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(no_thread)?;
-            let answer = runtime.block_on(self.with_retries(method, path, body));
-            // The lookup of a host name may outlast the timeout.
-            runtime.shutdown_background();
-            answer
-        };
-        thread::scope(|scope| {
-            let thread = thread::Builder::new()
-                .name("schema-registry".into())
-                .spawn_scoped(scope, run)
-                .map_err(no_thread)?;
-            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-        })
+        ottla_link::links::wait(self.with_retries(method, path, body))
     }
 
     async fn with_retries(&self, method: &Method, path: &str, body: Bytes) -> Result<Bytes> {
@@ -131,7 +114,7 @@ impl Servers {
                 header("bearer.auth.issuer.endpoint.url", &format!("Bearer {token}"))?,
             );
         }
-        let sent = ottla_link::http_client::send(request, server.tls.as_ref(), MAX_ANSWER_BYTES);
+        let sent = server.client.send(request, MAX_ANSWER_BYTES);
         match tokio::time::timeout(self.timeout, sent).await {
             Ok(Ok(response)) if response.status().is_success() => Ok(response.into_body()),
             Ok(Ok(response)) => Err(server.refusal(&response)),
@@ -164,7 +147,7 @@ impl Server {
         let tls = (scheme == "https").then(|| Connector::new(keys)).transpose();
         Ok(Self {
             url: format!("{scheme}://{host}{}", uri.path().trim_end_matches('/')),
-            tls: tls.map_err(|reason| ErrorKind::Setting.because(reason))?,
+            client: Client::direct(tls.map_err(|reason| ErrorKind::Setting.because(reason))?),
             headers: headers(keys, &percent_decode_str(login).decode_utf8_lossy())?,
         })
     }
