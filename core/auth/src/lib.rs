@@ -26,3 +26,7 @@ pub use self::keys::NodeSettings;
 pub use self::mechanism::Mechanism;
 pub use self::security_protocol::SecurityProtocol;
 pub use self::user::User;
+
+/// The start of an HTTP response that names a missing ACL. The console reads the ACL behind it.
+#[doc(hidden)]
+pub const NEEDS_PERMISSION: &str = "this needs the permission ";

@@ -15,10 +15,10 @@ use axum::response::IntoResponse;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use ottla_auth::login::Credentials;
 use ottla_auth::scram::Scram;
-use ottla_auth::{Keys, Mechanism};
+use ottla_auth::{Keys, Mechanism, NEEDS_PERMISSION};
 use ottla_client::Target;
 use ottla_link::credentials::{Source, bearer};
-use ottla_link::link::{Dialer, refusal};
+use ottla_link::link::{Dialer, is_refused_login};
 use ottla_link::process::warn_once;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{DescribeClusterRequest, DescribeGroupsRequest, MetadataRequest};
@@ -244,7 +244,7 @@ impl Cluster {
         for target in &self.bootstrap {
             match operations(dialer, target, resources).await {
                 Ok(operations) => return Ok(operations),
-                Err(error) if refusal(&error).is_some_and(|said| said.contains("SaslAuthentication")) => {
+                Err(error) if is_refused_login(&error) => {
                     return Err(Refusal::NoLogin);
                 }
                 Err(error) => {
@@ -433,7 +433,7 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoLogin => f.write_str("log in with the password or token of a user of the Kafka cluster"),
-            Self::Lacks(permission) => write!(f, "this needs the permission {permission}"),
+            Self::Lacks(permission) => write!(f, "{NEEDS_PERMISSION}{permission}"),
             Self::Unreachable => f.write_str("the Kafka cluster cannot be asked about this login now"),
         }
     }

@@ -37,10 +37,9 @@ pub(crate) enum Error {
 }
 
 /// S3's own code and sentence, if it has answered, without the XML around them.
-fn of_store(error: &dyn std::error::Error) -> String {
-    let whole = error.to_string();
-    let element = |name: &str| Some(whole.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
+fn of_store(error: &(dyn std::error::Error + 'static)) -> String {
+    let element = |name| ottla_bucket::response_element(error, name);
     let answer =
         element("Code").zip(element("Message")).map(|(code, sentence)| format!("{code}: {sentence}"));
-    answer.unwrap_or(whole)
+    answer.unwrap_or_else(|| error.to_string())
 }

@@ -195,6 +195,12 @@ impl Receiver {
     }
 }
 
+/// Whether the other side has refused the login itself.
+#[doc(hidden)]
+pub fn is_refused_login(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<Refused>())
+}
+
 /// Of an error that trying again will not mend, Kafka's exception with its sentence.
 pub fn refusal(error: &io::Error) -> Option<String> {
     const ERRORS: &str = "org.apache.kafka.common.errors";

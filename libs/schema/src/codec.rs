@@ -75,8 +75,9 @@ impl Codec {
             }
         };
         let invalid = |error: SchemaError| {
-            let is_name =
-                format == Format::Avro && error.message.contains("name") && !options.scrub_invalid_names;
+            let scrubbing = Options { scrub_invalid_names: true, ..options };
+            let is_name = format == Format::Avro
+                && avro::describe(schema, scrubbing).is_ok_and(|scrubbed| scrubbed.to_string() != text);
             let advice = if is_name { "; see scrub.invalid.names" } else { "" };
             DataError::new(format_args!("the schema is not valid in {format}: {error}{advice}"))
         };

@@ -115,7 +115,7 @@ pub fn explained(id: &str, text: &str, explanation: Option<&Explanation>) -> Jso
 }
 
 pub fn function(name: &Name) -> Result<Json> {
-    let unknown = || Error::unknown("function", &name.text, functions::all().map(|it| it.name)).at(name.span);
+    let unknown = || Error::unknown_function(&name.text, functions::all().map(|it| it.name)).at(name.span);
     let function = functions::find(&name.text.to_uppercase()).ok_or_else(unknown)?;
     let variations = function.signatures().into_iter().map(|signature| {
         let arguments = signature.parameters.iter().enumerate().map(|(index, (name, ty))| {

@@ -59,12 +59,13 @@ struct Details {
     kind: ErrorKind,
     message: String,
     span: Option<Span>,
+    is_unknown_function: bool,
 }
 
 impl Error {
     /// An error without a place. The message is one or more sentences.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Error {
-        Error(Box::new(Details { kind, message: message.into(), span: None }))
+        Error(Box::new(Details { kind, message: message.into(), span: None, is_unknown_function: false }))
     }
 
     /// An error of the kind [`ErrorKind::Invalid`].
@@ -81,6 +82,16 @@ impl Error {
     pub fn unknown<'a>(noun: &str, name: &str, known: impl IntoIterator<Item = &'a str>) -> Error {
         let message = format!("There is no {noun} {}.", crate::syntax::quoted(name));
         Error::new(ErrorKind::Unknown, message).suggest(name, known)
+    }
+
+    pub(crate) fn unknown_function<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Error {
+        let mut error = Error::unknown("function", name, known);
+        error.0.is_unknown_function = true;
+        error
+    }
+
+    pub(crate) fn is_unknown_function(&self) -> bool {
+        self.0.is_unknown_function
     }
 
     /// Adds "Did you mean …?" if one of the known names is near.
@@ -114,6 +125,12 @@ impl Error {
     /// The place in the text that was parsed.
     pub fn span(&self) -> Option<Span> {
         self.0.span
+    }
+
+    /// The line that a text of [`Error::show`] names. ksqlDB's REST has no other field for it.
+    #[doc(hidden)]
+    pub fn shown_line(shown: &str) -> Option<usize> {
+        shown.strip_prefix("line ")?.split_once(':')?.0.parse().ok()
     }
 
     /// The message with line and column, then the line of `text` with a mark under the place.

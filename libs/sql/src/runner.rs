@@ -32,6 +32,8 @@ const INCIDENTS_MAX: usize = 5;
 const IMPLIED_TOPIC: TopicFacts = TopicFacts { partitions: 4, replicas: 1, retention_ms: None };
 /// Turns on an experiment of ksqlDB that has other rules for keys.
 const NEW_PLANNER: &str = "ksql.new.query.planner.enabled";
+/// The words by which a test in ksqlDB's format expects that a function is unknown.
+const EXPECTS_UNKNOWN_FUNCTION: &str = "find any function";
 
 /// The result of one case.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -98,10 +100,9 @@ impl Case {
     }
 
     fn lacks_function(&self, error: &Error) -> bool {
-        let is_expected = self.expected_error.as_ref().is_some_and(|it| it.contains("find any function"));
-        error.kind() == ErrorKind::Unknown
-            && error.to_string().starts_with("There is no function")
-            && !is_expected
+        let is_expected =
+            self.expected_error.as_ref().is_some_and(|it| it.contains(EXPECTS_UNKNOWN_FUNCTION));
+        error.is_unknown_function() && !is_expected
     }
 }
 

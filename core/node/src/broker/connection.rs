@@ -33,6 +33,9 @@ use crate::metrics::{Answered, OldClient};
 use crate::security::User;
 use crate::security::realm::Realm;
 
+/// The start of the reason for closing a connection whose login has failed.
+#[doc(hidden)]
+pub const LOGIN_FAILED: &str = "Failed authentication: ";
 /// Requests read ahead of the one that is executed.
 pub const BACKLOG_MAX: usize = 2;
 /// Produce requests of one connection under way at once.
@@ -225,7 +228,7 @@ impl<S: LogStore> Connection<S> {
             Ok(Verdict::Fail(answer, reason)) => {
                 let delay_ms = i64::from(config.connection_failed_authentication_delay_ms);
                 self.muted_until = Some(cx.now.monotonic.plus_ms(delay_ms));
-                self.farewell = Some((answer, format!("Failed authentication: {reason}")));
+                self.farewell = Some((answer, format!("{LOGIN_FAILED}{reason}")));
             }
             Err(reason) => self.close(cx, reason),
         }

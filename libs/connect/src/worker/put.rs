@@ -178,6 +178,10 @@ impl Worker {
     }
 }
 
+/// Java's last line of a refusal. It is of no use for a connector's file, which ends the worker.
+pub(super) const VALIDATION_HINT: &str = "\nYou can also find the above list of errors at the endpoint \
+    `/connector-plugins/{connectorType}/config/validate`";
+
 fn invalid<'a>(errors: impl IntoIterator<Item = (&'a str, &'a str)>) -> Refusal {
     let line = |(key, error): (&str, &str)| {
         if error.contains(key) { format!("\n{error}") } else { format!("\n{key}: {error}") }
@@ -186,8 +190,7 @@ fn invalid<'a>(errors: impl IntoIterator<Item = (&'a str, &'a str)>) -> Refusal 
     Refusal::new(
         400,
         format!(
-            "Connector configuration is invalid and contains the following {} error(s):{}\nYou can also find the \
-             above list of errors at the endpoint `/connector-plugins/{{connectorType}}/config/validate`",
+            "Connector configuration is invalid and contains the following {} error(s):{}{VALIDATION_HINT}",
             lines.len(),
             lines.concat()
         ),

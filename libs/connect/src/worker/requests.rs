@@ -2,6 +2,7 @@
 //!
 //! A request that meets a rebalance waits for its end, where Java's worker would refuse it.
 
+use ottla_auth::NEEDS_PERMISSION;
 use ottla_base::time::Instant;
 use ottla_connect_api::Properties;
 
@@ -136,7 +137,7 @@ impl Worker {
         let config = &self.stores.state.config;
         if !group.signs_requests() {
             if request.lacks_rights {
-                return Err(Refusal::new(403, "this needs the permission Alter on the cluster"));
+                return Err(Refusal::new(403, format!("{NEEDS_PERMISSION}Alter on the cluster")));
             }
             // Nothing proves that a worker has sent these tasks, so their files are checked too.
             for task in tasks.iter().filter(|_| request.is_restricted) {
@@ -210,8 +211,7 @@ impl Worker {
             (Origin::Caller(number), _) => self.io.effects.push(Effect::Respond(number, response)),
             (Origin::Owner(owner), _) => self.io.post(owner, |mail| mail.answer = Some(Ok(response))),
             (Origin::Declared(origin), Some(why)) if response.status < 500 || self.group.is_none() => {
-                let errors = why.lines().filter(|line| !line.starts_with("You can also find"));
-                self.stop(Err(format!("{origin}: {}", errors.collect::<Vec<_>>().join("\n"))));
+                self.stop(Err(format!("{origin}: {}", why.trim_end_matches(super::put::VALIDATION_HINT))));
             }
             (Origin::Declared(origin), Some(why)) if !self.is_stopping() => {
                 tracing::warn!("{origin}: {why}");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::path::Path;
 use object_store::{BackoffConfig, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig};
-use ottla_bucket::{Bucket, Fault, Setting};
+use ottla_bucket::{Bucket, Fault, Setting, response_element};
 use ottla_connect_api::{Config, ConfigKey, Context, Error, Result};
 use tokio::runtime::Runtime;
 
@@ -144,7 +144,7 @@ impl Store {
         let probe = Path::from_iter(config.string("topics.dir").split('/').chain(["-"]));
         store.call(&probe, async {
             match store.bucket.list_with_delimiter(Some(&probe)).await {
-                Err(error) if !error.to_string().contains("AccessDenied") => Err(error),
+                Err(error) if response_element(&error, "Code") != Some("AccessDenied") => Err(error),
                 _ => Ok(()),
             }
         })?;
@@ -185,12 +185,10 @@ impl Store {
         let ended = unless_stopped(&self.runtime, &self.context, call);
         ended.ok_or_else(|| Error::failed("The task was stopped during an upload."))?.map_err(|error| {
             let message = format!("Cannot write {path}: {error}");
-            let key = match message.split_once("<Code>").map(|(_, code)| code) {
-                Some(code) if code.starts_with("NoSuchBucket") => BUCKET,
-                Some(code) if code.starts_with("SignatureDoesNotMatch") => SECRET,
-                Some(code) if code.starts_with("InvalidAccessKeyId") || code.starts_with("AccessDenied") => {
-                    KEY_ID
-                }
+            let key = match response_element(&error, "Code") {
+                Some("NoSuchBucket") => BUCKET,
+                Some("SignatureDoesNotMatch") => SECRET,
+                Some("InvalidAccessKeyId" | "AccessDenied") => KEY_ID,
                 Some(_) => return Error::failed(message),
                 None => URL,
             };

@@ -63,12 +63,14 @@ fn parse_text(text: &str) -> Result<FileDescriptorProto, SchemaError> {
         let told = format!("{error:?}");
         let mut numbers = told.split(':').skip(1).map_while(|number| number.parse::<usize>().ok());
         let place = numbers.next().zip(numbers.next());
+        let rest = place
+            .and_then(|(line, column)| text.lines().nth(line.checked_sub(1)?)?.get(column.checked_sub(1)?..));
         let place = place.map(|(line, column)| format!("line {line}, column {column}")).unwrap_or_default();
-        match error.to_string() {
-            message if message.contains("'edition") => {
+        match rest.and_then(|rest| rest.split([' ', '\t', '=']).next()) {
+            Some("edition") => {
                 SchemaError::new(place, "editions are not supported: use syntax = \"proto3\" or \"proto2\"")
             }
-            message => SchemaError::new(place, message),
+            _ => SchemaError::new(place, error.to_string()),
         }
     })
 }

@@ -92,7 +92,7 @@ impl Shell {
     pub(super) async fn run_script(&mut self, script: &str, file: Option<&str>) -> Result<(), Stop> {
         for piece in syntax::split(script) {
             self.run(&piece).await.map_err(|stop| match (stop, file) {
-                (Stop::Failed(sentence), Some(file)) if sentence.starts_with("line ") => {
+                (Stop::Failed(sentence), Some(file)) if ottla_sql::Error::shown_line(&sentence).is_some() => {
                     Stop::Failed(format!("{file}: {sentence}"))
                 }
                 (Stop::Failed(sentence), Some(file)) => {

@@ -27,7 +27,7 @@ enum Argument<'a> {
 
 pub(super) fn function(name: &Name) -> Result<&'static Function> {
     let known = || super::all().map(|function| function.name);
-    super::find(&name.text).ok_or_else(|| Error::unknown("function", &name.text, known()).at(name.span))
+    super::find(&name.text).ok_or_else(|| Error::unknown_function(&name.text, known()).at(name.span))
 }
 
 pub(super) fn resolve(compiler: &mut Compiler<'_>, function: &Function, exprs: &[Expr]) -> Result<Resolved> {

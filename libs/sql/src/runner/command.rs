@@ -36,8 +36,9 @@ fn run(arguments: &[String]) -> Result<(), String> {
     match options(arguments)? {
         Options { sql: Some(sql), input, output: Some(output), name: None, files } if files.is_empty() => {
             let (records, expected) = (input.as_deref().map(json).transpose()?, json(&output)?);
+            let lacks_inputs = records.as_ref().is_some_and(|file| file["inputs"].as_array().is_none());
             let misshapen = |cause: String| {
-                format!("{}: {cause}", input.as_ref().filter(|_| cause.contains("inputs")).unwrap_or(&output))
+                format!("{}: {cause}", input.as_ref().filter(|_| lacks_inputs).unwrap_or(&output))
             };
             match Case::new(&text(&sql)?, records.as_ref(), &expected).map_err(misshapen)?.run(now_ms) {
                 Outcome::Passed => println!("\t >>> Test passed!"),

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::Instant;
 
 use bytes::{Buf as _, Bytes};
+use ottla_node::broker::connection::LOGIN_FAILED;
 use ottla_node::machine::{Chunk, Frame};
 use ottla_node::zookeeper::WORD_ANSWERED;
 use rustix::io::Errno;
@@ -362,7 +363,7 @@ impl Outbox for TcpOutbox {
         let peer = self.writer.socket().peer_addr().ok();
         match reason == WORD_ANSWERED {
             true => tracing::debug!(target: "kafka.network", reason, ?peer, "closing a connection"),
-            false if let Some(cause) = reason.strip_prefix("Failed authentication: ") => {
+            false if let Some(cause) = reason.strip_prefix(LOGIN_FAILED) => {
                 let host = peer.map(|peer| peer.ip().to_canonical().to_string()).unwrap_or_default();
                 crate::logging::refused(&format!("Failed authentication with /{host} ({cause})"));
             }

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use ottla_client::network::Target;
+use ottla_node::broker::connection::LOGIN_FAILED;
 use ottla_node::broker::quotas::ConnectionLimits;
 use ottla_node::broker::{Connection, ConnectionEvent, Peer as ConnectionPeer, cluster_view, router};
 use tokio::sync::Notify;
@@ -135,7 +136,7 @@ impl<S: Durable> Drop for ClientSession<S> {
 
 /// Closes a connection, and gives a session that takes nothing of it.
 pub(super) fn turn_away(outbox: &dyn Outbox, reason: &str) -> Box<dyn Session> {
-    outbox.close(&format!("Failed authentication: {reason}"));
+    outbox.close(&format!("{LOGIN_FAILED}{reason}"));
     Box::new(TurnedAway(Notify::new()))
 }
 

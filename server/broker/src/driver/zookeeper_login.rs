@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf as _, Bytes};
+use ottla_node::broker::connection::LOGIN_FAILED;
 use ottla_node::machine::{Chunk, Frame};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -77,7 +78,7 @@ impl ZooKeeperLogin {
             let reply = [&16_i32.to_be_bytes()[..], xid, &[0; 8], &error.to_be_bytes()].concat();
             self.outbox.push(Frame { len: reply.len(), chunks: vec![Chunk::Bytes(reply.into())] });
         }
-        self.outbox.close("Failed authentication: ZooKeeper's port takes super users, by addauth digest");
+        self.outbox.close(&format!("{LOGIN_FAILED}ZooKeeper's port takes super users, by addauth digest"));
     }
 }
 

@@ -57,7 +57,7 @@ impl Problem {
 
     /// A refusal over HTTP. Ottla's servers name a missing ACL in a sentence of one form.
     pub(crate) fn refused(status: u16, message: &str) -> Self {
-        let acl = message.strip_prefix("this needs the permission ").and_then(Acl::parse);
+        let acl = message.strip_prefix(ottla_auth::NEEDS_PERMISSION).and_then(Acl::parse);
         acl.filter(|_| status == 403).map_or_else(|| Self::Http(status, message.to_owned()), Self::Denied)
     }
 
