@@ -207,3 +207,19 @@ fn the_statements_of_ksqldb_are_printed_with_their_properties() {
         assert_eq!(printed.ok(), expected);
     }
 }
+
+#[test]
+fn a_misspelt_function_fails_the_test_runner_unless_a_flag_skips_it() {
+    let test = |function: &str| {
+        let source = "CREATE STREAM s (v STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');";
+        let query = format!("CREATE STREAM o AS SELECT {function}(v) AS r FROM s;");
+        serde_json::json!({"name": function, "statements": [source, query]})
+    };
+    let (folder, tests) = (Folder::create(), serde_json::json!({"tests": [test("UCASE"), test("UCAES")]}));
+    let file = folder.write("tests.json", &tests.to_string());
+    let failed = run(own(&["ksql-test-runner", &file]));
+    assert_eq!(failed.code, Some(1));
+    assert_has(&failed.err, &["1 passed, 0 failed, 1 refused, 0 skipped"]);
+    let skipped = run(own(&["ksql-test-runner", "--skip-unknown-functions", &file])).ok();
+    assert_has(&skipped, &["Did you mean UCASE?", "1 passed, 0 failed, 0 refused, 1 skipped"]);
+}

@@ -13,13 +13,15 @@ const HELP: &str = "\
 Tests SQL statements without a cluster.
 
 Usage: ksql-test-runner -s FILE [-i FILE] -o FILE
-       ksql-test-runner [--name TEXT] FILE...
+       ksql-test-runner [--name TEXT] [--skip-unknown-functions] FILE...
 
   -s, --sql-file FILE     the statements
   -i, --input-file FILE   the input records: {\"inputs\": [{\"topic\", \"key\", \"value\", \"timestamp\"}]}
   -o, --output-file FILE  the expected records: {\"outputs\": [...]}
   FILE...                 many tests: {\"tests\": [{\"name\", \"statements\", \"inputs\", \"outputs\"}]}
   --name TEXT             only the tests that have this in their names
+  --skip-unknown-functions
+                          skips a test that calls a function that Ottla lacks, instead of failing
 ";
 
 #[derive(Default)]
@@ -28,13 +30,16 @@ struct Options {
     input: Option<String>,
     output: Option<String>,
     name: Option<String>,
+    skips_unknown_functions: bool,
     files: Vec<String>,
 }
 
 fn run(arguments: &[String]) -> Result<(), String> {
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
     match options(arguments)? {
-        Options { sql: Some(sql), input, output: Some(output), name: None, files } if files.is_empty() => {
+        Options { sql: Some(sql), input, output: Some(output), name: None, files, .. }
+            if files.is_empty() =>
+        {
             let (records, expected) = (input.as_deref().map(json).transpose()?, json(&output)?);
             let lacks_inputs = records.as_ref().is_some_and(|file| file["inputs"].as_array().is_none());
             let misshapen = |cause: String| {
@@ -49,8 +54,10 @@ fn run(arguments: &[String]) -> Result<(), String> {
             }
             Ok(())
         }
-        Options { sql: None, input: None, output: None, name, files } if !files.is_empty() => {
-            run_files(&files, &name.unwrap_or_default(), now_ms)
+        Options { sql: None, input: None, output: None, name, skips_unknown_functions, files }
+            if !files.is_empty() =>
+        {
+            run_files(&files, &name.unwrap_or_default(), skips_unknown_functions, now_ms)
         }
         _ => {
             Err("ksql-test-runner needs --sql-file and --output-file, or files of tests: see --help"
@@ -69,6 +76,10 @@ fn options(arguments: &[String]) -> Result<Options, String> {
             "-i" | "--input-file" => &mut options.input,
             "-o" | "--output-file" => &mut options.output,
             "--name" => &mut options.name,
+            "--skip-unknown-functions" if value.is_none() => {
+                options.skips_unknown_functions = true;
+                continue;
+            }
             "-e" | "--extension-dir" => return Err(format!("{option}: functions in Java are not built")),
             _ if option.starts_with('-') => return Err(format!("{option} is no option: see --help")),
             _ => {
@@ -83,12 +94,21 @@ fn options(arguments: &[String]) -> Result<Options, String> {
 }
 
 /// A test with several formats has the worst of their outcomes.
-fn run_files(files: &[String], wanted: &str, now_ms: i64) -> Result<(), String> {
+fn run_files(
+    files: &[String],
+    wanted: &str,
+    skips_unknown_functions: bool,
+    now_ms: i64,
+) -> Result<(), String> {
     let (mut passed, mut skipped, mut refused, mut failed) = (0, 0, 0, 0);
+    let outcome = |case: &Case| match case.run(now_ms) {
+        Outcome::Skipped(reason) if case.is_enabled && !skips_unknown_functions => Outcome::Refused(reason),
+        outcome => outcome,
+    };
     for path in files {
         let tests = Case::all(&json(path)?).map_err(|cause| format!("{path}: {cause}"))?;
         for (name, cases) in tests.iter().filter(|(name, _)| name.contains(wanted)) {
-            let (count, word, reason) = match cases.iter().map(|case| case.run(now_ms)).max() {
+            let (count, word, reason) = match cases.iter().map(outcome).max() {
                 Some(Outcome::Skipped(reason)) => (&mut skipped, "SKIPPED", reason),
                 Some(Outcome::Refused(reason)) => (&mut refused, "REFUSED", reason),
                 Some(Outcome::Failed(reason)) => (&mut failed, "FAILED", reason),
