@@ -62,6 +62,12 @@ impl Part {
         });
     }
 
+    /// The same with a list of planted panics.
+    pub fn restart_with_failpoints(&mut self, list: &str) {
+        self.command.env("OTTLA_FAILPOINTS", list);
+        self.restart();
+    }
+
     /// The same without waiting.
     pub fn spawn(&mut self) {
         self.kill();

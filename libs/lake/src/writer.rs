@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use ottla_base::backoff::Backoff;
 use ottla_kafka::{CommittedOffset, Consumer, ErrorCode, Offset, TopicPartition};
+use ottla_link::panics::{contain_future, failpoint};
 use ottla_link::process::{rng, warn_once};
 use tokio::sync::{SemaphorePermit, watch};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -74,7 +75,9 @@ impl Writer {
     async fn write_until(&mut self, mut stop: watch::Receiver<()>) {
         loop {
             self.status = self.lake.state.read().status(&self.topic);
-            let ended = self.run_once(&mut stop).await;
+            let ended = contain_future(self.run_once(&mut stop))
+                .await
+                .unwrap_or_else(|panic| Err(Error::Stopped(format!("its writer has panicked: {panic}"))));
             self.lake.positions().remove(&self.topic);
             match ended {
                 Ok(End::Asked) => return,
@@ -193,6 +196,7 @@ impl Writer {
             return Ok(());
         }
         self.check_topic(&run.tables.progress.topic_id).await?;
+        failpoint("table", &self.topic);
         run.tables.commit().await?;
         run.tables.describe(&mut self.status);
         // The group's offsets only show the lag: no writer begins at them.

@@ -16,6 +16,8 @@ pub mod identity_provider;
 mod java_options;
 pub mod link;
 pub mod links;
+#[doc(hidden)]
+pub mod panics;
 pub mod process;
 pub mod providers;
 pub mod text;

@@ -4,6 +4,7 @@ use std::fmt;
 
 use ottla_http::Refusal;
 use ottla_kafka::ErrorCode;
+use ottla_link::panics::Panic;
 
 pub(crate) type Result<T = (), E = Error> = std::result::Result<T, E>;
 
@@ -73,6 +74,12 @@ impl From<ottla_kafka::Error> for Error {
             _ => Code::BadStatement,
         };
         code.because(error)
+    }
+}
+
+impl From<Panic> for Error {
+    fn from(panic: Panic) -> Self {
+        Code::Server.because(format!("The statement has panicked: {panic}"))
     }
 }
 

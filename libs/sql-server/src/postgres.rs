@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use axum::http::HeaderValue;
 use ottla_auth::Keys;
+use ottla_link::panics::contain_future;
 use ottla_link::process::{seed, warn_once};
 use ottla_link::tls::Acceptor;
 use pgwire::messages::startup::{
@@ -154,7 +155,9 @@ pub(crate) async fn serve(listener: Option<Listener>, server: &Arc<Server>) {
             Ok((stream, client)) => {
                 let (listener, server) = (Arc::clone(&listener), Arc::clone(server));
                 connections.spawn(async move {
-                    listener.serve_connection(&server, stream, client.ip().to_canonical()).await;
+                    // A panic may leave half a message behind, so it closes the connection.
+                    let served = listener.serve_connection(&server, stream, client.ip().to_canonical());
+                    _ = contain_future(served).await;
                     drop(place);
                 });
             }

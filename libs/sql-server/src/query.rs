@@ -6,6 +6,7 @@ mod print;
 mod push;
 pub(crate) mod sources;
 
+use ottla_link::panics::contain_future;
 use ottla_sql::Type;
 use ottla_sql::syntax::Statement;
 
@@ -19,7 +20,11 @@ pub(crate) const MEMORY_BYTES_DEFAULT: usize = 256 << 20;
 
 /// Ends when the columns are known, and the offsets at which the query begins.
 pub(crate) async fn start(context: &Context, session: &Session, parsed: &Parsed) -> Result<Rows> {
-    let started = match &parsed.statement {
+    contain_future(start_by_kind(context, session, parsed)).await?.map_err(|error| parsed.blame(error))
+}
+
+async fn start_by_kind(context: &Context, session: &Session, parsed: &Parsed) -> Result<Rows> {
+    match &parsed.statement {
         Statement::Query(query) if query.emit.is_none() => bounded::start(context, query).await,
         Statement::Query(query) => push::start(context, session, query, &parsed.text).await,
         Statement::Print { topic, from_beginning, interval, limit } => {
@@ -30,8 +35,7 @@ pub(crate) async fn start(context: &Context, session: &Session, parsed: &Parsed)
         _ => {
             Err(Code::BadStatement.because("Only SELECT and PRINT give rows: other statements go to /ksql."))
         }
-    };
-    started.map_err(|error| parsed.blame(error))
+    }
 }
 
 pub(crate) fn no_pg_catalog() -> crate::error::Error {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_link::panics::contain;
 use ottla_sql::catalog::Settings;
 use ottla_sql::syntax::{self, CustomTypes, Show, Statement};
 use serde_json::{Value as Json, json};
@@ -30,10 +31,10 @@ pub(crate) struct Parsed {
 
 impl Session {
     pub(crate) fn parse(&self, written: &str, line: usize, types: &CustomTypes) -> Result<Parsed> {
-        let text = syntax::substitute(written, &self.variables);
+        let text = contain(|| syntax::substitute(written, &self.variables))?;
         let text = text.map_err(|error| Error::from(error).within(written, line))?.into_owned();
-        let statement =
-            syntax::parse(&text, types).map_err(|error| Error::from(error).within(&text, line))?;
+        let statement = contain(|| syntax::parse(&text, types))?
+            .map_err(|error| Error::from(error).within(&text, line))?;
         Ok(Parsed { statement, text, line })
     }
 

@@ -7,6 +7,7 @@ mod descriptions;
 pub(crate) mod listings;
 
 use ottla_http::Operation;
+use ottla_link::panics::contain_future;
 use ottla_sql::syntax::{Show, Statement, Values};
 use ottla_sql::topics::check_writable;
 use serde_json::{Value as Json, json};
@@ -19,7 +20,10 @@ use crate::session::{Parsed, Session};
 pub(crate) async fn execute(context: &Context, session: &mut Session, parsed: &Parsed) -> Result<Vec<Json>> {
     let entities = match session.apply(&parsed.statement).map_err(|error| parsed.blame(error))? {
         Some(entities) => entities,
-        None => Vec::from_iter(entity(context, session, parsed).await.map_err(|error| parsed.blame(error))?),
+        None => {
+            let entity = contain_future(entity(context, session, parsed)).await?;
+            Vec::from_iter(entity.map_err(|error| parsed.blame(error))?)
+        }
     };
     let complete = |mut entity: Json| {
         entity["statementText"] = echo(parsed).into();

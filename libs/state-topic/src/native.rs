@@ -162,6 +162,7 @@ impl<S> Drop for SharedState<S> {
 
 impl<S: State> Shared<S> {
     async fn run(self: Arc<Self>, dialer: Dialer) {
+        ottla_link::panics::failpoint("process", "state-topic");
         let (sender, mut events) = mpsc::unbounded_channel();
         let tell = move |event, refusal| _ = sender.send((event, refusal));
         let mut connections = Connections::new(Handle::current(), dialer, Timing::default(), tell);

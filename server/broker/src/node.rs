@@ -67,6 +67,7 @@ pub fn run_with(config: BrokerConfig, started: Instant, start: Start<'_>) -> Res
         .enable_all()
         .build()
         .map_err(|error| format!("no threads: {error}"))?;
+    runtime.spawn(async { ottla_link::panics::failpoint("process", "node") });
     let lived = runtime.block_on(live(config, started, start));
     // What still runs waits for clients that are gone.
     runtime.shutdown_background();

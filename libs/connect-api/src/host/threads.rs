@@ -6,9 +6,11 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use ottla_link::panics::{contain, failpoint};
+
 use super::instance::Instance;
 use super::{Command, Event, InstanceId, Start};
-use crate::{Catalogue, Context, Environment, Error, Properties, locked};
+use crate::{Catalogue, Context, Environment, Error, ErrorKind, Properties, locked};
 
 /// Values nest as deep as their parsers allow, and are walked by recursion.
 const STACK_BYTES: usize = 8 << 20;
@@ -56,7 +58,13 @@ impl ThreadHost {
         locked(&shared.instances).insert(id, (sender, context.clone()));
         let name = format!("{}-{}", context.connector().replace('\0', ""), context.task());
         let thread = std::thread::Builder::new().name(name).stack_size(STACK_BYTES).spawn(move || {
-            shared.run(id, start, &context, &commands);
+            // Unwinding drops the plugins and their unsent events, so no later offset is saved.
+            if let Err(panic) = contain(|| shared.run(id, start, &context, &commands)) {
+                context.set_stopping();
+                // It stays failed: each new start would repeat the writes before the same panic.
+                let error = Error::new(ErrorKind::Setting, format!("The plugin has panicked: {panic}"));
+                (shared.events)(id, Event::Failed(error));
+            }
             locked(&shared.instances).remove(&id);
         });
         if let Err(error) = thread {
@@ -73,7 +81,14 @@ impl Shared {
         let mut events = Vec::new();
         let mut instance = Instance::start(&self.catalogue, start, context, 0, &mut events);
         loop {
-            events.drain(..).for_each(|event| (self.events)(id, event));
+            for event in events.drain(..) {
+                match event {
+                    Event::TaskConfigs(_) => failpoint("connector", context.connector()),
+                    Event::Batch(_) | Event::Taken => failpoint("task", context.connector()),
+                    _ => {}
+                }
+                (self.events)(id, event);
+            }
             if instance.has_ended() {
                 return;
             }

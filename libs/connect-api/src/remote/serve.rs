@@ -10,6 +10,7 @@ use std::time::Instant;
 use std::{env, fs, thread};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use ottla_link::panics::contain;
 use serde::Serialize;
 
 use super::calls::{Call, Class, Described, PluginKind, Reply, Report};
@@ -153,7 +154,12 @@ enum State {
 
 impl Session<'_> {
     fn reply(&mut self, call: Call) -> Reply {
-        let mut reply = match self.handle(call) {
+        let handled = contain(|| self.handle(call)).unwrap_or_else(|panic| {
+            // Without its task the session can confirm no further offset.
+            self.state = State::Begun;
+            Err(Error::failed(format!("The plugin has panicked: {panic}")))
+        });
+        let mut reply = match handled {
             Ok(result) => Reply { result, ..Reply::default() },
             Err(error) => {
                 self.decoder = Decoder::default();

@@ -5,6 +5,7 @@
 mod distributed;
 mod java;
 mod kills;
+mod panics;
 mod rights;
 mod script;
 mod site;

@@ -17,6 +17,7 @@ use ottla_connect_api::{
     Config, ConfigDef, ConfigKey, Connector, ConnectorKind, Context, Error, ErrorKind, Properties, Result,
     SourceOffset, SourceRecord, SourceTask, Task,
 };
+use ottla_link::panics::contain;
 
 use self::reader::{Reader, Settings};
 use self::tables::Selection;
@@ -279,11 +280,13 @@ impl Poller {
         let (driver, settings, context) = (self.driver.take(), self.settings.clone(), self.context.clone());
         let (sender, polls) = mpsc::sync_channel(2);
         let thread = thread::Builder::new().name("jdbc-query".to_owned()).spawn(move || {
-            let read = driver.map_or_else(|| connect(&settings, &context), Ok).and_then(|mut driver| {
+            let read = contain(|| {
+                let mut driver = driver.map_or_else(|| connect(&settings, &context), Ok)?;
                 reader.read(&settings, &mut *driver, &context, &sender)?;
                 Ok(driver)
             });
-            (reader, read)
+            let failed = |panic| Error::new(ErrorKind::Setting, format!("A query has panicked: {panic}"));
+            (reader, read.map_err(failed).flatten())
         })?;
         Ok(Some(Query { polls, thread }))
     }

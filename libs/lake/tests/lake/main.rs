@@ -1,6 +1,7 @@
 //! The lake against a real broker, read by PyIceberg.
 
 mod faults;
+mod panics;
 mod rights;
 #[path = "../common/scene.rs"]
 mod scene;

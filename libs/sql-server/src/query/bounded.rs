@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use ottla_http::Operation;
 use ottla_kafka::ConsumerRecord;
+use ottla_link::panics::failpoint;
 use ottla_link::process::now_ms;
 use ottla_sql::Value;
 use ottla_sql::bounded::{Input, Options, Plan};
@@ -194,6 +195,7 @@ impl Run {
         records: &mut std::slice::Iter<'_, ConsumerRecord>,
         rows: &mut Vec<Row>,
     ) -> Result<bool> {
+        failpoint("select", "bounded");
         let mut bytes = 0;
         while rows.len() < BATCH_MAX.0 && bytes < BATCH_MAX.1 {
             if let Some(values) = self.plan.next_row()? {

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_http::Operation;
+use ottla_link::panics::failpoint;
 use ottla_sql::catalog::Catalog;
 use ottla_sql::run::{Incident, PushQuery};
 use ottla_sql::syntax::Query;
@@ -97,6 +98,7 @@ impl Push {
         output: &Output,
     ) -> Result {
         let fed = block_in_place(|| {
+            failpoint("select", "push");
             while !self.query.is_waiting()
                 && !self.query.is_satisfied()
                 && let Some(record) = records.next()

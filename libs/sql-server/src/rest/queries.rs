@@ -7,6 +7,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use futures_util::{StreamExt as _, stream};
 use ottla_http::Operation;
+use ottla_link::panics::{contain, failpoint};
 use ottla_sql::syntax::{self, CustomTypes, Statement};
 use ottla_sql::{Type, values};
 use serde_json::{Value as Json, json};
@@ -70,7 +71,7 @@ async fn answer(
         Ok(rows) => rows,
         Err(error) => return Ok(error.of_statement(&text, Vec::new())),
     };
-    let mut writer = Writer {
+    let writer = Writer {
         framing: if rows.kind == Kind::Print { Framing::Delimited } else { framing },
         kind: rows.kind,
         types: rows.columns.iter().map(|(_, ty)| ty.clone()).collect(),
@@ -79,7 +80,15 @@ async fn answer(
         reports: Vec::new(),
     };
     let (head, is_push) = (writer.head(&rows.id, &rows.columns), rows.kind != Kind::Bounded);
-    let rest = rows.map(Some).chain(stream::iter([None])).map(move |item| writer.chunk(item));
+    let rest = stream::unfold(Some((rows, writer)), |state| async {
+        let (mut rows, mut writer) = state?;
+        let item = rows.next().await;
+        let has_more = item.is_some();
+        Some(match contain(|| writer.chunk(item)) {
+            Ok(chunk) => (chunk, has_more.then_some((rows, writer))),
+            Err(panic) => (writer.chunk(Some(Err(panic.into()))) + &writer.chunk(None), None),
+        })
+    });
     // Some clients take each chunk of a push query for one row, as ksqlDB sends them.
     let is_end = move |byte: &u8| *byte == b'\n' && is_push;
     let chunks = stream::iter([head]).chain(rest).map(Bytes::from).flat_map(move |chunk| {
@@ -133,6 +142,7 @@ impl Writer {
             }
             None => return if self.framing == Framing::Delimited { chunk } else { "]\n".into() },
             Some(Ok(Item::Rows(rows))) => {
+                failpoint("select", "response");
                 rows.iter().for_each(|row| self.row(&mut chunk, row));
                 return chunk;
             }

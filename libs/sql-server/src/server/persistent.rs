@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use ottla_base::backoff::Backoff;
 use ottla_kafka::ErrorCode;
+use ottla_link::panics::{contain, failpoint};
 use ottla_link::process::{now_ms, warn_once};
 use ottla_sql::catalog::PersistentQuery;
 use ottla_sql::run::Materialization;
@@ -156,8 +157,10 @@ impl Persistent {
 
     fn start(&self, server: &Server, query: &PersistentQuery, slot: &Arc<Slot>) -> Result<Instance, String> {
         let (log, id) = (Arc::clone(&server.log), query.id.clone());
-        let environment =
-            environment(server.config.registry.clone(), move |incident| log.incident(&id, &incident));
+        let environment = environment(server.config.registry.clone(), move |incident| {
+            failpoint("query", &id);
+            log.incident(&id, &incident);
+        });
         let job = query.build(&environment).map_err(|error| error.to_string())?;
         let (log, id, slot) = (Arc::clone(&server.log), query.id.clone(), Arc::downgrade(slot));
         let listener = move |event| match (event, slot.upgrade()) {
@@ -209,7 +212,8 @@ async fn watch_over(server: Arc<Server>, query: PersistentQuery, slot: Arc<Slot>
         if let Some(query) =
             to_run.filter(|_| revision.is_none() && failure.is_none() && not_before <= Instant::now())
         {
-            match block_in_place(|| this.start(&server, query, &slot)) {
+            let started = block_in_place(|| contain(|| this.start(&server, query, &slot)));
+            match started.unwrap_or_else(|panic| Err(format!("its start has panicked: {panic}"))) {
                 Ok(instance) => (_, revision) = (slot.replace(Some(instance)), Some(query.revision)),
                 Err(sentence) => failure = Some(sentence),
             }

@@ -10,6 +10,7 @@ use axum::http::Method;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::future::join_all;
 use ottla_kafka::ConsumerRecord;
+use ottla_link::panics::failpoint;
 use ottla_sql::catalog::PersistentQuery;
 use ottla_sql::run::Lookup;
 use ottla_sql::syntax::Query;
@@ -77,6 +78,7 @@ impl Shares {
             match timeout(PATIENCE.1, parts.recv()).await.ok().flatten() {
                 Some(Ok(Part::Records(records))) => return Ok(Some(records)),
                 Some(Ok(Part::End)) => self.0.pop(),
+                Some(Err(error)) if error.code == Code::Server => return Err(error),
                 _ => return Err(moved()),
             };
         }
@@ -109,6 +111,7 @@ pub(crate) fn local(server: &Arc<Server>, keeper: &PersistentQuery, query: &Quer
         output.send(Part::Share(first.clone())).await?;
         while !lookup.is_done() {
             let page = server.persistent.with_instance(&id, |instance| {
+                failpoint("select", "pull");
                 instance.table.as_ref()?.records(instance.streams.stores(), &mut lookup).ok()
             });
             let page = page.flatten().filter(|_| share().flatten().as_ref() == Some(&first));

@@ -12,6 +12,7 @@ use std::sync::{Arc, OnceLock};
 
 use ottla_link::link::Dialer;
 use ottla_link::links::wait;
+use ottla_link::panics::contain_future;
 use ottla_link::process::{rng, wait_for_interrupts};
 
 use self::disk::Disk;
@@ -102,10 +103,11 @@ impl KafkaStreams {
             let outcome = Outcome(Arc::default());
             streams.outcomes.push(outcome.0.clone());
             let work = async move {
-                let ended = worker.run(inbox, dialer, |event| listener(event)).await;
+                let ended = contain_future(worker.run(inbox, dialer, |event| listener(event))).await;
+                let failed = |panic| Error::processing(format!("a stream thread has panicked: {panic}"));
                 // The others end too, and the stores are let go before anybody hears of the end.
                 drop((closer, worker));
-                outcome.0.get_or_init(|| ended);
+                outcome.0.get_or_init(|| ended.map_err(failed).flatten());
                 drop(outcome);
             };
             spawn(index, Box::pin(work))?;

@@ -6,6 +6,7 @@ use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use fjall::Keyspace;
+use ottla_link::panics::{Panic, contain};
 
 use super::space::{CHECKPOINT, ENTRY};
 use crate::state::Batch;
@@ -19,7 +20,7 @@ const READ_AHEAD: usize = 32;
 /// It appears whole or not at all, and only after the keyspace's earlier writes are on disk.
 pub(super) struct Table {
     contents: Arc<Contents>,
-    writer: JoinHandle<fjall::Result<()>>,
+    writer: JoinHandle<std::result::Result<fjall::Result<()>, Panic>>,
 }
 
 struct Contents {
@@ -32,7 +33,7 @@ impl Table {
     pub fn write(keyspace: Keyspace, batch: Batch, checkpoint: Bytes) -> Result<Self> {
         let contents = Arc::new(Contents { batch, checkpoint, order: OnceLock::new() });
         let (thread, shared) = (std::thread::Builder::new().name("store table".into()), contents.clone());
-        let writer = thread.spawn(move || shared.ingest(&keyspace)).map_err(Error::state)?;
+        let writer = thread.spawn(move || contain(|| shared.ingest(&keyspace))).map_err(Error::state)?;
         Ok(Self { contents, writer })
     }
 
@@ -52,7 +53,10 @@ impl Table {
     }
 
     pub fn wait(self) -> Result {
-        self.writer.join().map_err(|_| Error::state("the database has panicked"))?.map_err(Error::state)
+        let written = self.writer.join().expect("its panic is contained");
+        written
+            .map_err(|panic| Error::state(format!("the database has panicked: {panic}")))?
+            .map_err(Error::state)
     }
 }
 

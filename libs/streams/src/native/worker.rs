@@ -1,6 +1,5 @@
 //! The loop around one [`StreamThread`], for a thread of its own or as a task of a pool.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -8,6 +7,7 @@ use ottla_client::LinkEvent;
 use ottla_link::connections::{Connections, Timing};
 use ottla_link::link::Dialer;
 use ottla_link::links::wait;
+use ottla_link::panics::contain;
 use ottla_link::process::now;
 use ottla_log::record::Compressors;
 use tokio::runtime::Handle;
@@ -74,10 +74,12 @@ impl Worker {
                 }
             }
             // A failure drops the tasks, so the half-done work of a panic is never seen.
-            if catch_unwind(AssertUnwindSafe(|| thread.tick(now(started), &compressors))).is_err() {
-                thread.fail(Error::processing("a processor has panicked"));
+            if let Err(panic) = contain(|| thread.tick(now(started), &compressors)) {
+                thread.fail(Error::processing(format!("a processor has panicked: {panic}")));
                 if std::mem::replace(&mut has_panicked, true) {
-                    return Err(Error::processing("a stream thread has panicked while closing"));
+                    return Err(Error::processing(format!(
+                        "a stream thread has panicked while closing: {panic}"
+                    )));
                 }
             }
             let (effects, events) = (thread.take_effects(), thread.take_events());
