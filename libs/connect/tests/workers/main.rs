@@ -5,6 +5,7 @@
 mod distributed;
 mod java;
 mod kills;
+mod manual;
 mod panics;
 mod rights;
 mod script;
