@@ -27,6 +27,7 @@ def main() -> None:
         (b"", b";\r", b"42"),
         (b"sql> ", b"SELECT n FROM `prompted-topic` EMIT CHANGES;\r", b"Waiting"),
         (b"", b"\x03", b"Query terminated"),
+        (b"sql> ", b"CREATE SINK CONNECTOR c WITH ('basic.auth.user.info'='a:tulip');\r", b"\n"),
         (b"sql> ", b"exit\r", b""),
     ]:
         until(terminal, prompt)

@@ -184,6 +184,7 @@ fn the_prompt_completes_names_and_remembers_statements() {
         terminal.arg(sql.get_program()).args(sql.get_args()).env("HOME", home.path("")).env("TERM", "xterm");
         run(terminal).ok();
         assert_has(&home.read(".ottla_sql_history"), &["FROM `prompted-topic`;"]);
+        assert!(!home.read(".ottla_sql_history").contains("tulip"));
     }
 }
 
