@@ -18,8 +18,8 @@ use hyper::body::Incoming;
 use hyper_util::client::legacy::{self, ResponseFuture};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 
-use self::dialer::Dialer;
 pub use self::dialer::Proxies;
+use self::dialer::{Dialer, Used};
 use crate::tls::Connector;
 
 const REDIRECTS_MAX: usize = 5;
@@ -82,8 +82,19 @@ impl Client {
     pub async fn open(&self, mut request: Request<Bytes>) -> io::Result<Response<Incoming>> {
         // A request that is passed on still names the host that it came to.
         request.headers_mut().remove(HOST);
-        let request = request.map(|body| Full::new(body).map_err(io::Error::other).boxed());
-        self.request(request).await.map_err(|error| io_error(&error))
+        loop {
+            let boxed = request.clone().map(|body| Full::new(body).map_err(io::Error::other).boxed());
+            match self.request(boxed).await {
+                Ok(mut response) => {
+                    response.extensions_mut().remove::<Used>().inspect(Used::set);
+                    return Ok(response);
+                }
+                // A server may close a kept connection at any time. A new one ends this loop.
+                Err(error)
+                    if request.method().is_safe() && error.connect_info().is_some_and(Used::is_set) => {}
+                Err(error) => return Err(io_error(&error)),
+            }
+        }
     }
 
     /// The same for a body in pieces, with hyper's own error.

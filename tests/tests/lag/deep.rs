@@ -24,7 +24,7 @@ fn webhook() -> (String, Receiver<Value>) {
     thread::spawn(move || {
         for (count, mut stream) in listener.incoming().flatten().enumerate() {
             let (_, body) = read_request(&stream);
-            write!(stream, "HTTP/1.1 {} X\r\nContent-Length: 0\r\n\r\n", if count == 0 { 503 } else { 200 })
+            write!(stream, "HTTP/1.0 {} X\r\nContent-Length: 0\r\n\r\n", if count == 0 { 503 } else { 200 })
                 .unwrap();
             if count > 0 {
                 _ = taken.send(body.parse().unwrap());

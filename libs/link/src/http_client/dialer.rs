@@ -4,10 +4,11 @@ use std::io::{self, IoSlice};
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http::Uri;
+use http::{Extensions, Uri};
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
@@ -46,6 +47,10 @@ pub(super) struct Stream {
     /// A proxy reads the requests, so they have to name their whole URL.
     is_forwarded: bool,
 }
+
+/// Whether a connection has carried a response.
+#[derive(Clone, Default)]
+pub(super) struct Used(Arc<AtomicBool>);
 
 trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -146,6 +151,18 @@ impl Service<Uri> for Dialer {
     }
 }
 
+impl Used {
+    pub(super) fn set(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_set(connection: &Connected) -> bool {
+        let mut extras = Extensions::new();
+        connection.get_extras(&mut extras);
+        extras.get::<Self>().is_some_and(|used| used.0.load(Ordering::Relaxed))
+    }
+}
+
 impl Stream {
     fn new(socket: impl Socket + 'static) -> Self {
         Self { socket: TokioIo::new(Box::new(socket)), is_forwarded: false }
@@ -154,7 +171,7 @@ impl Stream {
 
 impl Connection for Stream {
     fn connected(&self) -> Connected {
-        Connected::new().proxy(self.is_forwarded)
+        Connected::new().proxy(self.is_forwarded).extra(Used::default())
     }
 }
 

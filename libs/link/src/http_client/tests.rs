@@ -7,7 +7,8 @@ use hyper_util::client::proxy::matcher::Matcher;
 use super::*;
 use crate::links::wait;
 
-/// Takes one connection, responds with these statuses, and gives the heads of the requests.
+/// Responds with these statuses on one connection, and gives the heads of the requests. The status
+/// 0 hangs up, and takes another connection.
 fn server(statuses: &'static [u16]) -> (String, JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -15,6 +16,11 @@ fn server(statuses: &'static [u16]) -> (String, JoinHandle<String>) {
         let (mut stream, mut heads) = (BufReader::new(listener.accept().unwrap().0), String::new());
         for status in statuses {
             while stream.read_line(&mut heads).unwrap() > 2 {}
+            if *status == 0 {
+                drop(stream);
+                stream = BufReader::new(listener.accept().unwrap().0);
+                continue;
+            }
             let response = format!("HTTP/1.1 {status} So\r\nContent-Length: 0\r\n\r\n");
             stream.get_mut().write_all(response.as_bytes()).unwrap();
         }
@@ -33,16 +39,16 @@ fn behind(proxy: &str) -> Client {
 }
 
 #[test]
-fn a_connection_is_reused_and_a_refused_one_keeps_its_kind() {
-    let ((address, heads), client) = (server(&[200, 404]), Client::direct(None));
+fn a_connection_is_reused_a_closed_one_replaced_and_a_refused_one_keeps_its_kind() {
+    let ((address, heads), client) = (server(&[200, 404, 0, 201]), Client::direct(None));
     let url = format!("http://{address}/a");
     // On one thread the connection is back in the pool before the next request looks for it.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    for status in [200, 404] {
+    for status in [200, 404, 201] {
         let sent = client.send(Request::get(&url).body(Bytes::new()).unwrap(), 0);
         assert_eq!(runtime.block_on(sent).unwrap().status(), status);
     }
-    assert_eq!(heads.join().unwrap().matches("GET /a HTTP/1.1").count(), 2);
+    assert_eq!(heads.join().unwrap().matches("GET /a HTTP/1.1").count(), 4);
     assert_eq!(get(&Client::direct(None), &url).unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
 }
 

@@ -22,7 +22,7 @@ fn server(answers: &[(u16, &'static str)]) -> (String, JoinHandle<Vec<String>>) 
         let length = request.lines().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
         stream.by_ref().take(length.unwrap_or(0)).read_to_string(&mut request).unwrap();
         if status != 0 {
-            write!(stream.get_mut(), "HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+            write!(stream.get_mut(), "HTTP/1.0 {status} X\r\nContent-Length: {}\r\n\r\n{body}", body.len())
                 .unwrap();
         }
         request
