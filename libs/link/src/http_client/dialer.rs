@@ -181,6 +181,8 @@ impl Read for Stream {
         cx: &mut Context<'_>,
         into: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
+        // `Tunnel` does not flush its request, which TLS to the proxy would hold back.
+        _ = Pin::new(&mut self.socket).poll_flush(cx);
         Pin::new(&mut self.socket).poll_read(cx, into)
     }
 }
