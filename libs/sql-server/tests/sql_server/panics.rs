@@ -49,9 +49,10 @@ fn a_select_ends_with_its_panic_and_can_be_repeated() {
         for (name, query) in [("bounded", bounded), ("response", bounded), ("push", push)] {
             assert_has(&ask(query), &[&format!("panicked: the failpoint select:{name}")]);
         }
-        // Until the table's query runs, its topic is read in place of its stores.
+        // Before the table's query runs, a read of its stores is given up, with its panic unseen.
+        server.until_rows("SELECT c FROM shards EMIT CHANGES LIMIT 1;", &json!([[1]]));
         let pull = "SELECT c FROM shards WHERE n = 1;";
-        eventually("the pull query fails", || ask(pull).find("panicked: the failpoint select:pull"));
+        assert_has(&ask(pull), &["panicked: the failpoint select:pull"]);
         for query in [bounded, push, pull] {
             server.until_rows(query, &json!([[1]]));
         }
