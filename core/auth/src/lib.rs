@@ -12,6 +12,8 @@ mod mechanism;
 pub mod oauth;
 pub mod properties;
 pub mod scram;
+#[doc(hidden)]
+pub mod secrets;
 mod security_protocol;
 #[doc(hidden)]
 pub mod spelling;
@@ -24,3 +26,7 @@ pub use self::keys::NodeSettings;
 pub use self::mechanism::Mechanism;
 pub use self::security_protocol::SecurityProtocol;
 pub use self::user::User;
+
+/// The start of an HTTP response that names a missing ACL. The console reads the ACL behind it.
+#[doc(hidden)]
+pub const NEEDS_PERMISSION: &str = "this needs the permission ";

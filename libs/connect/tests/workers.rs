@@ -5,6 +5,8 @@
 mod distributed;
 mod java;
 mod kills;
+mod manual;
+mod panics;
 mod rights;
 mod script;
 mod site;

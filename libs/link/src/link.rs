@@ -23,7 +23,7 @@ use crate::tls::Connector;
 use crate::transport::{Reader, Transport, Writer};
 
 /// How long each step of opening may take (`socket.connection.setup.timeout.ms`).
-const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A renewed login is answered after the requests before it, which may wait for records.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest response of another node that is read: what it may answer to a fetch, and room beside
@@ -195,6 +195,12 @@ impl Receiver {
     }
 }
 
+/// Whether the other side has refused the login itself.
+#[doc(hidden)]
+pub fn is_refused_login(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<Refused>())
+}
+
 /// Of an error that trying again will not mend, Kafka's exception with its sentence.
 pub fn refusal(error: &io::Error) -> Option<String> {
     const ERRORS: &str = "org.apache.kafka.common.errors";
@@ -211,7 +217,11 @@ pub async fn transport(target: &Target, tls: Option<&Connector>) -> io::Result<T
     shake_hands(connect(target).await?, target, tls).await
 }
 
-async fn shake_hands(stream: TcpStream, target: &Target, tls: Option<&Connector>) -> io::Result<Transport> {
+pub(crate) async fn shake_hands(
+    stream: TcpStream,
+    target: &Target,
+    tls: Option<&Connector>,
+) -> io::Result<Transport> {
     match tls {
         Some(tls) => timeout(SETUP_TIMEOUT, tls.connect(stream, &target.host)).await?,
         None => Ok(Transport::plain(stream)),
