@@ -10,6 +10,10 @@ pub use key::{ConfigKey, ConfigType, Importance};
 
 use crate::{ConfigValue, Error, Result};
 
+/// Only the debug builds of Ottla's own workspace treat a misread key as a bug. Other plugins may
+/// rely on the empty value.
+const IS_STRICT: bool = cfg!(debug_assertions) && option_env!("OTTLA_STRICT_PLUGIN_KEYS").is_some();
+
 /// Keys and their values, as a user has written them.
 pub type Properties = BTreeMap<String, String>;
 
@@ -84,14 +88,14 @@ impl ConfigDef {
     /// Fails with the first key that is missing, wrong or not built. Unknown keys are kept.
     pub fn parse(&self, properties: &Properties) -> Result<Config> {
         if self.is_remote {
-            return Ok(Config { values: BTreeMap::new(), originals: properties.clone() });
+            return Ok(Config { values: BTreeMap::new(), originals: properties.clone(), is_strict: false });
         }
         if let Some(error) = self.refusals(properties).next() {
             return Err(error);
         }
         let parse = |key: &ConfigKey| Ok((key.name.clone(), key.parse(properties.get(&key.name))?));
         let values = self.keys.iter().map(parse).collect::<Result<_>>()?;
-        Ok(Config { values, originals: properties.clone() })
+        Ok(Config { values, originals: properties.clone(), is_strict: IS_STRICT })
     }
 
     /// The keys that a child has described. `paths` are those that name files.
@@ -152,6 +156,7 @@ pub(crate) fn below(properties: &Properties, prefix: &str) -> Properties {
 pub struct Config {
     values: BTreeMap<String, Parsed>,
     originals: Properties,
+    is_strict: bool,
 }
 
 impl Config {
@@ -168,8 +173,8 @@ impl Config {
     /// A string, a password or a class; `None` if it has no value or an empty one.
     pub fn optional(&self, key: &str) -> Option<&str> {
         match self.value(key) {
-            Parsed::Text(text) if !text.is_empty() => Some(text),
-            _ => None,
+            Parsed::Text(text) => Some(text.as_str()).filter(|text| !text.is_empty()),
+            _ => self.empty(key),
         }
     }
 
@@ -180,22 +185,22 @@ impl Config {
 
     /// A short, an int or a long.
     pub fn long(&self, key: &str) -> i64 {
-        if let Parsed::Integer(number) = self.value(key) { *number } else { 0 }
+        if let Parsed::Integer(number) = self.value(key) { *number } else { self.empty(key) }
     }
 
     /// A double.
     pub fn double(&self, key: &str) -> f64 {
-        if let Parsed::Double(number) = self.value(key) { *number } else { 0.0 }
+        if let Parsed::Double(number) = self.value(key) { *number } else { self.empty(key) }
     }
 
     /// A boolean.
     pub fn boolean(&self, key: &str) -> bool {
-        matches!(self.value(key), Parsed::Boolean(true))
+        if let Parsed::Boolean(flag) = self.value(key) { *flag } else { self.empty(key) }
     }
 
     /// The items of a list, trimmed.
     pub fn list(&self, key: &str) -> &[String] {
-        if let Parsed::List(items) = self.value(key) { items } else { &[] }
+        if let Parsed::List(items) = self.value(key) { items } else { self.empty(key) }
     }
 
     /// All that the user has written, defined or not.
@@ -209,7 +214,13 @@ impl Config {
     }
 
     fn value(&self, key: &str) -> &Parsed {
+        assert!(!self.is_strict || self.values.contains_key(key), "the ConfigDef has no key {key}");
         self.values.get(key).unwrap_or(&Parsed::Null)
+    }
+
+    fn empty<T: Default>(&self, key: &str) -> T {
+        assert!(!self.is_strict || !self.has(key), "the ConfigDef has another type for {key}");
+        T::default()
     }
 }
 
@@ -217,5 +228,32 @@ impl Config {
 impl fmt::Debug for Config {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_set().entries(self.originals.keys()).finish()
+    }
+}
+
+#[cfg(all(test, debug_assertions))]
+mod tests {
+    use super::*;
+
+    fn config() -> Config {
+        ConfigDef::new().define(ConfigKey::int("size").default(1)).parse(&Properties::new()).unwrap()
+    }
+
+    #[test]
+    #[should_panic(expected = "has no key sise")]
+    fn reading_a_misspelt_key_fails_our_tests() {
+        config().int("sise");
+    }
+
+    #[test]
+    #[should_panic(expected = "another type for size")]
+    fn reading_another_type_fails_our_tests() {
+        config().boolean("size");
+    }
+
+    #[test]
+    fn elsewhere_both_read_as_empty() {
+        let config = Config { is_strict: false, ..config() };
+        assert_eq!((config.int("sise"), config.boolean("size")), (0, false));
     }
 }
