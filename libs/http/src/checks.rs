@@ -16,7 +16,7 @@ use crate::{ErrorFormat, hosts, plain_error};
 /// Further names by which clients may call the server, beside those of `listeners`.
 pub(crate) const HOST_NAMES: &str = "ottla.http.host.names";
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Checks {
     pub(crate) own_names: Vec<String>,
     /// Paths whose routes read and bound the body themselves.
@@ -24,18 +24,12 @@ pub(crate) struct Checks {
     /// The beginnings of paths whose routes check the login themselves.
     pub(crate) own_logins: &'static [&'static str],
     pub(crate) error_format: ErrorFormat,
-    bodies: Bodies,
+    bodies: Arc<Bodies>,
 }
 
 impl Checks {
     pub(crate) fn new(own_names: Vec<String>) -> Self {
-        Self {
-            own_names,
-            streamed: &[],
-            own_logins: &[],
-            error_format: plain_error,
-            bodies: Bodies::default(),
-        }
+        Self { own_names, streamed: &[], own_logins: &[], error_format: plain_error, bodies: Arc::default() }
     }
 }
 

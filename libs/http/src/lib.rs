@@ -39,6 +39,8 @@ pub fn plain(status: StatusCode, text: impl Into<Body>) -> Response<Body> {
     response
 }
 
-fn plain_error(status: StatusCode, sentence: &str) -> Response<Body> {
+/// The [`ErrorFormat`] of a server that has none of its own.
+#[doc(hidden)]
+pub fn plain_error(status: StatusCode, sentence: &str) -> Response<Body> {
     plain(status, format!("{sentence}\n"))
 }

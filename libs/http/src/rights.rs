@@ -146,6 +146,22 @@ impl Cluster {
         self.has_logins
     }
 
+    /// The brokers of `bootstrap.servers`.
+    #[doc(hidden)]
+    pub fn bootstrap(&self) -> &[Target] {
+        &self.bootstrap
+    }
+
+    /// Asks one broker for all of them, as the part's own user. That needs no permission.
+    #[doc(hidden)]
+    pub async fn brokers_known_to(&self, target: &Target) -> io::Result<Vec<Target>> {
+        let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+        let brokers = call(&self.dialer, target, &request, 4).await?.brokers.into_iter();
+        Ok(brokers
+            .filter_map(|it| Some(Target { host: it.host.as_str().into(), port: it.port.try_into().ok()? }))
+            .collect())
+    }
+
     /// Checks the login of a client that speaks another protocol than HTTP.
     pub async fn log_in_by_password(
         self: &Arc<Self>,

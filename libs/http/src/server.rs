@@ -33,8 +33,14 @@ impl Server {
     ///
     /// The error names the file, line and key of a listener that is malformed or cannot be bound.
     pub async fn bind(keys: &Keys, default_port: u16) -> Result<Self, String> {
-        let (mut urls, default) = (keys.list(LISTENERS), format!("http://127.0.0.1:{default_port}"));
-        urls.extend(urls.is_empty().then_some(&*default));
+        Self::bind_or(keys, &format!("http://127.0.0.1:{default_port}")).await
+    }
+
+    /// The same with a whole URL as the default.
+    #[doc(hidden)]
+    pub async fn bind_or(keys: &Keys, default: &str) -> Result<Self, String> {
+        let mut urls = keys.list(LISTENERS);
+        urls.extend(urls.is_empty().then_some(default));
         let mut listeners = Vec::new();
         for url in urls {
             listeners.push(Listener::bind(url, keys).await?);
@@ -88,25 +94,40 @@ impl Server {
     ///
     /// `metrics` gives the text of `/metrics`, which needs Describe on the cluster.
     pub async fn serve(
-        self,
+        mut self,
         cluster: impl Into<Arc<Cluster>>,
         routes: Router,
         metrics: impl Fn() -> String + Clone + Send + Sync + 'static,
     ) {
+        // Probes come by whatever name, and without a login.
+        let routes = self.checked(cluster.into(), routes, metrics).route("/health", self.health.clone());
+        self.listen(routes).join_all().await;
+    }
+
+    /// Adds `/metrics` to the routes, and puts the checks before all of them.
+    #[doc(hidden)]
+    pub fn checked(
+        &self,
+        cluster: Arc<Cluster>,
+        routes: Router,
+        metrics: impl Fn() -> String + Clone + Send + Sync + 'static,
+    ) -> Router {
         let scrape = move |Extension(caller): Extension<Caller>| async move {
             caller.need_on_cluster(Operation::Describe).await?;
             Ok::<_, Refusal>(([(header::CONTENT_TYPE, PROMETHEUS)], metrics()))
         };
-        let checks = (Arc::new(self.checks), cluster.into());
-        let routes = routes
+        let checks = (Arc::new(self.checks.clone()), cluster);
+        routes
             .route("/metrics", get(scrape))
             // The checks have bounded the body already.
             .layer(DefaultBodyLimit::disable())
             .layer(middleware::from_fn_with_state(checks, checks::check))
-            // Probes come by whatever name, and without a login.
-            .route("/health", self.health)
-            .layer(middleware::map_response(hosts::protect));
-        let listeners = self.listeners.into_iter().map(|listener| listener.serve(routes.clone()));
-        listeners.collect::<JoinSet<_>>().join_all().await;
+    }
+
+    /// Hands the listeners to tasks, which serve the routes unchecked until they are dropped.
+    #[doc(hidden)]
+    pub fn listen(&mut self, routes: Router) -> JoinSet<()> {
+        let routes = routes.layer(middleware::map_response(hosts::protect));
+        self.listeners.drain(..).map(|listener| listener.serve(routes.clone())).collect()
     }
 }

@@ -1,0 +1,78 @@
+//! Whether any broker answers the part now.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ottla_client::Target;
+use ottla_http::Cluster;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+/// Probes need no login, so their number must not decide how often the brokers are asked.
+const OUTCOME_LIFETIME: Duration = Duration::from_secs(1);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+/// Each further broker is asked this much later, so a healthy cluster mostly sees one connection.
+const NEXT_BROKER_DELAY: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+pub(crate) struct Brokers {
+    pub(crate) cluster: Arc<Cluster>,
+    last: Mutex<LastCheck>,
+}
+
+#[derive(Debug, Default)]
+struct LastCheck {
+    outcome: Option<(Instant, Result<(), String>)>,
+    /// The cluster outlives the brokers of `bootstrap.servers`.
+    advertised: Vec<Target>,
+}
+
+impl Brokers {
+    pub(crate) fn new(cluster: Arc<Cluster>) -> Arc<Self> {
+        Arc::new(Self { cluster, last: Mutex::default() })
+    }
+
+    /// The check begins at once, and goes on if the caller leaves. The error is a sentence.
+    pub(crate) fn check(self: &Arc<Self>) -> impl Future<Output = Result<(), String>> + use<> {
+        let this = Arc::clone(self);
+        let task = tokio::spawn(async move {
+            let mut last = this.last.lock().await;
+            if let Some((_, outcome)) =
+                last.outcome.as_ref().filter(|(at, _)| at.elapsed() < OUTCOME_LIFETIME)
+            {
+                return outcome.clone();
+            }
+            let outcome = this.ask(&last.advertised).await.map(|advertised| last.advertised = advertised);
+            last.outcome = Some((Instant::now(), outcome.clone()));
+            outcome
+        });
+        async { task.await.map_err(|error| error.to_string())? }
+    }
+
+    async fn ask(&self, advertised: &[Target]) -> Result<Vec<Target>, String> {
+        let (bootstrap, mut requests) = (self.cluster.bootstrap(), JoinSet::new());
+        let targets = advertised.iter().chain(bootstrap.iter().filter(|it| !advertised.contains(it)));
+        for (target, turn) in targets.cloned().zip(0_u32..) {
+            let cluster = Arc::clone(&self.cluster);
+            requests.spawn(timeout(CHECK_TIMEOUT, async move {
+                sleep((NEXT_BROKER_DELAY * turn).min(CHECK_TIMEOUT / 2)).await;
+                cluster.brokers_known_to(&target).await
+            }));
+        }
+        let mut cause = "timed out".to_owned();
+        while let Some(response) = requests.join_next().await {
+            match response {
+                Ok(Ok(Ok(advertised))) => return Ok(advertised),
+                // The error of a login may name the part's user, and anyone may probe.
+                Ok(Ok(Err(error))) if self.cluster.has_logins() => {
+                    cause = format!("{}; see the log", error.kind())
+                }
+                Ok(Ok(Err(error))) => cause = error.to_string(),
+                _ => {}
+            }
+        }
+        let addresses: Vec<_> = bootstrap.iter().map(|it| format!("{}:{}", it.host, it.port)).collect();
+        Err(format!("No broker of {} answers: {cause}.", addresses.join(",")))
+    }
+}

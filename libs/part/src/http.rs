@@ -1,0 +1,147 @@
+//! A part's port from its start to its shutdown, with `/health` and `/ready`.
+//!
+//! `/health` is 200 while the part serves requests. `/ready` also needs a broker that answers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::{StatusCode, Uri, header};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::{MethodRouter, get};
+use ottla_http::{Cluster, ErrorFormat, Server};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tower_service::Service as _;
+
+use crate::brokers::Brokers;
+use crate::process;
+
+/// While a broker answers, a request waits this long for the start. Scripts call a part as soon as
+/// its port is open.
+const START_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// Listeners that answer. Dropping it closes them and their connections.
+#[derive(Debug)]
+pub struct Http {
+    server: Server,
+    shared: Arc<Shared>,
+    _listeners: JoinSet<()>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    phase: watch::Sender<Phase>,
+    brokers: Arc<Brokers>,
+    error_format: ErrorFormat,
+}
+
+#[derive(Clone, Debug)]
+enum Phase {
+    Starting,
+    Serving(Router),
+    Stopping,
+}
+
+/// The reason for a 503.
+struct Unavailable {
+    status: &'static str,
+    message: String,
+}
+
+impl Http {
+    /// Answers 503 and the reason, until [`Self::serve`] is called.
+    pub fn listen(server: Server, cluster: impl Into<Arc<Cluster>>, error_format: ErrorFormat) -> Self {
+        let (phase, brokers) = (watch::Sender::new(Phase::Starting), Brokers::new(cluster.into()));
+        let shared = Arc::new(Shared { phase, brokers, error_format });
+        let routes =
+            Router::new().route("/health", get(health)).route("/ready", get(ready)).fallback(forward);
+        let mut server = server.with_error_format(error_format);
+        Self { _listeners: server.listen(routes.with_state(Arc::clone(&shared))), server, shared }
+    }
+
+    /// Serves the routes and `/metrics` for as long as `work` runs, and answers 503 after that.
+    pub async fn serve<T>(
+        &self,
+        routes: Router,
+        metrics: impl Fn() -> String + Clone + Send + Sync + 'static,
+        work: impl Future<Output = T>,
+    ) -> T {
+        self.serve_with_health(routes, get(async || "ok\n"), metrics, work).await
+    }
+
+    /// The same for a part whose API has its own `/health`.
+    pub async fn serve_with_health<T>(
+        &self,
+        routes: Router,
+        health: MethodRouter,
+        metrics: impl Fn() -> String + Clone + Send + Sync + 'static,
+        work: impl Future<Output = T>,
+    ) -> T {
+        let Shared { phase, brokers, .. } = &*self.shared;
+        let routes = self
+            .server
+            .checked(Arc::clone(&brokers.cluster), routes, move || metrics() + &process::metrics());
+        phase.send_replace(Phase::Serving(routes.route("/health", health).with_state(())));
+        // The other brokers are learnt while the first one is still there.
+        drop(brokers.check());
+        let outcome = work.await;
+        phase.send_replace(Phase::Stopping);
+        outcome
+    }
+}
+
+async fn health(State(shared): State<Arc<Shared>>, request: Request) -> Response {
+    shared.call(request).await.unwrap_or_else(Unavailable::response)
+}
+
+async fn ready(State(shared): State<Arc<Shared>>) -> Response {
+    let mut request = Request::new(Body::empty());
+    *request.uri_mut() = Uri::from_static("/health");
+    let health = health(State(Arc::clone(&shared)), request).await;
+    if !health.status().is_success() {
+        return (StatusCode::SERVICE_UNAVAILABLE, health).into_response();
+    }
+    match shared.brokers.check().await {
+        Ok(()) => "ok\n".into_response(),
+        Err(message) => Unavailable { status: "disconnected", message }.response(),
+    }
+}
+
+async fn forward(State(shared): State<Arc<Shared>>, request: Request) -> Response {
+    let has_started = |phase: &Phase| !matches!(phase, Phase::Starting);
+    let is_starting = !has_started(&shared.phase.borrow());
+    if is_starting && shared.brokers.check().await.is_ok() {
+        _ = timeout(START_WAIT_MAX, shared.phase.subscribe().wait_for(has_started)).await;
+    }
+    let refuse = |why: Unavailable| (shared.error_format)(StatusCode::SERVICE_UNAVAILABLE, &why.message);
+    shared.call(request).await.unwrap_or_else(refuse)
+}
+
+impl Shared {
+    async fn call(&self, request: Request) -> Result<Response, Unavailable> {
+        let phase = self.phase.borrow().clone();
+        match phase {
+            Phase::Serving(mut routes) => Ok(routes.call(request).await.into_response()),
+            Phase::Starting => {
+                let why =
+                    self.brokers.check().await.err().unwrap_or_else(|| "It loads its state.".to_owned());
+                Err(Unavailable { status: "starting", message: format!("The server is starting. {why}") })
+            }
+            Phase::Stopping => {
+                Err(Unavailable { status: "stopping", message: "The server is shutting down.".to_owned() })
+            }
+        }
+    }
+}
+
+impl Unavailable {
+    /// In the shape of Kafka Connect's `/health`.
+    fn response(self) -> Response {
+        let body = serde_json::json!({"status": self.status, "message": self.message}).to_string();
+        (StatusCode::SERVICE_UNAVAILABLE, [(header::CONTENT_TYPE, "application/json")], body).into_response()
+    }
+}

@@ -1,0 +1,215 @@
+//! The declaration of a key: its name, its type, its default and its meaning.
+//!
+//! A key is read by `get`, whose result depends on the key's type. An empty value counts as unset,
+//! and every error names the file, the line and the key.
+
+use std::fmt::{self, Debug, Display};
+use std::ops::RangeInclusive;
+
+use ottla_auth::Keys;
+
+/// Declares a constant for each key, and a list of them for a [`Table`](crate::Table). A key's doc
+/// comment is its text in `--help`, `ottla config` and the manual.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! keys {
+    (
+        $(#[$attribute:meta])* $visibility:vis const $list:ident;
+        $($(#[doc = $meaning:literal])+ $key:ident = $name:literal, $kind:ident $(($($argument:expr),+))?;)+
+    ) => {
+        $(
+            $(#[doc = $meaning])+
+            $visibility const $key: $crate::key::Key<$crate::key::$kind> =
+                $crate::key::Key { name: $name, kind: $crate::key::$kind $(($($argument),+))? };
+        )+
+        $(#[$attribute])*
+        $visibility const $list: &[$crate::key::Declaration] =
+            &[$($crate::key::Declaration { key: &$key, meaning: concat!($($meaning),+) }),+];
+    };
+}
+
+#[derive(Debug)]
+pub struct Key<K: ?Sized> {
+    pub name: &'static str,
+    pub kind: K,
+}
+
+/// The meaning is kept apart from the key, so that the playground does not download it.
+#[derive(Debug)]
+pub struct Declaration {
+    pub key: &'static Key<dyn Kind>,
+    pub meaning: &'static str,
+}
+
+/// The type of a key.
+pub trait Kind: Debug + Sync {
+    /// The values that it takes, and its default, in words.
+    fn describe(&self) -> (String, String);
+}
+
+/// Any text, with its default.
+#[derive(Debug)]
+pub struct Text(pub &'static str);
+/// Texts with commas between them. The words say what holds without any.
+#[derive(Debug)]
+pub struct List(pub &'static str);
+/// `true` or `false`, with its default.
+#[derive(Debug)]
+pub struct Flag(pub bool);
+/// A whole number, with its default and its bounds.
+#[derive(Debug)]
+pub struct Number(pub i64, pub RangeInclusive<i64>);
+/// A value that its reader parses: the default, and the allowed values in words.
+#[derive(Debug)]
+pub struct Choice(pub &'static str, pub &'static str);
+/// A text without a fixed default. The words say what holds if it is not set.
+#[derive(Debug)]
+pub struct OptionalText(pub &'static str);
+/// The same for a flag.
+#[derive(Debug)]
+pub struct OptionalFlag(pub &'static str);
+/// The same for a number.
+#[derive(Debug)]
+pub struct OptionalNumber(pub &'static str, pub RangeInclusive<i64>);
+/// The key `listeners`, with its default.
+#[derive(Debug)]
+pub struct Listeners(pub &'static str);
+/// All keys that begin with the name, which ends in a dot. A client or a plugin reads them.
+#[derive(Debug)]
+pub struct Prefix;
+
+impl<K> Key<K> {
+    /// An error about this key, with its file and line.
+    pub fn blame(&self, keys: &Keys, sentence: impl Display) -> String {
+        keys.blame(self.name, sentence)
+    }
+
+    pub fn is_set(&self, keys: &Keys) -> bool {
+        keys.get(self.name).is_some()
+    }
+
+    fn number(&self, keys: &Keys, bounds: &RangeInclusive<i64>) -> Result<Option<i64>, String> {
+        let parse = |text: &str| {
+            let number = text.parse().ok().filter(|number| bounds.contains(number));
+            number.ok_or_else(|| self.blame(keys, format!("it is {}", numbers(bounds))))
+        };
+        keys.get(self.name).map(parse).transpose()
+    }
+}
+
+impl Key<Text> {
+    pub fn get<'a>(&self, keys: &'a Keys) -> &'a str {
+        keys.get(self.name).unwrap_or(self.kind.0)
+    }
+
+    /// Writes the default into keys that a client or a plugin is going to read.
+    pub fn set_default(&self, keys: &mut Keys) {
+        keys.set_default(self.name, self.kind.0);
+    }
+}
+
+impl Key<List> {
+    pub fn get<'a>(&self, keys: &'a Keys) -> Vec<&'a str> {
+        keys.list(self.name)
+    }
+}
+
+impl Key<Flag> {
+    pub fn get(&self, keys: &Keys) -> Result<bool, String> {
+        keys.flag(self.name, self.kind.0)
+    }
+}
+
+impl Key<Number> {
+    pub fn get(&self, keys: &Keys) -> Result<i64, String> {
+        Ok(self.number(keys, &self.kind.1)?.unwrap_or(self.kind.0))
+    }
+
+    /// Writes the default into keys that a client or a plugin is going to read.
+    pub fn set_default(&self, keys: &mut Keys) {
+        keys.set_default(self.name, &self.kind.0.to_string());
+    }
+}
+
+impl Key<Choice> {
+    pub fn get<T>(&self, keys: &Keys, parse: impl FnOnce(&str) -> Option<T>) -> Result<T, String> {
+        parse(self.text(keys)).ok_or_else(|| self.blame(keys, self.expectation()))
+    }
+
+    /// The value or the default, unchecked.
+    pub fn text<'a>(&self, keys: &'a Keys) -> &'a str {
+        keys.get(self.name).unwrap_or(self.kind.0)
+    }
+
+    /// The error for a value that is not allowed, without its place.
+    pub fn expectation(&self) -> String {
+        format!("it is {}", self.kind.1)
+    }
+}
+
+impl Key<OptionalText> {
+    pub fn get<'a>(&self, keys: &'a Keys) -> Option<&'a str> {
+        keys.get(self.name)
+    }
+}
+
+impl Key<OptionalFlag> {
+    pub fn get(&self, keys: &Keys) -> Result<Option<bool>, String> {
+        self.is_set(keys).then(|| keys.flag(self.name, false)).transpose()
+    }
+}
+
+impl Key<OptionalNumber> {
+    pub fn get(&self, keys: &Keys) -> Result<Option<i64>, String> {
+        self.number(keys, &self.kind.1)
+    }
+}
+
+#[cfg(feature = "native")]
+impl Key<Listeners> {
+    pub async fn bind(&self, keys: &Keys) -> Result<ottla_http::Server, String> {
+        ottla_http::Server::bind_or(keys, self.kind.0).await
+    }
+}
+
+impl Key<Prefix> {
+    /// The keys without the prefix.
+    pub fn get(&self, keys: &Keys) -> Keys {
+        keys.below(self.name)
+    }
+}
+
+impl<K> Display for Key<K> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+macro_rules! kinds {
+    ($($($kind:ty),+ => |$it:pat_param| $takes:expr, $default:expr;)+) => {$($(
+        impl Kind for $kind {
+            fn describe(&self) -> (String, String) {
+                let $it = self;
+                ($takes.into(), $default.to_string())
+            }
+        }
+    )+)+};
+}
+
+kinds! {
+    Text, OptionalText => |it| "text", it.0;
+    Flag, OptionalFlag => |it| "true or false", it.0;
+    Number, OptionalNumber => |it| numbers(&it.1), it.0;
+    List => |it| "a list between commas", it.0;
+    Listeners => |it| "`http://host:port` or `https://host:port`, with commas between several", it.0;
+    Choice => |it| it.1, it.0;
+    Prefix => |_| "", "";
+}
+
+fn numbers(bounds: &RangeInclusive<i64>) -> String {
+    match (*bounds.start(), *bounds.end()) {
+        (i64::MIN, i64::MAX) => "a number".to_owned(),
+        (least, i64::MAX) => format!("at least {least}, as a number"),
+        (least, most) => format!("a number from {least} to {most}"),
+    }
+}

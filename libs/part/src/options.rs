@@ -1,0 +1,56 @@
+//! The command lines of the parts, which `clap` parses.
+
+use clap::error::ContextKind;
+use clap::{Arg, Args, Parser};
+use ottla_link::command::Settings;
+
+/// `--override KEY=VALUE`, any number of times.
+#[derive(Args, Debug)]
+pub struct Overrides {
+    #[arg(long = "override", value_name = "KEY=VALUE")]
+    pub settings: Vec<String>,
+}
+
+#[derive(Parser)]
+struct ServerOptions {
+    #[arg(value_name = "FILE")]
+    files: Vec<String>,
+    #[command(flatten)]
+    overrides: Overrides,
+}
+
+/// Parses the arguments of `ottla COMMAND`. The last of a repeated option holds, and an option's
+/// only value may begin with a dash, as a password may.
+pub fn parse<T: Parser>(command: &str, arguments: &[String]) -> Result<T, String> {
+    let allow_dashes = |option: Arg| {
+        let has_one_value = option.get_action().takes_values() && option.get_num_args().is_none();
+        if has_one_value && !option.is_positional() { option.allow_hyphen_values(true) } else { option }
+    };
+    let parser = T::command().no_binary_name(true);
+    let matches = parser.args_override_self(true).mut_args(allow_dashes).try_get_matches_from(arguments);
+    matches
+        .and_then(|matches| T::from_arg_matches(&matches))
+        .map_err(|error| format!("{}: see ottla {command} --help", one_line(&error)))
+}
+
+/// Reads `[FILE]… [--override KEY=VALUE]…`, and the first file.
+pub fn settings(command: &str, arguments: &[String], files_max: usize) -> Result<Settings, String> {
+    let ServerOptions { files, overrides } = parse(command, arguments)?;
+    overrides.read(files, files_max)
+}
+
+impl Overrides {
+    /// The keys of the first file, with these on top.
+    pub fn read(&self, mut files: Vec<String>, files_max: usize) -> Result<Settings, String> {
+        files.extend(self.settings.iter().map(|setting| format!("--override={setting}")));
+        Settings::read(&files, files_max)
+    }
+}
+
+/// The error's first paragraph and its suggestion: every mistake that `ottla` reports is one line.
+fn one_line(error: &clap::Error) -> String {
+    let text = error.to_string();
+    let lines = text.trim_start_matches("error: ").lines().take_while(|line| !line.is_empty());
+    let advice = error.get(ContextKind::SuggestedArg).map(|option| format!("(is {option} meant?)"));
+    lines.map(str::trim).chain(advice.as_deref()).collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,94 @@
+//! A part's process: its runtime, its shutdown and its own metrics.
+
+use std::sync::LazyLock;
+
+use ottla_link::process::now_ms;
+use rustix::process::{Resource, getrlimit};
+use rustix::time::{ClockId, clock_gettime};
+use tokio::runtime::{Builder, Runtime};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+
+use crate::Metrics;
+
+/// Room for the deepest schema, value and statement, also in a build that is not optimised.
+const STACK_BYTES: usize = 16 << 20;
+
+static IS_SHUTTING_DOWN: LazyLock<watch::Sender<bool>> = LazyLock::new(watch::Sender::default);
+static STARTED_MS: LazyLock<i64> = LazyLock::new(now_ms);
+
+/// Runs a server's work to its end. The first Ctrl-C or SIGTERM asks for a [`shutdown`], and a
+/// second one gives up on it.
+pub fn run(threads: &mut Builder, work: impl Future<Output = Result<(), String>>) -> Result<(), String> {
+    LazyLock::force(&STARTED_MS);
+    let runtime = runtime(threads)?;
+    let outcome = runtime.block_on(async {
+        tokio::select! {
+            // The handlers are in place before a port opens.
+            biased;
+            outcome = handle_signals() => outcome,
+            outcome = work => outcome,
+        }
+    });
+    // The lookup of a name may hang.
+    runtime.shutdown_background();
+    outcome
+}
+
+pub fn runtime(threads: &mut Builder) -> Result<Runtime, String> {
+    let built = threads.enable_all().thread_stack_size(STACK_BYTES).build();
+    built.map_err(|error| format!("no thread can be started: {error}"))
+}
+
+/// Asks for a shutdown, and does not count as a signal.
+pub fn request_shutdown() {
+    IS_SHUTTING_DOWN.send_replace(true);
+}
+
+/// Ends once a shutdown has been asked for.
+pub async fn shutdown() {
+    _ = IS_SHUTTING_DOWN.subscribe().wait_for(|is_so| *is_so).await;
+}
+
+/// `None` if a shutdown is asked for before the work ends.
+pub async fn until_shutdown<T>(work: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        () = shutdown() => None,
+        outcome = work => Some(outcome),
+    }
+}
+
+async fn handle_signals() -> Result<(), String> {
+    let listen = |kind| signal(kind).map_err(|error| format!("signals cannot be handled: {error}"));
+    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    for _ in 0..2 {
+        tokio::select! {
+            _ = interrupt.recv() => request_shutdown(),
+            _ = terminate.recv() => request_shutdown(),
+        }
+    }
+    Err("a second signal has cut the shutdown short: not all offsets may be saved".to_owned())
+}
+
+/// Prometheus' standard metrics of a process. One that the system does not tell has no sample.
+pub(crate) fn metrics() -> String {
+    let (mut metrics, cpu) = (Metrics::default(), clock_gettime(ClockId::ProcessCPUTime));
+    let cpu_seconds = cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9;
+    metrics.counter("process_cpu_seconds_total", "CPU time of the process in seconds.", cpu_seconds);
+    let pages = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
+    let bytes =
+        |column| Some(pages.split(' ').nth(column)?.parse::<f64>().ok()? * rustix::param::page_size() as f64);
+    let open = std::fs::read_dir("/dev/fd").ok().map(|files| files.count() as f64);
+    let limit = getrlimit(Resource::Nofile).current.map(|limit| limit as f64);
+    for (name, help, value) in [
+        ("process_virtual_memory_bytes", "Virtual memory of the process.", bytes(0)),
+        ("process_resident_memory_bytes", "Resident memory of the process.", bytes(1)),
+        ("process_open_fds", "Files and sockets that are open.", open),
+        ("process_max_fds", "The limit of open files and sockets.", limit),
+        ("process_start_time_seconds", "The start, in seconds since 1970.", Some(*STARTED_MS as f64 / 1e3)),
+    ] {
+        metrics.gauges(name, help, value.map(|value| (Vec::new(), value)));
+    }
+    metrics.into_text()
+}

@@ -1,0 +1,169 @@
+//! All keys of one part: those that it reads, those without effect, and those that it refuses.
+
+use ottla_auth::Keys;
+
+use crate::key::Declaration;
+
+#[derive(Debug)]
+pub struct Table {
+    /// As in `ottla config --scope NAME`.
+    pub name: &'static str,
+    /// The commands that read these keys.
+    pub commands: &'static [&'static str],
+    pub keys: &'static [&'static [Declaration]],
+    /// Names with spaces between them, and the reason why they have no effect.
+    pub ignored: &'static [(&'static str, &'static str)],
+    pub not_built: &'static [&'static [NotBuilt]],
+}
+
+/// A key of the replaced product that would be dangerous to ignore.
+#[derive(Debug)]
+pub struct NotBuilt {
+    name: &'static str,
+    advice: &'static str,
+    replacement: Option<&'static str>,
+}
+
+/// A key in words. A name that ends in a dot stands for all keys that begin with it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Row {
+    pub name: &'static str,
+    pub support: Support,
+    pub meaning: String,
+    /// Empty for a prefix and for a key that is not read, and so is the default.
+    pub takes: String,
+    pub default: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Support {
+    Honoured,
+    Ignored,
+    NotBuilt,
+}
+
+impl Table {
+    pub fn rows(&self) -> impl Iterator<Item = Row> {
+        let honoured = self.keys.iter().copied().flatten().map(|Declaration { key, meaning }| {
+            let (takes, default) = key.kind.describe();
+            Row { name: key.name, support: Support::Honoured, meaning: meaning.trim().into(), takes, default }
+        });
+        let unread = |name, support, meaning| Row {
+            name,
+            support,
+            meaning,
+            takes: String::new(),
+            default: String::new(),
+        };
+        let ignored = self.ignored.iter().flat_map(move |&(names, reason)| {
+            names
+                .split(' ')
+                .map(move |name| unread(name, Support::Ignored, format!("It has no effect: {reason}.")))
+        });
+        let not_built = self.not_built.iter().copied().flatten().map(move |key| {
+            let unless = key.replacement.map(|other| format!(" unless `{other}` is set")).unwrap_or_default();
+            unread(key.name, Support::NotBuilt, format!("It is refused{unless}: {}.", key.advice))
+        });
+        honoured.chain(ignored).chain(not_built)
+    }
+
+    /// Refuses the keys that are not built, and warns of unknown ones. `is_passed_on` knows the
+    /// further keys that a library of the part reads.
+    #[cfg(feature = "native")]
+    pub fn check(
+        &self,
+        given: &ottla_link::command::Settings,
+        is_passed_on: fn(&str) -> bool,
+    ) -> Result<(), String> {
+        NotBuilt::check(self.not_built, &given.keys)?;
+        let mut known: Vec<&str> = self.rows().map(|row| row.name).collect();
+        known.extend(given.keys.iter().map(|(key, _)| key).filter(|key| is_passed_on(key)));
+        given.check_keys(&known)
+    }
+}
+
+impl NotBuilt {
+    pub const fn new(name: &'static str, advice: &'static str) -> Self {
+        Self { name, advice, replacement: None }
+    }
+
+    /// Accepts the key beside another one, which does its work.
+    #[must_use]
+    pub const fn unless(self, replacement: &'static str) -> Self {
+        Self { replacement: Some(replacement), ..self }
+    }
+
+    /// Fails for the first of these keys that is set, unless its value turns the feature off.
+    pub fn check(lists: &[&[Self]], keys: &Keys) -> Result<(), String> {
+        let is_on = |name: &str| {
+            keys.get(name)
+                .is_some_and(|value| !["false", "none"].iter().any(|off| value.eq_ignore_ascii_case(off)))
+        };
+        match lists
+            .iter()
+            .copied()
+            .flatten()
+            .find(|key| is_on(key.name) && !key.replacement.is_some_and(is_on))
+        {
+            Some(key) => {
+                Err(keys
+                    .blame(key.name, format!("{}. Ottla does not support this key: remove it", key.advice)))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    crate::keys! {
+        const KEYS;
+        /// The size
+        /// of a cup.
+        SIZE = "size", Number(3, 1..=5);
+        /// Whether it is hot.
+        HOT = "hot", OptionalFlag("by the season");
+    }
+    const TABLE: Table = Table {
+        name: "cafe",
+        commands: &[],
+        keys: &[KEYS],
+        ignored: &[("a b.", "it is old")],
+        not_built: &[&[NotBuilt::new("lid", "set size").unless(SIZE.name)]],
+    };
+
+    fn file(text: &str) -> Keys {
+        let mut keys = Keys::default();
+        keys.read("f", text);
+        keys
+    }
+
+    #[test]
+    fn a_key_gives_its_default_or_its_checked_value() {
+        assert_eq!((SIZE.get(&file("size=")), HOT.get(&file(""))), (Ok(3), Ok(None)));
+        assert_eq!((SIZE.get(&file("size=5")), HOT.get(&file("hot=TRUE"))), (Ok(5), Ok(Some(true))));
+        for wrong in ["\nsize=6", "\nsize=tall"] {
+            assert_eq!(SIZE.get(&file(wrong)).unwrap_err(), "f:2: size: it is a number from 1 to 5");
+        }
+    }
+
+    #[test]
+    fn a_key_that_is_not_built_is_refused_unless_it_is_off_or_replaced() {
+        let check = |text| NotBuilt::check(TABLE.not_built, &file(text));
+        assert!(check("lid=flat").unwrap_err().starts_with("f:1: lid: set size. "));
+        for harmless in ["lid=", "lid=NONE", "lid=false", "lid=flat\nsize=1"] {
+            assert_eq!(check(harmless), Ok(()));
+        }
+    }
+
+    #[test]
+    fn the_rows_say_what_was_declared() {
+        let rows: Vec<_> = TABLE.rows().collect();
+        assert_eq!(rows.iter().map(|row| row.name).collect::<Vec<_>>(), ["size", "hot", "a", "b.", "lid"]);
+        assert_eq!([&rows[0].meaning, &rows[0].default], ["The size of a cup.", "3"]);
+    }
+}
