@@ -1,17 +1,20 @@
-//! `ottla config`: every configuration key, from the table that the server itself reads.
+//! `ottla config`: every configuration key, from the tables that the node and the parts read.
 
 use std::process::ExitCode;
 
 use ottla_node::config::{ConfigKey, Preset, Scope, Status, UpdateMode, keys};
+use ottla_part::{Row, Support, Table, options};
 
 use crate::output::{refuse, say};
+use crate::parts;
 
 const HELP: &str = "\
 ottla config [--scope SCOPE] [--status STATUS] [--markdown] [TEXT]...
     Lists the configuration keys whose names contain each TEXT: what they take, their defaults, who may change them while
     the server runs, and what Ottla does with them.
 
-  --scope SCOPE    broker, topic, group, client-metrics, user or ip
+  --scope SCOPE    broker, topic, group, client-metrics, user or ip; or a part: registry, connect, mirror-maker, sql,
+                   lake, console or lag
   --status STATUS  honoured, ignored (accepted without effect; the reason is given) or not-built (any other value than
                    the default refuses the start)
   --markdown       as tables, as in docs/configuration.md
@@ -27,49 +30,54 @@ const SCOPES: [(&str, Scope); 6] = [
 ];
 const STATUSES: [&str; 3] = ["honoured", "ignored", "not-built"];
 
+#[derive(clap::Parser)]
+struct Options {
+    #[arg(long, value_parser = clap::builder::PossibleValuesParser::new(scopes()))]
+    scope: Option<String>,
+    #[arg(long, value_parser = STATUSES)]
+    status: Option<String>,
+    #[arg(long)]
+    markdown: bool,
+    #[arg(value_name = "TEXT")]
+    texts: Vec<String>,
+}
+
+/// A key of a node or of a part, in words.
+struct Entry {
+    scope: &'static str,
+    /// It ends in `.*` for all keys with that prefix.
+    name: String,
+    status: &'static str,
+    meaning: String,
+    limit: Option<String>,
+    takes: String,
+    default: String,
+    changes: &'static str,
+}
+
 /// Runs it.
 pub fn run(arguments: &[String]) -> ExitCode {
-    let mut texts = Vec::new();
-    let (mut scope, mut status, mut is_markdown) = (None, None, false);
-    let mut rest = arguments.iter();
-    while let Some(argument) = rest.next() {
-        let place = match argument.as_str() {
-            "--help" | "-h" => return say(HELP),
-            "--scope" => &mut scope,
-            "--status" => &mut status,
-            "--markdown" => {
-                is_markdown = true;
-                continue;
-            }
-            option if option.starts_with('-') => {
-                return refuse(&format!("{option} is no option of ottla config: see ottla config --help"));
-            }
-            text => {
-                texts.push(text);
-                continue;
-            }
-        };
-        *place = match rest.next() {
-            Some(value) => Some(value.as_str()),
-            None => return refuse(&format!("{argument} needs a value: see ottla config --help")),
-        };
+    if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
+        return say(HELP);
     }
-    if let Some(unknown) = scope.filter(|name| SCOPES.iter().all(|(known, _)| known != name)) {
-        let known = SCOPES.map(|(known, _)| known).join(", ");
-        return refuse(&format!("--scope {unknown}: it is none of {known}"));
+    let Options { scope, status, markdown, texts } = match options::parse("config", arguments) {
+        Ok(options) => options,
+        Err(sentence) => return refuse(&sentence),
+    };
+    let find = |matches: fn(&str, &str) -> bool| {
+        Vec::from_iter(entries().filter(|entry| {
+            scope.as_ref().is_none_or(|scope| scope == entry.scope)
+                && status.as_ref().is_none_or(|status| status == entry.status)
+                && texts.iter().all(|text| matches(&entry.name, text))
+        }))
+    };
+    let mut found = find(|name, text| name.contains(text));
+    if found.is_empty() {
+        found = find(|name, text| name.strip_suffix('*').is_some_and(|prefix| text.starts_with(prefix)));
     }
-    if let Some(unknown) = status.filter(|name| !STATUSES.contains(name)) {
-        return refuse(&format!("--status {unknown}: it is none of {}", STATUSES.join(", ")));
-    }
-    let scopes = SCOPES.iter().filter(|(name, _)| scope.is_none_or(|scope| scope == *name));
-    let found =
-        scopes.flat_map(|(name, scope)| keys(*scope).map(move |key| (*name, key))).filter(|(_, key)| {
-            let is_wanted = status.is_none_or(|name| status_of(key.status) == name);
-            !key.internal && is_wanted && texts.iter().all(|text| key.name.contains(text))
-        });
-    let text: String = match is_markdown {
-        true => found.collect::<Vec<_>>().chunk_by(|one, next| one.0 == next.0).map(table).collect(),
-        false => found.map(|(scope, key)| describe(scope, key)).collect(),
+    let text: String = match markdown {
+        true => found.chunk_by(|one, next| one.scope == next.scope).map(table).collect(),
+        false => found.iter().map(describe).collect(),
     };
     if text.is_empty() {
         return refuse("no key is like that: ottla config lists all");
@@ -77,28 +85,58 @@ pub fn run(arguments: &[String]) -> ExitCode {
     say(&text)
 }
 
-fn describe(scope: &str, key: &ConfigKey) -> String {
-    let limit = limit_of(key).map(|limit| format!("    {limit}\n")).unwrap_or_default();
-    format!(
-        "{} ({scope})\n    {}\n    takes {}; default {}; changes {}\n{limit}\n",
-        key.name,
-        key.documentation.trim(),
-        key.allowed(),
-        default_of(key),
-        change_of(key),
-    )
+fn scopes() -> Vec<&'static str> {
+    SCOPES.iter().map(|(name, _)| *name).chain(parts::tables().map(|table| table.name)).collect()
+}
+
+fn entries() -> impl Iterator<Item = Entry> {
+    let of_node = SCOPES.into_iter().flat_map(|(name, scope)| {
+        keys(scope).filter(|key| !key.internal).map(move |key| Entry::of_node(name, key))
+    });
+    of_node.chain(parts::tables().flat_map(|table| table.rows().map(move |row| Entry::of_part(table, row))))
+}
+
+impl Entry {
+    fn of_node(scope: &'static str, key: &ConfigKey) -> Self {
+        Self {
+            scope,
+            name: key.name.to_owned(),
+            status: status_of(key.status),
+            meaning: key.documentation.trim().to_owned(),
+            limit: limit_of(key),
+            takes: key.allowed(),
+            default: default_of(key).to_owned(),
+            changes: change_of(key),
+        }
+    }
+
+    fn of_part(table: &Table, Row { name, support, meaning, takes, default, .. }: Row) -> Self {
+        let name = if name.ends_with('.') { format!("{name}*") } else { name.to_owned() };
+        let (status, changes) = match support {
+            Support::Honoured => ("honoured", "at a start only"),
+            Support::Ignored => ("ignored", ""),
+            _ => ("not-built", ""),
+        };
+        Self { scope: table.name, name, status, meaning, limit: None, takes, default, changes }
+    }
+}
+
+fn describe(Entry { scope, name, meaning, limit, takes, default, changes, .. }: &Entry) -> String {
+    let values = (!takes.is_empty()).then(|| format!("takes {takes}; default {default}; changes {changes}"));
+    let lines = [meaning].into_iter().chain(&values).chain(limit).map(|line| format!("    {line}\n"));
+    format!("{name} ({scope})\n{}\n", lines.collect::<String>())
 }
 
 /// The keys of one scope.
-fn table(keys: &[(&str, &ConfigKey)]) -> String {
-    let cell = |text: &str| text.trim().replace('|', "\\|").replace('<', "&lt;");
-    let row = |(_, key): &(&str, &ConfigKey)| {
-        let limit = limit_of(key).map(|limit| format!(" **{}.**", cell(&limit))).unwrap_or_default();
-        let [meaning, allowed, default] = [key.documentation, &key.allowed(), default_of(key)].map(cell);
-        format!("| `{}` | {meaning}{limit} | {allowed} | {default} | {} |\n", key.name, change_of(key))
+fn table(entries: &[Entry]) -> String {
+    let cell = |text: &String| text.trim().replace('|', "\\|").replace('<', "&lt;");
+    let row = |entry: &Entry| {
+        let limit = entry.limit.as_ref().map(|limit| format!(" **{}.**", cell(limit))).unwrap_or_default();
+        let [meaning, takes, default] = [&entry.meaning, &entry.takes, &entry.default].map(cell);
+        format!("| `{}` | {meaning}{limit} | {takes} | {default} | {} |\n", entry.name, entry.changes)
     };
-    let scope = keys.first().map_or("", |(scope, _)| scope);
-    let rows: String = keys.iter().map(row).collect();
+    let scope = entries.first().map_or("", |entry| entry.scope);
+    let rows: String = entries.iter().map(row).collect();
     format!("\n## {scope}\n\n| key | meaning | takes | default | changes |\n|---|---|---|---|---|\n{rows}")
 }
 

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use ottla_link::command::Command;
-use rustix::process::{Signal, getpid, kill_process};
+use ottla_part::{Row, Support, Table};
 
 use crate::output::{refuse, say};
 
@@ -24,6 +24,18 @@ const COMMANDS: &[&[Command]] = &[
     ottla_sql::COMMANDS,
     #[cfg(feature = "lake")]
     ottla_lake::COMMANDS,
+];
+
+const TABLES: &[&[Table]] = &[
+    #[cfg(feature = "registry")]
+    ottla_registry::TABLES,
+    #[cfg(feature = "connect")]
+    ottla_connect::TABLES,
+    #[cfg(feature = "sql")]
+    ottla_sql_server::TABLES,
+    #[cfg(feature = "lake")]
+    ottla_lake::TABLES,
+    &[ottla_broker::console::TABLE, ottla_broker::console::LAG_TABLE],
 ];
 
 /// A server beside the node.
@@ -73,13 +85,18 @@ pub(crate) fn commands() -> impl Iterator<Item = &'static Command> {
     COMMANDS.iter().copied().flatten()
 }
 
+pub(crate) fn tables() -> impl Iterator<Item = &'static Table> {
+    TABLES.iter().copied().flatten()
+}
+
 pub(crate) fn command(name: &str) -> Option<&'static Command> {
     commands().find(|command| command.name == name)
 }
 
 pub(crate) fn run(command: &Command, arguments: &[String]) -> ExitCode {
     if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
-        return say(&format!("{}\n", command.help.trim_end()));
+        let keys = tables().find(|table| table.commands.contains(&command.name)).map(help_on_keys);
+        return say(&format!("{}\n{}", command.help.trim_end(), keys.unwrap_or_default()));
     }
     if std::env::var_os(IS_CHILD).is_some() {
         std::thread::spawn(end_with_parent);
@@ -92,10 +109,50 @@ pub(crate) fn run(command: &Command, arguments: &[String]) -> ExitCode {
     ended.map_or_else(|sentence| refuse(&sentence), |()| ExitCode::SUCCESS)
 }
 
+fn help_on_keys(table: &Table) -> String {
+    let describe = |Row { name, default, meaning, .. }| match name.ends_with('.') {
+        true => format!("  {name}*\n      {meaning}\n"),
+        false => format!("  {name}  [{default}]\n      {meaning}\n"),
+    };
+    let keys: String = table.rows().filter(|row| row.support == Support::Honoured).map(describe).collect();
+    format!(
+        "\nKeys and their defaults; `ottla config --scope {}` adds the allowed values:\n\n{keys}",
+        table.name
+    )
+}
+
 /// The pipe also closes when the parent is killed, on every system.
 fn end_with_parent() {
     _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-    _ = kill_process(getpid(), Signal::TERM);
+    ottla_part::process::request_shutdown();
     std::thread::sleep(STOP_MAX);
     std::process::exit(1);
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_node::config::{Preset, Scope, key};
+
+    use super::*;
+
+    /// A node that is built without the parts starts them too, so it cannot ask their tables.
+    #[test]
+    fn ports_and_keys_are_as_the_parts_declare_them() {
+        for part in PARTS.into_iter().filter(|part| command(part.command).is_some()) {
+            let table = tables().find(|table| table.name == part.name).unwrap();
+            let default = |name| table.rows().find(|row| row.name == name).unwrap().default;
+            assert_eq!(default("listeners"), format!("http://127.0.0.1:{}", part.port));
+            assert_eq!(default(part.bootstrap_key), "localhost:9092");
+        }
+    }
+
+    #[test]
+    fn a_node_has_the_consoles_keys_with_the_same_defaults() {
+        for row in ottla_broker::console::TABLE.rows().filter(|row| row.name.starts_with("ottla.")) {
+            match key(Scope::Broker, row.name).expect(row.name).preset {
+                Preset::Is(default) if !default.is_empty() => assert_eq!(row.default, default),
+                _ => assert_eq!(row.default, "none"),
+            }
+        }
+    }
 }

@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use ottla_broker::http::parts::Parts;
 use ottla_node::config::{BrokerConfig, Scope, SecurityProtocol, key};
+use ottla_part::options::Overrides;
 
 use self::children::Children;
 use crate::help::HELP;
@@ -25,6 +26,18 @@ const NODE_DEFAULTS: [&str; 2] = [
 ];
 /// Names another binary for the parts, which need not exist yet.
 const PARTS_BINARY: &str = "OTTLA_PARTS";
+
+#[derive(clap::Parser)]
+struct Arguments {
+    #[arg(long, value_name = "PART", value_delimiter = ',', value_parser = PARTS.map(|part| part.name))]
+    without: Vec<String>,
+    #[command(flatten)]
+    overrides: Overrides,
+    #[arg(long, value_name = "LEVELS")]
+    log: Vec<String>,
+    #[arg(hide = true)]
+    file: Option<String>,
+}
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Options {
@@ -57,23 +70,13 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
 
 fn parse(arguments: &[String]) -> Result<Options, String> {
     let mut options = Options { of_node: Vec::new(), parts: PARTS.map(|part| (part, Vec::new())).into() };
-    let (mut without, mut rest) = (Vec::new(), arguments.iter().map(String::as_str));
-    while let Some(argument) = rest.next() {
-        let (option, attached) =
-            argument.split_once('=').map_or((argument, None), |(option, value)| (option, Some(value)));
-        let mut value = || attached.or_else(|| rest.next()).ok_or_else(|| format!("{option} needs a value"));
-        match option {
-            "--log" => options.of_node.push(format!("--log={}", value()?)),
-            "--override" => options.add_override(value()?)?,
-            "--without" => without.extend(value()?.split(',')),
-            _ => return Err(format!("{argument} is no option of ottla up; a file is for ottla server FILE")),
-        }
+    let Arguments { without, overrides, log, file } = ottla_part::options::parse("up", arguments)?;
+    if let Some(file) = file {
+        return Err(format!("{file} is no option of ottla up; a file is for ottla server FILE"));
     }
-    let names = PARTS.map(|part| part.name);
-    if let Some(name) = without.iter().find(|name| !names.contains(name)) {
-        return Err(format!("--without {name}: the parts are {}", names.join(", ")));
-    }
-    options.parts.retain(|(part, _)| !without.contains(&part.name));
+    overrides.settings.iter().try_for_each(|setting| options.add_override(setting))?;
+    options.of_node.extend(log.iter().map(|levels| format!("--log={levels}")));
+    options.parts.retain(|(part, _)| without.iter().all(|name| name != part.name));
     Ok(options)
 }
 
@@ -178,11 +181,8 @@ mod tests {
     #[test]
     fn files_and_unknown_parts_are_refused() {
         assert!(parse("server.properties").unwrap_err().contains("ottla server FILE"));
-        assert_eq!(
-            parse("--without mail").unwrap_err(),
-            "--without mail: the parts are registry, connect, sql, lake"
-        );
-        assert_eq!(parse("--override").unwrap_err(), "--override needs a value");
+        assert!(parse("--without mail").unwrap_err().contains("registry, connect, sql, lake"));
+        assert!(parse("--override").unwrap_err().contains("a value is required for '--override"));
         assert!(parse("--override sql.listeners").unwrap_err().ends_with("it is not KEY=VALUE"));
     }
 }

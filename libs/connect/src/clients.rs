@@ -17,8 +17,8 @@ use ottla_protocol::{ErrorCode, Str};
 
 use crate::io::{Client, Id, Io};
 
-pub(crate) const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
-const SECURITY_PROTOCOL: &str = "security.protocol";
+pub(crate) const BOOTSTRAP_SERVERS: &str = ottla_part::common::BOOTSTRAP_SERVERS.name;
+const SECURITY_PROTOCOL: &str = ottla_part::common::SECURITY_PROTOCOL.name;
 const RETRY_BACKOFF_MAX_MS: i64 = 1_000;
 /// Records without a key go to another partition after so many bytes.
 const STICKY_BYTES: usize = 16 << 10;
@@ -74,9 +74,9 @@ impl Role {
 
     pub(crate) fn prefix(self) -> &'static str {
         match self {
-            Self::Producer => "producer.",
-            Self::Consumer => "consumer.",
-            Self::Admin => "admin.",
+            Self::Producer => crate::keys::PRODUCER.name,
+            Self::Consumer => crate::keys::CONSUMER.name,
+            Self::Admin => crate::keys::ADMIN.name,
         }
     }
 

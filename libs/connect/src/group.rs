@@ -81,7 +81,7 @@ impl Group {
         let keys = ClientKeys::of_worker(&settings.keys);
         let client_id = settings
             .keys
-            .get("client.id")
+            .get(crate::keys::CLIENT_ID.name)
             .map_or_else(|| format!("connect-{}", settings.worker_id), str::to_owned);
         let config = MembershipConfig {
             group_id: cluster.group_id.as_str().into(),

@@ -13,6 +13,9 @@ pub mod fuzz;
 mod group;
 mod io;
 mod job;
+// The playground's worker has no sockets and no `--help`, so it reads only some of the keys.
+#[cfg_attr(not(feature = "native"), allow(dead_code))]
+mod keys;
 #[cfg(feature = "native")]
 mod mirror_maker;
 #[cfg(feature = "native")]
@@ -35,3 +38,8 @@ pub use ottla_connect_api::*;
 #[doc(hidden)]
 pub const COMMANDS: &[ottla_link::command::Command] =
     &[native::STANDALONE, native::DISTRIBUTED, mirror_maker::COMMAND];
+
+/// The keys of its commands, for `--help` and `ottla config`.
+#[cfg(feature = "native")]
+#[doc(hidden)]
+pub const TABLES: &[ottla_part::Table] = &[keys::TABLE, mirror_maker::TABLE];

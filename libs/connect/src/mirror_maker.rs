@@ -2,9 +2,12 @@
 
 use ottla_auth::Keys;
 use ottla_connect_api::Properties;
-use ottla_link::command::{Command, Settings};
+use ottla_link::command::Command;
 use ottla_link::text;
+use ottla_part::options::{self, Overrides};
+use ottla_part::{Table, keys};
 
+use crate::keys as key;
 use crate::native::{Dedicated, run_dedicated};
 
 pub(crate) const COMMAND: Command = Command {
@@ -25,6 +28,23 @@ Copies topics, their settings and the offsets of groups between clusters, until 
     run,
 };
 
+keys! {
+    const KEYS;
+    /// The aliases of two or more clusters.
+    CLUSTERS = "clusters", List("none");
+    /// The keys of a worker of Connect for one cluster. `ALIAS.bootstrap.servers` is needed.
+    OF_CLUSTER = "ALIAS.", Prefix;
+    /// Whether topics are copied from the cluster SOURCE to the cluster TARGET.
+    ENABLED = "SOURCE->TARGET.enabled", Flag(false);
+    /// The keys of MirrorMaker's connectors for one flow. Without this prefix they hold for all.
+    OF_FLOW = "SOURCE->TARGET.", Prefix;
+    /// Whether a flow writes heartbeats, even if it is not enabled.
+    HEARTBEATS = "emit.heartbeats.enabled", Flag(true);
+}
+
+pub(crate) const TABLE: Table =
+    Table { name: "mirror-maker", commands: &[COMMAND.name], keys: &[KEYS], ignored: &[], not_built: &[] };
+
 const PACKAGE: &str = "org.apache.kafka.connect.mirror.";
 const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
 /// The beginnings of the keys that stand alone in the file and are for every worker.
@@ -43,22 +63,21 @@ const OF_WORKERS: [&str; 9] = [
 const OF_CLIENTS: [&str; 4] = ["bootstrap.servers", "security.protocol", "ssl.", "sasl."];
 const CLIENTS: [&str; 3] = ["admin.", "consumer.", "producer."];
 
+#[derive(clap::Parser)]
+struct Options {
+    #[arg(long, value_name = "ALIAS", num_args = 0..)]
+    clusters: Vec<String>,
+    #[command(flatten)]
+    overrides: Overrides,
+    file: Option<String>,
+}
+
 fn run(arguments: &[String]) -> Result<(), String> {
-    let (mut others, mut targets) = (Vec::new(), Vec::new());
-    let mut rest = arguments.iter().peekable();
-    while let Some(argument) = rest.next() {
-        match argument.as_str() {
-            "--clusters" => {
-                targets.extend(std::iter::from_fn(|| rest.next_if(|next| !next.starts_with('-'))));
-            }
-            _ => others.push(argument.clone()),
-        }
-    }
+    let Options { mut clusters, overrides, file } = options::parse(COMMAND.name, arguments)?;
     // The file may follow the aliases.
-    let last = targets.pop_if(|last| std::path::Path::new(last).is_file());
-    others.splice(..0, last.cloned());
-    let given = Settings::read(&others, 1)?;
-    let mut workers = workers(&given.keys, &targets)?;
+    let file = file.or_else(|| clusters.pop_if(|last| std::path::Path::new(last).is_file()));
+    let given = overrides.read(Vec::from_iter(file), 1)?;
+    let mut workers = workers(&given.keys, &clusters)?;
     let mut written = Keys::default();
     given.files.iter().for_each(|path| written.read(path, &text::read(path).unwrap_or_default()));
     restore_placeholders(&mut workers, &written, &given.keys);
@@ -81,8 +100,8 @@ fn restore_placeholders(workers: &mut [Dedicated], written: &Keys, expanded: &Ke
     }
 }
 
-fn workers(keys: &Keys, targets: &[&String]) -> Result<Vec<Dedicated>, String> {
-    let clusters = keys.list("clusters");
+fn workers(keys: &Keys, targets: &[String]) -> Result<Vec<Dedicated>, String> {
+    let clusters = CLUSTERS.get(keys);
     if clusters.len() < 2 {
         return Err(
             "connect-mirror-maker needs a file whose key clusters names two or more: see --help".to_owned()
@@ -124,9 +143,8 @@ impl Flow<'_> {
     fn worker(&self) -> Result<Option<Dedicated>, String> {
         let Self { keys, source, target } = *self;
         let name = format!("{source}->{target}");
-        let beats = keys
-            .flag(&format!("{name}.emit.heartbeats.enabled"), keys.flag("emit.heartbeats.enabled", true)?)?;
-        let is_enabled = keys.flag(&format!("{name}.enabled"), false)?;
+        let beats = keys.flag(&format!("{name}.{HEARTBEATS}"), HEARTBEATS.get(keys)?)?;
+        let is_enabled = keys.flag(&format!("{name}.enabled"), ENABLED.kind.0)?;
         if !is_enabled && !beats {
             return Ok(None);
         }
@@ -138,13 +156,15 @@ impl Flow<'_> {
             worker.set(key, value, origin.unwrap_or(&name));
         }
         worker.set_default("client.id", &name);
-        worker.set_default("group.id", &format!("{source}-mm2"));
-        for (key, topic) in [("offset", "offsets"), ("status", "status"), ("config", "configs")] {
-            worker.set_default(&format!("{key}.storage.topic"), &format!("mm2-{topic}.{source}.internal"));
+        worker.set_default(key::GROUP_ID.name, &format!("{source}-mm2"));
+        for (key, topic) in
+            [(key::OFFSET_TOPIC, "offsets"), (key::STATUS_TOPIC, "status"), (key::CONFIG_TOPIC, "configs")]
+        {
+            worker.set_default(key.name, &format!("mm2-{topic}.{source}.internal"));
         }
-        ["key", "value", "header"]
-            .iter()
-            .for_each(|part| worker.set_default(&format!("{part}.converter"), BYTES));
+        for key in [key::KEY_CONVERTER, key::VALUE_CONVERTER, key::HEADER_CONVERTER] {
+            worker.set_default(key.name, BYTES);
+        }
         let connector = |kind: &str| self.connector(&format!("Mirror{kind}Connector"), is_enabled);
         let connectors =
             ["Source", "Checkpoint", "Heartbeat"].map(connector).into_iter().collect::<Result<_, _>>()?;

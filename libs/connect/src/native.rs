@@ -12,16 +12,17 @@ use std::sync::Arc;
 
 use ottla_auth::Keys;
 use ottla_connect_api::{Catalogue, Properties};
-use ottla_http::Server;
 use ottla_link::command::{self, Command};
-use ottla_link::{process, text};
-use tokio::task::JoinSet;
+use ottla_link::text;
+use ottla_part::{options, process};
+use tokio::runtime::Builder;
+use tokio::task::{JoinSet, spawn_blocking};
 
 use self::http::Rest;
 use self::shell::Shell;
+use crate::keys::{OFFSET_FILE, TABLE};
 use crate::worker::{Mode, Settings, Worker};
 
-const OFFSET_FILE: &str = "offset.storage.file.filename";
 const CONNECTOR_FILES_MAX: usize = 10_000;
 
 /// `connect-standalone`
@@ -35,8 +36,6 @@ Runs a worker of Kafka Connect alone, until Ctrl-C or SIGTERM.
   FILE       The worker's settings: Kafka's connect-standalone.properties. It needs
              offset.storage.file.filename, the file for the offsets of sources.
   CONNECTOR  A connector to start: properties, or JSON as for POST /connectors.
-
-Its REST API is on http://127.0.0.1:8083, unless FILE sets listeners.
 ",
     run: standalone,
 };
@@ -50,10 +49,7 @@ ottla connect-distributed [FILE] [--override KEY=VALUE]...
 Runs a worker of Kafka Connect in a group, until Ctrl-C or SIGTERM. Connectors, their status and
 their offsets are kept in topics.
 
-  FILE  The worker's settings: Kafka's connect-distributed.properties. The defaults are
-          bootstrap.servers=localhost:9092    listeners=http://127.0.0.1:8083
-          group.id=connect-cluster            JSON converters
-          the topics connect-configs, connect-offsets and connect-status, with up to 3 replicas
+  FILE  The worker's settings: Kafka's connect-distributed.properties.
 
 Add a connector:
   curl -H 'Content-Type: application/json' localhost:8083/connectors -d '{\"name\": \"lines\",
@@ -61,22 +57,6 @@ Add a connector:
 ",
     run: distributed,
 };
-
-/// The keys that a worker reads, or that mean nothing to it. One that ends in a dot is a prefix.
-const KEYS: &str = "\
-    access.control.allow.methods access.control.allow.origin admin. bootstrap.servers client.dns.lookup client.id \
-    config.storage. connect.protocol connections.max.idle.ms connector.client.config.override.allowlist \
-    connector.client.config.override.policy consumer. exactly.once.source.support group.id header.converter \
-    header.converter. heartbeat.interval.ms inter.worker.key.generation.algorithm inter.worker.key.ttl.ms \
-    inter.worker.signature.algorithm inter.worker.verification.algorithms internal. key.converter key.converter. \
-    metadata.max.age.ms metric.reporters metrics. offset.flush.interval.ms offset.flush.timeout.ms offset.storage. \
-    ottla. plugin.discovery plugin.path producer. rebalance.timeout.ms receive.buffer.bytes \
-    reconnect.backoff.max.ms reconnect.backoff.ms request.timeout.ms response.http.headers.config \
-    rest.advertised.host.name rest.advertised.listener rest.advertised.port rest.extension.classes rest.host.name \
-    rest.port retry.backoff.max.ms retry.backoff.ms sasl. scheduled.rebalance.max.delay.ms security.protocol \
-    send.buffer.bytes session.timeout.ms status.storage. task.shutdown.graceful.timeout.ms topic.creation.enable \
-    topic.tracking.allow.reset topic.tracking.enable value.converter value.converter. worker.sync.timeout.ms \
-    worker.unsync.backoff.ms";
 
 /// A distributed worker without a REST server, as MirrorMaker 2 runs one for each pair of clusters.
 #[derive(Clone, Debug)]
@@ -94,11 +74,11 @@ pub struct Dedicated {
 /// # Errors
 /// A sentence.
 pub fn run_dedicated(workers: Vec<Dedicated>) -> Result<(), String> {
-    block_on(async {
+    process::run(&mut Builder::new_current_thread(), async {
         let (mut shells, mut shared) = (Vec::new(), None);
         for Dedicated { worker_id, keys, connectors } in workers {
             let settings = Settings::new(Mode::Distributed, keys, &worker_id, None)?;
-            let catalogue = Arc::clone(shared.get_or_insert_with(|| load_catalogue(&settings)));
+            let catalogue = Arc::clone(shared.get_or_insert_with(|| load_catalogue(&settings.properties())));
             let shell = Shell::new(settings, catalogue, format!("the worker {worker_id} is ready"))?;
             for config in connectors {
                 shell.worker().declare(&config.get("name").cloned().unwrap_or_default(), config)?;
@@ -110,18 +90,18 @@ pub fn run_dedicated(workers: Vec<Dedicated>) -> Result<(), String> {
 }
 
 fn standalone(arguments: &[String]) -> Result<(), String> {
-    let given = command::Settings::read(arguments, 1 + CONNECTOR_FILES_MAX)?;
+    let given = options::settings(STANDALONE.name, arguments, 1 + CONNECTOR_FILES_MAX)?;
     if given.keys.get("connector.class").is_some()
-        || given.files.is_empty() && given.keys.get(OFFSET_FILE).is_none()
+        || given.files.is_empty() && !OFFSET_FILE.is_set(&given.keys)
     {
         return Err("connect-standalone takes the worker's file first, then those of connectors: see --help"
             .to_owned());
     }
     let file = given.files.first().map(|file| format!("{file}: ")).unwrap_or_default();
     let missing = || format!("{file}{OFFSET_FILE} is not set: name a file for the offsets of sources");
-    let path = given.keys.get(OFFSET_FILE).ok_or_else(missing)?;
+    let path = OFFSET_FILE.get(&given.keys).ok_or_else(missing)?;
     serve(Mode::Standalone, &given, |worker| {
-        let blame = |why: String| given.keys.blame(OFFSET_FILE, format!("{path} {why}"));
+        let blame = |why: String| OFFSET_FILE.blame(&given.keys, format!("{path} {why}"));
         if !worker.load_offsets(
             surroundings::read_offset_file(path)
                 .map_err(|error| blame(format!("cannot be used: {error}")))?,
@@ -136,7 +116,7 @@ fn standalone(arguments: &[String]) -> Result<(), String> {
 }
 
 fn distributed(arguments: &[String]) -> Result<(), String> {
-    serve(Mode::Distributed, &command::Settings::read(arguments, 1)?, |_| Ok(()))
+    serve(Mode::Distributed, &options::settings(DISTRIBUTED.name, arguments, 1)?, |_| Ok(()))
 }
 
 /// Placeholders stay in a connector's values until it starts.
@@ -153,31 +133,33 @@ fn serve(
     given: &command::Settings,
     prepare: impl FnOnce(&mut Worker) -> Result<(), String>,
 ) -> Result<(), String> {
-    given.check_keys(&KEYS.split(' ').chain(Server::KEYS.iter().copied()).collect::<Vec<_>>())?;
+    TABLE.check(given, |_| false)?;
     let mut keys = given.keys.clone();
     Settings::set_defaults(&mut keys);
-    block_on(async {
+    process::run(&mut Builder::new_current_thread(), async {
         let rest = Rest::bind(&keys).await?;
         let settings = Settings::new(mode, keys, &rest.worker_id, Some(rest.url.clone()))?;
         let group = settings.cluster.as_ref().map(|cluster| format!(", in the group {}", cluster.group_id));
         let ready =
-            format!("Kafka Connect started on {}{}", rest.urls().join(" and "), group.unwrap_or_default());
-        let catalogue = load_catalogue(&settings);
+            format!("Kafka Connect started on {}{}", rest.urls.join(" and "), group.unwrap_or_default());
+        // A scan of JARs takes seconds, in which probes are answered.
+        let properties = settings.properties();
+        let loaded = process::until_shutdown(spawn_blocking(move || load_catalogue(&properties))).await;
+        let Some(catalogue) = loaded.transpose().map_err(|error| error.to_string())? else { return Ok(()) };
         let shell = Shell::new(settings, catalogue, ready)?;
         prepare(&mut shell.worker())?;
-        tokio::spawn(rest.serve(shell.handle()));
-        run(vec![shell]).await
+        rest.serve(shell.handle(), run(vec![shell])).await
     })
 }
 
-fn load_catalogue(settings: &Settings) -> Arc<Catalogue> {
+fn load_catalogue(worker: &Properties) -> Arc<Catalogue> {
     let mut catalogue = Catalogue::built_in();
     ottla_connectors::connectors().into_iter().for_each(|connector| catalogue.add_connector(connector));
-    catalogue.load(&settings.properties()).iter().for_each(|warning| tracing::warn!("{warning}"));
+    catalogue.load(worker).iter().for_each(|warning| tracing::warn!("{warning}"));
     Arc::new(catalogue)
 }
 
-/// The first signal stops the workers in order, and so does the end of one. A second ends at once.
+/// A shutdown stops all workers in order, and so does the end of one.
 async fn run(shells: Vec<Shell>) -> Result<(), String> {
     let handles: Vec<_> = shells.iter().map(Shell::handle).collect();
     let mut running: JoinSet<_> = shells.into_iter().map(Shell::run).collect();
@@ -188,24 +170,11 @@ async fn run(shells: Vec<Shell>) -> Result<(), String> {
                 Some(ended) => outcome = outcome.and(ended.unwrap_or_else(|error| Err(error.to_string()))),
                 None => return outcome,
             },
-            () = process::interrupted() => {
-                if std::mem::replace(&mut was_interrupted, true) {
-                    return Err("stopped before all offsets were saved".to_owned());
-                }
+            () = process::shutdown(), if !was_interrupted => {
+                was_interrupted = true;
                 tracing::info!("Kafka Connect stopping");
             }
         }
         handles.iter().for_each(shell::Handle::stop);
     }
-}
-
-fn block_on(work: impl Future<Output = Result<(), String>>) -> Result<(), String> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| error.to_string())?;
-    let outcome = runtime.block_on(work);
-    // The lookup of a name may hang.
-    runtime.shutdown_background();
-    outcome
 }

@@ -1,26 +1,16 @@
 //! The worker's own settings, from the keys of its file.
 
-use std::ops::RangeInclusive;
-
 use ottla_auth::Keys;
 use ottla_connect_api::Properties;
+use ottla_part::NotBuilt;
+use ottla_part::common::BOOTSTRAP_SERVERS;
+use ottla_part::key::{Key, Number, OptionalNumber, OptionalText, Prefix};
 
-use crate::clients::{BOOTSTRAP_SERVERS, ClientKeys, Role};
+use crate::clients::{ClientKeys, Role};
 use crate::group::Protocol;
+use crate::keys as key;
 use crate::rest::Algorithm;
 use crate::topics::NewTopic;
-
-const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
-const DEFAULT_GROUP: &str = "connect-cluster";
-const INT_MAX: i64 = i32::MAX as i64;
-
-/// Keys of Java's worker whose feature is not built.
-const NOT_BUILT: [&str; 4] = [
-    "rest.extension.classes",
-    "admin.listeners",
-    "access.control.allow.origin",
-    "response.http.headers.config",
-];
 
 /// How a worker keeps its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,10 +72,10 @@ pub(crate) enum ExactlyOnce {
 impl Settings {
     /// Fills in the defaults that a worker's plugins and its HTTP server read as well.
     pub fn set_defaults(keys: &mut Keys) {
-        keys.set_default(BOOTSTRAP_SERVERS, "localhost:9092");
-        keys.set_default("key.converter", JSON_CONVERTER);
-        keys.set_default("value.converter", JSON_CONVERTER);
-        keys.set_default("offset.flush.interval.ms", "1000");
+        BOOTSTRAP_SERVERS.set_default(keys);
+        key::KEY_CONVERTER.set_default(keys);
+        key::VALUE_CONVERTER.set_default(keys);
+        key::FLUSH_INTERVAL.set_default(keys);
     }
 
     /// `url` is `http://host:port/`, or `None` for a worker without a REST server.
@@ -94,14 +84,12 @@ impl Settings {
     /// A sentence with the file, the line and the key at fault.
     pub fn new(mode: Mode, mut keys: Keys, worker_id: &str, url: Option<String>) -> Result<Self, String> {
         Self::set_defaults(&mut keys);
-        if let Some(key) = NOT_BUILT.iter().find(|key| keys.get(key).is_some()) {
-            return Err(keys.blame(key, "Ottla's worker does not support this key: remove it"));
-        }
+        NotBuilt::check(key::NOT_BUILT, &keys)?;
         if let Some(class) =
-            keys.list("metric.reporters").iter().find(|class| !class.ends_with(".JmxReporter"))
+            key::METRIC_REPORTERS.get(&keys).iter().find(|class| !class.ends_with(".JmxReporter"))
         {
             let sentence = format!("Ottla cannot load the Java class {class}: read /metrics instead");
-            return Err(keys.blame("metric.reporters", sentence));
+            return Err(key::METRIC_REPORTERS.blame(&keys, sentence));
         }
         ClientKeys::of_worker(&keys).check(Role::Admin)?;
         for role in Role::ALL {
@@ -109,19 +97,19 @@ impl Settings {
         }
         let cluster = (mode == Mode::Distributed).then(|| ClusterSettings::new(&keys)).transpose()?;
         if cluster.is_none() && exactly_once(&keys)? != ExactlyOnce::Disabled {
-            return Err(keys.blame("exactly.once.source.support", "only connect-distributed supports it"));
+            return Err(key::EXACTLY_ONCE.blame(&keys, "only connect-distributed supports it"));
         }
         Ok(Self {
             worker_id: worker_id.to_owned(),
             url,
             cluster,
-            flush_interval_ms: number(&keys, "offset.flush.interval.ms", 0, 0..=i64::MAX)?.max(1),
-            shutdown_timeout_ms: number(&keys, "task.shutdown.graceful.timeout.ms", 5_000, 0..=INT_MAX)?,
-            creates_topics: keys.flag("topic.creation.enable", true)?,
-            tracks_topics: keys.flag("topic.tracking.enable", true)?,
-            resets_topics: keys.flag("topic.tracking.allow.reset", true)?,
-            hides_passwords: keys.flag("ottla.connect.hide.passwords", true)?,
-            serves_loggers: keys.written("admin.listeners").is_none(),
+            flush_interval_ms: key::FLUSH_INTERVAL.get(&keys)?.max(1),
+            shutdown_timeout_ms: key::SHUTDOWN_TIMEOUT.get(&keys)?,
+            creates_topics: key::TOPIC_CREATION.get(&keys)?,
+            tracks_topics: key::TOPIC_TRACKING.get(&keys)?,
+            resets_topics: key::TOPIC_RESET.get(&keys)?,
+            hides_passwords: key::HIDE_PASSWORDS.get(&keys)?,
+            serves_loggers: keys.written(key::ADMIN_LISTENERS).is_none(),
             overridable: overridable(&keys)?,
             keys,
         })
@@ -140,7 +128,7 @@ impl Settings {
 
     /// A topic for the offsets of sources, with the worker's settings for one.
     pub(crate) fn offsets_topic(&self, name: &str) -> Result<NewTopic, String> {
-        Ok(NewTopic { name: name.into(), ..internal_topic(&self.keys, "offset", name, Some(25))? })
+        internal_topic(&self.keys, name, OFFSETS)
     }
 
     pub(crate) fn client(&self, role: Role, connector: &Properties) -> ClientKeys {
@@ -150,114 +138,107 @@ impl Settings {
 
 impl ClusterSettings {
     fn new(keys: &Keys) -> Result<Self, String> {
-        let group_id = keys.get("group.id").unwrap_or(DEFAULT_GROUP);
+        let group_id = key::GROUP_ID.get(keys);
         // Two groups must never share a topic.
-        let prefix = if group_id == DEFAULT_GROUP { "connect" } else { group_id };
+        let prefix = if group_id == key::GROUP_ID.kind.0 { "connect" } else { group_id };
+        let name = |key: Key<OptionalText>, ending: &str| {
+            key.get(keys).map_or_else(|| format!("{prefix}-{ending}"), str::to_owned)
+        };
         let topics = [
-            internal_topic(keys, "config", &format!("{prefix}-configs"), None)?,
-            internal_topic(keys, "status", &format!("{prefix}-status"), Some(5))?,
-            internal_topic(keys, "offset", &format!("{prefix}-offsets"), Some(25))?,
+            internal_topic(keys, &name(key::CONFIG_TOPIC, "configs"), CONFIGS)?,
+            internal_topic(keys, &name(key::STATUS_TOPIC, "status"), STATUS)?,
+            internal_topic(keys, &name(key::OFFSET_TOPIC, "offsets"), OFFSETS)?,
         ];
         if topics[0].name == topics[1].name || topics[..2].iter().any(|topic| topic.name == topics[2].name) {
-            return Err(keys.blame("config.storage.topic", "the three internal topics need different names"));
+            return Err(key::CONFIG_TOPIC.blame(keys, "the three internal topics need different names"));
         }
-        let protocol = Protocol::by_name(keys.get("connect.protocol").unwrap_or("sessioned"));
-        let session_timeout_ms = number(keys, "session.timeout.ms", 10_000, 1..=INT_MAX)?;
+        let session_timeout_ms = key::SESSION_TIMEOUT.get(keys)?;
+        let heartbeat_interval_ms = key::HEARTBEAT_INTERVAL.get(keys)?;
+        if key::HEARTBEAT_INTERVAL.is_set(keys) && heartbeat_interval_ms >= session_timeout_ms {
+            let sentence = format!("it has to be below {}={session_timeout_ms}", key::SESSION_TIMEOUT);
+            return Err(key::HEARTBEAT_INTERVAL.blame(keys, sentence));
+        }
         let (signature_algorithm, accepted_algorithms) = algorithms(keys)?;
         Ok(Self {
             group_id: group_id.to_owned(),
             topics,
-            protocol: protocol.ok_or_else(|| {
-                keys.blame("connect.protocol", "Ottla's worker speaks sessioned and compatible")
-            })?,
+            protocol: key::PROTOCOL.get(keys, Protocol::by_name)?,
             session_timeout_ms: session_timeout_ms as i32,
-            heartbeat_interval_ms: number(keys, "heartbeat.interval.ms", 500, 1..=session_timeout_ms - 1)?
-                // A worker has to hear from its coordinator a few times in each session.
-                .min(session_timeout_ms / 4 + 1),
-            rebalance_timeout_ms: number(keys, "rebalance.timeout.ms", 60_000, 1..=INT_MAX)? as i32,
-            sync_timeout_ms: number(keys, "worker.sync.timeout.ms", 3_000, 0..=INT_MAX)?,
-            rebalance_delay_ms: number(keys, "scheduled.rebalance.max.delay.ms", 0, 0..=INT_MAX)?,
+            // A worker has to hear from its coordinator a few times in each session.
+            heartbeat_interval_ms: heartbeat_interval_ms.min(session_timeout_ms / 4 + 1),
+            rebalance_timeout_ms: key::REBALANCE_TIMEOUT.get(keys)? as i32,
+            sync_timeout_ms: key::SYNC_TIMEOUT.get(keys)?,
+            rebalance_delay_ms: key::REBALANCE_DELAY.get(keys)?,
             exactly_once: exactly_once(keys)?,
-            key_lifetime_ms: number(keys, "inter.worker.key.ttl.ms", 3_600_000, 0..=INT_MAX)?,
-            key_algorithm: algorithm(keys, "inter.worker.key.generation.algorithm")?,
+            key_lifetime_ms: key::KEY_LIFETIME.get(keys)?,
+            key_algorithm: key::KEY_ALGORITHM.get(keys, Algorithm::by_name)?,
             signature_algorithm,
             accepted_algorithms,
         })
     }
 }
 
-fn number(keys: &Keys, key: &str, default: i64, range: RangeInclusive<i64>) -> Result<i64, String> {
-    match keys.number(key, default)? {
-        number if range.contains(&number) || keys.get(key).is_none() => Ok(number),
-        _ => Err(keys.blame(key, format!("it lies between {} and {}", range.start(), range.end()))),
-    }
-}
-
 fn exactly_once(keys: &Keys) -> Result<ExactlyOnce, String> {
-    const KEY: &str = "exactly.once.source.support";
-    match keys.get(KEY).map(str::to_ascii_lowercase).as_deref() {
-        None | Some("disabled") => Ok(ExactlyOnce::Disabled),
-        Some("preparing") => Ok(ExactlyOnce::Preparing),
-        Some("enabled") => Ok(ExactlyOnce::Enabled),
-        Some(_) => Err(keys.blame(KEY, "it is one of disabled, preparing, enabled")),
-    }
+    key::EXACTLY_ONCE.get(keys, |word| match &*word.to_ascii_lowercase() {
+        "disabled" => Some(ExactlyOnce::Disabled),
+        "preparing" => Some(ExactlyOnce::Preparing),
+        "enabled" => Some(ExactlyOnce::Enabled),
+        _ => None,
+    })
 }
 
 fn overridable(keys: &Keys) -> Result<Option<Vec<String>>, String> {
-    const KEY: &str = "connector.client.config.override.policy";
-    let class = keys.get(KEY).unwrap_or("All");
-    let name = class.trim_start_matches("org.apache.kafka.connect.connector.policy.");
-    let allowed = match name.trim_end_matches("ConnectorClientConfigOverridePolicy") {
-        "All" => return Ok(None),
-        "None" => Vec::new(),
-        "Principal" => vec!["security.protocol", "sasl.jaas.config", "sasl.mechanism"],
-        "Allowlist" => keys.list("connector.client.config.override.allowlist"),
-        _ => return Err(keys.blame(KEY, "it is one of All, Allowlist, Principal, None")),
-    };
-    Ok(Some(allowed.into_iter().map(str::to_owned).collect()))
-}
-
-fn algorithm(keys: &Keys, key: &str) -> Result<Algorithm, String> {
-    keys.get(key)
-        .map_or(Some(Algorithm::Sha256), Algorithm::by_name)
-        .ok_or_else(|| keys.blame(key, Algorithm::CHOICE))
+    key::OVERRIDE_POLICY.get(keys, |class| {
+        let name = class.trim_start_matches("org.apache.kafka.connect.connector.policy.");
+        let allowed = match name.trim_end_matches("ConnectorClientConfigOverridePolicy") {
+            "All" => None,
+            "None" => Some(Vec::new()),
+            "Principal" => Some(vec!["security.protocol", "sasl.jaas.config", "sasl.mechanism"]),
+            "Allowlist" => Some(key::OVERRIDE_ALLOWLIST.get(keys)),
+            _ => return None,
+        };
+        Some(allowed.map(|allowed| allowed.into_iter().map(str::to_owned).collect()))
+    })
 }
 
 fn algorithms(keys: &Keys) -> Result<(Algorithm, Vec<Algorithm>), String> {
-    const KEY: &str = "inter.worker.verification.algorithms";
-    let own = algorithm(keys, "inter.worker.signature.algorithm")?;
-    let listed: Option<Vec<_>> = keys.list(KEY).into_iter().map(Algorithm::by_name).collect();
-    match listed.ok_or_else(|| keys.blame(KEY, Algorithm::CHOICE))? {
+    let (own_key, list_key) = (key::SIGNATURE_ALGORITHM, key::ACCEPTED_ALGORITHMS);
+    let own = own_key.get(keys, Algorithm::by_name)?;
+    let listed: Option<Vec<_>> = list_key.get(keys).into_iter().map(Algorithm::by_name).collect();
+    match listed.ok_or_else(|| list_key.blame(keys, own_key.expectation()))? {
         listed if listed.is_empty() => Ok((own, vec![own])),
         listed if listed.contains(&own) => Ok((own, listed)),
-        _ => Err(keys.blame(KEY, "it has to include inter.worker.signature.algorithm")),
+        _ => Err(list_key.blame(keys, format!("it has to include {own_key}"))),
     }
 }
 
-/// By the keys below `KIND.storage.`. Without a count of `partitions` the topic has exactly one.
+/// The keys of an internal topic: its prefix, its replicas, and its partitions unless it has one.
+struct TopicKeys(Key<Prefix>, Key<OptionalNumber>, Option<Key<Number>>);
+
+const CONFIGS: TopicKeys = TopicKeys(key::CONFIG_STORAGE, key::CONFIG_REPLICAS, None);
+const STATUS: TopicKeys = TopicKeys(key::STATUS_STORAGE, key::STATUS_REPLICAS, Some(key::STATUS_PARTITIONS));
+const OFFSETS: TopicKeys = TopicKeys(key::OFFSET_STORAGE, key::OFFSET_REPLICAS, Some(key::OFFSET_PARTITIONS));
+
 fn internal_topic(
     keys: &Keys,
-    kind: &str,
-    default_name: &str,
-    partitions: Option<i64>,
+    name: &str,
+    TopicKeys(prefix, replicas, partitions): TopicKeys,
 ) -> Result<NewTopic, String> {
-    let key = |name: &str| format!("{kind}.storage.{name}");
-    let count = |key: &str, default: i64, max: i64| match number(keys, key, default, -1..=max)? {
+    let count = |key: &str, count: i64| match count {
         0 => Err(keys.blame(key, "it is at least 1, or -1 for the broker's default")),
         count => Ok(count),
     };
-    let factor_key = key("replication.factor");
-    let factor = keys.get(&factor_key).map(|_| count(&factor_key, -1, i16::MAX.into())).transpose()?;
+    let factor = replicas.get(keys)?.map(|factor| count(replicas.name, factor)).transpose()?;
     let ours = ["topic", "partitions", "replication.factor", "cleanup.policy", "file.filename"];
-    let below = keys.below(&key(""));
+    let below = prefix.get(keys);
     let configs =
         below.iter().filter(|(name, _)| !ours.contains(name)).chain([("cleanup.policy", "compact")]);
     Ok(NewTopic {
-        name: keys.get(&key("topic")).unwrap_or(default_name).into(),
-        partitions: partitions.map_or(Ok(1), |default| count(&key("partitions"), default, INT_MAX))? as i32,
+        name: name.into(),
+        partitions: partitions.as_ref().map_or(Ok(1), |key| count(key.name, key.get(keys)?))? as i32,
         replication_factor: factor.map(|factor| factor as i16),
         configs: ottla_connect_api::properties(configs),
-        prefix: key(""),
+        prefix: prefix.name.to_owned(),
         must_be_compacted: true,
         must_have_one_partition: partitions.is_none(),
     })

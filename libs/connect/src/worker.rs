@@ -36,6 +36,7 @@ pub use self::overview::{ConnectorOverview, JobOverview};
 use self::requests::{Origin, Pending};
 use crate::group::{Group, Leader};
 use crate::io::{Id, Io};
+use crate::keys::{HEADER_CONVERTER, KEY_CONVERTER, VALUE_CONVERTER};
 use crate::rest::views::LoggerLevel;
 use crate::rest::{Operation, Refusal, body};
 pub use crate::rest::{Request, Response, Unreachable};
@@ -164,7 +165,7 @@ impl Worker {
         surroundings: Arc<dyn Surroundings>,
         rng: Rng,
     ) -> Result<Self, String> {
-        for key in ["key.converter", "value.converter", "header.converter"] {
+        for key in [KEY_CONVERTER.name, VALUE_CONVERTER.name, HEADER_CONVERTER.name] {
             if let Some(class) = settings.keys.get(key).filter(|class| catalogue.definition(class).is_none())
             {
                 return Err(settings

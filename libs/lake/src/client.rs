@@ -5,24 +5,66 @@ use std::time::Duration;
 
 use axum::http::Method;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use ottla_auth::Keys;
+use clap::{Args, Parser};
 use ottla_link::command::read_keys;
+use ottla_link::links::wait;
+use ottla_part::options;
 use serde_json::{Value as Json, json};
 
 use crate::endpoint::Endpoint;
-use crate::settings::{Given, PORT, TABLE_KEYS, is_topic_name};
+use crate::keys::{COMMIT, ERRORS, MODE, PARTITION_BY};
+use crate::settings::{Given, is_topic_name};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const HEADINGS: [&str; 9] =
     ["TOPIC", "TABLE", "STATE", "MODE", "ROWS", "ERRORS", "FILES", "LAG", "LAST ERROR"];
-const COMMON_OPTIONS: [&str; 4] = ["url", "user", "password", "command-config"];
 
-/// The words after `add`, `list` or `remove`.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Arguments {
-    topics: Vec<String>,
-    /// Without their dashes in front; a flag has an empty value.
-    options: Given,
+#[derive(Parser)]
+struct Add {
+    #[command(flatten)]
+    connection: Connection,
+    #[arg(allow_hyphen_values = true, value_parser = topic_name)]
+    topic: String,
+    #[arg(long)]
+    mode: Option<String>,
+    #[arg(long)]
+    commit_ms: Option<String>,
+    #[arg(long)]
+    partition_by: Option<String>,
+    #[arg(long)]
+    errors: Option<String>,
+    #[arg(long)]
+    no_wait: bool,
+}
+
+#[derive(Parser)]
+struct List {
+    #[command(flatten)]
+    connection: Connection,
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Parser)]
+struct Remove {
+    #[command(flatten)]
+    connection: Connection,
+    #[arg(allow_hyphen_values = true, value_parser = topic_name)]
+    topic: String,
+    #[arg(long)]
+    purge: bool,
+}
+
+#[derive(Args)]
+struct Connection {
+    #[arg(long, default_value = "http://localhost:8181")]
+    url: String,
+    #[arg(long, requires = "password")]
+    user: Option<String>,
+    #[arg(long, requires = "user")]
+    password: Option<String>,
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<String>,
 }
 
 struct Client {
@@ -33,64 +75,39 @@ struct Client {
 /// `None` if the arguments are those of the server.
 pub(crate) fn run(arguments: &[String]) -> Option<Result<(), String>> {
     let (command, rest) = arguments.split_first()?;
-    let (flag, with_values) = match command.as_str() {
-        "add" => ("no-wait", TABLE_KEYS.map(|(key, _)| key.replace('.', "-")).to_vec()),
-        "list" => ("json", Vec::new()),
-        "remove" => ("purge", Vec::new()),
+    let text = match command.as_str() {
+        "add" => options::parse("lake add", rest).and_then(add),
+        "list" => options::parse("lake list", rest)
+            .and_then(|List { connection, json }| wait(Client::new(connection)?.list(json))),
+        "remove" => options::parse("lake remove", rest)
+            .and_then(|it: Remove| wait(Client::new(it.connection)?.remove(&it.topic, it.purge))),
         _ => return None,
     };
-    Some(Arguments::parse(rest, flag, &with_values).and_then(|arguments| {
-        let (client, has_flag) = (Client::new(&arguments.options)?, arguments.options.contains_key(flag));
-        let text = ottla_link::links::wait(async {
-            match (command.as_str(), &*arguments.topics) {
-                ("list", []) => client.list(has_flag).await,
-                ("list", [word, ..]) => Err(format!("{word} is one word too many: see --help")),
-                (_, [topic]) if !is_topic_name(topic) => {
-                    Err(format!("{topic:?} is not a name that a topic can have"))
-                }
-                ("add", [topic]) => client.add(topic, &arguments.options, !has_flag).await,
-                (_, [topic]) => client.remove(topic, has_flag).await,
-                _ => Err(format!("ottla lake {command} takes one topic: see --help")),
-            }
-        })?;
-        // A reader that has gone away, as `head` does, is no failure.
-        _ = writeln!(stdout(), "{text}");
-        Ok(())
-    }))
+    // A reader that has gone away, as `head` does, is no failure.
+    Some(text.map(|text| _ = writeln!(stdout(), "{text}")))
 }
 
-impl Arguments {
-    fn parse(words: &[String], flag: &str, with_values: &[String]) -> Result<Self, String> {
-        let (mut parsed, mut words) = (Self::default(), words.iter().map(String::as_str));
-        while let Some(word) = words.next() {
-            let Some(option) = word.strip_prefix("--") else {
-                parsed.topics.push(word.to_owned());
-                continue;
-            };
-            let (name, attached) =
-                option.split_once('=').map_or((option, None), |(name, it)| (name, Some(it)));
-            let value = match COMMON_OPTIONS.contains(&name) || with_values.iter().any(|known| known == name)
-            {
-                true => attached.or_else(|| words.next()).ok_or_else(|| format!("--{name} needs a value"))?,
-                false if option == flag => "",
-                false => return Err(format!("{word} is no option of this command: see --help")),
-            };
-            parsed.options.insert(name.to_owned(), value.to_owned());
-        }
-        Ok(parsed)
+fn add(options: Add) -> Result<String, String> {
+    let Add { connection, topic, mode, commit_ms, partition_by, errors, no_wait } = options;
+    let given = [(MODE, mode), (COMMIT, commit_ms), (PARTITION_BY, partition_by), (ERRORS, errors)];
+    let settings = given.into_iter().filter_map(|(key, value)| Some((key.name.to_owned(), value?)));
+    wait(Client::new(connection)?.add(&topic, &settings.collect(), !no_wait))
+}
+
+/// A topic's name may begin with a dash, but two are taken for a misspelt option.
+fn topic_name(word: &str) -> Result<String, &'static str> {
+    match word {
+        _ if word.starts_with("--") => Err("it is no option of this command"),
+        _ if is_topic_name(word) => Ok(word.to_owned()),
+        _ => Err("it is not a name that a topic can have"),
     }
 }
 
 impl Client {
-    fn new(options: &Given) -> Result<Self, String> {
-        let keys =
-            options.get("command-config").map_or_else(|| Ok(Keys::default()), |file| read_keys(file))?;
-        let url = options.get("url").cloned().unwrap_or_else(|| format!("http://localhost:{PORT}"));
-        let login = match (options.get("user"), options.get("password")) {
-            (Some(user), Some(password)) => Some(format!("{user}:{password}")),
-            (None, None) => keys.get("basic.auth.user.info").map(str::to_owned),
-            _ => return Err("--user and --password go together".into()),
-        };
+    fn new(Connection { url, user, password, command_config }: Connection) -> Result<Self, String> {
+        let keys = command_config.as_deref().map(read_keys).transpose()?.unwrap_or_default();
+        let login = user.zip(password).map(|(user, password)| format!("{user}:{password}"));
+        let login = login.or_else(|| keys.get("basic.auth.user.info").map(str::to_owned));
         Ok(Self {
             endpoint: Endpoint::new(&url, &keys).map_err(|why| format!("--url: {why}"))?,
             authorization: login.map(|login| format!("Basic {}", BASE64_STANDARD.encode(login))),
@@ -104,11 +121,7 @@ impl Client {
         json.is_object().then_some(json).ok_or_else(|| format!("{} is no lake", self.endpoint.url))
     }
 
-    async fn add(&self, topic: &str, options: &Given, waits: bool) -> Result<String, String> {
-        let given = |(key, _): (&'static str, _)| {
-            Some((key.to_owned(), options.get(&key.replace('.', "-"))?.clone()))
-        };
-        let settings: Given = TABLE_KEYS.into_iter().filter_map(given).collect();
+    async fn add(&self, topic: &str, settings: &Given, waits: bool) -> Result<String, String> {
         let body = json!({"topic": topic, "settings": settings}).to_string();
         let mut table = self.call(Method::POST, "/tables", body).await?;
         let name = text(&table["table"]);
@@ -205,11 +218,12 @@ mod tests {
 
     #[test]
     fn wrong_words_are_refused_before_any_call() {
-        assert_eq!(refusal("add"), "ottla lake add takes one topic: see --help");
-        assert_eq!(refusal("add a --mode"), "--mode needs a value");
-        assert_eq!(refusal("remove a --mode=raw"), "--mode=raw is no option of this command: see --help");
-        assert_eq!(refusal("remove a?purge=true"), r#""a?purge=true" is not a name that a topic can have"#);
-        assert_eq!(refusal("list --user kim"), "--user and --password go together");
+        assert!(refusal("add").contains("not provided: <TOPIC>"));
+        assert!(refusal("add a --mode").contains("a value is required for '--mode"));
+        assert!(refusal("add --nowait").contains("it is no option"));
+        assert!(refusal("remove a --mode=raw").contains("unexpected argument '--mode"));
+        assert!(refusal("remove a?purge=true").contains("not a name that a topic can have"));
+        assert!(refusal("list --user kim").contains("not provided: --password"));
     }
 
     #[test]

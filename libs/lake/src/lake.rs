@@ -13,6 +13,7 @@ use tokio::sync::Semaphore;
 
 use crate::catalog::{Builtin, Catalog, ERRORS, RECORDS, Rest, TableName};
 use crate::error::{Error, Result};
+use crate::keys::CATALOG;
 use crate::settings::{Given, Mode, Settings, TableSettings, is_topic_name};
 use crate::state::{Entry, Phase, Status, Stored as _, TABLES_MAX, Tables};
 use crate::table::{Home, delete_files};
@@ -69,7 +70,7 @@ impl Lake {
     /// Waits for as long as no broker can be reached. The error is a sentence.
     pub(crate) async fn open(settings: Settings) -> Result<Self, String> {
         let keys = &settings.keys;
-        let catalog_url = keys.get("catalog").filter(|it| *it != "builtin").map(str::to_owned);
+        let catalog_url = Some(CATALOG.get(keys)).filter(|it| *it != "builtin").map(str::to_owned);
         let own_catalog = catalog_url.as_deref().map(|url| Rest::new(url, keys)).transpose()?;
         let warehouse = Warehouse::new(keys, own_catalog.is_none())?;
         let admin = Admin::new(&settings.client()).map_err(|error| error.to_string())?;

@@ -15,6 +15,7 @@ mod endpoint;
 mod error;
 #[doc(hidden)]
 pub mod fuzz;
+mod keys;
 mod lake;
 mod server;
 mod settings;
@@ -29,6 +30,10 @@ use ottla_link::command::Command;
 /// The commands of the binary.
 #[doc(hidden)]
 pub const COMMANDS: &[Command] = &[Command { name: "lake", help: settings::HELP, run }];
+
+/// The keys of its commands, for `--help` and `ottla config`.
+#[doc(hidden)]
+pub const TABLES: &[ottla_part::Table] = &[keys::TABLE];
 
 fn run(arguments: &[String]) -> Result<(), String> {
     client::run(arguments).unwrap_or_else(|| server::run(arguments))

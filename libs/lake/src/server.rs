@@ -15,8 +15,9 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use axum::response::IntoResponse;
-use ottla_http::{Cluster, Server};
-use ottla_link::process::interrupted;
+use ottla_http::Cluster;
+use ottla_part::Http;
+use ottla_part::process::{self, until_shutdown};
 use serde_json::json;
 use tokio::runtime::{Builder, Handle};
 use tokio::time::{sleep, timeout};
@@ -25,12 +26,11 @@ use self::keys::ReaderKeys;
 pub(crate) use self::signature::fuzz;
 use crate::endpoint::is_https;
 use crate::error::Error;
+use crate::keys::LISTENERS;
 use crate::lake::{Extent, Lake, Refusal};
-use crate::settings::{PORT, Settings};
+use crate::settings::Settings;
 use crate::sharing::Share;
 
-/// Room for the deepest schema and value that are allowed, in a build without optimisation too.
-const STACK_BYTES: usize = 16 << 20;
 /// How often new topics are looked for, and the lag of `/metrics` is measured.
 const TOPICS_INTERVAL: Duration = Duration::from_secs(5);
 /// After that a list has no lags.
@@ -50,32 +50,24 @@ struct Service {
 /// Serves until Ctrl-C or SIGTERM.
 pub(crate) fn run(arguments: &[String]) -> Result<(), String> {
     let settings = Settings::read(arguments)?;
-    let build = |mut builder: Builder| {
-        let runtime = builder.enable_all().thread_stack_size(STACK_BYTES).build();
-        runtime.map_err(|error| format!("no thread can be started: {error}"))
-    };
     // The writers compute for long stretches, and must keep no reader or heartbeat waiting.
-    let (serving, writing) = (build(Builder::new_current_thread())?, build(Builder::new_multi_thread())?);
-    let ended = serving.block_on(serve(settings, writing.handle().clone()));
+    let writing = process::runtime(&mut Builder::new_multi_thread())?;
+    let ended = process::run(&mut Builder::new_current_thread(), serve(settings, writing.handle().clone()));
     writing.shutdown_background();
-    serving.shutdown_background();
     ended
 }
 
 async fn serve(settings: Settings, writing: Handle) -> Result<(), String> {
-    let mut interrupted = std::pin::pin!(interrupted());
     let cluster = Cluster::new(&settings.keys)?;
-    let mut server = Server::bind(&settings.keys, PORT).await?;
-    server = server.with_error_format(refusal_of_server).with_own_logins(&[catalog::PREFIX, bucket::PREFIX]);
+    let mut server =
+        LISTENERS.bind(&settings.keys).await?.with_own_logins(&[catalog::PREFIX, bucket::PREFIX]);
     if let Some(url) = settings.advertised_url.as_ref().and_then(|url| url.parse::<axum::http::Uri>().ok()) {
         server = server.with_name(url.host().unwrap_or_default());
     }
-    let lake = tokio::select! {
-        biased;
-        () = &mut interrupted => return Ok(()),
-        lake = Lake::open(settings) => Arc::new(lake?),
-    };
-    let urls = server.urls();
+    let (urls, has_logins) = (server.urls(), cluster.has_logins());
+    let http = Http::listen(server, cluster, refusal_of_server);
+    let Some(lake) = until_shutdown(Lake::open(settings)).await else { return Ok(()) };
+    let lake = Arc::new(lake?);
     let url = urls.first().cloned().unwrap_or_default();
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let name = format!("ottla-lake-{host}-{}", url.rsplit(':').next().unwrap_or_default());
@@ -84,19 +76,20 @@ async fn serve(settings: Settings, writing: Handle) -> Result<(), String> {
     tracing::info!("the lake is ready at {}, with {count} tables in {warehouse}", urls.join(", "));
 
     let keys = ReaderKeys::new().map_err(|_| "the system has no random bytes")?;
-    let service =
-        Arc::new(Service { lake, keys, has_logins: cluster.has_logins(), url, extents: Mutex::default() });
+    let service = Arc::new(Service { lake, keys, has_logins, url, extents: Mutex::default() });
     let routes = tables::routes().merge(catalog::routes()).merge(bucket::routes());
     let routes =
         routes.fallback(async || Failure::new(StatusCode::NOT_FOUND, "the lake has /tables and /iceberg"));
     let scraped = Arc::clone(&service);
-    let ended = tokio::select! {
-        biased;
-        () = interrupted => Ok(()),
-        () = server.serve(cluster, routes.with_state(Arc::clone(&service)), move || scraped.metrics()) => Ok(()),
-        () = service.watch_topics() => Ok(()),
-        reason = share.run() => Err(format!("the lake cannot go on: {reason}")),
+    let work = async {
+        tokio::select! {
+            biased;
+            () = process::shutdown() => Ok(()),
+            () = service.watch_topics() => Ok(()),
+            reason = share.run() => Err(format!("the lake cannot go on: {reason}")),
+        }
     };
+    let ended = http.serve(routes.with_state(Arc::clone(&service)), move || scraped.metrics(), work).await;
     share.leave().await;
     ended
 }

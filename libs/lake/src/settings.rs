@@ -7,12 +7,13 @@ use std::time::Duration;
 use iceberg::spec::Transform;
 use ottla_auth::Keys;
 use ottla_auth::spelling::nearest;
-use ottla_http::Server;
-use ottla_link::command;
+use ottla_part::common::BOOTSTRAP_SERVERS;
+use ottla_part::options;
 use ottla_pattern::JavaPattern;
 use ottla_schema::registry::HttpRegistry;
 
 use crate::endpoint::is_https;
+use crate::keys::{self as key, TABLE_KEYS};
 
 pub(crate) const HELP: &str = "\
 ottla lake [FILE] [--override KEY=VALUE]...
@@ -20,71 +21,15 @@ ottla lake add TOPIC [--mode M] [--commit-ms N] [--partition-by P] [--errors E] 
 ottla lake list [--json]
 ottla lake remove TOPIC [--purge]
 
-Writes topics to Iceberg tables, and serves those by Iceberg's REST catalog. Without a
-file it listens on localhost:8181, reads localhost:9092 and writes to ./data-lake.
+Writes topics to Iceberg tables, and serves those by Iceberg's REST catalog.
 
 add     makes a table of all that a topic holds, and waits until it has caught up
 list    shows each table's rows, files, lag and last error
 remove  stops writing a table, which stays readable; --purge also deletes it
 These three take --url URL (http://localhost:8181), --user NAME --password SECRET, and
---command-config FILE with basic.auth.user.info=NAME:SECRET and the keys ssl.*.
+--command-config FILE with basic.auth.user.info=NAME:SECRET and the keys ssl.*.";
 
-  listeners              http://0.0.0.0:8181; https:// takes the keys ssl.*
-  bootstrap.servers      the brokers, with security.protocol, ssl.* and sasl.* as a client's
-  topics                 names or patterns, which are added as they appear
-  warehouse              a directory, or s3://BUCKET/PREFIX with s3.endpoint, s3.region,
-                         s3.access-key-id and s3.secret-access-key
-  catalog                builtin, or the URL of a REST catalog with catalog.credential
-  schema.registry.url    for records that name their schemas
-  snapshot.retention.ms  86400000
-
-A table's settings, whose defaults are these keys of the file:
-  mode                   auto, raw, json or registry
-  commit.ms              60000
-  partition.by           day(_kafka.timestamp); also hour, month, year, or none
-  errors                 table: a bad record goes to kafka_errors.TOPIC; or stop";
-
-pub(crate) const PORT: u16 = 8181;
-const REGISTRY_URL: &str = "schema.registry.url";
-const ADVERTISED_URL: &str = "advertised.url";
-const RETENTION: &str = "snapshot.retention.ms";
-const REPLICATION_FACTOR: &str = "storage.replication.factor";
-const DAY_MS: u64 = 86_400_000;
-const COMMIT_MS_MIN: u64 = 100;
-const RETENTION_MS_MIN: i64 = 1_000;
-
-/// A table's keys, with their defaults.
-pub(crate) const TABLE_KEYS: [(&str, &str); 4] = [
-    ("mode", "auto"),
-    ("commit.ms", "60000"),
-    ("partition.by", "day(_kafka.timestamp)"),
-    ("errors", "table"),
-];
-const KEYS: [&str; 23] = [
-    "basic.auth.",
-    "bearer.auth.",
-    "catalog",
-    "catalog.credential",
-    "catalog.oauth2-server-uri",
-    "catalog.scope",
-    "catalog.ssl.",
-    "catalog.token",
-    "catalog.warehouse",
-    "s3.access-key-id",
-    "s3.endpoint",
-    "s3.path-style-access",
-    "s3.region",
-    "s3.secret-access-key",
-    "schema.registry.",
-    "storage.topic",
-    "topics",
-    "warehouse",
-    "bootstrap.servers",
-    ADVERTISED_URL,
-    REGISTRY_URL,
-    REPLICATION_FACTOR,
-    RETENTION,
-];
+const COMMIT_MS: std::ops::RangeInclusive<u64> = 100..=86_400_000;
 
 /// A table's keys and values, as a user has written them.
 pub(crate) type Given = BTreeMap<String, String>;
@@ -123,39 +68,35 @@ pub(crate) enum Mode {
 impl Settings {
     /// The error names the file, line and key.
     pub(crate) fn read(arguments: &[String]) -> Result<Self, String> {
-        let given = command::Settings::read(arguments, 1)?;
-        let of_client = given.keys.iter().map(|(key, _)| key).filter(|key| ottla_kafka::Config::reads(key));
-        let known = Server::KEYS.iter().copied().chain(KEYS).chain(TABLE_KEYS.map(|(key, _)| key));
-        given.check_keys(&known.chain(of_client).collect::<Vec<_>>())?;
+        let given = options::settings("lake", arguments, 1)?;
+        key::TABLE.check(&given, ottla_kafka::Config::reads)?;
         let mut keys = given.keys;
-        keys.set_default("bootstrap.servers", "localhost:9092");
-        keys.set_default("client.id", "ottla-lake");
-        // A writer tries again by itself, and says meanwhile why it waits.
-        keys.set_default("default.api.timeout.ms", "15000");
-        keys.set_default("schema.registry.max.retries", "1");
+        BOOTSTRAP_SERVERS.set_default(&mut keys);
+        key::CLIENT_ID.set_default(&mut keys);
+        key::API_TIMEOUT.set_default(&mut keys);
+        key::REGISTRY_RETRIES.set_default(&mut keys);
 
-        let defaults = TABLE_KEYS.map(|(key, default)| (key.into(), keys.get(key).unwrap_or(default).into()));
-        let defaults = Given::from(defaults);
+        let defaults = Given::from(TABLE_KEYS.map(|key| (key.name.into(), key.text(&keys).into())));
         let table =
             TableSettings::new(&defaults, &Given::new()).map_err(|(key, why)| keys.blame(&key, why))?;
-        let registry = keys.get(REGISTRY_URL).map(|_| HttpRegistry::from_keys(&keys).map(Arc::new));
-        let registry = registry.transpose().map_err(|error| keys.blame(REGISTRY_URL, error))?;
+        let registry = key::REGISTRY_URL.get(&keys).map(|_| HttpRegistry::from_keys(&keys).map(Arc::new));
+        let registry = registry.transpose().map_err(|error| key::REGISTRY_URL.blame(&keys, error))?;
         if table.mode == Some(Mode::Registry) && registry.is_none() {
-            return Err(keys.blame("mode", format!("registry needs {REGISTRY_URL}")));
+            return Err(key::MODE.blame(&keys, format!("registry needs {}", key::REGISTRY_URL)));
         }
-        let retention = keys.number(RETENTION, DAY_MS.cast_signed())?;
-        if retention < RETENTION_MS_MIN {
-            return Err(keys.blame(RETENTION, format!("it is at least {RETENTION_MS_MIN}")));
-        }
-        let advertised_url = keys.get(ADVERTISED_URL).map(|url| url.trim_end_matches('/').to_owned());
-        advertised_url.as_deref().map(is_https).transpose().map_err(|why| keys.blame(ADVERTISED_URL, why))?;
+        let advertised_url = key::ADVERTISED_URL.get(&keys).map(|url| url.trim_end_matches('/').to_owned());
+        advertised_url
+            .as_deref()
+            .map(is_https)
+            .transpose()
+            .map_err(|why| key::ADVERTISED_URL.blame(&keys, why))?;
         Ok(Self {
             defaults,
             patterns: patterns(&keys)?,
             state_topic: state_topic(&keys)?,
-            group: keys.get("group.id").unwrap_or("ottla-lake").to_owned(),
+            group: key::GROUP_ID.get(&keys).to_owned(),
             registry,
-            retention: Duration::from_millis(retention.unsigned_abs()),
+            retention: Duration::from_millis(key::RETENTION.get(&keys)?.unsigned_abs()),
             advertised_url,
             keys,
         })
@@ -184,17 +125,16 @@ impl Settings {
 fn patterns(keys: &Keys) -> Result<Vec<(String, JavaPattern)>, String> {
     let parse = |text: &str| match JavaPattern::new(text) {
         Ok(pattern) => Ok((text.to_owned(), pattern)),
-        Err(error) => Err(keys.blame("topics", format!("{text} is no name and no pattern: {error}"))),
+        Err(error) => Err(key::TOPICS.blame(keys, format!("{text} is no name and no pattern: {error}"))),
     };
-    keys.list("topics").into_iter().map(parse).collect()
+    key::TOPICS.get(keys).into_iter().map(parse).collect()
 }
 
 fn state_topic(keys: &Keys) -> Result<ottla_state_topic::Config, String> {
-    let name = keys.get("storage.topic").unwrap_or("_ottla_lake");
+    let name = key::STORAGE_TOPIC.get(keys);
     let settings = [("cleanup.policy", "compact")];
     let mut topic = ottla_state_topic::Config::from_keys(keys, name, &settings)?;
-    let replicas = i16::try_from(keys.number(REPLICATION_FACTOR, 3)?).ok().filter(|replicas| *replicas > 0);
-    topic.replication_factor = replicas.ok_or_else(|| keys.blame(REPLICATION_FACTOR, "it is at least 1"))?;
+    topic.replication_factor = key::REPLICATION_FACTOR.get(keys)? as i16;
     Ok(topic)
 }
 
@@ -215,34 +155,32 @@ impl TableSettings {
         Ok(settings)
     }
 
-    fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
-        match (key, value) {
-            ("mode", "auto") => self.mode = None,
-            ("mode", _) => self.mode = Some(Mode::named(value).ok_or("it is auto, raw, json or registry")?),
-            ("commit.ms", _) => {
-                let ms = value.parse().ok().filter(|ms| (COMMIT_MS_MIN..=DAY_MS).contains(ms));
-                let ms = ms.ok_or_else(|| format!("it is a number from {COMMIT_MS_MIN} to {DAY_MS}"))?;
-                self.commit = Duration::from_millis(ms);
-            }
-            ("partition.by", _) => {
-                self.partition = match value.strip_suffix("(_kafka.timestamp)").unwrap_or(value) {
-                    "none" => None,
-                    "hour" => Some(Transform::Hour),
-                    "day" => Some(Transform::Day),
-                    "month" => Some(Transform::Month),
-                    "year" => Some(Transform::Year),
-                    _ => return Err("it is none, or hour, day, month or year of (_kafka.timestamp)".into()),
-                }
-            }
-            ("errors", "table" | "stop") => self.stops_at_errors = value == "stop",
-            ("errors", _) => return Err("it is table or stop".into()),
-            _ => {
-                let advice =
-                    nearest(key, TABLE_KEYS.map(|(key, _)| key)).map(|it| format!("; is {it} meant?"));
-                return Err(format!("it is no setting of a table{}", advice.unwrap_or_default()));
-            }
+    fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        let Some(key) = TABLE_KEYS.into_iter().find(|key| key.name == name) else {
+            let advice = nearest(name, TABLE_KEYS.map(|key| key.name)).map(|it| format!("; is {it} meant?"));
+            return Err(format!("it is no setting of a table{}", advice.unwrap_or_default()));
+        };
+        self.parse(name, value).ok_or_else(|| key.expectation())
+    }
+
+    fn parse(&mut self, name: &str, value: &str) -> Option<()> {
+        if name == key::MODE.name {
+            self.mode = if value == "auto" { None } else { Some(Mode::named(value)?) };
+        } else if name == key::COMMIT.name {
+            self.commit = Duration::from_millis(value.parse().ok().filter(|ms| COMMIT_MS.contains(ms))?);
+        } else if name == key::PARTITION_BY.name {
+            self.partition = match value.strip_suffix("(_kafka.timestamp)").unwrap_or(value) {
+                "none" => None,
+                "hour" => Some(Transform::Hour),
+                "day" => Some(Transform::Day),
+                "month" => Some(Transform::Month),
+                "year" => Some(Transform::Year),
+                _ => return None,
+            };
+        } else {
+            self.stops_at_errors = ["table", "stop"].contains(&value).then_some(value == "stop")?;
         }
-        Ok(())
+        Some(())
     }
 }
 

@@ -16,14 +16,12 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{interval, sleep, timeout};
 
+use crate::keys::{HEARTBEAT_INTERVAL, SESSION_TIMEOUT};
 use crate::lake::{LAST_COMMIT_MAX, Lake};
 use crate::state::Entry;
 use crate::writer::Writer;
 
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
-/// The tables of an instance that has died rest so long, unless the file says otherwise.
-const SESSION_DEFAULTS: [(&str, &str); 2] =
-    [("session.timeout.ms", "10000"), ("heartbeat.interval.ms", "2000")];
 const LEAVE_MAX: Duration = Duration::from_secs(2);
 
 /// This instance's membership and writers.
@@ -76,8 +74,8 @@ impl Share {
     fn join(&self) -> Result<Consumer, ottla_kafka::Error> {
         let settings = &self.lake.settings;
         let mut config = settings.client().set("group.id", &settings.group).set("client.id", &self.name);
-        for (key, value) in SESSION_DEFAULTS {
-            config = config.set(key, settings.keys.get(key).unwrap_or(value));
+        for key in [SESSION_TIMEOUT, HEARTBEAT_INTERVAL].iter().filter(|key| !key.is_set(&settings.keys)) {
+            config = config.set(key.name, &key.kind.0.to_string());
         }
         let config = config.set("group.protocol", "classic").set("enable.auto.commit", "true");
         Consumer::subscribe(&config.set("auto.offset.reset", "latest"), &[&settings.state_topic.topic])

@@ -20,16 +20,11 @@ use ottla_bucket::{Bucket, Fault, Setting};
 use tokio::io::AsyncWriteExt as _;
 
 use crate::error::{Error, Result};
+use crate::keys::{S3_ENDPOINT, S3_KEY_ID, S3_PATH_STYLE, S3_REGION, S3_SECRET, WAREHOUSE};
 
 /// The name under which a directory is served.
 pub(crate) const SERVED_BUCKET: &str = "lake";
-pub(crate) const DEFAULT_REGION: &str = "us-east-1";
-const WAREHOUSE: &str = "warehouse";
-const REGION: &str = "s3.region";
-const ENDPOINT: &str = "s3.endpoint";
-const PATH_STYLE: &str = "s3.path-style-access";
-const KEY_ID: &str = "s3.access-key-id";
-const SECRET: &str = "s3.secret-access-key";
+pub(crate) const DEFAULT_REGION: &str = S3_REGION.kind.0;
 /// The least that S3 takes for a part. An open file holds two: one fills while one is sent.
 const PART_BYTES: usize = 5 << 20;
 /// After that the writer says why it waits, and begins again at its last commit.
@@ -57,13 +52,13 @@ impl Warehouse {
     /// The files of a directory that `is_served` are named as objects of [`SERVED_BUCKET`]. The
     /// error names the file, line and key.
     pub(crate) fn new(keys: &Keys, is_served: bool) -> Result<Self, String> {
-        let given = keys.get(WAREHOUSE).unwrap_or("data-lake");
+        let given = WAREHOUSE.get(keys);
         let in_directory = |path: &str| Self::in_directory(path.as_ref(), is_served);
         match given.split_once("://") {
             Some(("s3", rest)) => Self::in_bucket(keys, rest.trim_end_matches('/')),
-            Some(("file", path)) => in_directory(path).map_err(|why| keys.blame(WAREHOUSE, why)),
-            Some(_) => Err(keys.blame(WAREHOUSE, "it is a directory, or s3://BUCKET/PREFIX")),
-            None => in_directory(given).map_err(|why| keys.blame(WAREHOUSE, why)),
+            Some(("file", path)) => in_directory(path).map_err(|why| WAREHOUSE.blame(keys, why)),
+            Some(_) => Err(WAREHOUSE.blame(keys, "it is a directory, or s3://BUCKET/PREFIX")),
+            None => in_directory(given).map_err(|why| WAREHOUSE.blame(keys, why)),
         }
     }
 
@@ -83,21 +78,21 @@ impl Warehouse {
     fn in_bucket(keys: &Keys, path: &str) -> Result<Self, String> {
         let (name, prefix) = path.split_once('/').unwrap_or((path, ""));
         if name.is_empty() || prefix.starts_with('/') || Path::parse(prefix).is_err() {
-            return Err(keys.blame(WAREHOUSE, "it is s3://BUCKET/PREFIX"));
+            return Err(WAREHOUSE.blame(keys, "it is s3://BUCKET/PREFIX"));
         }
         let bucket = Bucket {
             name,
-            region: keys.get(REGION).unwrap_or(DEFAULT_REGION),
-            endpoint: keys.get(ENDPOINT),
-            is_path_style: keys.flag(PATH_STYLE, keys.get(ENDPOINT).is_some())?,
-            key_id: keys.get(KEY_ID),
-            secret: keys.get(SECRET),
+            region: S3_REGION.get(keys),
+            endpoint: S3_ENDPOINT.get(keys),
+            is_path_style: S3_PATH_STYLE.get(keys)?.unwrap_or(S3_ENDPOINT.is_set(keys)),
+            key_id: S3_KEY_ID.get(keys),
+            secret: S3_SECRET.get(keys),
         };
         let retry =
             RetryConfig { max_retries: RETRIES_MAX, retry_timeout: RETRY_TIMEOUT, ..Default::default() };
         let builder = bucket.builder().map_err(|fault| blame(keys, fault))?;
         let store =
-            Arc::new(builder.with_retry(retry).build().map_err(|error| keys.blame(WAREHOUSE, error))?);
+            Arc::new(builder.with_retry(retry).build().map_err(|error| WAREHOUSE.blame(keys, error))?);
         let properties = reader_properties(bucket.endpoint, bucket.region, bucket.is_path_style);
         let (root, url) = (format!("s3://{name}"), format!("s3://{path}"));
         Ok(Self { store, root, url, place: Place::Bucket(properties) })
@@ -176,17 +171,24 @@ pub(crate) fn reader_properties(
     region: &str,
     is_path_style: bool,
 ) -> BTreeMap<&'static str, String> {
-    let all = [(REGION, region), ("client.region", region), (PATH_STYLE, &is_path_style.to_string())];
-    all.into_iter().chain(endpoint.map(|url| (ENDPOINT, url))).map(|(key, it)| (key, it.to_owned())).collect()
+    let all = [
+        (S3_REGION.name, region),
+        ("client.region", region),
+        (S3_PATH_STYLE.name, &is_path_style.to_string()),
+    ];
+    all.into_iter()
+        .chain(endpoint.map(|url| (S3_ENDPOINT.name, url)))
+        .map(|(key, it)| (key, it.to_owned()))
+        .collect()
 }
 
 fn blame(keys: &Keys, Fault { setting, sentence }: Fault) -> String {
     let key = match setting {
-        Setting::Name => WAREHOUSE,
-        Setting::Region => REGION,
-        Setting::Endpoint => ENDPOINT,
-        Setting::KeyId => KEY_ID,
-        Setting::Secret => SECRET,
+        Setting::Name => WAREHOUSE.name,
+        Setting::Region => S3_REGION.name,
+        Setting::Endpoint => S3_ENDPOINT.name,
+        Setting::KeyId => S3_KEY_ID.name,
+        Setting::Secret => S3_SECRET.name,
     };
     keys.blame(key, sentence)
 }

@@ -12,6 +12,8 @@ mod content;
 mod error;
 #[doc(hidden)]
 pub mod fuzz;
+#[cfg(feature = "native")]
+mod keys;
 mod parser;
 mod records;
 mod request;
@@ -39,4 +41,9 @@ pub use self::{
 #[cfg(feature = "native")]
 #[doc(hidden)]
 pub const COMMANDS: &[ottla_link::command::Command] =
-    &[ottla_link::command::Command { name: "schema-registry-start", help: settings::HELP, run: server::run }];
+    &[ottla_link::command::Command { name: keys::COMMAND, help: settings::HELP, run: server::run }];
+
+/// The keys of its commands, for `--help` and `ottla config`.
+#[cfg(feature = "native")]
+#[doc(hidden)]
+pub const TABLES: &[ottla_part::Table] = &[keys::TABLE];

@@ -1,7 +1,6 @@
 //! `ottla schema-registry-start`: the REST API on the topic.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,25 +8,25 @@ use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Uri, header};
 use axum::{Extension, Router};
-use ottla_http::{Caller, Cluster, Operation, Refusal, Server};
+use ottla_http::{Caller, Cluster, Operation, Refusal};
 use ottla_link::link::Dialer;
-use ottla_link::process::interrupted;
+use ottla_part::process::{self, until_shutdown};
+use ottla_part::{Http, Metrics};
 use ottla_state_topic::SharedState;
+use tokio::runtime::Builder;
 
 use crate::api::{Answer, Need, Scene};
 use crate::error::{Code, Error};
+use crate::keys::LISTENERS;
 use crate::records::encode;
 use crate::request::Request;
 use crate::settings::Settings;
 use crate::store::Store;
 use crate::subject::topic_of;
 
-const PORT: u16 = 8081;
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// Threads that parse and compare schemas, beside the one that serves known ids.
 const DECIDING_THREADS_MAX: usize = 4;
-/// Room for the deepest schema that is allowed, in a build without optimisation too.
-const STACK_BYTES: usize = 16 << 20;
 
 #[derive(Debug)]
 struct Registry {
@@ -40,40 +39,34 @@ struct Registry {
 /// Serves until Ctrl-C or SIGTERM.
 pub(crate) fn run(arguments: &[String]) -> Result<(), String> {
     let settings = Settings::read(arguments)?;
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    runtime.enable_all().max_blocking_threads(DECIDING_THREADS_MAX).thread_stack_size(STACK_BYTES);
-    let runtime = runtime.build().map_err(|error| format!("no thread can be started: {error}"))?;
-    let ended = runtime.block_on(async {
-        tokio::select! {
-            biased;
-            () = interrupted() => Ok(()),
-            ended = serve(settings) => ended,
-        }
-    });
-    runtime.shutdown_background();
-    ended
+    // Every change is in the topic before it is confirmed, so a shutdown has nothing to save.
+    let work = async { until_shutdown(serve(settings)).await.unwrap_or(Ok(())) };
+    process::run(Builder::new_current_thread().max_blocking_threads(DECIDING_THREADS_MAX), work)
 }
 
 async fn serve(settings: Settings) -> Result<(), String> {
     let Settings { listener, client, topic, defaults, host_name } = settings;
     let (cluster, dialer) = (Arc::new(Cluster::new(&client)?), Dialer::of_program(&client)?);
-    let server = Server::bind(&listener, PORT).await?.with_error_format(refusal_of_server);
+    let server = LISTENERS.bind(&listener).await?;
     let server = host_name.iter().fold(server, |server, name| server.with_name(name));
+    let urls = server.urls().join(", ");
+    let http = Http::listen(server, Arc::clone(&cluster), refusal_of_server);
     let cannot = |error| format!("the schema registry cannot go on: {error}");
     let state = SharedState::open(topic, dialer, Store::new(defaults)).await.map_err(cannot)?;
-    let registry = Arc::new(Registry { state, cluster: Arc::clone(&cluster), responses: Default::default() });
+    let registry = Arc::new(Registry { state, cluster, responses: Default::default() });
     let (subjects, versions, _) = registry.state.read().counts();
     tracing::info!(
-        "the schema registry is ready at {}, with {subjects} subjects and {versions} versions",
-        server.urls().join(", ")
+        "the schema registry is ready at {urls}, with {subjects} subjects and {versions} versions"
     );
     let routes = Router::new().fallback(respond).with_state(Arc::clone(&registry));
     let scraped = Arc::clone(&registry);
-    tokio::select! {
-        () = server.serve(cluster, routes, move || scraped.metrics()) => Ok(()),
-        () = registry.log_skipped_records() => Ok(()),
-        error = registry.state.failure() => Err(cannot(error)),
-    }
+    let work = async {
+        tokio::select! {
+            () = registry.log_skipped_records() => Ok(()),
+            error = registry.state.failure() => Err(cannot(error)),
+        }
+    };
+    http.serve(routes, move || scraped.metrics(), work).await
 }
 
 async fn respond(
@@ -169,20 +162,16 @@ impl Registry {
 
     fn metrics(&self) -> String {
         let (subjects, versions, skipped) = self.state.read().counts();
-        let mut text = format!(
-            "# TYPE ottla_registry_subjects gauge\nottla_registry_subjects {subjects}\n\
-             # TYPE ottla_registry_versions gauge\nottla_registry_versions {versions}\n\
-             # TYPE ottla_registry_skipped_records_total counter\nottla_registry_skipped_records_total {skipped}\n\
-             # TYPE ottla_registry_responses_total counter\n"
-        );
-        for (class, count) in ["2xx", "4xx", "5xx"].iter().zip(&self.responses) {
-            _ = writeln!(
-                text,
-                "ottla_registry_responses_total{{status=\"{class}\"}} {}",
-                count.load(Ordering::Relaxed)
-            );
-        }
-        text
+        let mut metrics = Metrics::default();
+        metrics.gauge("ottla_registry_subjects", "Subjects in the registry.", subjects as f64);
+        metrics.gauge("ottla_registry_versions", "Versions of all subjects.", versions as f64);
+        metrics.counter("ottla_registry_skipped_records_total", "Unreadable records.", skipped as f64);
+        let responses = ["2xx", "4xx", "5xx"]
+            .into_iter()
+            .zip(&self.responses)
+            .map(|(class, count)| (vec![("status", class.to_owned())], count.load(Ordering::Relaxed) as f64));
+        metrics.counters("ottla_registry_responses_total", "Responses of the REST API.", responses);
+        metrics.into_text()
     }
 }
 

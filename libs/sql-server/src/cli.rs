@@ -21,7 +21,6 @@ use self::shell::{Backend, Shell, Stop};
 const SCRIPT_BYTES_MAX: u64 = 256 << 20;
 
 #[derive(Parser)]
-#[command(name = "ottla sql")]
 struct Sql {
     #[command(flatten)]
     brokers: Brokers,
@@ -36,7 +35,6 @@ struct Sql {
 }
 
 #[derive(Parser)]
-#[command(name = "ksql")]
 struct Ksql {
     #[command(flatten)]
     login: Login,
@@ -49,7 +47,7 @@ struct Ksql {
 /// The options of both commands.
 #[derive(Args)]
 struct Script {
-    #[arg(long, short, value_name = "SQL", conflicts_with = "file", allow_hyphen_values = true)]
+    #[arg(long, short, value_name = "SQL", conflicts_with = "file")]
     execute: Option<String>,
     #[arg(long, short)]
     file: Option<String>,
@@ -64,7 +62,7 @@ struct Script {
 }
 
 pub(crate) fn sql(arguments: &[String]) -> Result<(), String> {
-    let Sql { brokers, schema_registry, memory, mut script, query } = options("ottla sql", arguments);
+    let Sql { brokers, schema_registry, memory, mut script, query } = options("sql", arguments);
     script.execute = script.execute.or(query);
     let connect = Local::connect(&brokers, schema_registry.as_deref(), memory.saturating_mul(1 << 20));
     script.run(async { connect.await.map(Backend::Local) })
@@ -77,7 +75,10 @@ pub(crate) fn ksql(arguments: &[String]) -> Result<(), String> {
 
 /// Wrong options end the process with the exit code 2.
 fn options<T: Parser>(name: &str, arguments: &[String]) -> T {
-    T::parse_from([name].into_iter().chain(arguments.iter().map(String::as_str)))
+    ottla_part::options::parse(name, arguments).unwrap_or_else(|error| {
+        eprintln!("{error}");
+        std::process::exit(2)
+    })
 }
 
 impl Script {

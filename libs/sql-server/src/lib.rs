@@ -14,6 +14,7 @@ mod endpoint;
 mod error;
 #[doc(hidden)]
 pub mod fuzz;
+mod keys;
 mod postgres;
 mod query;
 mod registry;
@@ -27,21 +28,14 @@ mod statement;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ottla_link::command::Command;
-use tokio::runtime::{Builder, Runtime};
-
-/// Room for the deepest statement, also in a build that is not optimised.
-const STACK_BYTES: usize = 16 << 20;
+use tokio::runtime::Builder;
 
 /// The commands of the binary.
 #[doc(hidden)]
 pub const COMMANDS: &[Command] = &[
     Command { name: "sql", help: include_str!("../help/sql.txt"), run: cli::sql },
     Command { name: "ksql", help: include_str!("../help/ksql.txt"), run: cli::ksql },
-    Command {
-        name: "ksql-server-start",
-        help: include_str!("../help/ksql-server-start.txt"),
-        run: server::start,
-    },
+    Command { name: keys::COMMAND, help: include_str!("../help/ksql-server-start.txt"), run: server::start },
     Command {
         name: "ksql-print-statements",
         help: include_str!("../help/ksql-print-statements.txt"),
@@ -49,19 +43,13 @@ pub const COMMANDS: &[Command] = &[
     },
 ];
 
-/// With a thread for each core, unless a count is given.
-fn runtime(name: &str, threads: Option<usize>) -> Result<Runtime, String> {
-    let mut builder = Builder::new_multi_thread();
-    if let Some(threads) = threads {
-        builder.worker_threads(threads);
-    }
-    let built = builder.thread_name(name).thread_stack_size(STACK_BYTES).enable_all().build();
-    built.map_err(|error| format!("no thread can be started: {error}"))
-}
+/// The keys of its commands, for `--help` and `ottla config`.
+#[doc(hidden)]
+pub const TABLES: &[ottla_part::Table] = &[keys::TABLE];
 
 /// Runs a command, and does not wait for the queries that it leaves behind.
 fn run(command: impl Future<Output = Result<(), String>>) -> Result<(), String> {
-    let runtime = runtime("sql", None)?;
+    let runtime = ottla_part::process::runtime(Builder::new_multi_thread().thread_name("sql"))?;
     let ended = runtime.block_on(command);
     runtime.shutdown_background();
     ended

@@ -33,12 +33,10 @@ pub(crate) use self::parameters::fuzz;
 pub(crate) use self::types::type_name;
 use self::wire::{Failure, Wire};
 use crate::context::Context;
+use crate::keys::{POSTGRES_LISTENER, POSTGRES_SSL, POSTGRES_TLS};
 use crate::lock;
 use crate::server::Server;
 
-pub(crate) const KEYS: &str = "ottla.sql.postgres.";
-const LISTENER: &str = "ottla.sql.postgres.listener";
-const TLS: &str = "ottla.sql.postgres.tls";
 pub(crate) const DATABASE: &str = "ottla";
 pub(crate) const SCHEMA: &str = "public";
 /// Further clients wait in the system's queue.
@@ -60,12 +58,12 @@ pub(crate) struct Listener {
 impl Listener {
     /// `None` unless the file asks for one.
     pub(crate) async fn bind(keys: &Keys) -> Result<Option<Self>, String> {
-        let Some(address) = keys.get(LISTENER) else { return Ok(None) };
-        let tls = keys
-            .flag(TLS, false)?
-            .then(|| Acceptor::new(&keys.within(KEYS.trim_end_matches('.'))))
+        let Some(address) = POSTGRES_LISTENER.get(keys) else { return Ok(None) };
+        let tls = POSTGRES_TLS
+            .get(keys)?
+            .then(|| Acceptor::new(&keys.within(POSTGRES_SSL.name.trim_end_matches(".ssl."))))
             .transpose()?;
-        let failed = |error| keys.blame(LISTENER, format!("{address}: {error}; it is HOST:PORT"));
+        let failed = |error| POSTGRES_LISTENER.blame(keys, format!("{address}: {error}; it is HOST:PORT"));
         let socket = TcpListener::bind(address).await.map_err(failed)?;
         Ok(Some(Self {
             address: socket.local_addr().map_err(failed)?,

@@ -6,7 +6,6 @@ mod processing_log;
 pub(crate) mod shares;
 pub(crate) mod transient;
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,11 +13,12 @@ use axum::http::{HeaderMap, HeaderValue, header};
 use ottla_http::{Caller, Cluster};
 use ottla_kafka::ErrorCode;
 use ottla_kafka::admin::NewTopic;
-use ottla_link::command::Settings;
 use ottla_link::link::Dialer;
-use ottla_link::process::interrupted;
+use ottla_part::process::{self, until_shutdown};
+use ottla_part::{Http, Metrics, options};
 use ottla_sql::topics;
 use ottla_state_topic::SharedState;
+use tokio::runtime::{Builder, Handle};
 
 use self::config::ServerConfig;
 use self::persistent::Persistent;
@@ -28,9 +28,8 @@ use crate::commands::Commands;
 use crate::context::{Access, Clients, Context};
 use crate::endpoint::Endpoint;
 use crate::error::{Code, Result};
-use crate::{postgres, rest, scan};
+use crate::{keys, postgres, rest, scan};
 
-const PORT_DEFAULT: u16 = 8088;
 /// The wait for the other servers' commands before a statement. It goes on without them then.
 const CATCH_UP_PATIENCE: Duration = Duration::from_secs(5);
 /// The looks at a new topic until the brokers show it, and the pause between them.
@@ -52,37 +51,39 @@ pub(crate) struct Server {
 }
 
 pub(crate) fn start(arguments: &[String]) -> Result<(), String> {
-    let config = ServerConfig::read(&Settings::read(arguments, 1)?)?;
+    let config = ServerConfig::read(&options::settings(keys::COMMAND, arguments, 1)?)?;
     // Persistent queries have threads of their own, so that no request waits for a busy one.
-    let pool = crate::runtime("sql-queries", Some(config.threads))?;
-    let ended = crate::run(serve(config, pool.handle().clone()));
+    let pool = process::runtime(
+        Builder::new_multi_thread().thread_name("sql-queries").worker_threads(config.threads),
+    )?;
+    let ended =
+        process::run(Builder::new_multi_thread().thread_name("sql"), serve(config, pool.handle().clone()));
     pool.shutdown_background();
     ended
 }
 
-async fn serve(config: ServerConfig, pool: tokio::runtime::Handle) -> Result<(), String> {
-    let mut interrupted = std::pin::pin!(interrupted());
-    let http = ottla_http::Server::bind(&config.keys, PORT_DEFAULT).await?;
+async fn serve(config: ServerConfig, pool: Handle) -> Result<(), String> {
+    let http = keys::LISTENERS.bind(&config.keys).await?.with_streamed_bodies(&[rest::INSERTS]);
     let postgres = postgres::Listener::bind(&config.keys).await?;
-    let urls = http.urls();
-    let server = tokio::select! {
-        server = Server::open(config, &urls[0], pool) => server?,
-        () = &mut interrupted => return Ok(()),
-    };
-    let host = server.authority.rsplit_once(':').map_or("", |(host, _)| host);
-    let http = http.with_name(host).with_error_format(rest::refusal).with_streamed_bodies(&[rest::INSERTS]);
-    let scraped = Arc::clone(&server);
-    let http = http.serve(Arc::clone(&server.cluster), rest::routes(&server), move || scraped.metrics());
+    let (urls, cluster) = (http.urls(), Arc::new(Cluster::new(&config.kafka)?));
+    let (advertised, authority) = config.advertised(&urls[0])?;
+    let host = authority.rsplit_once(':').map_or("", |(host, _)| host);
+    let http = Http::listen(http.with_name(host), Arc::clone(&cluster), rest::refusal);
+    let opened = until_shutdown(Server::open(config, cluster, advertised, authority, pool)).await;
+    let Some(server) = opened.transpose()? else { return Ok(()) };
     let addresses: Vec<_> =
         urls.iter().cloned().chain(postgres.as_ref().map(postgres::Listener::url)).collect();
     let queries = tokio::spawn(Persistent::run(Arc::clone(&server)));
     tracing::info!("The SQL server is ready at {}", addresses.join(" and "));
-    let ended = tokio::select! {
-        () = http => Ok(()),
-        () = postgres::serve(postgres, &server) => Ok(()),
-        error = server.commands.failure() => Err(format!("the command topic: {error}")),
-        () = interrupted => Ok(()),
+    let work = async {
+        tokio::select! {
+            () = postgres::serve(postgres, &server) => Ok(()),
+            error = server.commands.failure() => Err(format!("the command topic: {error}")),
+            () = process::shutdown() => Ok(()),
+        }
     };
+    let scraped = Arc::clone(&server);
+    let ended = http.serve(rest::routes(&server), move || scraped.metrics(), work).await;
     server.persistent.stop();
     _ = queries.await;
     ended
@@ -91,16 +92,16 @@ async fn serve(config: ServerConfig, pool: tokio::runtime::Handle) -> Result<(),
 impl Server {
     async fn open(
         config: ServerConfig,
-        url: &str,
-        pool: tokio::runtime::Handle,
+        cluster: Arc<Cluster>,
+        advertised: Endpoint,
+        authority: String,
+        pool: Handle,
     ) -> Result<Arc<Self>, String> {
         let (topic, kafka) = (topics::of_commands(&config.service_id), &config.kafka);
-        let cluster = Arc::new(Cluster::new(kafka)?);
         let mut state = ottla_state_topic::Config::from_keys(kafka, &topic, &topics::COMMAND_SETTINGS)?;
         state.replication_factor = config.replicas.unwrap_or(state.replication_factor);
         let commands = SharedState::open(state, Dialer::of_program(kafka)?, Commands::default()).await;
         let commands = commands.map_err(|error| error.to_string())?;
-        let (advertised, authority) = config.advertised(url)?;
         let clients = Clients::new(scan::for_reading(ottla_kafka::Config::from_keys(kafka)));
         clients.admin().map_err(|error| error.message)?;
         let (log, entries) = ProcessingLog::new(&config.log);
@@ -179,31 +180,15 @@ impl Server {
             catalog.queries().filter(|it| !it.is_paused && self.persistent.has_failed(&it.id)).count();
         let running = catalog.queries().count() - paused - failed;
         let by_state = [("RUNNING", running), ("PAUSED", paused), ("ERROR", failed)];
-        let by_state = by_state.map(|(state, count)| (format!("{{state=\"{state}\"}}"), count as u64));
-        let one = |count: u64| vec![(String::new(), count)];
-        let (pushes, bounded, started) = self.transient.counts();
-        let families = [
-            ("persistent_queries", "Persistent queries by their state here.", by_state.into()),
-            ("push_queries", "Push queries and PRINT statements that run.", one(pushes)),
-            ("bounded_queries", "Bounded queries that run.", one(bounded)),
-            ("queries_total", "Push and bounded queries that were started.", one(started)),
-            (
-                "record_errors_total",
-                "Records that were skipped, and expressions that failed.",
-                one(self.log.count()),
-            ),
-            (
-                "processing_log_dropped_total",
-                "Errors that the processing log had no room for.",
-                one(self.log.dropped()),
-            ),
-        ];
-        let mut text = String::new();
-        for (name, help, samples) in families {
-            let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-            _ = writeln!(text, "# HELP ottla_sql_{name} {help}\n# TYPE ottla_sql_{name} {kind}");
-            samples.iter().for_each(|(labels, value)| _ = writeln!(text, "ottla_sql_{name}{labels} {value}"));
-        }
-        text
+        let by_state = by_state.map(|(state, count)| (vec![("state", state.to_owned())], count as f64));
+        let (mut metrics, (pushes, bounded, started)) = (Metrics::default(), self.transient.counts());
+        let (errors, dropped) = (self.log.count() as f64, self.log.dropped() as f64);
+        metrics.gauges("ottla_sql_persistent_queries", "Persistent queries by their state here.", by_state);
+        metrics.gauge("ottla_sql_push_queries", "Push queries and PRINT statements that run.", pushes as f64);
+        metrics.gauge("ottla_sql_bounded_queries", "Bounded queries that run.", bounded as f64);
+        metrics.counter("ottla_sql_queries_total", "Push and bounded queries started.", started as f64);
+        metrics.counter("ottla_sql_record_errors_total", "Skipped records and failed expressions.", errors);
+        metrics.counter("ottla_sql_processing_log_dropped_total", "Errors left out of the log.", dropped);
+        metrics.into_text()
     }
 }

@@ -11,17 +11,39 @@ use axum::extract::{Path, Request, State, WebSocketUpgrade};
 use axum::http::{Response, StatusCode};
 use axum::routing::{any, get};
 use axum::{Extension, Router};
-use ottla_http::{Caller, Cluster, Server, plain};
+use ottla_http::{Caller, Cluster, Server, plain, plain_error};
 use ottla_link::link::Dialer;
-use ottla_link::process::interrupted;
 use ottla_node::security::Keys;
+use ottla_part::common::{CLIENT_KEYS, FILE_KEYS, HTTP_KEYS, HTTP_NOT_BUILT};
+use ottla_part::{Http, Table, process};
+use tokio::runtime::Builder;
 
 use crate::http::console::{self, Console};
-use crate::http::parts::Parts;
+use crate::http::parts::{Parts, URL_KEYS};
 use crate::http::{self, metrics, page};
-use crate::lag::{self, Connection, Lag};
+use crate::lag::{self, Connection, Lag, RULE_KEYS, WEBHOOK_KEYS};
 
-const PORT: u16 = 8080;
+ottla_part::keys! {
+    const KEYS;
+    /// The addresses of the console, of Burrow's API and of the metrics.
+    LISTENERS = "listeners", Listeners("http://127.0.0.1:8080");
+}
+
+/// The keys of `ottla console`.
+#[doc(hidden)]
+pub const TABLE: Table = Table {
+    name: "console",
+    commands: &["console"],
+    keys: &[CLIENT_KEYS, KEYS, URL_KEYS, RULE_KEYS, WEBHOOK_KEYS, HTTP_KEYS, FILE_KEYS],
+    ignored: &[],
+    not_built: &[HTTP_NOT_BUILT],
+};
+
+/// The keys of `ottla lag`.
+#[doc(hidden)]
+pub const LAG_TABLE: Table =
+    Table { name: "lag", commands: &["lag"], keys: &[CLIENT_KEYS, RULE_KEYS], ignored: &[], not_built: &[] };
+
 /// The default of `socket.request.max.bytes`.
 const REQUEST_BYTES_MAX: usize = 100 << 20;
 
@@ -32,10 +54,9 @@ pub fn keys() -> impl Iterator<Item = &'static str> {
 
 /// Serves until Ctrl-C. The error is a sentence.
 pub fn run(keys: Keys, connection: Connection) -> Result<(), String> {
-    let runtime = tokio::runtime::Runtime::new().map_err(|error| format!("no threads: {error}"))?;
-    runtime.block_on(async {
+    process::run(&mut Builder::new_multi_thread(), async {
         let (cluster, settings) = (Cluster::new(&keys)?, lag::Settings::read(&keys)?);
-        let (parts, server) = (Parts::read(keys.clone())?, Server::bind(&keys, PORT).await?);
+        let (parts, server) = (Parts::read(keys.clone())?, LISTENERS.bind(&keys).await?);
         let (bootstrap, has_logins) = (connection.addresses(), cluster.has_logins());
         if has_logins && Dialer::of_program(&keys)?.login.is_none() {
             tracing::warn!(
@@ -53,10 +74,8 @@ pub fn run(keys: Keys, connection: Connection) -> Result<(), String> {
             .fallback(file);
         let scrape =
             move || lag.last_report().map(|report| metrics::of_lag(&report, None)).unwrap_or_default();
-        tokio::select! {
-            () = server.serve(cluster, routes, scrape) => {}
-            () = interrupted() => {}
-        }
+        // The console has no state to load, and it is most needed while the brokers are down.
+        Http::listen(server, cluster, plain_error).serve(routes, scrape, process::shutdown()).await;
         Ok(())
     })
 }

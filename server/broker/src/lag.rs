@@ -18,8 +18,8 @@ use tokio::sync::watch;
 pub use self::links::Connection;
 use self::links::MonitorLinks;
 pub(crate) use self::links::{OwnNode, address};
-pub(crate) use self::settings::Endpoint;
 pub use self::settings::Settings;
+pub(crate) use self::settings::{Endpoint, RULE_KEYS, WEBHOOK_KEYS};
 use self::webhook::Webhook;
 
 /// The name of the one cluster in Burrow's API and metrics.

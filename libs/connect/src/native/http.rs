@@ -3,7 +3,6 @@
 //! Reading needs Describe on the cluster, and all else Alter: connectors run as the worker's user.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::http::request::Parts;
@@ -12,19 +11,20 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use ottla_auth::Keys;
 use ottla_client::Target;
-use ottla_http::{Caller, Cluster, Operation, Server};
+use ottla_http::{Caller, Cluster, Operation};
+use ottla_part::Http;
 
 use super::calls::{SIGNATURE, SIGNATURE_ALGORITHM};
 use super::shell::Handle;
 use crate::clients::BOOTSTRAP_SERVERS;
+use crate::keys::{ADVERTISED_HOST, ADVERTISED_LISTENER, ADVERTISED_PORT, LISTENERS, REST_HOST, REST_PORT};
 use crate::worker::{Request, Response};
 
-const PORT: u16 = 8083;
-const ADVERTISED_HOST: &str = "rest.advertised.host.name";
-
 pub(super) struct Rest {
-    server: Server,
-    cluster: Cluster,
+    http: Http,
+    has_logins: bool,
+    /// Of the listeners.
+    pub(super) urls: Vec<String>,
     /// `host:port` and `http://host:port/`, as other workers know this one.
     pub(super) worker_id: String,
     pub(super) url: String,
@@ -33,29 +33,23 @@ pub(super) struct Rest {
 impl Rest {
     pub(super) async fn bind(keys: &Keys) -> Result<Self, String> {
         let mut keys = keys.clone();
-        // These two keys are from before Kafka 3.0. An advertised worker listens on all interfaces.
-        let host = keys.get("rest.host.name").unwrap_or(if keys.get(ADVERTISED_HOST).is_some() {
-            ""
-        } else {
-            "127.0.0.1"
-        });
-        let listener = format!("http://{host}:{}", keys.number("rest.port", PORT.into())?);
-        keys.set_default("listeners", &listener);
-        let (cluster, server) = (Cluster::new(&keys)?, Server::bind(&keys, PORT).await?);
-        let (scheme, Target { host, port }) = advertised(&keys, &server.urls()).await?;
+        // An advertised worker listens on all interfaces.
+        let is_public = ADVERTISED_HOST.is_set(&keys) && !REST_HOST.is_set(&keys);
+        let host = if is_public { "" } else { REST_HOST.get(&keys) };
+        let listener = format!("http://{host}:{}", REST_PORT.get(&keys)?);
+        keys.set_default(LISTENERS.name, &listener);
+        let (cluster, server) = (Cluster::new(&keys)?, LISTENERS.bind(&keys).await?);
+        let (has_logins, urls) = (cluster.has_logins(), server.urls());
+        let (scheme, Target { host, port }) = advertised(&keys, &urls).await?;
         let worker_id =
             if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-        let server = server.with_name(&host).with_error_format(error);
-        Ok(Self { server, cluster, url: format!("{scheme}://{worker_id}/"), worker_id })
+        let http = Http::listen(server.with_name(&host), cluster, error);
+        Ok(Self { http, has_logins, urls, url: format!("{scheme}://{worker_id}/"), worker_id })
     }
 
-    pub(super) fn urls(&self) -> Vec<String> {
-        self.server.urls()
-    }
-
-    pub(super) async fn serve(self, handle: Handle) {
+    pub(super) async fn serve<T>(self, handle: Handle, work: impl Future<Output = T>) -> T {
         let (has_logins, scheme) =
-            (self.cluster.has_logins(), if self.url.starts_with("https") { "https" } else { "http" });
+            (self.has_logins, if self.url.starts_with("https") { "https" } else { "http" });
         let (of_health, of_metrics) = (handle.clone(), handle.clone());
         let health = get(async move || respond(of_health.ask(Request::new("GET", "/health", "")).await, ""));
         let routes = Router::new().fallback(
@@ -71,10 +65,7 @@ impl Rest {
                 Err(refusal) => refusal.response(error),
             },
         );
-        self.server
-            .with_health(health)
-            .serve(Arc::new(self.cluster), routes, move || of_metrics.worker().metrics())
-            .await;
+        self.http.serve_with_health(routes, health, move || of_metrics.worker().metrics(), work).await
     }
 }
 
@@ -122,26 +113,24 @@ fn error(status: StatusCode, sentence: &str) -> http::Response<Body> {
 
 /// The scheme and the address that other workers use. `urls` are those of the listeners.
 async fn advertised(keys: &Keys, urls: &[String]) -> Result<(String, Target), String> {
-    const KEY: &str = "rest.advertised.listener";
-    let listeners = urls.iter().filter_map(|url| url.split_once("://")).zip(keys.list("listeners"));
-    let wanted = keys.get(KEY).map(str::to_ascii_lowercase);
+    let listeners = urls.iter().filter_map(|url| url.split_once("://")).zip(keys.list(LISTENERS.name));
+    let wanted = ADVERTISED_LISTENER.get(keys).map(str::to_ascii_lowercase);
     let chosen = listeners
         .filter(|((scheme, _), _)| wanted.as_deref().is_none_or(|wanted| wanted == *scheme))
         .min_by_key(|it| it.0.0);
     let ((scheme, address), written) =
-        chosen.ok_or_else(|| keys.blame(KEY, "no listener has this scheme"))?;
-    let bound = Target::parse(address).ok_or_else(|| keys.blame("listeners", "it is http://host:port"))?;
+        chosen.ok_or_else(|| ADVERTISED_LISTENER.blame(keys, "no listener has this scheme"))?;
+    let bound = Target::parse(address).ok_or_else(|| keys.blame(LISTENERS.name, "it is http://host:port"))?;
     let named =
         Target::parse_list(written.trim_end_matches('/')).ok().and_then(|targets| targets.into_iter().next());
     let named = named
         .map(|target| target.host.to_string())
         .filter(|host| !host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()));
-    let host = match keys.get(ADVERTISED_HOST).map(str::to_owned).or(named) {
+    let host = match ADVERTISED_HOST.get(keys).map(str::to_owned).or(named) {
         Some(host) => host,
         None => own_address(keys).await,
     };
-    let port = keys.number("rest.advertised.port", bound.port.into())?;
-    let port = u16::try_from(port).map_err(|_| keys.blame("rest.advertised.port", "it is no port"))?;
+    let port = ADVERTISED_PORT.get(keys)?.map_or(bound.port, |port| port as u16);
     Ok((scheme.to_owned(), Target { host: host.into(), port }))
 }
 

@@ -15,9 +15,9 @@ use ottla_link::process;
 use tokio::sync::{mpsc, oneshot};
 use tracing::level_filters::LevelFilter;
 
-use super::OFFSET_FILE;
 use super::calls::Caller;
 use super::surroundings::{ThisMachine, write_offset_file};
+use crate::keys::OFFSET_FILE;
 use crate::worker::{ClientId, Effect, Input, Request, Response, Settings, Worker};
 
 /// Inputs between two ticks.
@@ -60,7 +60,7 @@ impl Shell {
         let host = ThreadHost::new(Arc::clone(&catalogue), settings.properties(), move |id, event| {
             _ = events.send(Message::Input(Input::Plugin(id, event)));
         });
-        let offset_file = settings.keys.get(OFFSET_FILE).unwrap_or_default().to_owned();
+        let offset_file = OFFSET_FILE.get(&settings.keys).unwrap_or_default().to_owned();
         let worker = Worker::new(settings, catalogue, Arc::new(surroundings), process::rng())?;
         Ok(Self {
             handle: Handle { worker: Arc::new(Mutex::new(worker)), messages },

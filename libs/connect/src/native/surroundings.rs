@@ -8,10 +8,11 @@ use bytes::Bytes;
 use ottla_auth::Keys;
 use ottla_link::process;
 use ottla_link::providers::Providers;
+use ottla_part::common::PROVIDERS;
 
+use crate::keys::FILE_ROOTS;
 use crate::worker::{Surroundings, provider_paths};
 
-const ROOTS: &str = "ottla.connect.file.roots";
 /// Of a provider's file, which is read on the worker's thread.
 const PROVIDED_BYTES_MAX: u64 = 8 << 20;
 
@@ -25,11 +26,11 @@ pub(super) struct ThisMachine {
 impl ThisMachine {
     pub(super) fn new(keys: &Keys) -> Result<Self, String> {
         let root =
-            |root| fs::canonicalize(root).map_err(|error| keys.blame(ROOTS, format!("{root}: {error}")));
+            |root| fs::canonicalize(root).map_err(|error| FILE_ROOTS.blame(keys, format!("{root}: {error}")));
         Ok(Self {
             providers: Providers::of(|key| keys.get(key))?,
-            has_providers: keys.get("config.providers").is_some(),
-            roots: keys.list(ROOTS).into_iter().map(root).collect::<Result<_, _>>()?,
+            has_providers: PROVIDERS.is_set(keys),
+            roots: FILE_ROOTS.get(keys).into_iter().map(root).collect::<Result<_, _>>()?,
         })
     }
 }
@@ -107,7 +108,7 @@ mod tests {
         symlink(at("root2"), at("root/out")).unwrap();
         symlink(at("root2/missing"), at("root/dangling")).unwrap();
         let mut keys = Keys::default();
-        keys.set(ROOTS, &at("root"), "test");
+        keys.set(FILE_ROOTS.name, &at("root"), "test");
         let machine = ThisMachine::new(&keys).unwrap();
         for path in ["root/new", "root/new/deeper", "root2/../root"] {
             assert!(machine.is_below_roots(&at(path)), "{path}");

@@ -13,8 +13,6 @@ pub(crate) enum Algorithm {
 }
 
 impl Algorithm {
-    pub(crate) const CHOICE: &str = "Ottla has HmacSHA256, HmacSHA384 and HmacSHA512";
-
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Sha256 => "HmacSHA256",

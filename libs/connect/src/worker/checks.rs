@@ -8,7 +8,7 @@ use crate::run::group_id;
 use crate::stores::NAME_BYTES_MAX;
 use crate::topics::CreationGroups;
 
-const ROOTS: &str = "ottla.connect.file.roots";
+const ROOTS: &str = crate::keys::FILE_ROOTS.name;
 /// The keys of a client that name files.
 const CLIENT_PATHS: [&str; 2] = ["ssl.keystore.location", "ssl.truststore.location"];
 
@@ -31,7 +31,7 @@ pub(crate) fn provider_paths(value: &str) -> impl Iterator<Item = &str> {
 impl Worker {
     /// Expands a configuration of a caller who may name only files below the roots.
     pub(super) fn expand_restricted(&self, config: &Properties) -> Result<Properties> {
-        let has_providers = self.settings.keys.get("config.providers").is_some();
+        let has_providers = ottla_part::common::PROVIDERS.is_set(&self.settings.keys);
         for (key, value) in config {
             if key.starts_with("config.providers") {
                 return Err(Error::setting(key, "Only the worker's file may name config providers."));

@@ -18,8 +18,7 @@ use tokio::sync::Mutex;
 use super::{Catalog, TableName, Version};
 use crate::endpoint::{Answer, Endpoint};
 use crate::error::{Error, Result};
-
-const TOKEN_URL: &str = "catalog.oauth2-server-uri";
+use crate::keys as key;
 
 pub(crate) struct Rest {
     endpoint: Endpoint,
@@ -47,28 +46,29 @@ impl Rest {
     /// Calls nothing yet. The error names the file, line and key.
     pub(crate) fn new(url: &str, keys: &Keys) -> Result<Self, String> {
         let own = keys.below("catalog.");
-        let endpoint = Endpoint::new(url, &own).map_err(|why| keys.blame("catalog", why))?;
+        let endpoint = Endpoint::new(url, &own).map_err(|why| key::CATALOG.blame(keys, why))?;
         let form = |pairs: &[(&str, &str)]| {
             form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
         };
-        let login = match (own.get("token"), own.get("credential")) {
+        let login = match (key::CATALOG_TOKEN.get(keys), key::CATALOG_CREDENTIAL.get(keys)) {
             (Some(token), _) => Login::Token(token.to_owned()),
             (None, Some(credential)) => {
-                let (id, secret) =
-                    credential.split_once(':').ok_or_else(|| own.blame("credential", "it is ID:SECRET"))?;
+                let (id, secret) = credential
+                    .split_once(':')
+                    .ok_or_else(|| key::CATALOG_CREDENTIAL.blame(keys, "it is ID:SECRET"))?;
                 let usual = format!("{}/v1/oauth/tokens", endpoint.url);
-                let server = Endpoint::new(keys.get(TOKEN_URL).unwrap_or(&usual), &own);
+                let server = Endpoint::new(key::CATALOG_TOKEN_URL.get(keys).unwrap_or(&usual), &own);
                 let pairs = [
                     ("grant_type", "client_credentials"),
                     ("client_id", id),
                     ("client_secret", secret),
-                    ("scope", own.get("scope").unwrap_or("catalog")),
+                    ("scope", key::CATALOG_SCOPE.get(keys)),
                 ];
-                Login::Client(server.map_err(|why| keys.blame(TOKEN_URL, why))?, form(&pairs))
+                Login::Client(server.map_err(|why| key::CATALOG_TOKEN_URL.blame(keys, why))?, form(&pairs))
             }
             (None, None) => Login::None,
         };
-        let query = own.get("warehouse").map(|name| format!("?{}", form(&[("warehouse", name)])));
+        let query = key::CATALOG_WAREHOUSE.get(keys).map(|name| format!("?{}", form(&[("warehouse", name)])));
         let config_path = format!("/v1/config{}", query.unwrap_or_default());
         Ok(Self { endpoint, config_path, login, session: Mutex::default() })
     }

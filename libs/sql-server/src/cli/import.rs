@@ -17,7 +17,6 @@ use crate::error::Result;
 use crate::scan::{Scan, spans_of};
 
 #[derive(clap::Parser)]
-#[command(name = "ksql-print-statements")]
 struct Options {
     #[command(flatten)]
     brokers: Brokers,

@@ -71,7 +71,7 @@ impl Persistent {
         let root = config.kafka.get("state.dir").map_or_else(default, PathBuf::from);
         let cluster_id = cluster_id.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
         let directory = root.join(format!("sql-{}-{cluster_id}", config.service_id));
-        let failed = |error| format!("ksql.streams.state.dir: {}: {error}", directory.display());
+        let failed = |error| format!("{}: {}: {error}", crate::keys::STATE_DIRECTORY, directory.display());
         std::fs::create_dir_all(&directory).map_err(failed)?;
         let base = config
             .replicas

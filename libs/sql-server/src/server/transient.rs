@@ -8,8 +8,9 @@ use std::time::Duration;
 use axum::http::HeaderMap;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use super::config::{BOUNDED_MAX, PUSH_MAX, ServerConfig};
+use super::config::ServerConfig;
 use crate::error::{Code, Result};
+use crate::keys::{BOUNDED_MAX, PUSH_MAX};
 use crate::lock;
 
 /// A bounded query waits so long for another one to end.

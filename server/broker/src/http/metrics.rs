@@ -1,6 +1,5 @@
 //! `/metrics`: how a node stands in numbers, for Prometheus. See [`ottla_node::metrics`].
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -8,6 +7,7 @@ use axum::http::{HeaderValue, Response, StatusCode, header};
 use ottla_lag::{GroupStatus, Report};
 use ottla_node::broker::cluster_view::OFFSETS_TOPIC;
 use ottla_node::metrics::CONTENT_TYPE;
+use ottla_part::Metrics;
 
 use crate::driver::metrics::{Metered, Process};
 use crate::http::page::plain;
@@ -46,43 +46,38 @@ pub(super) async fn respond_with(node: &dyn Metered, lag: Option<&Lag>) -> Respo
 /// node come only the groups that it coordinates, so that a sum over all nodes counts each once.
 pub(crate) fn of_lag(report: &Report, node: Option<i32>) -> String {
     let groups = || report.groups.iter().filter(|group| node.is_none() || group.coordinator == node);
-    let id =
-        |group: &GroupStatus| group.group.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-    let labels = |group: &GroupStatus| format!("cluster=\"{CLUSTER}\",consumer_group=\"{}\"", id(group));
-    let mut text = String::new();
-    let mut family = |name: &str, help: &str, samples: &mut dyn Iterator<Item = (String, Option<i64>)>| {
-        _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} gauge");
-        for (labels, value) in samples {
-            _ = value.map(|value| writeln!(text, "{name}{{{labels}}} {value}"));
-        }
+    let labels = |group: &GroupStatus, more: &[(&'static str, String)]| {
+        [&[("cluster", CLUSTER.to_owned()), ("consumer_group", group.group.to_string())], more].concat()
     };
-    family(
+    let mut metrics = Metrics::default();
+    metrics.gauges(
         "burrow_kafka_consumer_status",
         "The status of a group: 1 is OK, 2 WARN, 3 ERR.",
-        &mut groups().map(|group| (labels(group), Some(group.status as i64))),
+        groups().map(|group| (labels(group, &[]), f64::from(group.status as u8))),
     );
-    family(
+    metrics.gauges(
         "burrow_kafka_consumer_lag_total",
         "The lag of a group, in offsets.",
-        &mut groups().map(|group| (labels(group), group.totallag)),
+        groups().filter_map(|group| Some((labels(group, &[]), group.totallag? as f64))),
     );
-    family(
+    metrics.gauges(
         "burrow_kafka_consumer_partition_lag",
         "The lag of a group on a partition, in offsets.",
-        &mut groups().flat_map(|group| {
-            let labels = labels(group);
-            group.partitions.iter().map(move |it| {
-                (format!("{labels},topic=\"{}\",partition=\"{}\"", it.topic, it.partition), it.current_lag)
+        groups().flat_map(|group| {
+            group.partitions.iter().filter_map(move |it| {
+                let partition = [("topic", it.topic.to_string()), ("partition", it.partition.to_string())];
+                Some((labels(group, &partition), it.current_lag? as f64))
             })
         }),
     );
-    // That exporter's dashboards know the labels by other names.
-    let with_both_names =
-        |group| format!("{},cluster_name=\"{CLUSTER}\",group=\"{}\"", labels(group), id(group));
-    family(
+    metrics.gauges(
         "kafka_consumergroup_group_max_lag_seconds",
         "The age of the oldest record that a group has not read.",
-        &mut groups().map(|group| (with_both_names(group), group.lag_seconds)),
+        groups().filter_map(|group| {
+            // That exporter's dashboards know the labels by other names.
+            let other_names = [("cluster_name", CLUSTER.to_owned()), ("group", group.group.to_string())];
+            Some((labels(group, &other_names), group.lag_seconds? as f64))
+        }),
     );
-    text
+    metrics.into_text()
 }

@@ -24,12 +24,24 @@ use super::console::{Console, Error};
 use super::rights::Rights;
 use crate::lag::Endpoint;
 
+ottla_part::keys! {
+    pub(crate) const URL_KEYS;
+    /// The URL of the schema registry that the console leads to.
+    REGISTRY_URL = "ottla.console.registry.url", OptionalText("none");
+    /// The URL of the worker of Connect that the console leads to.
+    CONNECT_URL = "ottla.console.connect.url", OptionalText("none");
+    /// The URL of the SQL server that the console leads to.
+    SQL_URL = "ottla.console.sql.url", OptionalText("none");
+    /// The URL of the lake that the console leads to.
+    LAKE_URL = "ottla.console.lake.url", OptionalText("none");
+}
+
 /// Each part's name, its key, and the command that starts it.
 const PARTS: [(&str, &str, &str); 4] = [
-    ("registry", "ottla.console.registry.url", "ottla schema-registry-start"),
-    ("connect", "ottla.console.connect.url", "ottla connect-distributed"),
-    ("sql", "ottla.console.sql.url", "ottla ksql-server-start"),
-    ("lake", "ottla.console.lake.url", "ottla lake"),
+    ("registry", REGISTRY_URL.name, "ottla schema-registry-start"),
+    ("connect", CONNECT_URL.name, "ottla connect-distributed"),
+    ("sql", SQL_URL.name, "ottla ksql-server-start"),
+    ("lake", LAKE_URL.name, "ottla lake"),
 ];
 /// For the head of an answer. Connect takes up to 90 s; the body of a query may never end.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);

@@ -5,11 +5,23 @@ use ottla_lag::{RuleSet, Rules, Status};
 use ottla_link::http_client::is_https;
 use ottla_link::tls::Connector;
 use ottla_node::security::Keys;
+use ottla_part::keys;
 
-const RULES: &str = "ottla.lag.rules";
-const ALLOWED_LAG: &str = "ottla.lag.allowed.lag";
-const WEBHOOK: &str = "ottla.lag.webhook.url";
-const THRESHOLD: &str = "ottla.lag.webhook.threshold";
+keys! {
+    pub(crate) const RULE_KEYS;
+    /// The rules that give a lag its status. `ottla` are Burrow's without their false alarms.
+    RULES = "ottla.lag.rules", Choice("ottla", "ottla or burrow");
+    /// A lag of up to so many offsets counts as none (`allowed-lag` of Burrow).
+    ALLOWED_LAG = "ottla.lag.allowed.lag", Number(0, 0..=i64::MAX);
+}
+
+keys! {
+    pub(crate) const WEBHOOK_KEYS;
+    /// An `http://` or `https://` URL that gets JSON when an incident opens and when it closes.
+    WEBHOOK = "ottla.lag.webhook.url", OptionalText("none");
+    /// The status of a group at which an incident opens.
+    THRESHOLD = "ottla.lag.webhook.threshold", Choice("WARN", "WARN or ERR");
+}
 
 /// How lag is judged, and where incidents are told.
 #[derive(Debug)]
@@ -28,24 +40,19 @@ pub(crate) struct Endpoint {
 
 impl Settings {
     /// The keys that [`Settings::read`] reads.
-    pub const KEYS: &[&str] = &[RULES, ALLOWED_LAG, WEBHOOK, THRESHOLD];
+    pub const KEYS: &[&str] = &[RULES.name, ALLOWED_LAG.name, WEBHOOK.name, THRESHOLD.name];
 
     /// The error names file, line and key.
     pub fn read(keys: &Keys) -> Result<Self, String> {
-        let set = keys.get(RULES).map_or(Some(RuleSet::default()), RuleSet::parse);
-        let set = set.ok_or_else(|| keys.blame(RULES, "it is ottla or burrow"))?;
-        let allowed_lag = keys.number(ALLOWED_LAG, 0)?;
-        if allowed_lag < 0 {
-            return Err(keys.blame(ALLOWED_LAG, "it is at least 0"));
-        }
-        let threshold = match keys.get(THRESHOLD) {
-            None | Some("WARN") => Status::Warn,
-            Some("ERR") => Status::Err,
-            Some(_) => return Err(keys.blame(THRESHOLD, "it is WARN or ERR")),
-        };
+        let (set, allowed_lag) = (RULES.get(keys, RuleSet::parse)?, ALLOWED_LAG.get(keys)?);
+        let threshold = THRESHOLD.get(keys, |word| match word {
+            "WARN" => Some(Status::Warn),
+            "ERR" => Some(Status::Err),
+            _ => None,
+        })?;
         // A receiver of alarms mostly has a public certificate, not one of the cluster's authority.
-        let webhook = keys.get(WEBHOOK).map(|url| Endpoint::parse(url, &Keys::default()));
-        let webhook = webhook.transpose().map_err(|sentence| keys.blame(WEBHOOK, sentence))?;
+        let webhook = WEBHOOK.get(keys).map(|url| Endpoint::parse(url, &Keys::default()));
+        let webhook = webhook.transpose().map_err(|sentence| WEBHOOK.blame(keys, sentence))?;
         Ok(Self {
             rules: Rules::new(set, allowed_lag),
             webhook: webhook.map(|endpoint| (endpoint, threshold)),
