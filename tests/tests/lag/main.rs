@@ -3,7 +3,9 @@
 //! The tests in `deep` wait for the rules' minutes, or need Burrow.
 
 mod deep;
+mod life_cycle;
 mod parts;
+mod released;
 mod safety;
 mod site;
 mod statuses;
