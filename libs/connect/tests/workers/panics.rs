@@ -6,7 +6,7 @@ use ottla_tests::peer::{Kind, free_ports};
 use ottla_tests::program::run;
 use serde_json::json;
 
-use crate::site::{Mode, Site, lines, put, until_offset, until_tasks};
+use crate::workers::site::{Mode, Site, lines, put, until_offset, until_tasks};
 
 #[test]
 fn a_panic_fails_one_connector_or_task_until_it_is_restarted() {
