@@ -192,7 +192,7 @@ fn create(mut topics: Vec<Vec<String>>, servers: &str, dialer: &Dialer) {
         if topics.is_empty() || attempt == CREATION_ATTEMPTS {
             return;
         }
-        let pause_s = 1 << (attempt - 1);
+        let pause_s = ottla_base::backoff::Backoff::from_ms(1_000, i64::MAX).pause(attempt - 1).as_secs();
         eprintln!("WARN KAFKA_CREATE_TOPICS: trying again in {pause_s} s");
         std::thread::sleep(Duration::from_secs(pause_s));
     }

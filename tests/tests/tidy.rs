@@ -176,6 +176,27 @@ fn no_library_depends_on_a_broker() {
     report(&lines_with(&manifests.map(without_tests).collect::<Vec<_>>(), &brokers));
 }
 
+/// A plain `cargo test` leaves these programs out, so only a phase runs their suites.
+#[test]
+fn every_suite_is_in_a_phase() {
+    let files = rust_files();
+    let has = |start: &str, words: &str| {
+        files.iter().any(|(name, text)| name.starts_with(start) && text.contains(words))
+    };
+    let mut faults = Vec::new();
+    for (name, text) in &files {
+        let Some(package) = name.strip_suffix("/tests/main.rs") else { continue };
+        let program = package.replace("libs/", "").replace('-', "_").replace("tests", "broker");
+        for suite in text.lines().filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';')) {
+            let is_run = program == "server" || has("tests/xtask/", &format!("\"{program}::{suite}\""));
+            if has(&format!("{package}/tests/{suite}"), "#[test]") && !is_run {
+                faults.push(format!("{program}::{suite}"));
+            }
+        }
+    }
+    report(&faults);
+}
+
 fn without_comment(line: &str) -> &str {
     line.split("//").next().unwrap_or(line)
 }

@@ -77,7 +77,7 @@ fn items(
             },
             '[' if has_sections && depth == OPTIONAL_DEPTH_MAX => return Err(Fault::TooDeep),
             '[' if has_sections => {
-                found.push(Item::Optional(items(letters, has_sections, count_max, depth + 1)?))
+                found.push(Item::Optional(items(letters, has_sections, count_max, depth + 1)?));
             }
             ']' if has_sections && depth > 0 => break,
             ']' | '{' | '}' | '#' if has_sections => return Err(Fault::Reserved(letter)),

@@ -66,7 +66,7 @@ impl Brokers {
                 Ok(Ok(Ok(advertised))) => return Ok(advertised),
                 // The error of a login may name the part's user, and anyone may probe.
                 Ok(Ok(Err(error))) if self.cluster.has_logins() => {
-                    cause = format!("{}; see the log", error.kind())
+                    cause = format!("{}; see the log", error.kind());
                 }
                 Ok(Ok(Err(error))) => cause = error.to_string(),
                 _ => {}

@@ -47,10 +47,11 @@ impl Identity {
                  converts a key, and openssl pkcs12 -nodes a store"
             ),
         })?;
-        let key = PrivateKey::parse(&bytes).map_err(|cause| match cause.contains("spelled out") {
-            true => format!("{named} is {cause}: openssl ec -param_enc named_curve converts it"),
-            false => format!("{named} is {cause}: replace it with one of keytool -genkeypair -keyalg EC"),
-        })?;
+        let key =
+            PrivateKey::parse(&bytes).map_err(|cause| match cause == super::signature::UNNAMED_CURVE {
+                true => format!("{named} is {cause}: openssl ec -param_enc named_curve converts it"),
+                false => format!("{named} is {cause}: replace it with one of keytool -genkeypair -keyalg EC"),
+            })?;
         let is_own = |own: &&Certificate| own.key.as_ref().is_ok_and(|public| key.belongs_to(public));
         let mut chain = entry.chain.clone();
         if chain.first().filter(is_own).is_none() {

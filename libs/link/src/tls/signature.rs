@@ -15,6 +15,8 @@ use super::hash::{Hash, with_digest};
 use super::{HAS_RARE_CIPHERS, NEEDS_RARE_CIPHERS};
 
 const RSA_BITS: RangeInclusive<usize> = 2048..=16384;
+/// The one fault of a key that a conversion cures.
+pub const UNNAMED_CURVE: &str = "on a curve that is spelled out instead of named";
 const PSS: &str = "1.2.840.113549.1.1.10";
 /// `[2] EXPLICIT`
 const SALT_LENGTH: u8 = 0xa2;
@@ -184,7 +186,7 @@ impl KeyType {
     }
 
     pub fn of_curve(mut parameters: Der<'_>) -> Result<Self, String> {
-        let oid = parameters.oid().ok_or("on a curve that is spelled out instead of named")?;
+        let oid = parameters.oid().ok_or(UNNAMED_CURVE)?;
         let name = match oid.as_str() {
             "1.2.840.10045.3.1.7" => return Ok(Self::P256),
             "1.3.132.0.34" => return Ok(Self::P384),

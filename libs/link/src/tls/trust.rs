@@ -80,6 +80,7 @@ pub fn in_words(error: &Error) -> String {
         "it has none, or none whose issuer is in the server's trust store, or only a DSA key";
     const NO_KEY_FITS: &str = "the client takes no key of the key store (Ed448 and RSA-PSS need TLS 1.3)";
     match error {
+        // rustls has no variant for it. Only the text of the message depends on this.
         Error::General(sentence) if sentence == "incompatible signing key" => NO_KEY_FITS.to_owned(),
         Error::General(sentence) => sentence.clone(),
         Error::NoCertificatesPresented => format!("the client sent no certificate: {WITHHELD}"),

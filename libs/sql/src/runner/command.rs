@@ -24,19 +24,29 @@ Usage: ksql-test-runner -s FILE [-i FILE] -o FILE
                           skips a test that calls a function that Ottla lacks, instead of failing
 ";
 
-#[derive(Default)]
+#[derive(clap::Parser)]
 struct Options {
+    #[arg(short, long = "sql-file", value_name = "FILE")]
     sql: Option<String>,
+    #[arg(short, long = "input-file", value_name = "FILE")]
     input: Option<String>,
+    #[arg(short, long = "output-file", value_name = "FILE")]
     output: Option<String>,
+    #[arg(short, long)]
+    extension_dir: Option<String>,
+    #[arg(long)]
     name: Option<String>,
+    #[arg(long = "skip-unknown-functions")]
     skips_unknown_functions: bool,
     files: Vec<String>,
 }
 
 fn run(arguments: &[String]) -> Result<(), String> {
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
-    match options(arguments)? {
+    match ottla_part::options::parse(COMMAND.name, arguments)? {
+        Options { extension_dir: Some(_), .. } => {
+            Err("--extension-dir: functions in Java are not built".to_owned())
+        }
         Options { sql: Some(sql), input, output: Some(output), name: None, files, .. }
             if files.is_empty() =>
         {
@@ -54,7 +64,7 @@ fn run(arguments: &[String]) -> Result<(), String> {
             }
             Ok(())
         }
-        Options { sql: None, input: None, output: None, name, skips_unknown_functions, files }
+        Options { sql: None, input: None, output: None, name, skips_unknown_functions, files, .. }
             if !files.is_empty() =>
         {
             run_files(&files, &name.unwrap_or_default(), skips_unknown_functions, now_ms)
@@ -64,33 +74,6 @@ fn run(arguments: &[String]) -> Result<(), String> {
                 .to_owned())
         }
     }
-}
-
-fn options(arguments: &[String]) -> Result<Options, String> {
-    let (mut options, mut rest) = (Options::default(), arguments.iter());
-    while let Some(argument) = rest.next() {
-        let (option, value) =
-            argument.split_once('=').map_or((&**argument, None), |(option, value)| (option, Some(value)));
-        let slot = match option {
-            "-s" | "--sql-file" => &mut options.sql,
-            "-i" | "--input-file" => &mut options.input,
-            "-o" | "--output-file" => &mut options.output,
-            "--name" => &mut options.name,
-            "--skip-unknown-functions" if value.is_none() => {
-                options.skips_unknown_functions = true;
-                continue;
-            }
-            "-e" | "--extension-dir" => return Err(format!("{option}: functions in Java are not built")),
-            _ if option.starts_with('-') => return Err(format!("{option} is no option: see --help")),
-            _ => {
-                options.files.push(argument.clone());
-                continue;
-            }
-        };
-        let value = value.or_else(|| rest.next().map(String::as_str));
-        *slot = Some(value.ok_or_else(|| format!("{option} needs a value: see --help"))?.to_owned());
-    }
-    Ok(options)
 }
 
 /// A test with several formats has the worst of their outcomes.

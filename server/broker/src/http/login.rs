@@ -36,7 +36,10 @@ pub(super) async fn check(
         };
         visit.logged_in.notify_one();
         if WATCHING.contains(&request.uri().path()) && !pass.may_watch() {
-            return plain(StatusCode::FORBIDDEN, "this needs the permission Describe on the cluster\n");
+            return plain(
+                StatusCode::FORBIDDEN,
+                format!("{}Describe on the cluster\n", ottla_auth::NEEDS_PERMISSION),
+            );
         }
     }
     request.extensions_mut().insert(pass);

@@ -134,7 +134,8 @@ pub(super) async fn forward(
     // A part without logins would do anything for anybody, as its own Kafka user.
     if !rights.may_alter_cluster().await && !asks_for_logins(endpoint).await.map_err(failed)? {
         return Err(Error::forbidden(format!(
-            "the part {name} asks for no login, so this needs the permission Alter on the cluster"
+            "the part {name} asks for no login, so {}Alter on the cluster",
+            ottla_auth::NEEDS_PERMISSION
         )));
     }
 
