@@ -10,7 +10,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use ottla_auth::Keys;
 use ottla_link::process::warn_once;
-use ottla_link::tls::Acceptor;
+use ottla_link::tls::{Acceptor, CLIENT_AUTH};
 use ottla_link::transport::Transport;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -54,9 +54,7 @@ impl Listener {
         let (host, port) = (host.trim_matches(['[', ']']), port.parse::<u16>().map_err(|_| malformed())?);
         let tls = match scheme.to_ascii_lowercase().as_str() {
             "http" => None,
-            "https" => {
-                Some(Arc::new(Acceptor::new(&keys.within("listeners.https"))?.with_protocols(PROTOCOLS)))
-            }
+            "https" => Some(Arc::new(Acceptor::new(&https_keys(keys)?)?.with_protocols(PROTOCOLS))),
             _ => return Err(malformed()),
         };
         let failed = |error| keys.blame(LISTENERS, format!("{url}: {error}"));
@@ -121,5 +119,36 @@ async fn serve_connection(stream: TcpStream, tls: Option<Arc<Acceptor>>, routes:
             http.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
             http.serve_connection(socket, service).with_upgrades().await.ok()
         }
+    }
+}
+
+/// Confluent's servers have a key of their own for client certificates. The stricter one holds.
+fn https_keys(keys: &Keys) -> Result<Keys, String> {
+    const KEY: &str = "ssl.client.authentication";
+    let mut keys = keys.within("listeners.https");
+    match keys.get(KEY).map(str::to_ascii_uppercase).as_deref() {
+        Some("REQUIRED") => keys.set(CLIENT_AUTH, "required", KEY),
+        None | Some("NONE" | "REQUESTED" | "FALSE") => {}
+        Some(_) => return Err(keys.blame(KEY, "it is NONE, REQUESTED or REQUIRED")),
+    }
+    Ok(keys)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn either_key_can_demand_a_certificate() {
+        let read = |text| {
+            let mut keys = Keys::default();
+            keys.read("f", text);
+            https_keys(&keys).map(|keys| keys.get(CLIENT_AUTH) == Some("required"))
+        };
+        assert_eq!(read("listeners.https.ssl.client.authentication=REQUIRED"), Ok(true));
+        assert_eq!(read("ssl.client.authentication=required\nssl.client.auth=requested"), Ok(true));
+        assert_eq!(read("ssl.client.authentication=NONE\nssl.client.auth=required"), Ok(true));
+        assert_eq!(read("ssl.client.authentication=REQUESTED"), Ok(false));
+        assert!(read("ssl.client.authentication=REQUIERD").is_err());
     }
 }

@@ -1,6 +1,6 @@
 //! The lake's keys.
 
-use ottla_part::common::{CLIENT_KEYS, FILE_KEYS, HTTP_KEYS, HTTP_NOT_BUILT};
+use ottla_part::common::{CLIENT_KEYS, FILE_KEYS, HTTP_KEYS};
 use ottla_part::key::{Choice, Key};
 use ottla_part::{Table, keys};
 
@@ -90,5 +90,5 @@ pub(crate) const TABLE: Table = Table {
     commands: &["lake"],
     keys: &[CLIENT_KEYS, KEYS, HTTP_KEYS, FILE_KEYS],
     ignored: &[],
-    not_built: &[HTTP_NOT_BUILT],
+    not_built: &[],
 };

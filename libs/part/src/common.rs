@@ -20,6 +20,9 @@ keys! {
     pub const HTTP_KEYS;
     /// The keys `ssl.*` for `https://` listeners alone.
     HTTPS = "listeners.https.", Prefix;
+    /// With `REQUIRED`, an `https://` listener demands a client's certificate, whatever
+    /// `ssl.client.auth` says.
+    CLIENT_CERTIFICATES = "ssl.client.authentication", Choice("NONE", "NONE, REQUESTED or REQUIRED");
     /// Further host names by which clients may call it, besides addresses and those in `listeners`.
     HOST_NAMES = "ottla.http.host.names", List("none");
 }
@@ -39,8 +42,3 @@ pub const HTTP_NOT_BUILT: &[NotBuilt] = &[
     NotBuilt::new("access.control.allow.origin", "pages of other origins are not served"),
     NotBuilt::new("response.http.headers.config", "further response headers need a proxy"),
 ];
-
-/// Confluent's newer name for `ssl.client.auth`. Ignoring it would admit any client.
-pub const CLIENT_CERTIFICATES: NotBuilt =
-    NotBuilt::new("ssl.client.authentication", "set ssl.client.auth=required to demand certificates")
-        .unless("ssl.client.auth");

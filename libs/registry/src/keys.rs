@@ -1,6 +1,6 @@
 //! The registry's keys, which are those of Confluent's `schema-registry.properties`.
 
-use ottla_part::common::{CLIENT_CERTIFICATES, FILE_KEYS, HTTP_KEYS, HTTP_NOT_BUILT};
+use ottla_part::common::{FILE_KEYS, HTTP_KEYS, HTTP_NOT_BUILT};
 use ottla_part::{NotBuilt, Table, keys};
 
 pub(crate) const COMMAND: &str = "schema-registry-start";
@@ -62,7 +62,6 @@ const NOT_BUILT: &[NotBuilt] = &[
     NotBuilt::new("schema.registry.resource.extension.class", NO_JAVA),
     NotBuilt::new("schema.providers", "the formats are Avro, Protobuf and JSON Schema"),
     NotBuilt::new("schema.validate.fields", "the check of reserved fields is not built"),
-    CLIENT_CERTIFICATES,
 ];
 
 pub(crate) const TABLE: Table = Table {

@@ -1,6 +1,6 @@
 //! The server's keys, which are those of ksqlDB.
 
-use ottla_part::common::{CLIENT_CERTIFICATES, CLIENT_KEYS, FILE_KEYS, HTTP_KEYS, HTTP_NOT_BUILT};
+use ottla_part::common::{CLIENT_KEYS, FILE_KEYS, HTTP_KEYS, HTTP_NOT_BUILT};
 use ottla_part::{NotBuilt, Table, keys};
 use ottla_sql::topics::SERVICE_ID_DEFAULT;
 
@@ -114,7 +114,6 @@ const NOT_BUILT: &[NotBuilt] = &[
         "ksql.security.extension.class",
         "the ACLs of the Kafka cluster give callers their permissions",
     ),
-    CLIENT_CERTIFICATES,
 ];
 
 pub(crate) const TABLE: Table = Table {

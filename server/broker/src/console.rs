@@ -14,7 +14,7 @@ use axum::{Extension, Router};
 use ottla_http::{Caller, Cluster, Server, plain, plain_error};
 use ottla_link::link::Dialer;
 use ottla_node::security::Keys;
-use ottla_part::common::{CLIENT_KEYS, FILE_KEYS, HTTP_KEYS, HTTP_NOT_BUILT};
+use ottla_part::common::{CLIENT_KEYS, FILE_KEYS, HTTP_KEYS};
 use ottla_part::{Http, Table, process};
 use tokio::runtime::Builder;
 
@@ -36,7 +36,7 @@ pub const TABLE: Table = Table {
     commands: &["console"],
     keys: &[CLIENT_KEYS, KEYS, URL_KEYS, RULE_KEYS, WEBHOOK_KEYS, HTTP_KEYS, FILE_KEYS],
     ignored: &[],
-    not_built: &[HTTP_NOT_BUILT],
+    not_built: &[],
 };
 
 /// The keys of `ottla lag`.

@@ -90,11 +90,11 @@ fn a_request_during_the_start_waits_for_it() {
 }
 
 #[test]
-fn every_part_refuses_a_key_that_is_not_built_by_its_line() {
+fn a_key_of_the_replaced_product_that_is_not_built_is_refused_by_its_line() {
     let folder = Folder::create();
     for key in ["access.control.allow.origin", "response.http.headers.config"] {
         let file = folder.write("file", &format!("listeners=nowhere\n{key}=http://shop.example"));
-        for (command, _) in SERVERS {
+        for command in ["schema-registry-start", "connect-distributed", "ksql-server-start"] {
             let ended = run(own(&[command, &file]));
             assert!(ended.code == Some(1) && ended.err.contains(&format!("{file}:2: {key}: ")), "{ended:?}");
         }
