@@ -81,6 +81,8 @@ fn run(arguments: &[String]) -> Result<(), String> {
     let mut written = Keys::default();
     given.files.iter().for_each(|path| written.read(path, &text::read(path).unwrap_or_default()));
     restore_placeholders(&mut workers, &written, &given.keys);
+    // Without a REST API nobody could see a failed task, or restart it.
+    ottla_link::panics::exit_always();
     run_dedicated(workers)
 }
 

@@ -130,3 +130,27 @@ fn a_mirror_carries_records_settings_and_the_offsets_of_a_group() {
         });
     }
 }
+
+#[test]
+fn a_panic_ends_a_mirror_since_it_has_no_status() {
+    let (folder, [a, b]) = (Folder::create(), [Kind::Ottla; 2].map(Cluster::start));
+    a.write(0, 0..3);
+    let (from, to) = (a.peer.bootstrap(), b.peer.bootstrap());
+    let mut keys =
+        format!("clusters=a,b\na.bootstrap.servers={from}\nb.bootstrap.servers={to}\na->b.enabled=true");
+    for topic in [
+        "",
+        "checkpoints.topic.",
+        "heartbeats.topic.",
+        "offset-syncs.topic.",
+        "offset.storage.",
+        "status.storage.",
+        "config.storage.",
+    ] {
+        keys += &format!("\n{topic}replication.factor=1");
+    }
+    let mut mirror = own(&["connect-mirror-maker", &folder.write("mirror.properties", &keys)]);
+    mirror.env("OTTLA_FAILPOINTS", "task:MirrorSourceConnector");
+    let ended = ottla_tests::program::run(mirror);
+    assert_eq!(ended.code, Some(70), "{ended:?}");
+}

@@ -21,10 +21,19 @@ pub struct Panic(String);
 /// Makes a panic outside [`contain`] end the process. Otherwise only its thread or its task of
 /// tokio would end, and the others would wait for it forever.
 pub fn exit_unless_contained() {
+    exit_if(|| !IS_CONTAINED.get());
+}
+
+/// Makes every panic end the process, for a program that has no status to show it in.
+pub fn exit_always() {
+    exit_if(|| true);
+}
+
+fn exit_if(is_fatal: fn() -> bool) {
     let print = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         print(panic);
-        if !IS_CONTAINED.get() {
+        if is_fatal() {
             process::exit(EXIT_BROKEN);
         }
     }));
