@@ -5,29 +5,32 @@ use std::ops::Range;
 /// The text that is shown in place of a secret.
 pub const HIDDEN: &str = "[hidden]";
 
-/// Plugins often define a secret as a plain string, so the end of its key counts too.
+/// Plugins often define a secret as a plain string, so the end of its key counts too. Keys are
+/// compared without separators, since they come as `secret.key`, `secret_key` and `secretKey`.
 const KEY_ENDS: &[&str] = &[
     "password",
     "passwd",
     "passphrase",
     "secret",
-    "secret.key",
-    "access.key",
+    "secretkey",
+    "accesskey",
     "token",
-    "api.key",
     "apikey",
-    "private.key",
-    "keystore.key",
-    "sse.customer.key",
-    "jaas.config",
-    "user.info",
+    "privatekey",
+    "keystorekey",
+    "ssecustomerkey",
+    "jaasconfig",
+    "userinfo",
+    "accountkey",
+    "credential",
+    "credentialsjson",
 ];
 /// In a statement these count wherever they stand.
 const WORDS: &[&str] = &["password", "secret", "jaas"];
 
 /// Whether the whole value of a key is secret.
 pub fn is_secret_key(key: &str) -> bool {
-    let lower = key.to_ascii_lowercase();
+    let lower = key.to_ascii_lowercase().replace(['.', '-', '_'], "");
     KEY_ENDS.iter().any(|end| lower.ends_with(end))
 }
 
@@ -45,6 +48,12 @@ pub fn is_secret_statement(text: &str) -> bool {
 pub fn may_hold_password(value: &str) -> bool {
     let mut logins = value.split("://").skip(1).filter_map(|rest| rest.split('/').next()?.rsplit_once('@'));
     logins.any(|(login, _)| login.contains(':')) || !passwords_in(value).is_empty()
+}
+
+/// A URL or a connection string. In another value, such as a query, `password=` begins no secret.
+pub fn is_address(value: &str) -> bool {
+    let lower = format!(";{value}").to_ascii_lowercase().replace(char::is_whitespace, "");
+    ["://", ";jdbc:", ";password=", ";pwd="].iter().any(|mark| lower.contains(mark))
 }
 
 /// The passwords of `scheme://user:PASSWORD@host` and of `password=PASSWORD`, in order and apart.

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 pub(crate) use ottla_auth::secrets::HIDDEN;
-use ottla_auth::secrets::{is_secret_key, passwords_in};
+use ottla_auth::secrets::{is_address, is_secret_key, passwords_in};
 use ottla_connect_api::{Catalogue, Properties};
 
 /// A shorter secret would be found in any text.
@@ -40,7 +40,8 @@ impl Passwords {
     fn ranges(&self, key: &str, value: &str) -> Vec<Range<usize>> {
         let mut ranges = match self.0.iter().any(|known| known == key) || is_secret_key(key) {
             true => Vec::from_iter(Some(0..value.len())),
-            false => passwords_in(value),
+            false if is_address(value) => passwords_in(value),
+            false => Vec::new(),
         };
         ranges.retain(|range| !range.is_empty() && !is_placeholder(value[range.clone()].trim()));
         ranges
@@ -92,7 +93,9 @@ mod tests {
         for (key, value, shown) in [
             ("connection.password", "비밀", HIDDEN),
             ("defined", "x", HIDDEN),
-            ("store.access.key", "x", HIDDEN),
+            ("s3.secret-access-key", "x", HIDDEN),
+            ("camel.secretKey", "x", HIDDEN),
+            ("query", "select id from u where has_password=1", "select id from u where has_password=1"),
             ("connection", "Server=h;Password=p;Port=1", "Server=h;Password=[hidden];Port=1"),
             ("producer.override.sasl.jaas.config", "M required password=\"${env:P}\";", HIDDEN),
             ("connection.password", "${file:/a:b}", "${file:/a:b}"),
