@@ -292,21 +292,8 @@ pub fn build_if_stale() -> Outcome {
 pub fn is_stale() -> bool {
     let built = Document::ALL.map(|document| document.within(Quality::Published.folder()).join("index.html"));
     let built = built.iter().map(|document| modified(document)).min().flatten();
-    let sources = [
-        "web",
-        "core",
-        "libs/connect/src",
-        "libs/connect-api/src",
-        "libs/schema/src",
-        "libs/sql/src",
-        "libs/state-topic/src",
-        "libs/streams/src",
-        "www",
-        "Trunk.toml",
-        "Cargo.toml",
-        "Cargo.lock",
-    ]
-    .map(|name| newest(&root().join(name)));
+    let sources = ["web", "core", "libs", "www", "Trunk.toml", "Cargo.toml", "Cargo.lock"]
+        .map(|name| newest(&root().join(name)));
     built.is_none_or(|built| sources.iter().flatten().any(|source| *source > built))
 }
 

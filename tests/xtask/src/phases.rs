@@ -1,8 +1,6 @@
 //! The phases of `cargo xtask test`: [`GATE`] is what every change has to pass, [`DEEP`] what
 //! `--full` runs besides.
 
-use std::process::Command;
-
 use crate::page::Quality;
 use crate::phase::{Depth, Given, Phase};
 use crate::repository::target;
@@ -92,9 +90,9 @@ pub const GATE: &[Phase] = &[
         name: "clippy",
         budget_s: 120,
         about: "clippy without warnings",
-        advice: "run `cargo clippy --workspace --all-targets` and mend what it says",
+        advice: "mend what it says above",
         needs: &[CLIPPY],
-        run: |given| run(clippy(), given.limit),
+        run: clippy,
     },
     Phase {
         name: "visit",
@@ -503,13 +501,14 @@ pub const DEEP: &[Phase] = &[
     },
 ];
 
-fn clippy() -> Command {
-    // `--all-targets` would leave out the suites that a plain `cargo test` leaves out.
-    let targets = "--lib --bins --tests --examples --test *";
-    let mut clippy = command(format!("cargo clippy {WHOLE} {targets} -- --deny warnings").split(' '));
-    // Lints are not cached, so the gigabytes of an incremental build would save little.
-    clippy.env("CARGO_INCREMENTAL", "0");
-    clippy
+fn clippy(given: &Given) -> Outcome {
+    // `--tests` leaves out the programs with `test = false`, and overrides `--test`.
+    ["--lib --bins --tests --examples", "--test *"].into_iter().try_for_each(|targets| {
+        let mut clippy = command(format!("cargo clippy {WHOLE} {targets} -- --deny warnings").split(' '));
+        // Lints are not cached, so the gigabytes of an incremental build would save little.
+        clippy.env("CARGO_INCREMENTAL", "0");
+        run(clippy, given.limit)
+    })
 }
 
 /// The tests of `core` and of the page's components: wasm-bindgen's runner opens Chromium.

@@ -30,7 +30,7 @@ const SIZES: [(&str, &str, &str); 7] = [
     ("OTTLA_JEPSEN_SECONDS", "150", "600"),
 ];
 
-/// The tests that are `#[ignore]`d: a piece of the name, the reason, and a line of the shell that
+/// The ignored tests: a piece of the name, the reason, and a line of the shell that
 /// succeeds where they can run.
 const CONDITIONS: [(&str, &str, &str); 3] = [
     ("::a_full_disk_", "only root may mount a file system", "unshare --mount true"),
@@ -126,7 +126,9 @@ impl<'a> Suites<'a> {
 
 /// Builds the programs of every native phase, and runs the unit tests among them.
 pub fn unit_tests(given: &Given) -> Outcome {
-    let mut programs = build(&["--tests", "--test", "*", "--example", "sim"])?;
+    let mut programs = build(&["--tests", "--example", "sim"])?;
+    // `--tests` leaves out the programs with `test = false`, and overrides `--test`.
+    build(&["--test", "*"])?;
     programs.retain(|program| program.is_unit);
     programs.sort_by(|a, b| a.name.cmp(&b.name));
     if programs.is_empty() {
