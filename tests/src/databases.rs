@@ -163,11 +163,16 @@ fn postgres_programs() -> PathBuf {
     folder_with("initdb", releases.map(|release| release.path().join("bin")))
 }
 
-/// The first folder that has a program: one of the PATH, or else of `others`.
+/// The folder of a program that is on the PATH, or else in one of `others`. A link is followed,
+/// since the programs that belong to it need not be linked too.
 fn folder_with(program: &str, others: impl IntoIterator<Item = PathBuf>) -> PathBuf {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&path).chain(others).find(|folder| folder.join(program).is_file());
-    found.unwrap_or_else(|| panic!("{program} is not on the PATH"))
+    let mut places = std::env::split_paths(&path).chain(others).map(|folder| folder.join(program));
+    let mut found = places
+        .find_map(|place| place.canonicalize().ok())
+        .unwrap_or_else(|| panic!("{program} is not on the PATH"));
+    found.pop();
+    found
 }
 
 /// MariaDB with a binary log of rows.

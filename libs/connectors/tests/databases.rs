@@ -3,11 +3,11 @@
 //! Debezium's events are recorded. `OTTLA_TEST_KAFKA=live` runs Debezium itself in Java's worker.
 
 mod capture;
-mod databases;
 mod jdbc_sink;
 mod jdbc_source;
 mod pipelines;
 mod s3;
+mod servers;
 mod tls;
 mod worker;
 

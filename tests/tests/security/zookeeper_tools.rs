@@ -127,7 +127,7 @@ fn a_command_that_cannot_work_says_what_to_do() {
     let (it, [closed]) = (Cluster::start(Folder::create(), ""), free_ports());
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            refused(at(closed, "kafka-preferred-replica-election --zookeeper ZK"), "zookeeper-server-start")
+            refused(at(closed, "kafka-preferred-replica-election --zookeeper ZK"), "zookeeper-server-start");
         });
         refused(
             it.run("kafka-topics --zookeeper ZK --create --topic t"),

@@ -8,7 +8,7 @@ use ottla_tests::databases::{DATABASE, PASSWORD, Postgres};
 use ottla_tests::part::eventually;
 use serde_json::Value as Json;
 
-use crate::databases::databases::{self, Database};
+use crate::databases::servers::{self, Database};
 use crate::databases::{json, take};
 
 /// The operation and the key's `id` of each event, such as `c1 d1 -1`, where `-` is a tombstone.
@@ -96,7 +96,7 @@ fn a_slot_advances_only_to_saved_offsets_and_also_while_idle() {
 fn a_task_goes_on_after_a_crash_of_the_server() {
     let mut server = Postgres::start();
     server.sql("CREATE TABLE items (id int PRIMARY KEY); INSERT INTO items VALUES (1)");
-    let mut source = databases::capture(&server, DATABASE).source().expect("it starts");
+    let mut source = servers::capture(&server, DATABASE).source().expect("it starts");
     take(&mut source, 1);
     server.sql("INSERT INTO items VALUES (2)");
     take(&mut source, 1);
@@ -141,7 +141,7 @@ fn a_lost_slot_is_an_error_unless_a_snapshot_may_be_taken() {
         database.sql("SELECT pg_drop_replication_slot(current_database()); INSERT INTO items VALUES (2)");
         match (mode, source.restart()) {
             ("initial", started) => {
-                assert_eq!(started.expect_err("changes are lost").key.as_deref(), Some("snapshot.mode"))
+                assert_eq!(started.expect_err("changes are lost").key.as_deref(), Some("snapshot.mode"));
             }
             _ => assert_eq!(summary(&take(&mut source, 2)), "r1 r2"),
         }

@@ -4,7 +4,7 @@ use ottla_connect_api::{ErrorKind, Record};
 use ottla_schema::{Schema, SchemaAndValue, Value, decimal};
 use ottla_tests::databases::{DATABASE, MariaDb, Postgres};
 
-use crate::databases::databases::{self, Database};
+use crate::databases::servers::{self, Database};
 
 fn structure(fields: Vec<(&str, Schema, Value)>) -> SchemaAndValue {
     let schema = Schema::structure(fields.iter().map(|(name, schema, _)| (*name, schema.clone())));
@@ -197,8 +197,7 @@ fn names_the_key_that_refuses_a_record(database: &Database) {
 #[test]
 fn a_write_is_repeated_after_a_restart_of_the_server() {
     fn survives(url: &str, restart: &mut dyn FnMut()) {
-        let mut sink =
-            databases::jdbc("Sink", url).with(&[("auto.create", "true")]).sink().expect("it starts");
+        let mut sink = servers::jdbc("Sink", url).with(&[("auto.create", "true")]).sink().expect("it starts");
         sink.put([item("items", 1, Some("a"))]).expect("it is written");
         restart();
         assert_eq!(
@@ -207,7 +206,7 @@ fn a_write_is_repeated_after_a_restart_of_the_server() {
         );
         sink.put([item("items", 2, Some("b"))]).expect("it is written");
         let error =
-            databases::jdbc("Sink", &format!("{url}?password=wrong-secret")).sink().expect_err("no login");
+            servers::jdbc("Sink", &format!("{url}?password=wrong-secret")).sink().expect_err("no login");
         assert!(
             error.key.as_deref() == Some("connection.password") && !error.message.contains("secret"),
             "{error}"

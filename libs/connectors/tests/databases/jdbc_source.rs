@@ -4,7 +4,7 @@ use ottla_connect_api::testing::SourceHarness;
 use ottla_connect_api::{Context, Environment, MemoryFiles, Properties, Record, json, properties};
 use ottla_tests::part::eventually;
 
-use crate::databases::databases::Database;
+use crate::databases::servers::Database;
 use crate::databases::take;
 
 fn ids(records: &[Record]) -> Vec<i64> {

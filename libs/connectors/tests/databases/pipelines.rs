@@ -8,8 +8,8 @@ use ottla_tests::peer::{self, Kind, Peer};
 use ottla_tests::recorded::{self, Source};
 use tempfile::TempDir;
 
-use crate::databases::databases::{self, Database};
 use crate::databases::s3;
+use crate::databases::servers::{self, Database};
 use crate::databases::worker::{self, Runtime};
 
 const ORDERS: &str = "CREATE TABLE orders (id int PRIMARY KEY, name text, price numeric(9, 2), \
@@ -32,7 +32,7 @@ fn start_copy(worker: &Part, server: &Postgres) {
         ("transforms.unwrap.delete.tombstone.handling.mode", "tombstone"),
         ("transforms.unwrap.replace.null.with.default", "false"),
     ];
-    let sink = databases::jdbc("Sink", &server.url("copy")).with(&unwrap).with(&[
+    let sink = servers::jdbc("Sink", &server.url("copy")).with(&unwrap).with(&[
         ("topics", "shop.public.orders"),
         ("table.name.format", "orders"),
         ("insert.mode", "upsert"),
@@ -45,7 +45,7 @@ fn start_copy(worker: &Part, server: &Postgres) {
     worker::create(
         worker,
         "capture",
-        databases::capture(server, DATABASE).with(&[("max.batch.size", "50")]).pairs(),
+        servers::capture(server, DATABASE).with(&[("max.batch.size", "50")]).pairs(),
     );
     eventually("the topic is there", || {
         worker.call("GET", "/connectors/capture/topics", "").text.contains("orders").then_some(())

@@ -7,7 +7,7 @@ use std::path::Path;
 use ottla_tests::databases::{DATABASE, MariaDb, Postgres};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
-use crate::databases::{databases, take};
+use crate::databases::{servers, take};
 
 /// Writes the authorities `ca.pem` and `other.pem`, and certificates for `localhost` and the user.
 fn write_certificates(folder: &Path) {
@@ -50,7 +50,7 @@ fn write_certificates(folder: &Path) {
 /// Whether a source connects, and what `query` then says.
 fn ask(url: &str, query: &str) -> Option<String> {
     let settings =
-        databases::jdbc("Source", url).with(&[("mode", "bulk"), ("topic.prefix", "t"), ("query", query)]);
+        servers::jdbc("Source", url).with(&[("mode", "bulk"), ("topic.prefix", "t"), ("query", query)]);
     let mut source = settings.source().inspect_err(|error| println!("{url}: {error}")).ok()?;
     Some(crate::databases::json(&take(&mut source, 1)[0].value))
 }
@@ -92,10 +92,10 @@ fn postgres_is_trusted_as_far_as_sslmode_says() {
     ];
     check(&url, &folder, query, &cases);
     // Many times the size of a record of TLS, in both directions.
-    let mut sink = databases::jdbc("Sink", &url).with(&[("auto.create", "true")]).sink().expect("it starts");
+    let mut sink = servers::jdbc("Sink", &url).with(&[("auto.create", "true")]).sink().expect("it starts");
     let query =
         [("mode", "bulk"), ("topic.prefix", "large"), ("query", "SELECT repeat('x', 5000000) AS text")];
-    sink.put(take(&mut databases::jdbc("Source", &url).with(&query).source().expect("it starts"), 1))
+    sink.put(take(&mut servers::jdbc("Source", &url).with(&query).source().expect("it starts"), 1))
         .expect("it is written");
     assert_eq!(server.sql("SELECT length(text) FROM large"), "5000000");
 }

@@ -11,7 +11,7 @@ use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::recorded;
 use tempfile::TempDir;
 
-use crate::databases::databases::Database;
+use crate::databases::servers::Database;
 use crate::databases::worker::{self, Runtime};
 use crate::databases::{Settings, json};
 
@@ -129,7 +129,7 @@ fn mask(json: &mut Json) {
     for (name, value) in fields {
         match value {
             Json::Number(_) if VARYING.contains(&name.as_str()) => {
-                *value = Json::String("a number".to_owned())
+                *value = Json::String("a number".to_owned());
             }
             Json::String(text) if VARYING.contains(&name.as_str()) || name == "id" => {
                 *text = if text.starts_with("[null") { "a first one" } else { "a text" }.to_owned();
