@@ -77,7 +77,10 @@ fn a_table_equals_the_query_over_its_source_while_servers_and_brokers_are_killed
             }
             kills[usize::from(victim > 3)] += 1;
         }
-        let written = deliveries.into_iter().map(|delivery| wait(delivery).unwrap()).count();
+        let written = deliveries.len();
+        for delivery in deliveries {
+            wait(delivery).unwrap();
+        }
         println!(
             "{kind:?}, seed {seed}: {written} records, {} servers and {} brokers killed",
             kills[0], kills[1]

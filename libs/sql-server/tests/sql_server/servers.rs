@@ -24,7 +24,7 @@ fn two_servers_share_a_table_and_answer_for_each_other() {
         let vote = || {
             site.write(
                 (0..40).map(|key| ProducerRecord::new("votes", r#"{"n":1}"#).with_key(format!("k{key}"))),
-            )
+            );
         };
         vote();
 
