@@ -148,7 +148,7 @@ impl Folder {
             (property_line("ssl.keystore.location", &path("server.pem")), path("admin.properties"));
         let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
         Ok(format!(
-            "# Put these lines at the end of each node's server.properties, with the node's own host.
+            "# `ottla up` runs these lines as they are. In a cluster, put them at the end of each node's file, with its own host.
 # Tools log in with --command-config {admin:?}.
 listeners=SASL_SSL://:9092,CONTROLLER://:9093
 advertised.listeners=SASL_SSL://{host}:9092,CONTROLLER://{host}:9093

@@ -16,6 +16,7 @@ use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
 use ottla_node::config::SecurityProtocol;
+use ottla_node::quorum::other_controllers;
 use ottla_node::security::Keys;
 use ottla_tools::STORAGE;
 
@@ -160,12 +161,13 @@ fn start(variables: &Variables, path: &Path, rest: &[String], is_zookeeper: bool
 
 /// A volume that is formatted keeps its cluster, unless a variable names another.
 fn format_arguments(variables: &Variables, file: &str, overrides: &[String]) -> Result<Vec<String>, String> {
-    let config = serve::configuration(Some(Path::new(file)), overrides)?.config;
+    let mut config = serve::configuration(Some(Path::new(file)), overrides)?.config;
+    ottla_broker::node::localize(&mut config);
     let stored = joining::stored(&config, &["cluster.id"]);
     let id = variables.cluster_id().or(stored.as_deref()).unwrap_or(CLUSTER_ID);
     let mut arguments =
         ["--ignore-formatted", "--cluster-id", id, "--config", file].map(str::to_owned).to_vec();
-    arguments.extend(variables.first_voters(stored.is_none())?);
+    arguments.extend(variables.first_voters(stored.is_none(), !other_controllers(&config).is_empty())?);
     arguments.extend(variables.first_users());
     Ok(arguments)
 }

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use ottla_base::rng::Rng;
-use ottla_broker::node::{self, format};
-use ottla_broker::store::lock::{self, DirectoryLocks};
+use ottla_broker::node::{self, format, joining};
+use ottla_broker::store::lock::DirectoryLocks;
 use ottla_log::meta_properties::META_PROPERTIES;
 use ottla_node::config::BrokerConfig;
-use ottla_node::quorum::{FormatError, FormatOptions};
+use ottla_node::quorum::{FirstVoters, FormatError, FormatOptions};
 use ottla_tools::storage::{self, Disks, Found, Written};
 
 use crate::output::{end, refuse};
@@ -39,7 +39,7 @@ impl Disks for Own {
             return Err(storage::no_such_file(file));
         }
         let mut config = configuration(file.map(Path::new), overrides)?.config;
-        lock::unify_metadata_dir(&mut config);
+        node::localize(&mut config);
         Ok(config)
     }
 
@@ -54,6 +54,10 @@ impl Disks for Own {
     }
 
     fn format(&mut self, config: &BrokerConfig, options: &FormatOptions) -> Result<Written, FormatError> {
+        let is_sole = matches!(&options.voters, FirstVoters::Initial(voters) if voters.len() == 1 && voters[0].id == config.node_id);
+        if is_sole || options.voters == FirstVoters::Standalone {
+            joining::check_standalone(config).map_err(FormatError::Unavailable)?;
+        }
         let _locks = DirectoryLocks::for_format(config, options).map_err(FormatError::Unavailable)?;
         let done = format::write(config, options, self.seed)?;
         Ok((done.cluster_id, done.directories))

@@ -3,9 +3,11 @@
 pub(crate) const HELP: &str = "\
 Ottla: Apache Kafka's protocol and log format, in one binary.
 
-  ottla up [--without PART]... [--override [PART.]KEY=VALUE]... [--log LEVELS]
+  ottla up [FILE] [--without PART]... [--override [PART.]KEY=VALUE]... [--log LEVELS]
       Runs a node and its parts on 127.0.0.1, with their data in ./data, until Ctrl-C: Kafka on 9092, ZooKeeper's protocol on
       2181, the playground on http://127.0.0.1:8080, and the parts registry (8081), connect (8083), sql (8088) and lake (8181).
+      FILE is the node's server.properties, and may have lines PART.KEY=VALUE. If it has logins, as that of ottla certs
+      does, each part gets a user and its ACLs.
   ottla server [FILE] [--override KEY=VALUE]... [--log LEVELS]
       Runs a node as FILE says, a server.properties of Kafka's. Without FILE: a node of its own on 127.0.0.1:9092 with
       its data in ./data, formatted when it is not there, and its page on http://127.0.0.1:8080.

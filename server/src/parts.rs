@@ -10,6 +10,11 @@ use crate::output::{refuse, say};
 
 /// Set for a child of `ottla up`, which ends when its standard input does.
 pub(crate) const IS_CHILD: &str = "OTTLA_CHILD_OF_UP";
+/// Its value if the first line of that input is an [`Inherited`], as JSON.
+pub(crate) const HAS_SETTINGS: &str = "2";
+/// Each key with its value and its origin, and the [routes](ottla_link::link::set_routes) to the
+/// node.
+pub(crate) type Inherited = (Vec<[String; 3]>, Vec<[(String, u16); 2]>);
 /// A part has this long to stop cleanly.
 pub(crate) const STOP_MAX: Duration = Duration::from_secs(10);
 
@@ -98,7 +103,10 @@ pub(crate) fn run(command: &Command, arguments: &[String]) -> ExitCode {
         let keys = tables().find(|table| table.commands.contains(&command.name)).map(help_on_keys);
         return say(&format!("{}\n{}", command.help.trim_end(), keys.unwrap_or_default()));
     }
-    if std::env::var_os(IS_CHILD).is_some() {
+    if let Some(version) = std::env::var_os(IS_CHILD) {
+        if version == HAS_SETTINGS && inherit().is_none() {
+            return refuse("ottla up has ended before it gave this part its settings");
+        }
         std::thread::spawn(end_with_parent);
     }
     if command.name == LAKE.command {
@@ -119,6 +127,13 @@ fn help_on_keys(table: &Table) -> String {
         "\nKeys and their defaults; `ottla config --scope {}` adds the allowed values:\n\n{keys}",
         table.name
     )
+}
+
+fn inherit() -> Option<()> {
+    let (settings, routes): Inherited = serde_json::from_str(&std::io::stdin().lines().next()?.ok()?).ok()?;
+    ottla_part::options::inherit(settings);
+    ottla_link::link::set_routes(routes);
+    Some(())
 }
 
 /// The pipe also closes when the parent is killed, on every system.

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
-use ottla_broker::http::parts::Parts;
 use ottla_broker::logging;
 use ottla_broker::node::{self, joining};
 use ottla_link::{providers, text};
@@ -22,49 +21,22 @@ pub(crate) struct ServerArguments {
     log: Option<String>,
 }
 
-/// Runs a node; the file may be a `zookeeper.properties`.
-pub(crate) fn serve(arguments: &[String], is_zookeeper: bool, started: Instant) -> ExitCode {
-    serve_with(arguments, is_zookeeper, started, |_, _| ())
+/// The settings of a file and of overrides, the later over the earlier.
+#[derive(Debug)]
+pub(crate) struct Given {
+    pub file: Option<PathBuf>,
+    pub settings: Vec<(String, config::Setting)>,
 }
 
-/// The same with clients of the node, which `start` starts and its result stops.
-pub(crate) fn serve_with<T: 'static>(
-    arguments: &[String],
-    is_zookeeper: bool,
-    started: Instant,
-    start: impl FnOnce(&BrokerConfig, &Parts) -> T,
-) -> ExitCode {
+/// Runs a node; the file may be a `zookeeper.properties`.
+pub(crate) fn serve(arguments: &[String], is_zookeeper: bool, started: Instant) -> ExitCode {
     if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
         return say(HELP);
     }
-    let arguments = match parse_server(arguments) {
-        Ok(arguments) => arguments,
-        Err(sentence) => return refuse(&sentence),
-    };
-    if let Err(sentence) = logging::start(arguments.log.as_deref()) {
-        return refuse(&sentence);
-    }
-    match resolve(arguments.file.as_deref(), &arguments.overrides, is_zookeeper) {
-        Ok((resolved, connection)) => {
-            for notice in resolved.notices.iter().filter(|notice| !is_of_a_provider(notice)) {
-                tracing::warn!(target: "kafka.server", "{notice}");
-            }
-            let admitted =
-                connection.map_or(Ok(None), |connection| joining::admit(&resolved.config, &connection));
-            let numbered = admitted.and_then(|number| match number {
-                None => Ok(resolved.config),
-                Some(number) => {
-                    let mut overrides = arguments.overrides.clone();
-                    overrides.extend([format!("broker.id={number}"), format!("node.id={number}")]);
-                    resolve(arguments.file.as_deref(), &overrides, false).map(|(resolved, _)| resolved.config)
-                }
-            });
-            end(numbered.and_then(|config| {
-                node::run_with(config, started, Box::new(|config, parts| Box::new(start(config, parts))))
-            }))
-        }
-        Err(sentences) => refuse(&sentences),
-    }
+    end(parse_server(arguments).and_then(|ServerArguments { file, overrides, log }| {
+        logging::start(log.as_deref())?;
+        node::run(Given::read(file.as_deref(), &overrides)?.admit(is_zookeeper)?, started)
+    }))
 }
 
 /// Runs a node until it is told to stop.
@@ -72,7 +44,7 @@ pub fn run(config: BrokerConfig, started: Instant) -> ExitCode {
     end(node::run(config, started))
 }
 
-fn end(outcome: Result<(), String>) -> ExitCode {
+pub(crate) fn end(outcome: Result<(), String>) -> ExitCode {
     outcome.map_or_else(|sentence| refuse(&sentence), |()| ExitCode::SUCCESS)
 }
 
@@ -107,44 +79,69 @@ pub(crate) fn parse_server(arguments: &[String]) -> Result<ServerArguments, Stri
 
 /// The configuration that a file and overrides make; the error is one sentence a line.
 pub(crate) fn configuration(file: Option<&Path>, overrides: &[String]) -> Result<Resolved, String> {
-    resolve(file, overrides, false).map(|(resolved, _)| resolved)
+    Given::read(file, overrides)?.resolve(false)
 }
 
-/// The same of any node, and where a broker of old finds its cluster.
-fn resolve(
-    file: Option<&Path>,
-    overrides: &[String],
-    is_zookeeper: bool,
-) -> Result<(Resolved, Option<zookeeper::Connection>), String> {
-    let mut settings = Vec::new();
-    if let Some(path) = file {
-        let name = path.display().to_string();
-        let text = text::read(path).map_err(|error| format!("{name}: cannot be read: {error}"))?;
-        settings = config::file_settings(&name, &text)?;
+impl Given {
+    pub(crate) fn read(file: Option<&Path>, overrides: &[String]) -> Result<Self, String> {
+        let mut settings = Vec::new();
+        if let Some(path) = file {
+            let name = path.display().to_string();
+            let text = text::read(path).map_err(|error| format!("{name}: cannot be read: {error}"))?;
+            settings = config::file_settings(&name, &text)?;
+        }
+        for argument in overrides {
+            let setting = config::override_setting(argument);
+            settings.push(setting.ok_or_else(|| format!("--override {argument}: it is not KEY=VALUE"))?);
+        }
+        expand(&mut settings)?;
+        Ok(Self { file: file.map(Path::to_owned), settings })
     }
-    let in_file: Vec<String> = settings.iter().map(|(key, _)| key.clone()).collect();
-    for argument in overrides {
-        let setting = config::override_setting(argument);
-        settings.push(setting.ok_or_else(|| format!("--override {argument}: it is not KEY=VALUE"))?);
+
+    /// The configuration to run with. A broker with `zookeeper.connect` may first be given its id
+    /// there.
+    pub(crate) fn admit(&mut self, is_zookeeper: bool) -> Result<BrokerConfig, String> {
+        let Resolved { config, notices } = self.resolve(is_zookeeper)?;
+        for notice in notices.iter().filter(|notice| !is_of_a_provider(notice)) {
+            tracing::warn!(target: "kafka.server", "{notice}");
+        }
+        let connection = zookeeper::Connection::of(&self.settings).filter(|_| !is_zookeeper);
+        let Some(id) = connection.map_or(Ok(None), |it| joining::admit(&config, &it))? else {
+            return Ok(config);
+        };
+        self.settings.extend(
+            ["broker.id", "node.id"]
+                .iter()
+                .filter_map(|key| config::override_setting(&format!("{key}={id}"))),
+        );
+        Ok(self.resolve(false)?.config)
     }
-    expand(&mut settings)?;
-    let connection = zookeeper::Connection::of(&settings).filter(|_| !is_zookeeper);
-    if is_zookeeper {
-        java_options::lay_beneath(&mut settings);
-    } else if connection.is_some() {
-        zookeeper::check_connect(&settings)?;
+
+    pub(crate) fn resolve(&self, is_zookeeper: bool) -> Result<Resolved, String> {
+        let mut settings = self.settings.clone();
+        if is_zookeeper {
+            java_options::lay_beneath(&mut settings);
+        } else if zookeeper::Connection::of(&settings).is_some() {
+            zookeeper::check_connect(&settings)?;
+        }
+        let settings = match is_zookeeper {
+            true => zookeeper::controller_settings(settings, |path| text::read(path).ok())?,
+            false => zookeeper::broker_settings(settings),
+        };
+        let has_roles = settings.contains_key("process.roles");
+        let resolved = BrokerConfig::resolve(settings, self.file.is_none())
+            .map_err(|errors| config::complaints(&errors))?;
+        if let Some(path) = self.file.as_ref().filter(|_| !has_roles) {
+            let in_file =
+                self.settings.iter().filter(|(_, it)| matches!(it.origin, config::Origin::File { .. }));
+            check_some_key_is_known(
+                path,
+                &Vec::from_iter(in_file.map(|(key, _)| key.clone())),
+                &resolved.notices,
+            )?;
+        }
+        Ok(resolved)
     }
-    let settings = match is_zookeeper {
-        true => zookeeper::controller_settings(settings, |path| text::read(path).ok())?,
-        false => zookeeper::broker_settings(settings),
-    };
-    let has_roles = settings.contains_key("process.roles");
-    let resolved =
-        BrokerConfig::resolve(settings, file.is_none()).map_err(|errors| config::complaints(&errors))?;
-    if let Some(path) = file.filter(|_| !has_roles) {
-        check_some_key_is_known(path, &in_file, &resolved.notices)?;
-    }
-    Ok((resolved, connection))
 }
 
 /// Refuses a file that has only unknown keys: the defaults would hold in its place.

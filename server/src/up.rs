@@ -1,29 +1,32 @@
-//! `ottla up`: a node and every part on loopback, without a file.
+//! `ottla up`: a node and every part.
 
 mod children;
+mod logins;
+mod plan;
 
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
 use ottla_broker::http::parts::Parts;
-use ottla_node::config::{BrokerConfig, Scope, SecurityProtocol, key};
+use ottla_broker::{logging, node};
+use ottla_node::config::{BrokerConfig, Origin, SINGLE_NODE, Scope, Setting, key};
+use ottla_node::quorum::other_controllers;
+use ottla_node::security::Keys;
 use ottla_part::options::Overrides;
 
 use self::children::Children;
+use self::logins::Login;
 use crate::help::HELP;
-use crate::output::{refuse, say};
-use crate::parts::{self, CONNECT, LAKE, PARTS, Part, REGISTRY, SQL};
-use crate::serve::serve_with;
+use crate::output::say;
+use crate::parts::{self, PARTS, Part};
+use crate::serve::{Given, end};
 
-/// The name of the node in `--override PART.KEY=VALUE`.
+/// The name of the node in `PART.KEY=VALUE`.
 const BROKER: &str = "broker.";
 /// The groups of one machine need not wait for further members, as in Kafka's sample file.
-const NODE_DEFAULTS: [&str; 2] = [
-    "--override=group.initial.rebalance.delay.ms=0",
-    "--override=group.streams.initial.rebalance.delay.ms=0",
-];
+const NO_DELAYS: [(&str, &str); 2] =
+    [("group.initial.rebalance.delay.ms", "0"), ("group.streams.initial.rebalance.delay.ms", "0")];
 /// Names another binary for the parts, which need not exist yet.
 const PARTS_BINARY: &str = "OTTLA_PARTS";
 
@@ -34,17 +37,16 @@ struct Arguments {
     #[command(flatten)]
     overrides: Overrides,
     #[arg(long, value_name = "LEVELS")]
-    log: Vec<String>,
-    #[arg(hide = true)]
-    file: Option<String>,
+    log: Option<String>,
+    file: Option<PathBuf>,
 }
 
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Options {
-    /// As `ottla server` takes them.
-    of_node: Vec<String>,
-    /// The parts to run, each with its `KEY=VALUE`.
-    parts: Vec<(&'static Part, Vec<String>)>,
+/// A part to run.
+struct Wanted {
+    part: &'static Part,
+    keys: Keys,
+    /// `None` if the node asks for none, or the user has given one.
+    login: Option<Login>,
 }
 
 /// Runs until Ctrl-C.
@@ -53,136 +55,93 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
     if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
         return say(HELP);
     }
-    let Options { of_node, mut parts } = match parse(arguments) {
-        Ok(options) => options,
-        Err(sentence) => return refuse(&sentence),
-    };
-    let of_node = [NODE_DEFAULTS.map(str::to_owned).to_vec(), of_node].concat();
+    end(ottla_part::options::parse("up", arguments).and_then(|arguments| serve(&arguments, started)))
+}
+
+fn serve(arguments: &Arguments, started: Instant) -> Result<(), String> {
+    logging::start(arguments.log.as_deref())?;
+    let (mut given, mut wanted) = read(arguments)?;
     let other_binary = std::env::var_os(PARTS_BINARY).map(PathBuf::from);
-    parts.retain(|(part, _)| other_binary.is_some() || parts::command(part.command).is_some());
-    match other_binary.map_or_else(std::env::current_exe, Ok) {
-        Ok(binary) => serve_with(&of_node, false, started, |node, console| {
-            Children::start(&binary, plan(node, console, parts))
-        }),
-        Err(error) => refuse(&format!("this program cannot find itself: {error}")),
-    }
+    wanted.retain(|it| other_binary.is_some() || parts::command(it.part.command).is_some());
+    let binary = other_binary.map_or_else(std::env::current_exe, Ok);
+    let binary = binary.map_err(|error| format!("this program cannot find itself: {error}"))?;
+    let config = given.admit(false)?;
+    let listener =
+        plan::listener(&config, given.file.is_some()).map(|it| it.name.clone()).unwrap_or_default();
+    logins::draw(&config, &listener, &mut wanted, &mut given)?;
+    let start = |config: &BrokerConfig, console: &Parts| {
+        Box::new(Children::start(&binary, config, plan::complete(config, &listener, console, wanted))) as _
+    };
+    node::run_with(given.resolve(false)?.config, started, Box::new(start))
 }
 
-fn parse(arguments: &[String]) -> Result<Options, String> {
-    let mut options = Options { of_node: Vec::new(), parts: PARTS.map(|part| (part, Vec::new())).into() };
-    let Arguments { without, overrides, log, file } = ottla_part::options::parse("up", arguments)?;
-    if let Some(file) = file {
-        return Err(format!("{file} is no option of ottla up; a file is for ottla server FILE"));
-    }
-    overrides.settings.iter().try_for_each(|setting| options.add_override(setting))?;
-    options.of_node.extend(log.iter().map(|levels| format!("--log={levels}")));
-    options.parts.retain(|(part, _)| without.iter().all(|name| name != part.name));
-    Ok(options)
-}
-
-impl Options {
-    fn add_override(&mut self, setting: &str) -> Result<(), String> {
-        let (name, _) =
-            setting.split_once('=').ok_or_else(|| format!("--override {setting}: it is not KEY=VALUE"))?;
-        let (first, rest) = setting.split_once('.').unwrap_or_default();
-        match self.parts.iter_mut().find(|(part, _)| part.name == first) {
-            Some((_, settings)) => settings.push(rest.to_owned()),
+/// The node's settings, and the parts with theirs.
+fn read(Arguments { without, overrides, file, .. }: &Arguments) -> Result<(Given, Vec<Wanted>), String> {
+    let mut given = Given::read(file.as_deref(), &overrides.settings)?;
+    let mut wanted = Vec::from(PARTS.map(|part| Wanted { part, keys: Keys::default(), login: None }));
+    for (name, setting) in std::mem::take(&mut given.settings) {
+        let (first, rest) = name.split_once('.').unwrap_or_default();
+        match wanted.iter_mut().find(|it| it.part.name == first) {
+            Some(Wanted { keys, .. }) => keys.set(rest, &setting.value, &setting.origin.to_string()),
             None => {
                 // Some of the node's own keys begin with its name, as `broker.rack` does.
-                let own = setting.strip_prefix(BROKER).filter(|_| key(Scope::Broker, name).is_none());
-                self.of_node.push(format!("--override={}", own.unwrap_or(setting)));
+                let own = name.strip_prefix(BROKER).filter(|_| key(Scope::Broker, &name).is_none());
+                given.settings.push((own.unwrap_or(&name).to_owned(), setting));
             }
         }
-        Ok(())
     }
+    wanted.retain(|it| without.iter().all(|name| name != it.part.name));
+    let mut config = given.resolve(false)?.config;
+    node::localize(&mut config);
+    if given.file.is_none() || other_controllers(&config).is_empty() {
+        let is_given =
+            |key: &str| key == "listeners" || key == "log.dirs" && config.settings.text("log.dir").is_some();
+        let defaults = SINGLE_NODE.iter().chain(&NO_DELAYS).filter(|(key, _)| !is_given(key));
+        given.settings.splice(..0, defaults.map(|(key, value)| built_in(key, value)));
+    }
+    Ok((given, wanted))
 }
 
-/// The parts that can start, with all their settings. The user's come last, and so win.
-fn plan(
-    node: &BrokerConfig,
-    console: &Parts,
-    wanted: Vec<(&'static Part, Vec<String>)>,
-) -> Vec<(&'static Part, Vec<String>)> {
-    let listeners = || node.advertised_listeners.iter().filter(|it| !node.is_controller_listener(&it.name));
-    let plain = listeners().find(|listener| listener.security_protocol == SecurityProtocol::Plaintext);
-    let Some(broker) = plain.or_else(|| listeners().next()) else { return Vec::new() };
-    let data = node.log_dirs.first().map(|data| data.trim_end_matches('/'));
-    let mut of_sql = Vec::from_iter(data.map(|data| format!("ksql.streams.state.dir={data}-sql")));
-    let mut of_lake = Vec::from_iter(data.map(|data| format!("warehouse={data}-lake")));
-    let mut planned = Vec::new();
-    for (part, given) in wanted {
-        let has_login = given.iter().any(|setting| setting.contains("security.protocol="));
-        let url = match plain.is_some() || has_login {
-            true => free_url(part, &given),
-            false => Err("no listener of the node is PLAINTEXT, and it has no security.protocol".to_owned()),
-        };
-        let url = match url {
-            Ok(url) => url,
-            Err(reason) => {
-                eprintln!("The part {} is skipped: {reason}.", part.name);
-                continue;
-            }
-        };
-        console.add_started(part.name, &url);
-        let mut settings = vec![format!("{}={}:{}", part.bootstrap_key, broker.host, broker.port)];
-        match *part {
-            REGISTRY => {
-                of_sql.push(format!("ksql.schema.registry.url={url}"));
-                of_lake.push(format!("schema.registry.url={url}"));
-            }
-            CONNECT => of_sql.push(format!("ksql.connect.url={url}")),
-            SQL => settings.append(&mut of_sql),
-            LAKE => settings.append(&mut of_lake),
-            _ => {}
-        }
-        planned.push((part, [settings, given].concat()));
-    }
-    planned
-}
-
-/// The part's first listener, unless another program has its port.
-fn free_url(part: &Part, settings: &[String]) -> Result<String, String> {
-    let given = settings.iter().rev().find_map(|setting| setting.strip_prefix("listeners="));
-    let url = given.and_then(|urls| urls.split(',').next());
-    let url = url.map_or_else(|| format!("http://127.0.0.1:{}", part.port), str::to_owned);
-    let address = url.split_once("://").map_or(&*url, |(_, address)| address.trim_end_matches('/'));
-    match TcpListener::bind(address) {
-        Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => Err(format!(
-            "{address} is taken; choose another with --override {}.listeners=http://127.0.0.1:PORT",
-            part.name
-        )),
-        _ => Ok(url),
-    }
+fn built_in(key: &str, value: &str) -> (String, Setting) {
+    (key.to_owned(), Setting { value: value.to_owned(), origin: Origin::SingleNode })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn parse(line: &str) -> Result<Options, String> {
-        super::parse(&line.split(' ').map(str::to_owned).collect::<Vec<_>>())
+    fn read(file: &str, line: &str) -> Result<(BrokerConfig, Vec<Wanted>), String> {
+        let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+        std::fs::write(&path, file).unwrap();
+        let words = path.to_str().into_iter().chain(line.split_whitespace()).map(str::to_owned);
+        let (given, wanted) = super::read(&ottla_part::options::parse("up", &Vec::from_iter(words))?)?;
+        Ok((given.resolve(false)?.config, wanted))
     }
 
     #[test]
-    fn a_key_of_the_node_may_have_its_name_in_front() {
+    fn a_key_goes_to_the_part_that_it_names_and_keeps_its_line() {
         let line =
-            "--override broker.num.partitions=3 --override=broker.rack=a --override log.dirs=b --log warn";
-        let passed = "--override=num.partitions=3 --override=broker.rack=a --override=log.dirs=b --log=warn";
-        assert_eq!(parse(line).unwrap().of_node.join(" "), passed);
+            "--override broker.num.partitions=3 --override connect.group.id=g --without sql,registry,lake";
+        let (node, parts) = read("broker.rack=a\nconnect.plugin.path=a.b", line).unwrap();
+        assert_eq!((node.num_partitions, node.settings.text("broker.rack"), parts.len()), (3, Some("a"), 1));
+        assert_eq!(Vec::from_iter(parts[0].keys.iter()), [("group.id", "g"), ("plugin.path", "a.b")]);
+        assert!(parts[0].keys.blame("plugin.path", "no").contains(":2: "));
     }
 
     #[test]
-    fn a_key_goes_to_the_part_that_it_names() {
-        let options = parse("--override connect.plugin.path=a.b --without sql,registry,lake").unwrap();
-        let parts = vec![(&CONNECT, vec!["plugin.path=a.b".to_owned()])];
-        assert_eq!(options, Options { of_node: Vec::new(), parts });
+    fn only_a_lone_node_has_the_defaults_of_one() {
+        let defaults =
+            |file| read(file, "").map(|(it, _)| (it.offsets_topic_replication_factor, it.log_dirs.concat()));
+        assert_eq!(defaults("node.id=1"), Ok((1, "./data".into())));
+        assert_eq!(defaults("log.dir=/a"), Ok((1, "/a".into())));
+        assert_eq!(defaults("zookeeper.connect=a:2181"), Ok((3, "/tmp/kafka-logs".into())));
     }
 
     #[test]
-    fn files_and_unknown_parts_are_refused() {
-        assert!(parse("server.properties").unwrap_err().contains("ottla server FILE"));
-        assert!(parse("--without mail").unwrap_err().contains("registry, connect, sql, lake"));
-        assert!(parse("--override").unwrap_err().contains("a value is required for '--override"));
-        assert!(parse("--override sql.listeners").unwrap_err().ends_with("it is not KEY=VALUE"));
+    fn unknown_parts_and_malformed_overrides_are_refused() {
+        let error = |line| read("", line).err().unwrap();
+        assert!(error("--without mail").contains("registry, connect, sql, lake"));
+        assert!(error("--override").contains("a value is required for '--override"));
+        assert!(error("--override sql.listeners").ends_with("it is not KEY=VALUE"));
     }
 }

@@ -64,7 +64,7 @@ pub fn cluster() -> Kind {
     Kind {
         name: "clusters",
         option: "--cluster ",
-        faults: names(cluster::Fault::ALL),
+        faults: names([&cluster::Fault::ALL, cluster::Fault::MISTAKES].concat()),
         checkers,
         mutations: &Mutation::CLUSTER,
         seeds_per_mutation: 1_000,

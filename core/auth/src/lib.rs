@@ -30,3 +30,6 @@ pub use self::user::User;
 /// The start of an HTTP response that names a missing ACL. The console reads the ACL behind it.
 #[doc(hidden)]
 pub const NEEDS_PERMISSION: &str = "this needs the permission ";
+/// The `WWW-Authenticate` of Ottla's servers, whose users are those of Kafka.
+#[doc(hidden)]
+pub const CHALLENGE: &str = r#"Basic realm="Ottla", charset="UTF-8""#;

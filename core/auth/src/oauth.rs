@@ -33,6 +33,12 @@ pub fn expiry(token: &str) -> Option<Timestamp> {
     time(&json(token.split('.').nth(1)?)?, "exp")
 }
 
+/// The user that a token names. Nothing of it is checked.
+#[doc(hidden)]
+pub fn subject(token: &str) -> Option<String> {
+    json(token.split('.').nth(1)?)?.text("sub").map(str::to_owned)
+}
+
 /// Base64url, with or without padding.
 pub fn decode(text: &str) -> Option<Vec<u8>> {
     BASE64.decode(text.trim_end_matches('=')).ok()

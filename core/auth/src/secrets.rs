@@ -23,24 +23,79 @@ const KEY_ENDS: &[&str] = &[
     "userinfo",
     "accountkey",
     "credential",
+    "credentials",
     "credentialsjson",
+    "keyfile",
+    "keyjson",
+    "sharedkey",
+    "masterkey",
+    "signingkey",
+    "encryptionkey",
+    "licensekey",
+    "authkey",
+    "saskey",
+    "authorization",
+    "appkey",
+    "clientkey",
+    "functionkey",
+    "subscriptionkey",
+    "datakey",
+    "secretkeyid",
+    "secretkeybase",
+    "cookie",
+    "webhookurl",
+    "redisauth",
+    "confluentlicense",
 ];
+/// These count only as a key's last word: `bypass` is none of them.
+const LAST_WORDS: &[&str] = &["pass", "pw", "pwd", "sig", "signature", "sas", "jwt"];
+/// Words may follow a secret's name, as in `private.key.base64`. These say that the key is only
+/// about it.
+const WORDS_ABOUT: &str = "algorithm backoff buffer class column columns count enable enabled endpoint expiry \
+    field fields file format handler id interval kind length location max mechanism method min mode ms name \
+    names path pattern prefix provider regex replacement retries seconds size source spec timeout topic ttl \
+    type uri url user username";
 /// In a statement these count wherever they stand.
 const WORDS: &[&str] = &["password", "secret", "jaas"];
 
 /// Whether the whole value of a key is secret.
 pub fn is_secret_key(key: &str) -> bool {
-    let lower = key.to_ascii_lowercase().replace(['.', '-', '_'], "");
-    KEY_ENDS.iter().any(|end| lower.ends_with(end))
+    let words = words_of(key);
+    let last = words.last().map_or("", String::as_str);
+    let is_about = WORDS_ABOUT.split(' ').any(|word| word == last);
+    // The middle of these keys is an alias that the user has chosen.
+    let has_alias = ["transforms.", "predicates."].iter().any(|prefix| key.starts_with(prefix));
+    let following_max = if is_about || has_alias { 0 } else { 3 };
+    let has_end = |count: usize| {
+        let joined = words[count.saturating_sub(3)..count].concat();
+        KEY_ENDS.iter().any(|end| joined.ends_with(end) || joined.trim_end_matches('s').ends_with(end))
+    };
+    LAST_WORDS.contains(&last) || (words.len().saturating_sub(following_max)..=words.len()).any(has_end)
+}
+
+/// In lower case. Any other character than a letter ends a word, and so does a capital.
+fn words_of(key: &str) -> Vec<String> {
+    let (mut words, mut before) = (Vec::<String>::new(), ' ');
+    for letter in key.chars() {
+        let goes_on =
+            before.is_ascii_uppercase() || before.is_ascii_lowercase() && letter.is_ascii_lowercase();
+        match words.last_mut() {
+            _ if !letter.is_ascii_alphabetic() => {}
+            Some(word) if goes_on => word.push(letter.to_ascii_lowercase()),
+            _ => words.push(letter.to_ascii_lowercase().into()),
+        }
+        before = letter;
+    }
+    words
 }
 
 /// Whether a statement may hold a secret. It is not parsed, since a mistyped one holds it too.
 pub fn is_secret_statement(text: &str) -> bool {
     let lower = text.to_lowercase();
     let is_padding = |letter: char| letter.is_whitespace() || "'\"`".contains(letter);
-    let assigned = lower.rsplit('=').skip(1).map(|before| before.trim_end_matches(is_padding));
+    let assigned = lower.rsplit('=').skip(1).map(|before| name_before(before.trim_end_matches(is_padding)));
     WORDS.iter().any(|word| lower.contains(word))
-        || assigned.chain(lower.split('\'').skip(1)).any(is_secret_key)
+        || assigned.chain(lower.split('\'').skip(1).map(name_before)).any(is_secret_key)
         || may_hold_password(text)
 }
 
@@ -50,41 +105,128 @@ pub fn may_hold_password(value: &str) -> bool {
     logins.any(|(login, _)| login.contains(':')) || !passwords_in(value).is_empty()
 }
 
-/// A URL or a connection string. In another value, such as a query, `password=` begins no secret.
-pub fn is_address(value: &str) -> bool {
-    let lower = format!(";{value}").to_ascii_lowercase().replace(char::is_whitespace, "");
-    ["://", ";jdbc:", ";password=", ";pwd="].iter().any(|mark| lower.contains(mark))
-}
-
-/// The passwords of `scheme://user:PASSWORD@host` and of `password=PASSWORD`, in order and apart.
+/// The secrets inside the value of a key that is not secret itself, in order and apart: those of
+/// URLs, connection strings, HTTP headers, JSON and PEM.
 pub fn passwords_in(value: &str) -> Vec<Range<usize>> {
     let lower = value.to_ascii_lowercase();
-    let end_of =
-        |start: usize, ends: &[char]| lower[start..].find(ends).map_or(lower.len(), |length| start + length);
-    let (mut ranges, mut at) = (Vec::new(), 0);
-    while at < lower.len() {
-        let rest = &lower.as_bytes()[at..];
-        if let Some(name) = ["password=", "pwd="].iter().find(|name| rest.starts_with(name.as_bytes())) {
-            let range = at + name.len()..end_of(at, &['&', ';']);
-            at = range.end;
-            ranges.push(range);
-        } else if rest.starts_with(b"://") {
-            let (start, end) = (at + 3, end_of(at + 3, &['/', '?', ';', ' ']));
-            let login = lower[start..end].rsplit_once('@').and_then(|(login, _)| login.split_once(':'));
-            let range =
-                login.map(|(user, password)| start + user.len() + 1..start + user.len() + 1 + password.len());
-            at = range.as_ref().map_or(start, |range| range.end);
-            ranges.extend(range);
-        } else {
-            at += 1;
-        }
+    if lower.contains("private key-----") {
+        return Vec::from_iter(Some(0..value.len()));
+    }
+    // In a query, `password=` begins no secret.
+    let is_query = ["select ", "with "].iter().any(|start| lower.trim_start().starts_with(start));
+    let of_oracle = value.find(['@', '/']).filter(|_| lower.trim_start().starts_with("jdbc:oracle:"));
+    let mut ranges: Vec<Range<usize>> = Vec::new();
+    for (at, mark) in value.match_indices([':', '=', '/']) {
+        let (name, start) = (name_before(value[..at].trim_end_matches([' ', '"', '\''])), at + 1);
+        let rest = &value[start..];
+        let found = match mark {
+            _ if ranges.last().is_some_and(|last| at < last.end) => None,
+            ":" if rest.starts_with("//") => password_of_url(rest).or_else(|| {
+                // In HTTP a user without a password is a token.
+                let end = rest[2..].split(['/', '?', ' ', ',']).next()?.rfind('@')?;
+                name.starts_with("http").then_some(2..2 + end)
+            }),
+            "/" if of_oracle == Some(at) => rest.rfind('@').map(|end| 0..end),
+            ":" if !value[..at].ends_with(['"', '\'']) && !is_header(&value[..at], name) => None,
+            "=" if ["?key", "&key", "?code", "&code"].iter().any(|it| value[..at].ends_with(it)) => {
+                Some(assigned(rest, &['&']))
+            }
+            ":" | "=" if !is_query && is_secret_key(name) => {
+                Some(assigned(rest, if mark == ":" { &['\n', '|'] } else { &['&', ';'] }))
+            }
+            _ => None,
+        };
+        ranges.extend(found.map(|found| start + found.start..start + found.end));
     }
     ranges
+}
+
+/// Before a colon, another name is a host, a provider's file or a column.
+fn is_header(before: &str, name: &str) -> bool {
+    (name.contains('-')
+        || ["authorization", "apikey", "api_key", "cookie"].iter().any(|it| name.eq_ignore_ascii_case(it)))
+        && !before.trim_end_matches(name).ends_with(['/', '@', ':'])
+}
+
+/// The name with which a text ends.
+fn name_before(text: &str) -> &str {
+    text.rsplit(|letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter))
+        .next()
+        .unwrap_or_default()
+}
+
+/// The value at the start of `rest`. In quotes or braces it may hold its `ends`.
+fn assigned(rest: &str, ends: &[char]) -> Range<usize> {
+    let text = rest.trim_start();
+    let closing =
+        text.chars().next().filter(|it| "{\"'".contains(*it)).map(|it| if it == '{' { '}' } else { it });
+    // An escaped quote cannot be told from the closing one in every syntax, so the last one counts.
+    let quoted = closing.and_then(|closing| text.rfind(closing)).unwrap_or(0);
+    let start = rest.len() - text.len();
+    start..text[quoted..].find(ends).map_or(rest.len(), |length| start + quoted + length)
+}
+
+/// In `//user:PASSWORD@host`. People leave `/`, `?` and `#` in a password unescaped.
+fn password_of_url(rest: &str) -> Option<Range<usize>> {
+    let url = rest.split("://").next()?;
+    let end_of_host =
+        |from: usize| url[from..].find(['/', '?', ';', ' ']).map_or(url.len(), |length| from + length);
+    let start = url[..end_of_host(2)].find(':').filter(|_| !url.starts_with("//["))? + 1;
+    let first = start + url[start..].find('@')?;
+    let after_digits = url[start..].trim_start_matches(|letter: char| letter.is_ascii_digit());
+    let may_be_port =
+        after_digits.len() < url.len() - start && after_digits.starts_with(['/', '?', ';', ',', ' ']);
+    let has_host_behind = url[first..].contains([':', '/']) && !url[start..first].contains('=');
+    let end = url[..end_of_host(first)].rfind('@')?;
+    (!may_be_port || has_host_behind).then_some(start..end)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_key_is_secret_by_its_words() {
+        for key in
+            "a.credential gcs.credentials.json privateKeyBase64 db.password2 DB_PASS secret.access.key.value \
+                    http.header.Authorization keyfile azure.sas-token.shop api.keys"
+                .split(' ')
+        {
+            assert!(is_secret_key(key), "{key}");
+        }
+        for key in
+            "key.converter basic.auth.credentials.source token.endpoint.url transforms.password.exclude \
+                    cache.bypass aws.access.key.id message.key.columns tokenizer"
+                .split(' ')
+        {
+            assert!(!is_secret_key(key), "{key}");
+        }
+    }
+
+    #[test]
+    fn secrets_are_found_inside_values() {
+        for marked in [
+            "jdbc:oracle:thin:app/«a/b@c»@//db:1521/shop",
+            "jdbc:oracle:thin:@//db:1521/shop",
+            "postgres://app:«a/b?c#d»@db/shop?user=a@b",
+            "postgres://app:«12/b»@db:5432/shop",
+            "http://token:8080/a@b",
+            "jdbc:sqlserver://db:1;password=«{a;b}»;user=a@b",
+            "AccountName=a;AccountKey=«b/c==»;Port=1",
+            "https://a/b?sv=1&sig=«c»&api_key=«d»",
+            "Accept: text/plain|Authorization: «Bearer a»|X-Api-Key:«b»",
+            r#"{"url": "http://a/b", "client_secret": «"a,b"}»"#,
+            "password:string,token:int32",
+            "${file:/run/db-password:key}",
+        ] {
+            let mut value = marked.replace(['«', '»'], "");
+            for range in passwords_in(&value.clone()).into_iter().rev() {
+                value.insert(range.end, '»');
+                value.insert(range.start, '«');
+            }
+            assert_eq!(value, marked);
+        }
+    }
 
     #[test]
     fn a_statement_is_secret_by_its_words_its_keys_and_its_addresses() {

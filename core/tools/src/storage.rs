@@ -21,6 +21,8 @@ use super::subcommands::{Command, Grammar};
 /// The tool's name.
 pub const STORAGE: &str = "kafka-storage";
 
+const NEW_CLUSTER: &str = "Only the first node of a new cluster is formatted with --standalone.";
+
 const CONFIG: OptionSpec = value("config", "file", "REQUIRED: the node's server.properties.");
 const RELEASE: OptionSpec =
     value("release-version", "release", "The release whose features are finalized, such as 4.3 or 4.0-IV3.");
@@ -101,7 +103,7 @@ static OWN_FORMAT: [OptionSpec; 10] = [
     FORMAT[5],
     flag(
         "standalone",
-        "The node is a quorum of its own, which is the default without controller.quorum.voters.",
+        "The node is a quorum of its own, which is the default if its file names no other controller.",
     ),
     FORMAT[7],
     FORMAT[8],
@@ -239,8 +241,16 @@ fn read_format(options: &Options, is_lenient: bool) -> Result<FormatCommand, Exi
 
 fn carry_out(command: FormatCommand, disks: &mut impl Disks) -> Result<String, String> {
     let config = disks.configured(command.config.as_deref(), &command.overrides)?;
+    let voters = voters(&config, &command)?;
+    let joins = *voters.resolve(&config) != voters && config.process_roles.controller;
+    let is_formatted = |path: &String| matches!(disks.look(&config, path), Found::Directory(Some(_)));
+    if joins && command.cluster_id.is_none() && !log_dirs(&config).iter().any(is_formatted) {
+        return Err(format!(
+            "controller.quorum.bootstrap.servers names other controllers. To join them, give their --cluster-id. {NEW_CLUSTER}"
+        ));
+    }
     let options = FormatOptions {
-        voters: voters(&config, &command)?,
+        voters,
         cluster_id: command.cluster_id,
         metadata_version: command.metadata_version,
         features: command.features,
@@ -274,6 +284,12 @@ fn carry_out(command: FormatCommand, disks: &mut impl Disks) -> Result<String, S
     let mut text: String = directories.iter().map(line).collect();
     if options.cluster_id.is_none() {
         text.push_str(&format!("The id of the cluster is {cluster_id}.\n"));
+    }
+    if joins && directories.contains(&&config.metadata_log_dir) {
+        text.push_str(&format!(
+            "The node joins the controllers of controller.quorum.bootstrap.servers. It votes after kafka-metadata-quorum \
+             add-controller, or with controller.quorum.auto.join.enable=true. {NEW_CLUSTER}\n"
+        ));
     }
     Ok(text)
 }

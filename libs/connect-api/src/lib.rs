@@ -36,6 +36,8 @@ pub use context::{Clock, Context, Environment};
 pub use error::{Error, ErrorKind, Result};
 pub use files::{Files, MemoryFiles};
 pub use ottla_schema::{Schema, SchemaAndValue, Value};
+#[doc(hidden)]
+pub use pipeline::place_of_failure;
 pub use plugin::{
     Converter, ConverterPlugin, KAFKA_VERSION, Plugin, Predicate, PredicatePlugin, Role, Transform,
     TransformPlugin,

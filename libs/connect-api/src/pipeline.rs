@@ -7,6 +7,7 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
+pub use failure::place_of_failure;
 pub(crate) use failure::{Failure, Stage};
 pub(crate) use sink::SinkPipeline;
 pub(crate) use source::SourcePipeline;

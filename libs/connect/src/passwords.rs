@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 pub(crate) use ottla_auth::secrets::HIDDEN;
-use ottla_auth::secrets::{is_address, is_secret_key, passwords_in};
+use ottla_auth::secrets::{is_secret_key, passwords_in};
 use ottla_connect_api::{Catalogue, Properties};
 
 /// A shorter secret would be found in any text.
@@ -40,8 +40,7 @@ impl Passwords {
     fn ranges(&self, key: &str, value: &str) -> Vec<Range<usize>> {
         let mut ranges = match self.0.iter().any(|known| known == key) || is_secret_key(key) {
             true => Vec::from_iter(Some(0..value.len())),
-            false if is_address(value) => passwords_in(value),
-            false => Vec::new(),
+            false => passwords_in(value),
         };
         ranges.retain(|range| !range.is_empty() && !is_placeholder(value[range.clone()].trim()));
         ranges

@@ -8,7 +8,7 @@ use axum::extract::{Request, State};
 use axum::http::{Response, StatusCode, header};
 use axum::middleware::Next;
 
-use crate::bodies::Bodies;
+use crate::bodies::{Bodies, read_small};
 use crate::listener::Client;
 use crate::rights::{Cluster, Login};
 use crate::{ErrorFormat, hosts, plain_error};
@@ -23,13 +23,22 @@ pub(crate) struct Checks {
     pub(crate) streamed: &'static [&'static str],
     /// The beginnings of paths whose routes check the login themselves.
     pub(crate) own_logins: &'static [&'static str],
+    /// The beginnings of paths that known callers may read while no broker responds.
+    pub(crate) outlasting: &'static [&'static str],
     pub(crate) error_format: ErrorFormat,
     bodies: Arc<Bodies>,
 }
 
 impl Checks {
     pub(crate) fn new(own_names: Vec<String>) -> Self {
-        Self { own_names, streamed: &[], own_logins: &[], error_format: plain_error, bodies: Arc::default() }
+        Self {
+            own_names,
+            streamed: &[],
+            own_logins: &[],
+            outlasting: &[],
+            error_format: plain_error,
+            bodies: Arc::default(),
+        }
     }
 }
 
@@ -56,17 +65,27 @@ pub(crate) async fn check(
     if is_foreign {
         return Err(refuse(StatusCode::FORBIDDEN, "a page of another origin"));
     }
-    let login = Login { cluster, client };
-    if checks.own_logins.iter().any(|prefix| head.uri.path().starts_with(prefix)) {
-        head.extensions.insert(login);
+    let (method, uri) = (head.method.clone(), head.uri.clone());
+    let is_below = |prefixes: &[&str]| prefixes.iter().any(|prefix| uri.path().starts_with(prefix));
+    let outlasts_outage = method.is_safe() && is_below(checks.outlasting);
+    let login = Login { cluster, client, outlasts_outage, caller: Arc::default() };
+    let unread = |(status, sentence): (_, String)| refuse(status, &sentence);
+    let (body, _room) = if is_below(checks.own_logins) {
+        head.extensions.insert(login.clone());
+        (read_small(body).await.map_err(unread)?.into(), None)
     } else {
         let caller = login.check(&head.headers).await;
         head.extensions.insert(caller.map_err(|refusal| refusal.response(refuse))?);
+        match checks.streamed.contains(&uri.path()) {
+            true => (body, None),
+            false => {
+                checks.bodies.read(body).await.map(|(body, room)| (body.into(), room)).map_err(unread)?
+            }
+        }
+    };
+    let response = next.run(Request::from_parts(head, body)).await;
+    if let (StatusCode::FORBIDDEN, Some(caller)) = (response.status(), login.caller.get()) {
+        caller.audit_forbidden(&format!("{method} {}", uri.path()));
     }
-    if checks.streamed.contains(&head.uri.path()) {
-        return Ok(next.run(Request::from_parts(head, body)).await);
-    }
-    let (body, _room) =
-        checks.bodies.read(body).await.map_err(|(status, sentence)| refuse(status, &sentence))?;
-    Ok(next.run(Request::from_parts(head, body.into())).await)
+    Ok(response)
 }

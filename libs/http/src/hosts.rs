@@ -4,7 +4,7 @@
 //! only if its `Host` is a name that no other site can point here (DNS rebinding), and it may
 //! change something only if its `Origin` is such a host too.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response, header};
@@ -46,6 +46,43 @@ pub fn is_same_origin(headers: &HeaderMap) -> bool {
 pub fn is_on_this_machine(client: IpAddr, headers: &HeaderMap) -> bool {
     let is_passed_on = headers.contains_key(header::FORWARDED) || headers.contains_key("x-forwarded-for");
     client.is_loopback() && is_loopback(host_of(authority(headers))) && !is_passed_on
+}
+
+/// The addresses that a request has come through, with the connection's last; `None` for one that a
+/// proxy hides. ACLs must allow each of them, so a forged header gains nothing.
+#[doc(hidden)]
+pub fn addresses(client: IpAddr, headers: &HeaderMap) -> Vec<Option<IpAddr>> {
+    const HOPS_MAX: usize = 8;
+    let entries = |name| {
+        let values = headers
+            .get_all(name)
+            .iter()
+            .map(|value| String::from_utf8_lossy(value.as_bytes()).to_lowercase());
+        values.flat_map(|value| Vec::from_iter(value.split([',', ';']).map(|entry| entry.trim().to_owned())))
+    };
+    let forwarded = entries("forwarded").filter_map(|entry| entry.strip_prefix("for=").map(str::to_owned));
+    let parse = |text: String| {
+        let with_port = text.trim_matches('"').parse().map(|it: SocketAddr| it.ip());
+        with_port.or_else(|_| text.trim_matches(['"', '[', ']']).parse()).ok().map(|it| it.to_canonical())
+    };
+    let mut addresses: Vec<_> = forwarded.chain(entries("x-forwarded-for")).map(parse).collect();
+    if addresses.len() > HOPS_MAX {
+        addresses = vec![None];
+    }
+    addresses.push(Some(client));
+    addresses.dedup();
+    addresses
+}
+
+/// The header `Forwarded` that passes such addresses on (RFC 7239).
+#[doc(hidden)]
+pub fn forwarded(addresses: &[Option<IpAddr>]) -> String {
+    let entry = |address: &Option<IpAddr>| match address {
+        Some(IpAddr::V4(address)) => format!("for={address}"),
+        Some(IpAddr::V6(address)) => format!("for=\"[{address}]\""),
+        None => "for=unknown".to_owned(),
+    };
+    addresses.iter().map(entry).collect::<Vec<_>>().join(", ")
 }
 
 /// Adds the headers of every response. A frame has this server's origin, so another site that

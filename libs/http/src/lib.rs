@@ -12,6 +12,8 @@
 
 mod bodies;
 mod checks;
+#[doc(hidden)]
+pub mod connections;
 pub mod hosts;
 mod listener;
 pub mod logging;

@@ -1,31 +1,35 @@
 //! One address of the key `listeners`: its connections, their TLS and their bounds.
 
 use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use axum::body::{Body, Bytes, HttpBody};
+use axum::extract::{Request, State};
+use axum::http::Response;
+use axum::middleware::{Next, from_fn_with_state};
 use axum::{Extension, Router};
+use hyper::body::{Frame, SizeHint};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use ottla_auth::Keys;
-use ottla_link::process::warn_once;
 use ottla_link::tls::{Acceptor, CLIENT_AUTH};
 use ottla_link::transport::Transport;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
+
+use crate::connections::{self, Activity};
 
 pub(crate) const LISTENERS: &str = "listeners";
 /// For a handshake, for the head of a request, which ends an idle connection too, and for its body.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// Of one listener; further clients wait in the system's queue.
+/// Of one listener.
 const CONNECTIONS_MAX: usize = 1_024;
 const HEAD_BYTES_MAX: usize = 64 << 10;
-/// The pause after a failed `accept`, which mostly lacks a descriptor.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 const PROTOCOLS: &[&str] = if cfg!(feature = "http2") { &["h2", "http/1.1"] } else { &["http/1.1"] };
 /// Requests at one time on a connection of HTTP/2.
 #[cfg(feature = "http2")]
@@ -74,21 +78,46 @@ impl Listener {
 
     /// Serves until it is dropped, which closes its connections.
     pub(crate) async fn serve(self, routes: Router) {
-        let (places, mut connections) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), JoinSet::new());
-        while let Ok(place) = Arc::clone(&places).acquire_owned().await {
-            match self.socket.accept().await {
-                Ok((stream, client)) => {
-                    let routes = routes.clone().layer(Extension(Client(client.ip().to_canonical())));
-                    let served = serve_connection(stream, self.tls.clone(), routes);
-                    connections.spawn(async move { (served.await, drop(place)) });
-                }
-                Err(error) => {
-                    warn_once(&format!("{}: {error}", self.url()));
-                    sleep(ACCEPT_BACKOFF).await;
-                }
-            }
-            while connections.try_join_next().is_some() {}
-        }
+        let serve = |stream, client, activity| {
+            let routes = routes.clone().layer(Extension(Client(client)));
+            serve_connection(
+                stream,
+                self.tls.clone(),
+                routes.layer(from_fn_with_state(activity, keep_active)),
+            )
+        };
+        connections::accept(&self.socket, CONNECTIONS_MAX, serve).await;
+    }
+}
+
+/// A response's body, until whose end its connection is not idle.
+struct ActiveBody {
+    body: Body,
+    _activity: Option<Arc<()>>,
+}
+
+async fn keep_active(State(activity): State<Activity>, request: Request, next: Next) -> Response<ActiveBody> {
+    let activity = activity.upgrade();
+    next.run(request).await.map(|body| ActiveBody { body, _activity: activity })
+}
+
+impl HttpBody for ActiveBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
     }
 }
 

@@ -22,6 +22,7 @@ pub fn start() -> Result<(), String> {
     let targets = Targets::new()
         .with_default(given.default_level().unwrap_or(LevelFilter::INFO))
         .with_targets(QUIET.map(|library| (library, LevelFilter::WARN)))
+        .with_target("audit", LevelFilter::INFO)
         .with_targets(given);
     let (filter, handle) = reload::Layer::new(targets);
     FILTER.get_or_init(|| handle);

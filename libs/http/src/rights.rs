@@ -3,9 +3,13 @@
 //! A part keeps no users. It connects with the caller's password or token, and asks a broker for
 //! the operations that this user may do (KIP-430).
 
-use std::collections::{HashMap, HashSet};
+mod caller;
+mod host_acls;
+mod requests;
+
+use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
@@ -20,25 +24,28 @@ use ottla_client::Target;
 use ottla_link::credentials::{Source, bearer};
 use ottla_link::link::{Dialer, is_refused_login};
 use ottla_link::process::warn_once;
-use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla_protocol::messages::{DescribeClusterRequest, DescribeGroupsRequest, MetadataRequest};
-use ottla_protocol::{Decoder, Encoder, ErrorCode, Message as _, Request, ResponseHeader, encode_request};
+use ottla_protocol::messages::MetadataRequest;
 use ring::digest::{SHA256, digest};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+pub use self::caller::Caller;
+use self::host_acls::Acls;
+use self::requests::{call, operations};
 use crate::{ErrorFormat, hosts, plain_error};
 
 /// How long a right that was taken away may still be used here.
 const VERDICT_LIFETIME: Duration = Duration::from_secs(60);
+/// The name of the cluster in ACLs.
+const CLUSTER: &str = "kafka-cluster";
 const VERDICTS_MAX: usize = 10_000;
 /// Connections that ask the cluster at one time.
 const QUESTIONS_MAX: usize = 16;
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(15);
-/// Topics or groups that one request asks about.
-const NAMES_PER_QUESTION_MAX: usize = 1_000;
-/// A longer name is no topic's.
-const TOPIC_NAME_MAX: usize = 249;
+/// How long a verdict serves the requests that [outlast an outage](Login::outlasts_outage).
+const OUTAGE_LIFETIME: Duration = Duration::from_secs(3_600);
+/// Such a request waits this long for a broker, and after a failure none waits for as long.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An operation of Kafka's ACLs, by its code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,17 +80,24 @@ pub struct Cluster {
     dialer: Dialer,
     /// The part logs in, by SASL or by a certificate; so its callers have to.
     has_logins: bool,
-    /// By the hash of a login, and by resource.
-    verdicts: Mutex<HashMap<(Vec<u8>, Kind, String), Verdict>>,
+    verdicts: Mutex<Verdicts>,
     questions: Semaphore,
 }
 
-/// The type of a resource.
+#[derive(Debug, Default)]
+struct Verdicts {
+    /// By the hash of a login and its addresses, and by resource.
+    known: HashMap<(Vec<u8>, Kind, String), Verdict>,
+    /// When a question last found no broker.
+    failed: Option<Instant>,
+}
+
+/// The type of a resource, by its code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Kind {
-    Cluster,
-    Topic,
-    Group,
+    Topic = 2,
+    Group = 3,
+    Cluster = 4,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -95,27 +109,27 @@ struct Verdict {
     given: Instant,
 }
 
-/// The client of a request, which has passed the login.
-#[derive(Clone, Debug)]
-pub struct Caller {
-    cluster: Arc<Cluster>,
-    /// `None` where the cluster has no logins.
-    credentials: Option<Credentials>,
-    is_on_this_machine: bool,
-}
-
 /// The client of a request whose route checks the login itself.
 #[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Login {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) client: IpAddr,
+    /// While no broker responds, the request is judged by older verdicts.
+    pub(crate) outlasts_outage: bool,
+    /// The caller, once it has passed, for the audit log.
+    pub(crate) caller: Arc<OnceLock<Caller>>,
 }
 
 impl Login {
     /// Has the cluster judge the header `Authorization`.
     pub async fn check(&self, headers: &HeaderMap) -> Result<Caller, Refusal> {
-        self.cluster.log_in(self.client, headers).await
+        let mut caller = Caller::new(&self.cluster, hosts::addresses(self.client, headers));
+        caller.is_on_this_machine = hosts::is_on_this_machine(self.client, headers);
+        caller.outlasts_outage = self.outlasts_outage;
+        let caller = self.cluster.admit(caller, credentials(headers)).await?;
+        _ = self.caller.set(caller.clone());
+        Ok(caller)
     }
 }
 
@@ -169,67 +183,77 @@ impl Cluster {
         name: &str,
         password: &str,
     ) -> Result<Caller, Refusal> {
-        self.admit(by_password(name, password), client.is_loopback()).await
+        let mut caller = Caller::new(self, vec![Some(client)]);
+        caller.is_on_this_machine = client.is_loopback();
+        self.admit(caller, by_password(name, password)).await
     }
 
-    pub(crate) async fn log_in(
-        self: &Arc<Self>,
-        client: IpAddr,
-        headers: &HeaderMap,
-    ) -> Result<Caller, Refusal> {
-        self.admit(credentials(headers), hosts::is_on_this_machine(client, headers)).await
-    }
-
-    async fn admit(
-        self: &Arc<Self>,
-        given: Option<Credentials>,
-        is_on_this_machine: bool,
-    ) -> Result<Caller, Refusal> {
-        let mut caller = Caller { cluster: Arc::clone(self), credentials: None, is_on_this_machine };
+    async fn admit(&self, mut caller: Caller, given: Option<Credentials>) -> Result<Caller, Refusal> {
         if self.has_logins {
             // A listener that knows users only by their certificates cannot judge a password.
             let given = given.filter(|_| self.dialer.login.is_some()).ok_or(Refusal::NoLogin)?;
-            let mechanism = self.verdict(&given, None).await?.mechanism;
+            caller.credentials = Some(given.clone());
+            let verdicts = self.verdicts_on(&caller, &given, (Kind::Cluster, &[CLUSTER])).await;
+            if matches!(verdicts, Err(Refusal::NoLogin)) {
+                caller.audit_refusal("login", "the password or token is wrong");
+            }
+            let mechanism = verdicts?.pop().ok_or(Refusal::Unreachable)?.mechanism;
             caller.credentials = Some(Credentials { mechanism, ..given });
         }
         Ok(caller)
     }
 
-    async fn verdict(&self, credentials: &Credentials, topic: Option<&str>) -> Result<Verdict, Refusal> {
-        let (kind, name) = topic.map_or((Kind::Cluster, ""), |topic| (Kind::Topic, topic));
-        self.verdicts_on(credentials, kind, &[name]).await?.pop().ok_or(Refusal::Unreachable)
-    }
-
     /// One for each name.
     async fn verdicts_on(
         &self,
+        caller: &Caller,
         given: &Credentials,
-        kind: Kind,
-        names: &[&str],
+        (kind, names): (Kind, &[&str]),
     ) -> Result<Vec<Verdict>, Refusal> {
-        let is_token = given.mechanism == Mechanism::OAuthBearer;
-        let login = digest(&SHA256, format!("{is_token}:{}:{}", given.name, given.secret).as_bytes());
-        let key = |name: &&str| (login.as_ref().to_vec(), kind, (*name).to_owned());
-        let is_fresh = |verdict: &Verdict| verdict.given.elapsed() < VERDICT_LIFETIME;
-        let known = names.iter().map(|it| self.verdicts().get(&key(it)).copied().filter(is_fresh));
-        if let Some(known) = known.collect() {
+        let login = format!("{:?}", (caller.name(), &given.secret, &caller.addresses));
+        let login = digest(&SHA256, login.as_bytes()).as_ref().to_vec();
+        let key = |name: &&str| (login.clone(), kind, (*name).to_owned());
+        let younger_than = |age: Duration| -> Option<Vec<Verdict>> {
+            let verdicts = self.verdicts();
+            names
+                .iter()
+                .map(|it| verdicts.known.get(&key(it)).copied().filter(|it| it.given.elapsed() < age))
+                .collect()
+        };
+        let has_failed = self.verdicts().failed.is_some_and(|failed| failed.elapsed() < OUTAGE_TIMEOUT);
+        let lifetime = if caller.outlasts_outage && has_failed { OUTAGE_LIFETIME } else { VERDICT_LIFETIME };
+        if let Some(known) = younger_than(lifetime) {
             return Ok(known);
         }
-        let asked = timeout(QUESTION_TIMEOUT, self.ask_by_any_mechanism(given, (kind, names)));
-        let asked = asked.await.map_err(|_| Refusal::Unreachable)??;
-        let mut verdicts = self.verdicts();
-        if verdicts.len() >= VERDICTS_MAX {
-            verdicts.clear();
+        let older = younger_than(OUTAGE_LIFETIME).filter(|_| caller.outlasts_outage);
+        let patience = if older.is_some() { OUTAGE_TIMEOUT } else { QUESTION_TIMEOUT };
+        let asked = timeout(patience, self.ask_by_any_mechanism(caller, given, (kind, names))).await;
+        let Verdicts { known, failed } = &mut *self.verdicts();
+        match asked.unwrap_or(Err(Refusal::Unreachable)) {
+            Ok(asked) => {
+                if known.len() >= VERDICTS_MAX {
+                    known.clear();
+                }
+                known.extend(names.iter().map(key).zip(asked.iter().copied()));
+                Ok(asked)
+            }
+            Err(Refusal::Unreachable) => {
+                *failed = Some(Instant::now());
+                older.ok_or(Refusal::Unreachable)
+            }
+            Err(refusal) => {
+                known.retain(|(other, ..), _| *other != login);
+                Err(refusal)
+            }
         }
-        verdicts.extend(names.iter().map(key).zip(asked.iter().copied()));
-        Ok(asked)
     }
 
     /// HTTP does not say whether a password is one of PLAIN or of SCRAM.
     async fn ask_by_any_mechanism(
         &self,
+        caller: &Caller,
         given: &Credentials,
-        resources: (Kind, &[&str]),
+        (kind, names): (Kind, &[&str]),
     ) -> Result<Vec<Verdict>, Refusal> {
         let _turn = self.questions.acquire().await;
         let of_passwords =
@@ -239,30 +263,35 @@ impl Cluster {
             .filter(|other| given.mechanism != Mechanism::OAuthBearer && *other != given.mechanism);
         let mechanisms: Vec<Mechanism> = [given.mechanism].into_iter().chain(others).collect();
         for mechanism in mechanisms {
-            match self
-                .ask_any_broker(&self.dialer_of(Credentials { mechanism, ..given.clone() }), resources)
-                .await
-            {
-                Ok(all) => {
-                    // The least number says that the broker has not looked.
-                    let verdict =
-                        |bits: i32| Verdict { operations: bits.max(0), mechanism, given: Instant::now() };
-                    return Ok(all.into_iter().map(verdict).collect());
-                }
-                Err(Refusal::NoLogin) => {}
-                Err(refusal) => return Err(refusal),
-            }
+            let dialer = self.dialer_of(Credentials { mechanism, ..given.clone() });
+            let all = match self.ask_any_broker(|target| operations(&dialer, target, (kind, names))).await {
+                Err(Refusal::NoLogin) => continue,
+                all => all?,
+            };
+            let acls = self.acls(Some((kind, names))).await?;
+            // The least number says that the broker has not looked.
+            let narrowed = names.iter().zip(all).map(|(name, bits)| acls.narrow(caller, name, bits.max(0)));
+            return Ok(narrowed
+                .map(|operations| Verdict { operations, mechanism, given: Instant::now() })
+                .collect());
         }
         Err(Refusal::NoLogin)
     }
 
-    async fn ask_any_broker(&self, dialer: &Dialer, resources: (Kind, &[&str])) -> Result<Vec<i32>, Refusal> {
+    /// Asks as the part's own user, whose refused login is not the caller's fault.
+    async fn acls(&self, resources: Option<(Kind, &[&str])>) -> Result<Acls, Refusal> {
+        let acls = self.ask_any_broker(|target| Acls::describe(&self.dialer, target, resources)).await;
+        acls.map_err(|_| Refusal::Unreachable)
+    }
+
+    async fn ask_any_broker<'a, T, Answer: Future<Output = io::Result<T>>>(
+        &'a self,
+        ask: impl Fn(&'a Target) -> Answer,
+    ) -> Result<T, Refusal> {
         for target in &self.bootstrap {
-            match operations(dialer, target, resources).await {
-                Ok(operations) => return Ok(operations),
-                Err(error) if is_refused_login(&error) => {
-                    return Err(Refusal::NoLogin);
-                }
+            match ask(target).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) if is_refused_login(&error) => return Err(Refusal::NoLogin),
                 Err(error) => {
                     warn_once(&format!("{}:{} cannot check a login: {error}", target.host, target.port));
                 }
@@ -275,84 +304,8 @@ impl Cluster {
         Dialer { tls: self.dialer.tls.clone(), login: Some(Source::Fixed(credentials)) }
     }
 
-    fn verdicts(&self) -> MutexGuard<'_, HashMap<(Vec<u8>, Kind, String), Verdict>> {
+    fn verdicts(&self) -> MutexGuard<'_, Verdicts> {
         self.verdicts.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Caller {
-    /// Fails unless the caller's ACLs allow this on the cluster. Without logins all is allowed.
-    pub async fn need_on_cluster(&self, operation: Operation) -> Result<(), Refusal> {
-        self.need(operation, None).await
-    }
-
-    /// The same for a topic, which need not exist.
-    pub async fn need_on_topic(&self, operation: Operation, topic: &str) -> Result<(), Refusal> {
-        self.need(operation, Some(topic)).await
-    }
-
-    /// Those of the topics on which the caller may do this, for a listing.
-    pub async fn topics_allowing<'a>(
-        &self,
-        operation: Operation,
-        topics: impl Iterator<Item = &'a str>,
-    ) -> Result<HashSet<&'a str>, Refusal> {
-        let may_exist = |topic: &&str| self.credentials.is_none() || topic.len() <= TOPIC_NAME_MAX;
-        self.allowing(operation, Kind::Topic, topics.filter(may_exist).collect()).await
-    }
-
-    /// Keeps the groups on which the caller has the right Describe.
-    pub async fn describable_groups<'a>(
-        &self,
-        groups: impl Iterator<Item = &'a str>,
-    ) -> Result<HashSet<&'a str>, Refusal> {
-        self.allowing(Operation::Describe, Kind::Group, groups.collect()).await
-    }
-
-    /// The name that the caller has logged in with; a token has none.
-    pub fn name(&self) -> Option<&str> {
-        let of_password = self.credentials.as_ref().filter(|it| it.mechanism != Mechanism::OAuthBearer);
-        of_password.map(|credentials| credentials.name.as_str())
-    }
-
-    /// Whether the request comes from this machine, and not through a proxy.
-    pub fn is_on_this_machine(&self) -> bool {
-        self.is_on_this_machine
-    }
-
-    /// Opens links to the cluster as the caller; as the part where there are no logins.
-    pub fn dialer(&self) -> Dialer {
-        self.credentials
-            .clone()
-            .map_or_else(|| self.cluster.dialer.clone(), |given| self.cluster.dialer_of(given))
-    }
-
-    async fn allowing<'a>(
-        &self,
-        operation: Operation,
-        kind: Kind,
-        names: HashSet<&'a str>,
-    ) -> Result<HashSet<&'a str>, Refusal> {
-        let Some(credentials) = &self.credentials else { return Ok(names) };
-        let mut allowed = HashSet::new();
-        for names in Vec::from_iter(names).chunks(NAMES_PER_QUESTION_MAX) {
-            let verdicts = self.cluster.verdicts_on(credentials, kind, names).await?;
-            allowed.extend(
-                names.iter().zip(verdicts).filter_map(|(name, it)| it.allows(operation).then_some(*name)),
-            );
-        }
-        Ok(allowed)
-    }
-
-    async fn need(&self, operation: Operation, topic: Option<&str>) -> Result<(), Refusal> {
-        let Some(credentials) = &self.credentials else { return Ok(()) };
-        let is_name = topic.is_none_or(|topic| topic.len() <= TOPIC_NAME_MAX);
-        if is_name && self.cluster.verdict(credentials, topic).await?.allows(operation) {
-            return Ok(());
-        }
-        let resource =
-            topic.map_or_else(|| "the cluster".to_owned(), |topic| format!("the topic {topic:.249}"));
-        Err(Refusal::Lacks(format!("{operation:?} on {resource}")))
     }
 }
 
@@ -383,68 +336,6 @@ fn by_password(name: &str, secret: &str) -> Option<Credentials> {
     })
 }
 
-/// The bits of the operations that a link's user may do on each resource.
-async fn operations(
-    dialer: &Dialer,
-    target: &Target,
-    (kind, names): (Kind, &[&str]),
-) -> io::Result<Vec<i32>> {
-    match kind {
-        Kind::Cluster => {
-            let request =
-                DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
-            Ok(vec![call(dialer, target, &request, 0).await?.cluster_authorized_operations])
-        }
-        Kind::Topic => operations_on_topics(dialer, target, names).await,
-        Kind::Group => operations_on_groups(dialer, target, names).await,
-    }
-}
-
-/// Only Describe: any broker refuses a group that lacks it, but only its coordinator tells more.
-async fn operations_on_groups(dialer: &Dialer, target: &Target, groups: &[&str]) -> io::Result<Vec<i32>> {
-    let request = DescribeGroupsRequest {
-        groups: groups.iter().map(|id| (*id).into()).collect(),
-        ..Default::default()
-    };
-    let answered = call(dialer, target, &request, 0).await?.groups;
-    let allowed = answered.iter().filter(|it| it.error_code != ErrorCode::GroupAuthorizationFailed.code());
-    let allowed: HashSet<&str> = allowed.map(|it| it.group_id.as_str()).collect();
-    Ok(groups.iter().map(|id| i32::from(allowed.contains(id)) << Operation::Describe as i32).collect())
-}
-
-async fn operations_on_topics(dialer: &Dialer, target: &Target, topics: &[&str]) -> io::Result<Vec<i32>> {
-    let named =
-        topics.iter().map(|name| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() });
-    let request = MetadataRequest {
-        topics: Some(named.collect()),
-        allow_auto_topic_creation: false,
-        include_topic_authorized_operations: true,
-        ..Default::default()
-    };
-    // The response has an order of its own.
-    let answered = call(dialer, target, &request, 9).await?.topics;
-    let by_name: HashMap<_, _> =
-        answered.iter().map(|it| (it.name.as_deref(), it.topic_authorized_operations)).collect();
-    Ok(topics.iter().map(|name| by_name.get(&Some(*name)).copied().unwrap_or(0)).collect())
-}
-
-async fn call<R: Request>(
-    dialer: &Dialer,
-    target: &Target,
-    request: &R,
-    version: i16,
-) -> io::Result<R::Response> {
-    let mut output = Encoder::new();
-    encode_request(&mut output, version, 0, Some("ottla-http".into()), request).map_err(io::Error::other)?;
-    let frame = output.into_bytes().map_err(io::Error::other)?;
-    let (mut sender, mut receiver) = dialer.open(target).await?;
-    sender.send(frame).await?;
-    let mut input = Decoder::new(receiver.next().await?.ok_or(io::ErrorKind::UnexpectedEof)?);
-    ResponseHeader::decode(&mut input, R::API_KEY.response_header_version(version))
-        .map_err(io::Error::other)?;
-    R::Response::decode(&mut input, version).map_err(io::Error::other)
-}
-
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -467,7 +358,7 @@ impl Refusal {
         };
         let mut response = format(status, &self.to_string());
         if *self == Self::NoLogin {
-            let challenge = HeaderValue::from_static(r#"Basic realm="Ottla", charset="UTF-8""#);
+            let challenge = HeaderValue::from_static(ottla_auth::CHALLENGE);
             response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
         }
         response

@@ -85,6 +85,14 @@ impl Server {
         self
     }
 
+    /// Lets callers read below these paths by their last permissions while no broker responds.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_reads_during_outages(mut self, prefixes: &'static [&'static str]) -> Self {
+        self.checks.outlasting = prefixes;
+        self
+    }
+
     /// The address of each listener, with the port that the system chose for 0.
     pub fn urls(&self) -> Vec<String> {
         self.listeners.iter().map(Listener::url).collect()

@@ -37,11 +37,17 @@ pub(crate) enum Refusal {
 }
 
 impl Decoder {
-    pub(crate) fn new(topic: &str, mode: Option<Mode>, registry: Option<Arc<dyn Registry>>) -> Self {
+    pub(crate) fn new(
+        topic: &str,
+        mode: Option<Mode>,
+        registry: Option<Arc<dyn Registry>>,
+        is_restricted: bool,
+    ) -> Self {
         let mut settings = registry::Settings::default();
         settings.options.ignore_default_for_nullables = true;
         settings.options.use_optional_for_nonrequired = true;
-        let deserializer = registry.map(|registry| Deserializer::new(registry, settings));
+        let deserializer =
+            registry.map(|registry| Deserializer::new(registry, settings).only_of_topics(is_restricted));
         Self { topic: topic.to_owned(), mode, deserializer, declared: None }
     }
 

@@ -120,7 +120,12 @@ impl Lake {
     }
 
     /// Adds a topic, or changes the given settings of its table. Returns whether it is new.
-    pub(crate) async fn add(&self, topic: &str, given: &Given) -> Result<bool, Refusal> {
+    pub(crate) async fn add(
+        &self,
+        topic: &str,
+        given: &Given,
+        is_administrator: bool,
+    ) -> Result<bool, Refusal> {
         if !is_topic_name(topic) {
             return Err(Refusal::Invalid(format!("{topic:.249} is not a name that a topic can have")));
         }
@@ -146,10 +151,11 @@ impl Lake {
                 status.mode.as_deref().filter(|it| wanted.mode.is_some_and(|to| to.name() != *it))
             {
                 return Err(Refusal::Taken(format!(
-                    "the table of {topic} has the mode {mode}; for another one, remove it with --purge first"
+                    "the table of {topic} has the mode {mode}; another one needs a new table. `remove --purge` deletes this one, also the rows that the topic no longer has"
                 )));
             }
-            let mut entry = Entry { is_removed: false, ..known.cloned().unwrap_or_default() };
+            let is_restricted = !is_administrator && known.is_none_or(|known| known.is_restricted);
+            let mut entry = Entry { is_removed: false, is_restricted, ..known.cloned().unwrap_or_default() };
             entry.settings.extend(given.iter().map(|(key, value)| (key.clone(), value.trim().to_owned())));
             Ok((vec![entry.record(topic), status.record(topic)], known.is_none()))
         };

@@ -55,6 +55,8 @@ pub(crate) struct TableSettings {
     /// Of the records' timestamps.
     pub(crate) partition: Option<Transform>,
     pub(crate) stops_at_errors: bool,
+    /// See [`Entry::is_restricted`](crate::state::Entry::is_restricted).
+    pub(crate) is_restricted: bool,
 }
 
 /// How the values of a topic's records become columns.
@@ -147,8 +149,13 @@ pub(crate) fn is_topic_name(name: &str) -> bool {
 impl TableSettings {
     /// The error is the key at fault, and why.
     pub(crate) fn new(defaults: &Given, own: &Given) -> Result<Self, (String, String)> {
-        let mut settings =
-            Self { mode: None, commit: Duration::ZERO, partition: None, stops_at_errors: false };
+        let mut settings = Self {
+            mode: None,
+            commit: Duration::ZERO,
+            partition: None,
+            stops_at_errors: false,
+            is_restricted: false,
+        };
         for (key, value) in defaults.iter().chain(own) {
             settings.set(key, &value.trim().to_ascii_lowercase()).map_err(|why| (key.clone(), why))?;
         }

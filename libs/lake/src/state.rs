@@ -31,6 +31,9 @@ pub(crate) struct Tables {
 pub(crate) struct Entry {
     pub(crate) settings: Given,
     pub(crate) is_removed: bool,
+    /// A user without Alter on the cluster has added it, so only its topic's schemas are read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_restricted: bool,
     /// The offset of its record. A writer works for one revision.
     #[serde(skip)]
     pub(crate) revision: i64,

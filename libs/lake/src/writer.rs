@@ -107,6 +107,7 @@ impl Writer {
         let lake = Arc::clone(&self.lake);
         let settings = TableSettings::new(&lake.settings.defaults, &self.entry.settings);
         let settings = settings.map_err(|(key, why)| Error::Stopped(format!("{key}: {why}")))?;
+        let settings = TableSettings { is_restricted: self.entry.is_restricted, ..settings };
         let mut run = tokio::select! {
             _ = stop.changed() => return Ok(End::Asked),
             run = self.start(&lake, settings) => run?,

@@ -4,6 +4,7 @@
 //! (KIP-368), between two frames of the link's owner, which notices nothing.
 
 use std::io;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -31,6 +32,8 @@ const RENEWAL_TIMEOUT: Duration = Duration::from_secs(60);
 pub const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// Bytes read at a time.
 const READ_BYTES: usize = 64 << 10;
+
+static ROUTES: OnceLock<Vec<[(String, u16); 2]>> = OnceLock::new();
 
 /// How links are secured. The default is in the clear, without a login.
 #[derive(Clone, Debug, Default)]
@@ -228,12 +231,21 @@ pub(crate) async fn shake_hands(
     }
 }
 
+/// This process reaches the first address of each pair at the second. TLS still checks the first.
+#[doc(hidden)]
+pub fn set_routes(routes: Vec<[(String, u16); 2]>) {
+    _ = ROUTES.set(routes);
+}
+
 /// Tries every address of a name. The connection counts as refused if all of them refuse it, but
 /// for those of a kind that this machine has not: `localhost` may have one of IPv6 where there is
 /// no IPv6.
 pub async fn connect(target: &Target) -> io::Result<TcpStream> {
     let mut failures = Vec::new();
-    for address in timeout(SETUP_TIMEOUT, lookup_host((&*target.host, target.port))).await?? {
+    let named = (target.host.to_string(), target.port);
+    let routed =
+        ROUTES.get().and_then(|routes| Some(routes.iter().find(|[from, _]| *from == named)?[1].clone()));
+    for address in timeout(SETUP_TIMEOUT, lookup_host(routed.unwrap_or(named))).await?? {
         match timeout(SETUP_TIMEOUT, TcpStream::connect(address))
             .await
             .unwrap_or_else(|late| Err(late.into()))

@@ -1,8 +1,12 @@
 //! The command lines of the parts, which `clap` parses.
 
+use std::sync::OnceLock;
+
 use clap::error::ContextKind;
 use clap::{Arg, Args, Parser};
 use ottla_link::command::Settings;
+
+static INHERITED: OnceLock<Vec<[String; 3]>> = OnceLock::new();
 
 /// `--override KEY=VALUE`, any number of times.
 #[derive(Args, Debug)]
@@ -36,7 +40,16 @@ pub fn parse<T: Parser>(command: &str, arguments: &[String]) -> Result<T, String
 /// Reads `[FILE]… [--override KEY=VALUE]…`, and the first file.
 pub fn settings(command: &str, arguments: &[String], files_max: usize) -> Result<Settings, String> {
     let ServerOptions { files, overrides } = parse(command, arguments)?;
-    overrides.read(files, files_max)
+    let mut settings = overrides.read(files, files_max)?;
+    for [key, value, origin] in INHERITED.get().into_iter().flatten() {
+        settings.keys.set(key, value, origin);
+    }
+    Ok(settings)
+}
+
+/// Adds keys from `ottla up` to the [`settings`] of this process, each with its value and origin.
+pub fn inherit(settings: Vec<[String; 3]>) {
+    _ = INHERITED.set(settings);
 }
 
 impl Overrides {

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use ottla_link::process::now_ms;
-use rustix::process::{Resource, getrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
@@ -21,6 +21,7 @@ static STARTED_MS: LazyLock<i64> = LazyLock::new(now_ms);
 /// second one gives up on it.
 pub fn run(threads: &mut Builder, work: impl Future<Output = Result<(), String>>) -> Result<(), String> {
     LazyLock::force(&STARTED_MS);
+    raise_descriptor_limit();
     let runtime = runtime(threads)?;
     let outcome = runtime.block_on(async {
         tokio::select! {
@@ -33,6 +34,14 @@ pub fn run(threads: &mut Builder, work: impl Future<Output = Result<(), String>>
     // The lookup of a name may hang.
     runtime.shutdown_background();
     outcome
+}
+
+/// Takes as many descriptors as the system allows: each connection and each open segment is one.
+pub fn raise_descriptor_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    let raise = |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit });
+    // macOS has no hard limit, yet refuses more than its OPEN_MAX.
+    _ = raise(limit.maximum).or_else(|_| raise(limit.current.max(Some(10_240))));
 }
 
 pub fn runtime(threads: &mut Builder) -> Result<Runtime, String> {

@@ -47,7 +47,8 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), String> {
 async fn serve(settings: Settings) -> Result<(), String> {
     let Settings { listener, client, topic, defaults, host_name } = settings;
     let (cluster, dialer) = (Arc::new(Cluster::new(&client)?), Dialer::of_program(&client)?);
-    let server = LISTENERS.bind(&listener).await?;
+    let server =
+        LISTENERS.bind(&listener).await?.with_reads_during_outages(&["/schemas/ids/", "/schemas/guids/"]);
     let server = host_name.iter().fold(server, |server, name| server.with_name(name));
     let urls = server.urls().join(", ");
     let http = Http::listen(server, Arc::clone(&cluster), refusal_of_server);
@@ -76,7 +77,9 @@ async fn respond(
     body: Bytes,
 ) -> Response<Body> {
     let target = uri.path_and_query().map_or("/", |target| target.as_str());
-    let answered = async { registry.answer(&caller, Request::parse(method.as_str(), target, body)?).await };
+    let audit = || caller.audit_change(&format!("{method} {target}"));
+    let answered =
+        async { registry.answer(&caller, Request::parse(method.as_str(), target, body)?, audit).await };
     let mut response = match answered.await {
         Ok(body) if body.is_empty() => response(StatusCode::NO_CONTENT, body),
         Ok(body) => response(StatusCode::OK, body),
@@ -94,7 +97,12 @@ async fn respond(
 }
 
 impl Registry {
-    async fn answer(self: &Arc<Self>, caller: &Caller, request: Request) -> Result<Vec<u8>, Error> {
+    async fn answer(
+        self: &Arc<Self>,
+        caller: &Caller,
+        request: Request,
+        audit: impl Fn(),
+    ) -> Result<Vec<u8>, Error> {
         // So consumers go on while the brokers are away.
         let is_known = self.state.read().knows_answer(&request);
         if !is_known {
@@ -113,6 +121,7 @@ impl Registry {
         if records.is_empty() {
             return Ok(body);
         }
+        audit();
         self.state.write(|| async { self.decide(&call).await.map(|it| (it.records, it.body)) }).await
     }
 
@@ -126,9 +135,8 @@ impl Registry {
     async fn authorize(&self, caller: &Caller, request: &Request) -> Result<BTreeSet<String>, Refusal> {
         let subjects: BTreeSet<String> =
             self.state.read().subjects_in_question(request).into_iter().map(str::to_owned).collect();
-        match caller.need_on_cluster(Operation::Alter).await {
-            Err(Refusal::Lacks(_)) => {}
-            verdict => return verdict.map(|()| subjects),
+        if caller.is_administrator().await? {
+            return Ok(subjects);
         }
         for need in request.needs() {
             let (operation, subject) = match &need {

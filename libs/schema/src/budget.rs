@@ -4,25 +4,43 @@ use crate::{DataError, Value};
 
 /// The deepest that the values of a record, or the types of a translated schema, may be nested.
 pub const MAX_VALUE_DEPTH: usize = 100;
-/// The values that a record may hold beyond four for each of its bytes. Absent fields, defaults and
-/// Avro's nulls take no bytes, so a few bytes could stand for any number of them.
+/// The values that a schema may stand for, once its named types and its defaults are written out.
 pub const MAX_SPARE_VALUES: usize = 1 << 20;
+/// The most values of one record. Each takes 40 bytes, besides its text.
+pub(crate) const MAX_RECORD_VALUES: usize = 1 << 21;
+/// A small record has fewer: so many, and so many for each of its bytes. Absent fields, defaults
+/// and Avro's nulls take no bytes, so a few bytes could stand for any number of them.
+const SMALL_RECORD_VALUES: (usize, usize) = (1 << 18, 128);
 
 /// What is left of the bounds of one record.
 #[derive(Debug)]
 pub(crate) struct Budget {
     values: usize,
+    values_max: usize,
+}
+
+/// The reason why a record is refused.
+#[cold]
+pub(crate) fn too_many_values(values_max: usize) -> DataError {
+    DataError::new(format_args!(
+        "the record decodes to more than {values_max} values, the limit for its size (MAX_RECORD_VALUES)"
+    ))
 }
 
 impl Budget {
     pub(crate) fn new(record_bytes: usize) -> Self {
-        Self { values: MAX_SPARE_VALUES.saturating_add(record_bytes.saturating_mul(4)) }
+        let (spare, per_byte) = SMALL_RECORD_VALUES;
+        let values = spare.saturating_add(record_bytes.saturating_mul(per_byte)).min(MAX_RECORD_VALUES);
+        Self { values, values_max: values }
+    }
+
+    #[cfg(feature = "formats")]
+    pub(crate) fn of_schema() -> Self {
+        Self { values: MAX_SPARE_VALUES, values_max: MAX_SPARE_VALUES }
     }
 
     pub(crate) fn spend(&mut self, values: usize) -> Result<(), DataError> {
-        let refusal =
-            || DataError::new(format_args!("the record has over {MAX_SPARE_VALUES} values without bytes"));
-        self.values = self.values.checked_sub(values).ok_or_else(refusal)?;
+        self.values = self.values.checked_sub(values).ok_or_else(|| too_many_values(self.values_max))?;
         Ok(())
     }
 

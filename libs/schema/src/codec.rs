@@ -271,7 +271,7 @@ struct Translation<Id> {
 
 impl<Id: PartialEq> Translation<Id> {
     fn new() -> Self {
-        Self { budget: Budget::new(0), open: Vec::new() }
+        Self { budget: Budget::of_schema(), open: Vec::new() }
     }
 
     fn enter(&mut self, id: Id, name: &str) -> Result<(), DataError> {

@@ -40,6 +40,11 @@ const CACHED_SCHEMAS: usize = 1000;
 
 /// The calls of a schema registry. Each blocks until it has its answer.
 pub trait Registry: Debug + Send + Sync {
+    #[doc(hidden)]
+    fn is_restricted(&self) -> bool {
+        false
+    }
+
     /// The schema that a record names. `subject` helps a registry that has several contexts.
     fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<Definition>;
 

@@ -90,6 +90,26 @@ impl Value {
         matches!(self, Self::Null)
     }
 
+    /// About the memory that it takes, in bytes.
+    #[doc(hidden)]
+    pub fn weight(&self) -> usize {
+        /// The counts of an `Arc`, and what an allocator adds.
+        const ALLOCATION: usize = 24;
+        size_of::<Self>()
+            + match self {
+                Self::String(text) => ALLOCATION + text.len(),
+                Self::Bytes(bytes) => ALLOCATION + bytes.len(),
+                Self::Decimal(number) => ALLOCATION + number.as_bigint_and_scale().0.bits() as usize / 8,
+                Self::Array(values) | Self::Struct(values) => {
+                    ALLOCATION + values.iter().map(Self::weight).sum::<usize>()
+                }
+                Self::Map(entries) => {
+                    ALLOCATION + entries.iter().map(|(k, v)| k.weight() + v.weight()).sum::<usize>()
+                }
+                _ => 0,
+            }
+    }
+
     /// The value of a `BOOLEAN`.
     pub fn as_bool(&self) -> Option<bool> {
         match self {

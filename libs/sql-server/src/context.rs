@@ -1,20 +1,23 @@
 //! Everything that one statement may use: the cluster as its caller, and the catalogue as of now.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
-use axum::http::{HeaderMap, header};
-use base64::prelude::{BASE64_STANDARD, Engine as _};
+use axum::http::HeaderMap;
 use ottla_http::{Caller, Operation};
-use ottla_kafka::admin::TopicDescription;
+use ottla_kafka::admin::{NewTopic, TopicDescription};
 use ottla_kafka::{Admin, Config, ErrorCode, Producer};
 use ottla_link::process;
 use ottla_sql::catalog::{Catalog, Settings};
 use ottla_sql::format::Registry;
 use ottla_sql::run::{Environment, Incident};
 
-use crate::error::{Code, Result};
+use crate::error::{Code, Error, Result};
 use crate::server::Server;
-use crate::session::Session;
+use crate::session::{Parsed, Session};
+
+/// The looks at a new topic until the brokers show it, and the pause between them.
+const NEW_TOPIC_LOOKS: (usize, Duration) = (200, Duration::from_millis(50));
 
 #[derive(Clone)]
 pub(crate) struct Context {
@@ -43,15 +46,6 @@ pub(crate) struct Clients {
     producer: OnceLock<Result<Producer>>,
 }
 
-impl Access {
-    /// The caller's name, if it has logged in by a password.
-    pub(crate) fn user(&self) -> Option<String> {
-        let (_, encoded) = self.headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-        let login = String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()?;
-        login.split_once(':').map(|(name, _)| name.to_owned())
-    }
-}
-
 impl Clients {
     pub(crate) fn new(config: Config) -> Arc<Self> {
         Arc::new(Self { config, admin: OnceLock::new(), producer: OnceLock::new() })
@@ -63,6 +57,25 @@ impl Clients {
 
     pub(crate) fn producer(&self) -> Result<Producer> {
         self.producer.get_or_init(|| Ok(Producer::new(&self.config)?)).clone()
+    }
+
+    /// Ends when the brokers show the topic, whoever has created it.
+    pub(crate) async fn create_topic(&self, name: &str, topic: &NewTopic) -> Result {
+        match self.admin()?.create_topic_with(topic).await {
+            Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => {
+                let Error { code, message, .. } = error.into();
+                return Err(code.because(format!("The topic {name} cannot be created: {message}")));
+            }
+            _ => {}
+        }
+        let (looks, pause) = NEW_TOPIC_LOOKS;
+        for _ in 0..looks {
+            if self.topic(name).await.is_ok_and(|topic| topic.is_some()) {
+                break;
+            }
+            tokio::time::sleep(pause).await;
+        }
+        Ok(())
     }
 
     /// `None` if there is no such topic.
@@ -97,6 +110,39 @@ impl Context {
     pub(crate) async fn need_on_topic(&self, operation: Operation, topic: &str) -> Result {
         let Some(access) = &self.access else { return Ok(()) };
         Ok(access.caller.need_on_topic(operation, topic).await?)
+    }
+
+    /// True without logins, too.
+    pub(crate) async fn is_administrator(&self) -> Result<bool> {
+        let Some(access) = &self.access else { return Ok(true) };
+        Ok(access.caller.is_administrator().await?)
+    }
+
+    /// The topics that the caller may describe. The brokers do not know its address.
+    pub(crate) async fn topics(&self) -> Result<Vec<TopicDescription>> {
+        let topics = self.clients.admin()?.list_topics().await?;
+        let Some(Access { caller, .. }) = &self.access else { return Ok(topics) };
+        let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
+        let allowed = caller.topics_allowing(Operation::Describe, names.into_iter()).await?;
+        Ok(topics.iter().filter(|topic| allowed.contains(topic.name.as_str())).cloned().collect())
+    }
+
+    /// The same context without the streams, tables and queries on other topics, so that no error
+    /// names them.
+    pub(crate) async fn without_hidden(&self) -> Result<Self> {
+        if self.is_administrator().await? {
+            return Ok(self.clone());
+        }
+        let topics = self.topics().await?;
+        let catalog = self.catalog.only(|name| topics.iter().any(|topic| topic.name == name));
+        Ok(Self { catalog: Arc::new(catalog), ..self.clone() })
+    }
+
+    /// Writes a statement to the audit log if `error` says that its caller lacks a permission.
+    pub(crate) fn audit_refusal(&self, parsed: &Parsed, error: &Error) {
+        if let (Some(access), Code::Forbidden) = (&self.access, error.code) {
+            access.caller.audit_refusal(&parsed.summary(), &error.message);
+        }
     }
 
     /// The session's properties on top of the server's.

@@ -41,6 +41,10 @@ keys! {
     THREADS = "ottla.sql.threads", OptionalNumber("the number of cores", 1..=1_024);
     /// The memory for the groups, joins and sorting of one bounded query.
     MEMORY = "ottla.sql.query.memory.bytes", Number(MEMORY_BYTES_DEFAULT as i64, 1..=i64::MAX);
+    /// That memory for all bounded queries together.
+    POOL = "ottla.sql.memory.bytes", OptionalNumber("twice that of one query", 1..=i64::MAX);
+    /// The longest that a bounded query may run.
+    TIMEOUT = "ottla.sql.query.timeout.ms", Number(600_000, 1..=i64::MAX);
     /// The most bounded queries at one time. A further one waits for up to 30 s.
     BOUNDED_MAX = "ksql.query.pull.max.concurrent.requests", Number(16, 1..=QUERIES_MAX);
     /// The most push queries at one time.
@@ -65,7 +69,8 @@ keys! {
     LOG_CREATES_STREAM = "ksql.logging.processing.stream.auto.create", Flag(false);
     /// The name of the stream over the processing log.
     LOG_STREAM = "ksql.logging.processing.stream.name", Text("KSQL_PROCESSING_LOG");
-    /// Whether an entry of the processing log has the bytes that could not be read.
+    /// Whether an entry of the processing log has values of records, and the bytes that could not
+    /// be read.
     LOG_INCLUDES_ROWS = "ksql.logging.processing.rows.include", Flag(false);
 }
 

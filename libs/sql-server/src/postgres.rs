@@ -17,17 +17,17 @@ use std::time::Duration;
 
 use axum::http::HeaderValue;
 use ottla_auth::Keys;
+use ottla_http::connections::{self, Activity};
 use ottla_link::panics::contain_future;
-use ottla_link::process::{seed, warn_once};
+use ottla_link::process::seed;
 use ottla_link::tls::Acceptor;
 use pgwire::messages::startup::{
     Authentication, BackendKeyData, NegotiateProtocolVersion, SecretKey, Startup,
 };
 use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, Semaphore};
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::sync::Notify;
+use tokio::time::timeout;
 
 use self::connection::Connection;
 pub(crate) use self::parameters::fuzz;
@@ -40,11 +40,9 @@ use crate::server::Server;
 
 pub(crate) const DATABASE: &str = "ottla";
 pub(crate) const SCHEMA: &str = "public";
-/// Further clients wait in the system's queue.
 const CONNECTIONS_MAX: usize = 256;
 /// For the handshake and the login together.
 const LOGIN_PATIENCE: Duration = Duration::from_secs(30);
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(crate) struct Listener {
@@ -78,7 +76,13 @@ impl Listener {
         format!("postgresql://{}", self.address)
     }
 
-    async fn serve_connection(&self, server: &Arc<Server>, stream: TcpStream, client: IpAddr) -> Option<()> {
+    async fn serve_connection(
+        &self,
+        server: &Arc<Server>,
+        stream: TcpStream,
+        client: IpAddr,
+        activity: Activity,
+    ) -> Option<()> {
         let admitted = timeout(LOGIN_PATIENCE, async {
             let mut wire = Wire::accept(stream, self.tls.as_ref()).await.ok()?;
             match self.admit(server, &mut wire, client).await {
@@ -87,6 +91,7 @@ impl Listener {
             }
         });
         let (mut wire, (context, user)) = admitted.await.ok()??;
+        let _is_logged_in = activity.upgrade();
         let (random, cancelled) = (seed().ok()?, Arc::new(Notify::new()));
         let secret = ((random >> 33) as i32, random as i32);
         wire.send(Backend::Authentication(Authentication::Ok));
@@ -147,23 +152,10 @@ fn negotiate(wire: &mut Wire, startup: &Startup) {
 /// Serves until the future is dropped, which closes every connection.
 pub(crate) async fn serve(listener: Option<Listener>, server: &Arc<Server>) {
     let Some(listener) = listener.map(Arc::new) else { return std::future::pending().await };
-    let (places, mut connections) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), JoinSet::new());
-    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
-        match listener.socket.accept().await {
-            Ok((stream, client)) => {
-                let (listener, server) = (Arc::clone(&listener), Arc::clone(server));
-                connections.spawn(async move {
-                    // A panic may leave half a message behind, so it closes the connection.
-                    let served = listener.serve_connection(&server, stream, client.ip().to_canonical());
-                    _ = contain_future(served).await;
-                    drop(place);
-                });
-            }
-            Err(error) => {
-                warn_once(&format!("{}: {error}", listener.url()));
-                sleep(ACCEPT_BACKOFF).await;
-            }
-        }
-        while connections.try_join_next().is_some() {}
-    }
+    let serve = |stream, client, activity| {
+        let (listener, server) = (Arc::clone(&listener), Arc::clone(server));
+        // A panic may leave half a message behind, so it closes the connection.
+        contain_future(async move { listener.serve_connection(&server, stream, client, activity).await })
+    };
+    connections::accept(&listener.socket, CONNECTIONS_MAX, serve).await;
 }

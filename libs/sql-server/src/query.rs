@@ -6,21 +6,37 @@ mod print;
 mod push;
 pub(crate) mod sources;
 
+use std::time::Duration;
+
+use ottla_http::{Caller, Operation, Refusal};
 use ottla_link::panics::contain_future;
 use ottla_sql::Type;
 use ottla_sql::syntax::Statement;
 
-use crate::context::{Context, seed};
+use crate::context::{Access, Context, seed};
 use crate::error::{Code, Result};
 use crate::rows::{Kind, Output, Rows};
 use crate::session::{Parsed, Session};
 
 /// For the groups, joins and order of one bounded query.
 pub(crate) const MEMORY_BYTES_DEFAULT: usize = 256 << 20;
+/// How often the caller of a push query is checked again.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Ends when the columns are known, and the offsets at which the query begins.
 pub(crate) async fn start(context: &Context, session: &Session, parsed: &Parsed) -> Result<Rows> {
-    contain_future(start_by_kind(context, session, parsed)).await?.map_err(|error| parsed.blame(error))
+    let started = contain_future(start_by_kind(context, session, parsed)).await?;
+    started.inspect_err(|error| context.audit_refusal(parsed, error)).map_err(|error| parsed.blame(error))
+}
+
+/// Whether there was such a push query. Only an administrator closes that of another user.
+pub(crate) async fn close(context: &Context, id: &str) -> Result<bool> {
+    let Access { server, caller, headers } = context.access()?;
+    let is_closed = server.transient.close(id, (!caller.is_administrator().await?).then_some(headers));
+    if is_closed {
+        caller.audit_change(&format!("TERMINATE {id}"));
+    }
+    Ok(is_closed)
 }
 
 async fn start_by_kind(context: &Context, session: &Session, parsed: &Parsed) -> Result<Rows> {
@@ -50,21 +66,34 @@ fn new_id(prefix: &str) -> String {
 /// Runs a query that has no end of its own. A server counts it, and may close it.
 fn spawn_endless<Work: Future<Output = Result> + Send + 'static>(
     context: &Context,
-    (id, text): (String, &str),
+    (id, text, topics): (String, &str, Vec<String>),
     kind: Kind,
     columns: Vec<(String, Type)>,
     work: impl FnOnce(Output) -> Work,
 ) -> Result<Rows> {
-    let admitted = context.access.as_ref().map(|it| it.server.transient.admit_push(&id, text, &it.headers));
-    let closed = admitted.transpose()?;
+    let admitted = context.access.as_ref().map(|it| it.server.transient.admit_push(&id, text, it));
+    let admitted = admitted.transpose()?.zip(context.access.as_ref().map(|it| it.caller.clone()));
     Ok(Rows::spawn(id, kind, columns, |output| {
         let work = work(output);
         async move {
-            let Some(closed) = closed else { return work.await };
+            let Some((closed, caller)) = admitted else { return work.await };
             tokio::select! {
                 ended = work => ended,
                 _ = closed => Ok(()),
+                refusal = revocation(&caller, &topics) => Err(refusal.into()),
             }
         }
     }))
+}
+
+/// Brokers end a query whose user loses Read, but not one whose address does.
+async fn revocation(caller: &Caller, topics: &[String]) -> Refusal {
+    loop {
+        tokio::time::sleep(RECHECK_INTERVAL).await;
+        for topic in topics {
+            if let Err(refusal @ Refusal::Lacks(_)) = caller.need_on_topic(Operation::Read, topic).await {
+                return refusal;
+            }
+        }
+    }
 }

@@ -12,8 +12,8 @@ use crate::error::{Code, Result};
 pub(crate) const URL: &str = "schema.registry.url";
 
 /// By `schema.registry.*`; none without a URL. No connection is made yet.
-pub(crate) fn open(keys: &Keys) -> Result<Option<Arc<dyn Registry>>, String> {
-    let open = |_| HttpRegistry::from_keys(&keys.within("schema.registry")).map(|it| Arc::new(it) as _);
+pub(crate) fn open(keys: &Keys) -> Result<Option<Arc<HttpRegistry>>, String> {
+    let open = |_| HttpRegistry::from_keys(&keys.within("schema.registry")).map(Arc::new);
     keys.get(URL).map(open).transpose().map_err(|error| error.to_string())
 }
 
@@ -42,6 +42,7 @@ fn unless_missing<T>(outcome: Result<T, Error>) -> Result<Option<T>> {
     match outcome {
         Ok(found) => Ok(Some(found)),
         Err(error) if error.kind == ErrorKind::NotFound => Ok(None),
+        Err(error) if error.kind == ErrorKind::Denied => Err(Code::Forbidden.because(error)),
         Err(error) => Err(Code::Unavailable.because(error)),
     }
 }

@@ -156,22 +156,23 @@ impl Error {
         json!({"@type": "generic_error", "error_code": self.code as u32, "message": self.message})
     }
 
-    fn response(&self, entity: &Json) -> Response {
+    fn response(&self, entity: String) -> Response {
         let status = StatusCode::from_u16((self.code as u32 / 100) as u16).unwrap_or(StatusCode::BAD_REQUEST);
-        respond(status, JSON, entity.to_string())
+        respond(status, JSON, entity)
     }
 
-    /// With the statement that failed, and the entities of those before it.
-    fn of_statement(&self, text: &str, entities: Vec<Json>) -> Response {
+    /// With the statement that failed, and the entities of those before it: JSON with commas
+    /// between.
+    fn of_statement(&self, text: &str, entities: &str) -> Response {
         let mut entity = self.entity();
         (entity["@type"], entity["statementText"]) = ("statement_error".into(), text.into());
-        entity["entities"] = entities.into();
-        self.response(&entity)
+        let members = entity.to_string();
+        self.response(format!(r#"{},"entities":[{entities}]}}"#, &members[..members.len() - 1]))
     }
 }
 
 impl IntoResponse for Error {
     fn into_response(self) -> Response {
-        self.response(&self.entity())
+        self.response(self.entity().to_string())
     }
 }

@@ -12,6 +12,8 @@ use crate::error::{Code, Result};
 
 /// Batches that a query may be ahead of its reader.
 const ITEMS_MAX: usize = 2;
+/// A batch is sent once it has about so many bytes.
+pub(crate) const ITEM_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -90,6 +92,12 @@ impl<T: Send + 'static> Output<T> {
             }
         });
         items
+    }
+
+    /// Ends when the reader has gone. The rows do not end while it exists.
+    pub(crate) fn closed(&self) -> impl Future<Output = ()> + use<T> {
+        let sender = self.0.clone();
+        async move { sender.closed().await }
     }
 
     pub(crate) async fn send(&self, item: T) -> Result {

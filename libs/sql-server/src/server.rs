@@ -2,7 +2,7 @@
 
 pub(crate) mod config;
 mod persistent;
-mod processing_log;
+pub(crate) mod processing_log;
 pub(crate) mod shares;
 pub(crate) mod transient;
 
@@ -11,8 +11,6 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderValue, header};
 use ottla_http::{Caller, Cluster};
-use ottla_kafka::ErrorCode;
-use ottla_kafka::admin::NewTopic;
 use ottla_link::link::Dialer;
 use ottla_part::process::{self, until_shutdown};
 use ottla_part::{Http, Metrics, options};
@@ -27,13 +25,11 @@ use self::transient::Transient;
 use crate::commands::Commands;
 use crate::context::{Access, Clients, Context};
 use crate::endpoint::Endpoint;
-use crate::error::{Code, Result};
+use crate::error::Result;
 use crate::{keys, postgres, rest, scan};
 
 /// The wait for the other servers' commands before a statement. It goes on without them then.
 const CATCH_UP_PATIENCE: Duration = Duration::from_secs(5);
-/// The looks at a new topic until the brokers show it, and the pause between them.
-const NEW_TOPIC_LOOKS: (usize, Duration) = (200, Duration::from_millis(50));
 
 pub(crate) struct Server {
     pub(crate) config: ServerConfig,
@@ -126,7 +122,7 @@ impl Server {
     pub(crate) fn own_context(&self) -> Context {
         Context {
             clients: Arc::clone(&self.clients),
-            registry: self.config.registry.clone(),
+            registry: self.config.registry.clone().map(|it| it as _),
             catalog: Arc::clone(&self.commands.read().catalog),
             memory_bytes_max: self.config.memory_bytes_max,
             access: None,
@@ -136,13 +132,16 @@ impl Server {
     /// For a caller, who gave `login` as the header `Authorization`.
     pub(crate) fn context(self: &Arc<Self>, caller: Caller, login: Option<&HeaderValue>) -> Context {
         let (mut context, mut headers) = (self.own_context(), HeaderMap::new());
+        // ACLs go by the caller's address, and Connect lets only a caller on its machine name any
+        // file.
+        if self.cluster.has_logins() || !caller.is_on_this_machine() {
+            headers.extend(HeaderValue::try_from(caller.forwarded()).map(|value| (header::FORWARDED, value)));
+        }
         if self.cluster.has_logins() {
             context.clients = Clients::new(self.clients.config.clone().with_dialer(caller.dialer()));
             headers.extend(login.map(|login| (header::AUTHORIZATION, login.clone())));
-        }
-        // Connect lets only a caller on its machine name any file.
-        if !caller.is_on_this_machine() {
-            headers.insert(header::FORWARDED, HeaderValue::from_static("for=unknown"));
+            context.registry =
+                self.config.registry.as_ref().map(|it| Arc::new(it.for_caller(headers.clone())) as _);
         }
         Context { access: Some(Access { server: Arc::clone(self), caller, headers }), ..context }
     }
@@ -151,26 +150,6 @@ impl Server {
     pub(crate) async fn refresh(&self, context: &mut Context) {
         _ = tokio::time::timeout(CATCH_UP_PATIENCE, self.commands.catch_up()).await;
         context.catalog = Arc::clone(&self.commands.read().catalog);
-    }
-
-    /// Ends when the brokers show the topic, whoever has created it.
-    pub(crate) async fn create_topic(&self, name: &str, topic: &NewTopic) -> Result {
-        match self.clients.admin()?.create_topic_with(topic).await {
-            Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => {
-                return Err(
-                    Code::BadStatement.because(format!("The topic {name} cannot be created: {error}"))
-                );
-            }
-            _ => {}
-        }
-        let (looks, pause) = NEW_TOPIC_LOOKS;
-        for _ in 0..looks {
-            if self.clients.topic(name).await.is_ok_and(|topic| topic.is_some()) {
-                break;
-            }
-            tokio::time::sleep(pause).await;
-        }
-        Ok(())
     }
 
     fn metrics(&self) -> String {

@@ -77,6 +77,14 @@ impl Parsed {
         matches!(self.statement, Statement::Query(_) | Statement::Print { .. })
     }
 
+    /// Its first words, before anything that could be a value or a secret.
+    pub(crate) fn summary(&self) -> String {
+        let text = self.statement.to_string();
+        let is_name =
+            |word: &&str| !word.contains(['\'', '(']) && !word.starts_with(|it: char| it.is_ascii_digit());
+        text.split_whitespace().take_while(is_name).collect::<Vec<_>>().join(" ")
+    }
+
     /// Marks the place of an error in this statement.
     pub(crate) fn blame(&self, error: Error) -> Error {
         error.within(&self.text, self.line)

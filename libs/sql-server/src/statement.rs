@@ -5,6 +5,7 @@ pub(crate) mod changes;
 mod connectors;
 mod descriptions;
 pub(crate) mod listings;
+mod permissions;
 
 use ottla_http::Operation;
 use ottla_link::panics::contain_future;
@@ -22,6 +23,7 @@ pub(crate) async fn execute(context: &Context, session: &mut Session, parsed: &P
         Some(entities) => entities,
         None => {
             let entity = contain_future(entity(context, session, parsed)).await?;
+            let entity = entity.inspect_err(|error| context.audit_refusal(parsed, error));
             Vec::from_iter(entity.map_err(|error| parsed.blame(error))?)
         }
     };
@@ -91,10 +93,14 @@ async fn entity(context: &Context, session: &Session, parsed: &Parsed) -> Result
 
 async fn insert(context: &Context, values: &Values) -> Result {
     // Making the record may register a schema.
-    if let Some(target) = context.catalog.source(&values.target.text) {
-        check_writable(&target.topic)?;
-        context.need_on_topic(Operation::Write, &target.topic).await?;
-    }
+    let context = match context.catalog.source(&values.target.text) {
+        Some(target) => {
+            check_writable(&target.topic)?;
+            context.need_on_topic(Operation::Write, &target.topic).await?;
+            context
+        }
+        None => &context.without_hidden().await?,
+    };
     let record = block_in_place(|| context.catalog.insert(values, &context.environment(|_| {})))?;
     context.clients.producer()?.send(record).await?;
     Ok(())

@@ -16,19 +16,24 @@ mod output;
 mod planner;
 mod seek;
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use self::groups::Groups;
 pub use self::infer::{Sample, infer};
 pub use self::input::Input;
 use self::input::Reader;
 use self::join::Join;
 use self::memory::Memory;
+#[doc(hidden)]
+pub use self::memory::MemoryPool;
 use self::output::Output;
 pub use self::seek::Scan;
 use crate::expression::{Context, Expression};
 use crate::format::RawRecord;
 use crate::select::Explosion;
 use crate::syntax::Query;
-use crate::{Result, Type, Value};
+use crate::{Error, Result, Type, Value};
 
 /// The surroundings of one run of a query.
 #[derive(Clone, Copy, Debug)]
@@ -122,6 +127,7 @@ struct Rest {
 struct Run {
     context: Context,
     memory: Memory,
+    is_cancelled: Arc<AtomicBool>,
 }
 
 impl Plan {
@@ -132,6 +138,18 @@ impl Plan {
             plan.rest.push(&[])?;
         }
         Ok(plan)
+    }
+
+    /// Also counts the query's memory in a pool.
+    #[doc(hidden)]
+    pub fn share_memory(&mut self, pool: Arc<MemoryPool>) {
+        self.rest.run.memory.pool = Some((pool, 0));
+    }
+
+    /// Once another thread sets this flag, the query fails at its next row.
+    #[doc(hidden)]
+    pub fn cancellation(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.rest.run.is_cancelled)
     }
 
     /// The names and types of the result. No name occurs twice.
@@ -173,6 +191,7 @@ impl Plan {
     /// The next row of the result. `None` asks for more records, or after the last scan is the end.
     pub fn next_row(&mut self) -> Result<Option<Vec<Value>>> {
         loop {
+            self.rest.run.check_cancellation()?;
             if let Some(row) = self.rest.output.take(&mut self.rest.run) {
                 return Ok(Some(row));
             }
@@ -241,9 +260,12 @@ impl Rest {
             return Ok(());
         }
         let exploded = explosion.as_ref().map(|explosion| explosion.rows(row, &mut run.context));
-        let mut pass = |row: &[Value]| match groups {
-            Some(groups) => groups.push(row, run),
-            None => output.push(row, run),
+        let mut pass = |row: &[Value]| {
+            run.check_cancellation()?;
+            match groups {
+                Some(groups) => groups.push(row, run),
+                None => output.push(row, run),
+            }
         };
         match exploded {
             Some(mut rows) => rows.try_for_each(|row| pass(&row)),
@@ -253,6 +275,14 @@ impl Rest {
 }
 
 impl Run {
+    fn check_cancellation(&self) -> Result<()> {
+        if self.is_cancelled.load(Ordering::Relaxed) {
+            Err(Error::invalid("The query was cancelled."))
+        } else {
+            Ok(())
+        }
+    }
+
     fn all_hold(&mut self, conditions: &[Expression], row: &[Value]) -> bool {
         conditions.iter().all(|condition| condition.holds(row, &mut self.context))
     }

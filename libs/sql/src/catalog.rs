@@ -99,6 +99,17 @@ impl Catalog {
         self.sources.insert(source.name.clone(), source);
     }
 
+    /// A copy with only the sources on these topics, and the queries among them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn only(&self, has_topic: impl Fn(&str) -> bool) -> Self {
+        let mut copy = self.clone();
+        copy.sources.retain(|_, source| has_topic(&source.topic));
+        copy.queries
+            .retain(|_, query| query.sources.iter().chain([&query.sink]).all(|it| has_topic(&it.topic)));
+        copy
+    }
+
     pub(crate) fn next_number(&self) -> u64 {
         self.next_number
     }

@@ -126,6 +126,14 @@ pub enum Effect {
 }
 
 impl Command {
+    /// See [`PersistentQuery::is_restricted`].
+    #[doc(hidden)]
+    pub fn restrict(&mut self) {
+        if let Change::Put { query: Some(query), .. } = &mut self.change {
+            query.is_restricted = true;
+        }
+    }
+
     /// The value of its record.
     pub fn to_bytes(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("a command has only strings as the keys of its maps")

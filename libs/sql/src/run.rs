@@ -11,7 +11,7 @@ mod topology;
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use ottla_client::{ConsumerRecord, ProducerRecord};
@@ -111,11 +111,14 @@ struct Evaluator {
     /// Counts evaluations, from a number above those of earlier runs. Sessions that merge know by
     /// it which has the latest row.
     sequence: Arc<AtomicI64>,
+    /// In a push query, the bytes that expressions have made of the current record.
+    made_bytes: Option<Arc<AtomicUsize>>,
 }
 
 impl Evaluator {
     fn new(environment: &Environment) -> Self {
-        Self { environment: environment.clone(), sequence: Arc::new(((environment.now_ms)() << 20).into()) }
+        let sequence = Arc::new(((environment.now_ms)() << 20).into());
+        Self { environment: environment.clone(), sequence, made_bytes: None }
     }
 
     fn run<T>(&self, evaluate: impl FnOnce(&mut Context) -> T) -> T {

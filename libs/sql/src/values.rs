@@ -147,19 +147,5 @@ pub fn order(left: &Value, right: &Value) -> Ordering {
 
 /// About how many bytes of memory a value takes.
 pub fn weight(value: &Value) -> usize {
-    /// The counts of an `Arc`, and what an allocator adds.
-    const ALLOCATION: usize = 24;
-    size_of::<Value>()
-        + match value {
-            Value::String(text) => ALLOCATION + text.len(),
-            Value::Bytes(bytes) => ALLOCATION + bytes.len(),
-            Value::Decimal(number) => ALLOCATION + number.as_bigint_and_scale().0.bits() as usize / 8,
-            Value::Array(values) | Value::Struct(values) => {
-                ALLOCATION + values.iter().map(weight).sum::<usize>()
-            }
-            Value::Map(entries) => {
-                ALLOCATION + entries.iter().map(|(k, v)| weight(k) + weight(v)).sum::<usize>()
-            }
-            _ => 0,
-        }
+    value.weight()
 }

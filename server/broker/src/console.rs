@@ -94,6 +94,15 @@ async fn tunnel(
     Extension(caller): Extension<Caller>,
     upgrade: WebSocketUpgrade,
 ) -> Response<Body> {
+    match caller.may_tunnel().await {
+        Ok(true) => {}
+        Ok(false) => {
+            let sentence =
+                "an ACL with a host restricts this user, and brokers would see the console's address\n";
+            return ottla_http::plain(axum::http::StatusCode::FORBIDDEN, sentence);
+        }
+        Err(refusal) => return refusal.response(ottla_http::plain_error),
+    }
     let way = lag.brokers().await.remove(&node).map(|target| (target, caller.dialer()));
     http::open_tunnel(http::bounded(upgrade, REQUEST_BYTES_MAX), node, way, None).await
 }

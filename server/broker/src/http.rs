@@ -35,8 +35,10 @@ use crate::driver::dispatcher::Dispatcher;
 use crate::driver::events::Watched;
 use crate::driver::metrics::Metered;
 use crate::driver::service::{Peer, Proof, Service};
+use crate::listeners::kafka::Limits;
 use crate::listeners::zookeeper;
 use crate::memory::Memory;
+use crate::security::Security;
 use crate::security::visitors::Pass;
 use ottla_link::link::Dialer;
 
@@ -89,6 +91,29 @@ pub(crate) async fn serve_with(
     axum::serve(listener, service).with_graceful_shutdown(stop).await
 }
 
+/// Serves probes, until it is dropped, for a broker that has waited long for its controllers.
+pub(crate) async fn serve_probes(
+    listeners: &[(tokio::net::TcpListener, bool)],
+    limits: Limits,
+    security: &Arc<Security>,
+) {
+    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    let closing = |status, text: &'static str| async move || (status, [("connection", "close")], text);
+    let router = Router::new().route("/health", get(closing(StatusCode::OK, "ok\n"))).fallback(closing(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "not now: the broker waits for its controllers\n",
+    ));
+    let mut servers = tokio::task::JoinSet::new();
+    for (listener, has_tls) in listeners {
+        let copy = std::os::fd::AsFd::as_fd(listener).try_clone_to_owned();
+        if let Ok(copy) = copy.and_then(|copy| tokio::net::TcpListener::from_std(copy.into())) {
+            let visitors = Visitors::new(copy, limits.clone()).secured(Arc::clone(security), *has_tls);
+            servers.spawn(axum::serve(visitors, router.clone()).into_future());
+        }
+    }
+    std::future::pending::<()>().await;
+}
+
 fn router(web: Web, console: Option<Arc<Console>>) -> Router {
     let lag = console.as_ref().map(|console| Arc::clone(&console.lag));
     Router::new()
@@ -114,7 +139,10 @@ fn router(web: Web, console: Option<Arc<Console>>) -> Router {
 async fn ready(State(web): State<Web>) -> Response<Body> {
     match web.metered.is_ready() {
         true => plain(StatusCode::OK, "ready\n"),
-        false => plain(StatusCode::SERVICE_UNAVAILABLE, "not now: the broker is fenced, or leaves\n"),
+        false => plain(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "not now: the broker is fenced, is stopping, or has not caught up with its leaders\n",
+        ),
     }
 }
 

@@ -58,7 +58,7 @@ pub fn run_with(config: BrokerConfig, started: Instant, start: Start<'_>) -> Res
     system::keep_few_heaps();
     logging::end_on_panic();
     metrics::begin();
-    raise_descriptor_limit();
+    ottla_part::process::raise_descriptor_limit();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let shards = usize::try_from(config.ottla_shards).ok().filter(|shards| *shards > 0).unwrap_or(8);
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -74,20 +74,9 @@ pub fn run_with(config: BrokerConfig, started: Instant, start: Start<'_>) -> Res
     lived
 }
 
-/// Takes as many descriptors as the system allows: each connection and each open segment is one.
-fn raise_descriptor_limit() {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let limit = getrlimit(Resource::Nofile);
-    let raise = |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit });
-    // macOS has no hard limit, yet refuses more than its OPEN_MAX.
-    if let Err(error) = raise(limit.maximum).or_else(|_| raise(limit.current.max(Some(10_240)))) {
-        tracing::debug!(target: "kafka.server", %error, "the limit of descriptors stays as it is");
-    }
-}
-
 async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> Result<(), String> {
     let of_console = console::Settings::read(&config)?;
-    lock::unify_metadata_dir(&mut config);
+    localize(&mut config);
     let _locks = DirectoryLocks::for_start(&config)?;
 
     let mut kafka = Vec::new();
@@ -142,6 +131,7 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
         tokio::select! {
             () = driver.let_in() => {}
             () = joining::tell_of_waiting(&config) => {}
+            () = http::serve_probes(&http, limits.of_the_page(&config), &security) => {}
             signal = signals.next() => {
                 tracing::info!(target: "kafka.server", signal, "stopping before the cluster has let the broker in");
                 end_at_once_on_the_next(signals);
@@ -152,6 +142,7 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
     // Clients meet the settings that the cluster has for this broker, not those of its file.
     tokio::task::block_in_place(|| security.reload());
     joining::say_what_is_not_heeded(&config, &driver.published().image);
+    joining::warn_of_unlisted_controllers(&config, &driver.published().image);
     let brokers: Vec<_> =
         brokers.into_iter().map(|listener| serve(listener, &limits, [&closed, &parted])).collect();
     let of_zookeeper = limits.of_zookeeper(&config);
@@ -266,6 +257,13 @@ fn advertise(config: &mut BrokerConfig, bound: &[KafkaListener]) {
             advertised.host = machine_name();
         }
     }
+}
+
+/// Adds what a start and a format must know of this machine: which directories are the same, and
+/// which of the controllers it is.
+#[doc(hidden)]
+pub fn localize(config: &mut BrokerConfig) {
+    lock::unify_metadata_dir(config);
     let has_no_name = config.advertised_controller_listeners.iter().any(|it| is_wildcard(&it.host));
     if has_no_name && let Some(host) = host_among_controllers(config) {
         let listeners = config.advertised_controller_listeners.iter_mut();

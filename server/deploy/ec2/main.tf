@@ -1,10 +1,11 @@
-# One machine on EC2 with Ottla: Kafka's port with TLS and passwords, a disk of its own, a name that clients reach it by.
+# One machine on EC2 with Ottla, its parts and its console, behind TLS and passwords. ../README.md is the manual.
 #
-#   terraform init && terraform apply -var binary_url=https://… -var 'clients=["203.0.113.7/32"]'
+#   terraform init
+#   terraform apply -var binary_url=https://… -var 'clients=["203.0.113.7/32"]' -var 'console_clients=["203.0.113.7/32"]'
+#   terraform output -raw client_properties | sh > client.properties
 #
-# Nobody reaches it but the addresses in `clients`. The first start writes the authority's certificate and the
-# password of the user admin to the machine's console: the output `credentials` is the command that shows them.
-# Whoever may read consoles in the AWS account can run it, and so is a super user.
+# The machine writes that file, with the password of the user admin, to its serial console. Any user who may read
+# consoles in the AWS account is therefore a super user.
 
 terraform {
   required_version = ">= 1.5"
@@ -17,13 +18,37 @@ terraform {
 }
 
 variable "binary_url" {
-  description = "Where the machine fetches the binary `ottla`, built for its architecture."
+  description = "Where the machine fetches the binary `ottla`, built for its architecture. A new one replaces the machine."
   type        = string
 }
 
 variable "clients" {
-  description = "Who may connect, as CIDR blocks."
+  description = "The CIDR blocks that may connect to Kafka's port, 9092."
   type        = list(string)
+}
+
+variable "console_clients" {
+  description = "The CIDR blocks that may reach the console, the metrics and the parts' APIs, on port 8443."
+  type        = list(string)
+  default     = []
+}
+
+variable "zookeeper_clients" {
+  description = "The CIDR blocks that may connect to ZooKeeper's port, 2181. It takes only super users."
+  type        = list(string)
+  default     = []
+}
+
+variable "ssh_clients" {
+  description = "The CIDR blocks that may use SSH, to read the log and renew the certificate."
+  type        = list(string)
+  default     = []
+}
+
+variable "key_name" {
+  description = "The EC2 key pair of the user admin, for SSH."
+  type        = string
+  default     = null
 }
 
 variable "instance_type" {
@@ -32,29 +57,51 @@ variable "instance_type" {
 }
 
 variable "disk_gb" {
-  description = "For topics; it stays when the machine is replaced."
+  description = "The size of the disk with the topics, the lake, the authority and the password."
   type        = number
   default     = 50
 }
+
+variable "availability_zone" {
+  description = "The zone of a new disk; the region's zone a by default. A disk that exists stays in its zone."
+  type        = string
+  default     = null
+}
+
+data "aws_region" "current" {}
 
 data "aws_ssm_parameter" "debian" {
   name = "/aws/service/debian/release/12/latest/amd64"
 }
 
+locals {
+  ports = {
+    kafka     = { number = 9092, clients = var.clients }
+    console   = { number = 8443, clients = var.console_clients }
+    zookeeper = { number = 2181, clients = var.zookeeper_clients }
+    ssh       = { number = 22, clients = var.ssh_clients }
+  }
+  address        = aws_eip.ottla.public_ip
+  serial_console = "aws ec2 get-console-output --region ${data.aws_region.current.name} --latest --output text --instance-id ${aws_instance.ottla.id}"
+}
+
 resource "aws_security_group" "ottla" {
   name_prefix = "ottla-"
+  # Another description would replace the group.
   description = "Ottla: the port of Kafka"
 
-  dynamic "ingress" {
-    for_each = { kafka = 9092 }
-    content {
-      description = ingress.key
-      from_port   = ingress.value
-      to_port     = ingress.value
-      protocol    = "tcp"
-      cidr_blocks = var.clients
-    }
-  }
+  # As a list, since the provider keeps the old rules when there is no block.
+  ingress = [for name, port in local.ports : {
+    description      = name
+    from_port        = port.number
+    to_port          = port.number
+    protocol         = "tcp"
+    cidr_blocks      = port.clients
+    ipv6_cidr_blocks = []
+    prefix_list_ids  = []
+    security_groups  = []
+    self             = false
+  } if length(port.clients) > 0]
 
   egress {
     from_port   = 0
@@ -64,20 +111,32 @@ resource "aws_security_group" "ottla" {
   }
 }
 
-resource "aws_eip" "ottla" {}
+resource "aws_ebs_volume" "topics" {
+  availability_zone = coalesce(var.availability_zone, "${data.aws_region.current.name}a")
+  size              = var.disk_gb
+  type              = "gp3"
+  encrypted         = true
+  final_snapshot    = true
 
-resource "aws_eip_association" "ottla" {
-  instance_id   = aws_instance.ottla.id
-  allocation_id = aws_eip.ottla.id
+  lifecycle {
+    prevent_destroy = true
+    # A change of final_snapshot alone is an empty ModifyVolume, which EC2 refuses.
+    ignore_changes = [availability_zone, final_snapshot]
+  }
 }
 
 resource "aws_instance" "ottla" {
   ami                    = data.aws_ssm_parameter.debian.value
+  availability_zone      = aws_ebs_volume.topics.availability_zone
   instance_type          = var.instance_type
+  key_name               = var.key_name
   vpc_security_group_ids = [aws_security_group.ottla.id]
+  # A machine runs its user data only once.
+  user_data_replace_on_change = true
   user_data = templatefile("${path.module}/user-data.sh", {
     binary_url = var.binary_url
-    address    = aws_eip.ottla.public_ip
+    address    = local.address
+    volume_id  = aws_ebs_volume.topics.id
   })
 
   metadata_options {
@@ -87,25 +146,51 @@ resource "aws_instance" "ottla" {
   root_block_device {
     encrypted = true
   }
-}
 
-resource "aws_ebs_volume" "topics" {
-  availability_zone = aws_instance.ottla.availability_zone
-  size              = var.disk_gb
-  type              = "gp3"
-  encrypted         = true
+  # `terraform apply -replace=aws_instance.ottla` takes Debian's newest image.
+  lifecycle {
+    ignore_changes = [ami]
+  }
 }
 
 resource "aws_volume_attachment" "topics" {
   device_name = "/dev/sdf"
   volume_id   = aws_ebs_volume.topics.id
   instance_id = aws_instance.ottla.id
+  # The node then syncs all its records first.
+  stop_instance_before_detaching = true
+}
+
+resource "aws_eip" "ottla" {}
+
+resource "aws_eip_association" "ottla" {
+  instance_id   = aws_instance.ottla.id
+  allocation_id = aws_eip.ottla.id
 }
 
 output "bootstrap_servers" {
-  value = "${aws_eip.ottla.public_ip}:9092"
+  value = "${local.address}:9092"
+}
+
+output "console" {
+  description = "It is open to `console_clients`."
+  value       = "https://${local.address}:8443/console/"
+}
+
+output "client_properties" {
+  description = "A command that prints the file of the user admin, once the machine has started."
+  value       = "${local.serial_console} | tr -d '\\r' | sed -n 's/.*client.properties| //p'"
 }
 
 output "credentials" {
-  value = "aws ec2 get-console-output --latest --output text --instance-id ${aws_instance.ottla.id}"
+  description = "A command that prints the whole serial console, with the authority's certificate."
+  value       = local.serial_console
+}
+
+output "log" {
+  value = "ssh admin@${local.address} sudo journalctl --unit ottla --follow"
+}
+
+output "renew_certificate" {
+  value = "ssh admin@${local.address} sudo -u kafka ottla certs /var/lib/ottla/certs --host ${local.address} > /dev/null"
 }

@@ -1,67 +1,115 @@
 #!/bin/bash
-# The first start of a machine on EC2. As user data by hand, put an address of the binary for $${binary_url}, and the public
-# address of the machine for $${address}; main.tf does that.
+# The first start of a machine on EC2, on a new disk or on that of an earlier machine.
+# main.tf fills in the next three values. As user data by hand, write them in yourself.
+# shellcheck disable=SC2016
+url='${binary_url}' host='${address}' volume='${volume_id}'
 set -euo pipefail
-directory=/opt/kafka
-mkdir -p "$directory" /var/lib/ottla
+data=/var/lib/ottla
+certs=$data/certs
+mkdir -p "$data" /etc/ottla
 
-# The disk of its own comes a moment after the machine; it is formatted once.
-disk=/dev/nvme1n1
-for _ in $(seq 60); do [ -b "$disk" ] || sleep 2; done
-blkid "$disk" || mkfs.ext4 "$disk"
-echo "$disk /var/lib/ottla ext4 noatime,nofail 0 2" >> /etc/fstab
-mount /var/lib/ottla
+# The disk comes a moment after the machine. Its number among the NVMe devices varies, and Xen has none.
+for _ in $(seq 300); do
+  for disk in /dev/xvdf "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_$(tr -d - <<< "$volume")"; do
+    [ -e "$disk" ] || continue
+    # blkid also fails on a disk that it cannot read, so that is ruled out first.
+    head -c 1M "$disk" > /dev/null
+    blkid --probe "$disk" || if [ $? = 2 ]; then mkfs.ext4 "$disk"; fi
+    break 2
+  done
+  sleep 2
+done
+grep -qs " $data " /etc/fstab || echo "$disk $data ext4 noatime,nofail,x-systemd.growfs 0 2" >> /etc/fstab
+mountpoint -q "$data" || mount "$data"
 
-apt-get update && apt-get install -y --no-install-recommends ca-certificates curl
-curl --fail --location --output /usr/local/bin/ottla "${binary_url}"
+command -v curl || { apt-get update && apt-get install -y --no-install-recommends ca-certificates curl; }
+# A download breaks when the machine gets its lasting address.
+curl --fail --location --retry 5 --retry-all-errors --speed-time 30 --output /usr/local/bin/ottla "$url"
 chmod +x /usr/local/bin/ottla
-ottla install-tools "$directory"
-useradd --system --home-dir /var/lib/ottla kafka
-chown kafka: /var/lib/ottla
+ottla install-tools /opt/kafka
+id kafka || useradd --system --home-dir "$data" kafka
 
-cat > "$directory/config/zookeeper.properties" <<PROPERTIES
-dataDir=/var/lib/ottla/zookeeper
-clientPort=2181
-clientPortAddress=127.0.0.1
-maxClientCnxns=100
-advertised.listeners=ZOOKEEPER://localhost:2181
+# Writes a unit: its name, the arguments of ottla, and the unit that stops after it.
+write_unit() {
+  cat > "/etc/systemd/system/$1.service" <<UNIT
+[Unit]
+After=network-online.target $3
+RequiresMountsFor=$data
+[Service]
+User=kafka
+WorkingDirectory=$data
+ExecStart=/usr/local/bin/ottla $2
+Restart=on-failure
+RestartSec=2
+KillMode=mixed
+OOMPolicy=continue
+LimitNOFILE=1048576
+NoNewPrivileges=yes
+PrivateTmp=yes
+ProtectSystem=strict
+ProtectHome=yes
+ReadWritePaths=$data
+[Install]
+WantedBy=multi-user.target
+UNIT
+}
+
+# The authority, the password and the owner's own settings are on the disk that stays.
+umask 077
+touch "$data/local.properties"
+mkdir -p "$data/files"
+security=$(ottla certs "$certs" --host "$host" | grep -v '^#\|listeners=')
+roles="process.roles=broker,controller
+listeners=SASL_SSL://:9092,CONTROLLER://127.0.0.1:9093"
+controller=
+
+# An earlier release kept the metadata in a process of its own. That stays, and now demands the node's certificate.
+if [ -e "$data/zookeeper/meta.properties" ]; then
+  controller=ottla-controller.service
+  roles="process.roles=broker
+listeners=SASL_SSL://:9092"
+  cat > /etc/ottla/controller.properties <<PROPERTIES
+$security
+process.roles=controller
+$(grep '^node.id=' "$data/zookeeper/meta.properties")
+listeners=CONTROLLER://127.0.0.1:9093
+controller.quorum.bootstrap.servers=127.0.0.1:9093
+log.dirs=$data/zookeeper
+ottla.http.listeners=
+ottla.zookeeper.secure.listeners=127.0.0.1:2182
 PROPERTIES
-cat > "$directory/config/server.properties" <<PROPERTIES
-broker.id=1
-zookeeper.connect=localhost:2181
-log.dirs=/var/lib/ottla/kafka
-listeners=SASL_SSL://:9092
-advertised.listeners=SASL_SSL://${address}:9092
+fi
+
+cat - "$data/local.properties" > /etc/ottla/server.properties <<PROPERTIES
+$security
+$roles
+node.id=1
+advertised.listeners=SASL_SSL://$host:9092
+controller.quorum.bootstrap.servers=127.0.0.1:9093
+log.dirs=$data/kafka
 offsets.topic.replication.factor=1
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
 share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
+ottla.https.listeners=0.0.0.0:8443
+ottla.zookeeper.secure.listeners=0.0.0.0:2181
+connect.ottla.connect.file.roots=$data/files
 PROPERTIES
 
-# The authority and the password are on the disk that stays. The lines about listeners are above.
-certs=/var/lib/ottla/certs
-chmod 600 "$directory/config/server.properties"
-ottla certs "$certs" --host "${address}" | grep -v 'CONTROLLER\|\.controller\.' >> "$directory/config/server.properties"
-chown -R kafka: "$certs" "$directory/config/server.properties"
-cat "$certs/ca.pem" "$certs/admin.properties" > /dev/console
+cat > "$data/client.properties" <<PROPERTIES
+bootstrap.servers=$host:9092
+$(grep -v '^ssl.truststore.location' "$certs/admin.properties")
+ssl.truststore.certificates=$(awk '{ printf "%s\\n", $0 }' "$certs/ca.pem")
+PROPERTIES
 
-for part in zookeeper kafka; do
-  properties=$([ $part = kafka ] && echo server || echo zookeeper).properties
-  cat > "/etc/systemd/system/$part.service" <<UNIT
-[Unit]
-After=network-online.target zookeeper.service
-[Service]
-User=kafka
-ExecStart=$directory/bin/$part-server-start.sh $directory/config/$properties
-Restart=on-failure
-LimitNOFILE=1048576
-NoNewPrivileges=yes
-ProtectSystem=strict
-ProtectHome=yes
-ReadWritePaths=/var/lib/ottla
-[Install]
-WantedBy=multi-user.target
-UNIT
-done
-systemctl enable --now zookeeper kafka
+# The user's number may differ from that on an earlier machine.
+chown -R kafka: "$data" /etc/ottla
+umask 022
+write_unit ottla 'up /etc/ottla/server.properties' "$controller"
+if [ -n "$controller" ]; then
+  write_unit ottla-controller 'server /etc/ottla/controller.properties' ''
+  systemctl enable --now ottla-controller
+fi
+systemctl enable --now ottla
+{ cat "$certs/ca.pem"; sed 's/^/client.properties| /' "$data/client.properties"; } > /dev/console

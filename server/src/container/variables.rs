@@ -226,23 +226,27 @@ impl Variables {
     }
 
     /// How a node without `controller.quorum.voters` is formatted. The error is a sentence.
-    pub fn first_voters(&self, is_new: bool) -> Result<Option<String>, String> {
+    pub fn first_voters(&self, is_new: bool, has_others: bool) -> Result<Option<String>, String> {
         if !self.in_force("controller.quorum.voters").is_empty() {
             return Ok(None);
         }
         let servers = self.in_force("controller.quorum.bootstrap.servers");
+        let joins = self.in_force("controller.quorum.auto.join.enable").eq_ignore_ascii_case("true");
         let option = match self.first_of(&["KAFKA_INITIAL_CONTROLLERS"]) {
             _ if self.in_force("process.roles") == "broker" => "--no-initial-controllers".to_owned(),
             Some(voters) => format!("--initial-controllers={voters}"),
+            None if !has_others => "--standalone".to_owned(),
+            None if !is_new || joins => "--no-initial-controllers".to_owned(),
             // Each of them would begin a cluster of its own, and all under one id.
-            None if is_new && servers.contains(',') => {
+            None => {
                 return Err(format!(
-                    "controller.quorum.bootstrap.servers={servers} names several controllers, and nothing says \
-                     which of them vote: set KAFKA_CONTROLLER_QUORUM_VOTERS=ID@HOST:PORT,… or \
+                    "controller.quorum.bootstrap.servers={servers} names other controllers, and nothing says \
+                     which of them vote. To join their running cluster, set \
+                     KAFKA_CONTROLLER_QUORUM_AUTO_JOIN_ENABLE=true. For a new cluster, set \
+                     KAFKA_CONTROLLER_QUORUM_VOTERS=ID@HOST:PORT,… or \
                      KAFKA_INITIAL_CONTROLLERS=ID@HOST:PORT:DIRECTORY_ID,…"
                 ));
             }
-            None => "--standalone".to_owned(),
         };
         Ok(Some(option))
     }
@@ -515,7 +519,10 @@ mod tests {
         let given = [("KAFKA_LISTENERS", listeners), ("KAFKA_CONTROLLER_LISTENER_NAMES", "CONTROLLER")];
         let all = variables(&given);
         assert_eq!(all.own_address(), "localhost:19092");
-        assert_eq!((all.first_voters(true), all.cluster_id()), (Ok(Some("--standalone".into())), None));
+        assert_eq!(
+            (all.first_voters(true, false), all.cluster_id()),
+            (Ok(Some("--standalone".into())), None)
+        );
     }
 
     #[test]
@@ -536,7 +543,7 @@ mod tests {
         it.lay_over(
             "listeners=C://:9093,A://:9092\ncontroller.listener.names=C\ncontroller.quorum.voters=1@a:9093",
         );
-        assert_eq!((it.first_voters(true), &*it.own_address()), (Ok(None), "localhost:9092"));
+        assert_eq!((it.first_voters(true, false), &*it.own_address()), (Ok(None), "localhost:9092"));
         assert_eq!(it.broker_properties(true, None).unwrap().lines().count(), 1);
     }
 

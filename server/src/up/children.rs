@@ -1,5 +1,6 @@
 //! The processes of the parts: started again when they end, and stopped with the node.
 
+use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -8,8 +9,10 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use ottla_base::backoff::Backoff;
+use ottla_node::config::BrokerConfig;
 
-use crate::parts::{IS_CHILD, Part, STOP_MAX};
+use super::{Wanted, logins, plan};
+use crate::parts::{HAS_SETTINGS, IS_CHILD, Inherited, STOP_MAX};
 
 const POLL: Duration = Duration::from_millis(200);
 const RESTART_BACKOFF: Backoff = Backoff::from_ms(1_000, 60_000);
@@ -19,10 +22,11 @@ const RESTART_BACKOFF: Backoff = Backoff::from_ms(1_000, 60_000);
 pub(super) struct Children(Vec<(Sender<()>, JoinHandle<()>)>);
 
 impl Children {
-    pub(super) fn start(binary: &Path, parts: Vec<(&'static Part, Vec<String>)>) -> Self {
-        let start = |(part, settings)| {
+    pub(super) fn start(binary: &Path, node: &BrokerConfig, parts: Vec<Wanted>) -> Self {
+        ottla_link::link::set_routes(plan::routes(node));
+        let start = |wanted| {
             let (running, stopped) = mpsc::channel();
-            let supervisor = Supervisor { binary: binary.to_owned(), part, settings, stopped };
+            let supervisor = Supervisor { binary: binary.to_owned(), node: node.clone(), wanted, stopped };
             (running, thread::spawn(move || _ = supervisor.run()))
         };
         Self(parts.into_iter().map(start).collect())
@@ -38,8 +42,8 @@ impl Drop for Children {
 
 struct Supervisor {
     binary: PathBuf,
-    part: &'static Part,
-    settings: Vec<String>,
+    node: BrokerConfig,
+    wanted: Wanted,
     /// Its sender is dropped when the node stops.
     stopped: Receiver<()>,
 }
@@ -53,27 +57,37 @@ impl Supervisor {
         let mut failures = 0;
         loop {
             let started = Instant::now();
-            let reason = match self.command().spawn() {
+            let reason = match self.spawn() {
                 Ok(child) => self.watch(child)?,
-                Err(error) => error.to_string(),
+                Err(reason) => reason,
             };
             if RESTART_BACKOFF.has_recovered(started.elapsed()) {
                 failures = 0;
             }
             let backoff = RESTART_BACKOFF.count_failure(&mut failures);
-            eprintln!("The part {} has ended ({reason}), and starts again in {backoff:?}.", self.part.name);
+            eprintln!(
+                "The part {} has ended ({reason}), and starts again in {backoff:?}.",
+                self.wanted.part.name
+            );
             self.pause(backoff)?;
         }
     }
 
-    fn command(&self) -> Command {
+    /// The settings go through its standard input, since any user can list arguments.
+    fn spawn(&self) -> Result<Child, String> {
+        logins::register(&self.node, &self.wanted)?;
+        let Wanted { part, keys, .. } = &self.wanted;
+        let settings = keys
+            .iter()
+            .map(|(key, value)| [key, value, keys.origin(key).unwrap_or_default()].map(str::to_owned));
+        let inherited: Inherited = (settings.collect(), plan::routes(&self.node));
         let mut command = Command::new(&self.binary);
-        command
-            .arg(self.part.command)
-            .args(self.settings.iter().map(|setting| format!("--override={setting}")));
         // A Ctrl-C reaches only the node, which stops the parts while it still serves them.
-        command.env(IS_CHILD, "1").stdin(Stdio::piped()).process_group(0);
-        command
+        command.arg(part.command).env(IS_CHILD, HAS_SETTINGS).stdin(Stdio::piped()).process_group(0);
+        let mut child = command.spawn().map_err(|error| error.to_string())?;
+        // A child that cannot take them has ended, and its status says why.
+        _ = child.stdin.as_mut().map(|input| writeln!(input, "{}", serde_json::json!(inherited)));
+        Ok(child)
     }
 
     /// The reason why the child has ended by itself.

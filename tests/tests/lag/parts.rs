@@ -61,7 +61,7 @@ fn a_request_reaches_only_a_named_part_and_only_as_json() {
     );
     assert!(said.contains("content-security-policy: sandbox"), "{said}");
     assert!(!["cookie", "forwarded", "ottla-error"].iter().any(|word| said.contains(word)), "{said}");
-    assert!(ask("sql/", &["-H", "X-Forwarded-For: 10.0.0.7"]).contains("forwarded: for=unknown"));
+    assert!(ask("sql/", &["-H", "X-Forwarded-For: 10.0.0.7"]).contains("10.0.0.7"));
 
     let folder = Folder::create();
     let large = format!("@{}", folder.write("body", &"x".repeat((8 << 20) + 1)));

@@ -4,6 +4,7 @@ pub mod connectors;
 pub mod console;
 pub mod lag;
 pub mod lake;
+pub mod operations;
 pub mod plugins;
 pub mod registry;
 pub mod sql;
@@ -20,6 +21,8 @@ use crate::system::*;
 
 const OF_CONSOLE: &str =
     "run the last `node` above with OTTLA_TEST_ONLY=NAME; its pictures are in .tools/screenshots";
+
+const OF_OPERATIONS: &str = "run the last `python` above in tests/operations, with OTTLA_BIN and `-k NAME`; OTTLA_TEST_KEEP=1 prints the logs";
 
 pub const GATE: &[Phase] = &[
     Phase {
@@ -46,6 +49,16 @@ pub const GATE: &[Phase] = &[
     phase("parts-sql", 90, "SQL's language", &[PYTHON], sql::gate),
     phase("parts-sql-server", 90, "SQL's server and tools", &[CURL, NODE, PSQL, PYTHON], sql_server::gate),
     phase("parts-lake", 90, "topics as Iceberg tables", &[PYTHON], lake::gate),
+    Phase {
+        advice: OF_OPERATIONS,
+        ..phase(
+            "parts-operations",
+            150,
+            "an operator's steps, and all parts behind logins",
+            &[PROCPS, PYTHON],
+            operations::gate,
+        )
+    },
 ];
 
 pub const DEEP: &[Phase] = &[
@@ -97,6 +110,26 @@ pub const DEEP: &[Phase] = &[
         sql_server::deep,
     ),
     phase("lake", 900, "topics as Iceberg tables, with Spark and under faults", &[JAVA, PYTHON], lake::deep),
+    Phase {
+        advice: OF_OPERATIONS,
+        ..phase(
+            "upgrades",
+            900,
+            "clusters of the last release, node by node",
+            &[PYTHON],
+            operations::upgrades,
+        )
+    },
+    Phase {
+        advice: OF_OPERATIONS,
+        ..phase(
+            "ec2",
+            900,
+            "Terraform against a mock, and the user data",
+            &[CURL, IP, PYTHON],
+            operations::ec2,
+        )
+    },
 ];
 
 const fn phase(

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use ottla_base::time::Instant;
 use ottla_log::record::{Batch, Compressors, Records};
+use ottla_protocol::Bytes;
 
 use super::{Consumer, ConsumerEvent, ConsumerRecord, Position, TopicPartition};
 
@@ -12,6 +13,8 @@ use super::{Consumer, ConsumerEvent, ConsumerRecord, Position, TopicPartition};
 const TURN_RECORDS: usize = 500;
 /// The pause before a batch that could not be read is fetched again.
 const UNREADABLE_PAUSE_MS: i64 = 1_000;
+/// A poll ends once its records have this many bytes more than their compressed batches.
+const POLL_EXPANSION_BYTES_MAX: isize = 32 << 20;
 
 /// The batches of one partition between its `consumed` and `fetch` offsets.
 #[derive(Clone, Debug, Default)]
@@ -65,6 +68,12 @@ fn memory_of(batch: &Batch) -> usize {
     size_of::<Batch>() + batch.bytes().len()
 }
 
+fn bytes_of(record: &ConsumerRecord) -> usize {
+    let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+    let of_headers = record.headers.iter().map(|(name, value)| name.len() + length(value));
+    length(&record.key) + length(&record.value) + of_headers.sum::<usize>()
+}
+
 fn records_of(batch: &Batch) -> usize {
     usize::try_from(batch.records_count).unwrap_or(0)
 }
@@ -93,15 +102,18 @@ impl Position {
         &mut self,
         (topic, partition): &TopicPartition,
         compressors: &Compressors,
-        room: &mut usize,
+        (room, expansion): (&mut usize, &mut isize),
         take: &mut impl FnMut(ConsumerRecord),
     ) -> Result<(), String> {
-        while let Some(batch) = self.buffer.batches.front().filter(|_| *room > 0) {
+        while let Some(batch) =
+            self.buffer.batches.front().filter(|_| *room > 0 && *expansion < POLL_EXPANSION_BYTES_MAX)
+        {
             let (records, left) = match &mut self.buffer.open {
                 Some(open) => open,
                 closed => {
                     batch.check_crc().map_err(|error| error.to_string())?;
                     let records = batch.records(compressors).map_err(|error| error.to_string())?;
+                    *expansion -= batch.bytes().len().cast_signed();
                     closed.insert((records, batch.records_count))
                 }
             };
@@ -114,7 +126,9 @@ impl Position {
                     self.consumed = Some(record.offset.saturating_add(1));
                     (self.consumed_epoch, self.has_new_progress) = (batch.partition_leader_epoch, true);
                     *room -= 1;
-                    take(ConsumerRecord::read((topic, *partition), batch.header(), record));
+                    let record = ConsumerRecord::read((topic, *partition), batch.header(), record);
+                    *expansion += bytes_of(&record).cast_signed();
+                    take(record);
                 }
             }
             if *left > 0 {
@@ -139,12 +153,13 @@ impl Consumer {
 
     /// The same without a list.
     pub fn poll_each(&mut self, max: usize, mut take: impl FnMut(ConsumerRecord)) {
-        let mut room = if self.suspended { 0 } else { max };
+        let (mut room, mut expansion) = (if self.suspended { 0 } else { max }, 0);
         while let Some(partition) = self.ready.front().filter(|_| room > 0) {
             if let Some(position) = self.positions.get_mut(partition) {
                 let (room_before, bytes_before) = (room, position.buffer.bytes);
                 if !position.is_withheld()
-                    && let Err(reason) = position.read(partition, &self.compressors, &mut room, &mut take)
+                    && let Err(reason) =
+                        position.read(partition, &self.compressors, (&mut room, &mut expansion), &mut take)
                 {
                     let next_offset = position.buffer.batches.front().map_or(0, |batch| batch.next_offset());
                     position.buffer.mark_unreadable(next_offset);
@@ -161,6 +176,8 @@ impl Consumer {
             self.ready.pop_front();
             self.turn_records = 0;
         }
+        // A caller that takes all records at each tick has to come back for the rest.
+        self.needs_tick |= expansion >= POLL_EXPANSION_BYTES_MAX;
         if self.turn_records >= TURN_RECORDS {
             self.turn_records = 0;
             self.ready.rotate_left(self.ready.len().min(1));

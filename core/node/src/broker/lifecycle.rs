@@ -28,7 +28,7 @@ pub use crate::controller::Incarnation as Myself;
 use crate::controller::{ControllerEvent, ControllerRequest, ControllerResponse, registration_request};
 use crate::coordinator::Token;
 use crate::machine::{Cx, Effect, Machine};
-use crate::metadata::{BrokerRegistration, MetadataImage, Published};
+use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration, Published};
 use crate::replication::{AlterPartitions, DirectoryAssignments, IsrAnswer, IsrProposal};
 
 /// Pause before something that failed is tried again, ms.
@@ -121,6 +121,23 @@ impl Identity {
     /// The cluster lets clients in to it.
     pub fn is_let_in(&self, image: &MetadataImage) -> bool {
         self.is_registered(image) && image.broker(self.id).is_some_and(|broker| !broker.fenced)
+    }
+
+    /// The partitions whose ISR this broker has yet to join. Replicas that a reassignment adds were
+    /// never in it, and those of a failed directory cannot join it.
+    #[doc(hidden)]
+    pub fn out_of_sync<'a>(
+        &self,
+        image: &'a MetadataImage,
+    ) -> impl Iterator<Item = &'a PartitionRegistration> {
+        let (id, broker) = (self.id, image.broker(self.id));
+        image.topics_by_name().flat_map(|topic| topic.partitions.values()).filter(move |partition| {
+            let mut replicas = partition.replicas.iter().zip(&partition.directories);
+            let is_online = |directory: &Uuid| broker.is_some_and(|it| it.has_online_directory(*directory));
+            replicas.any(|(replica, directory)| *replica == id && is_online(directory))
+                && !partition.isr.contains(&id)
+                && !partition.adding_replicas.contains(&id)
+        })
     }
 }
 

@@ -178,7 +178,8 @@ pub struct Roles {
 }
 
 /// What a node is when neither a file nor an option says anything: alone, on loopback, in `./data`.
-const SINGLE_NODE: &[(&str, &str)] = &[
+#[doc(hidden)]
+pub const SINGLE_NODE: &[(&str, &str)] = &[
     ("log.dirs", "./data"),
     ("listeners", "PLAINTEXT://127.0.0.1:9092"),
     ("offsets.topic.replication.factor", "1"),

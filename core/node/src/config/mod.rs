@@ -26,6 +26,8 @@ mod value;
 pub mod zookeeper;
 
 pub use alter::{AlterOp, Alteration, alter_configs};
+#[doc(hidden)]
+pub use broker::SINGLE_NODE;
 pub use broker::{BrokerConfig, Roles};
 pub use describe::{
     ConfigSource, DescribedConfig, DescribedSynonym, describe_broker, describe_client_metrics,

@@ -9,7 +9,7 @@ use ottla_protocol::{ApiKey, Str};
 
 use super::clients::ClientMeters;
 use super::requests::{BOUNDS_US, RequestMeter, RequestMeters};
-use super::{Measured, MeasuredReplica, Meters, OldClients};
+use super::{Measured, MeasuredReplica, Meters, OldClients, PartitionChanges};
 use crate::metadata::Published;
 use crate::metadata::topics::NO_LEADER;
 
@@ -52,6 +52,34 @@ pub fn exposition(facts: Facts<'_>, shards: &[Measured]) -> String {
     old_clients(&mut text, &facts.clients.old);
     clients(&mut text, facts.clients);
     text.0
+}
+
+impl PartitionChanges {
+    /// The lines that follow those of [`exposition`].
+    pub fn exposition(&self) -> String {
+        let mut text = Text::default();
+        for (name, help, value) in [
+            (
+                "kafka_server_replicamanager_isrshrinks_total",
+                "Times that the ISR of a partition led here lost a replica.",
+                self.isr_shrinks,
+            ),
+            (
+                "kafka_server_replicamanager_isrexpands_total",
+                "Times that the ISR of a partition led here gained a replica.",
+                self.isr_expands,
+            ),
+            (
+                "kafka_controller_controllerstats_uncleanleaderelections_total",
+                "Leaders that this controller elected though they may lack records.",
+                self.unclean_elections,
+            ),
+        ] {
+            text.family(name, "counter", help);
+            text.sample(name, &[], value);
+        }
+        text.0
+    }
 }
 
 /// The text so far.

@@ -6,6 +6,7 @@
 pub mod clients;
 mod exposition;
 mod old_clients;
+mod partition_changes;
 mod requests;
 
 pub use exposition::{CONTENT_TYPE, Facts, exposition};
@@ -13,6 +14,8 @@ pub use old_clients::{OldClient, OldClients};
 use ottla_base::ids::{LogDirId, ShardId, TopicPartition};
 use ottla_base::tree::BTreeMap;
 use ottla_protocol::Str;
+#[doc(hidden)]
+pub use partition_changes::PartitionChanges;
 pub use requests::{Answered, ProduceStage, RequestMeters};
 
 /// What was done with a replica's records since it was opened; Kafka's `BrokerTopicMetrics`.

@@ -1,6 +1,6 @@
 //! Control records of the quorum: leader changes, `kraft.version` and voter sets.
 
-use ottla_log::record::ControlRecordType;
+use ottla_log::record::{Batch, BatchView, Compressors, ControlRecordType};
 use ottla_protocol::records::raft::{
     KRaftVersionRecord, LeaderChangeMessage, SnapshotFooterRecord, SnapshotHeaderRecord, VotersRecord,
     leader_change_message, voters_record,
@@ -66,6 +66,35 @@ impl Control {
             }
         })
     }
+}
+
+/// The control records of a batch; none if it is not a control batch.
+pub(super) fn read(batch: BatchView<'_>) -> Result<Vec<Control>, String> {
+    keys_and_values(batch)?.iter().map(|(key, value)| Control::decode(key, value)).collect()
+}
+
+/// The ids of the voters, sorted, if this batch begins a leader's epoch.
+pub(super) fn voters_of_leader(batch: BatchView<'_>) -> Option<Vec<i32>> {
+    let (key, value) = keys_and_values(batch).ok()?.into_iter().next()?;
+    ControlRecordType::from_key(&key).filter(|kind| *kind == ControlRecordType::LeaderChange)?;
+    let message =
+        LeaderChangeMessage::decode(&mut Decoder::new(value), 0).ok().filter(|it| it.version == 0)?;
+    let mut ids: Vec<i32> = message.voters.iter().map(|voter| voter.voter_id).collect();
+    ids.sort_unstable();
+    Some(ids)
+}
+
+fn keys_and_values(batch: BatchView<'_>) -> Result<Vec<(Bytes, Bytes)>, String> {
+    if !batch.is_control() {
+        return Ok(Vec::new());
+    }
+    let batch = Batch::read(&Bytes::copy_from_slice(batch.bytes())).map_err(|error| error.to_string())?;
+    let mut found = Vec::new();
+    for record in batch.records(&Compressors::default()).map_err(|error| error.to_string())? {
+        let record = record.map_err(|error| error.to_string())?;
+        found.push((record.key.unwrap_or_default(), record.value.unwrap_or_default()));
+    }
+    Ok(found)
 }
 
 impl Voter {

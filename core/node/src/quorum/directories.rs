@@ -3,6 +3,7 @@
 mod check;
 mod listing;
 mod stored_metadata;
+mod voters;
 
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallMap;
@@ -12,7 +13,7 @@ use ottla_log::{LogStore, StoreError};
 use ottla_protocol::Uuid;
 
 pub(crate) use self::check::{Checked, Purpose, check};
-use super::format::{FormatOptions, bootstrap_servers, format, static_voters};
+use super::format::{FormatOptions, format, other_controllers};
 use super::open::OpenError;
 use super::{ToSync, join, log_dirs};
 use crate::config::BrokerConfig;
@@ -47,7 +48,7 @@ pub fn check_format<S: LogStore>(
     options: &FormatOptions,
 ) -> Result<(), String> {
     if log_dirs(config).iter().any(|path| is_unformatted(store, path)) {
-        check(store, config, Purpose::Format(&options.voters))?;
+        check(store, config, Purpose::Format(options.voters.resolve(config)))?;
     }
     Ok(())
 }
@@ -58,12 +59,7 @@ fn is_unformatted<S: LogStore>(store: &mut S, path: &str) -> bool {
 
 /// A node that is told of other controllers belongs to their cluster, even if its disk is empty.
 fn may_begin_cluster(config: &BrokerConfig) -> bool {
-    let voters = static_voters(config);
-    let has_others = match voters.is_empty() {
-        true => bootstrap_servers(config).len() > 1,
-        false => voters.iter().any(|voter| voter.id != config.node_id),
-    };
-    config.process_roles.broker && config.process_roles.controller && !has_others
+    config.process_roles.broker && config.process_roles.controller && other_controllers(config).is_empty()
 }
 
 /// The contents of a node's `meta.properties` files.

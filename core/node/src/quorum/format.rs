@@ -12,13 +12,15 @@ use ottla_protocol::{Str, Uuid};
 use super::checkpoint::{Checkpoint, SnapshotId};
 use super::control::{KRAFT_VERSIONS, Voter};
 use super::{Purpose, ToSync, check, join, log_dirs, metadata_dir};
-use crate::config::{BrokerConfig, is_wildcard};
+use crate::config::{BrokerConfig, is_loopback, is_wildcard};
 use crate::metadata::MetadataVersion;
 use crate::metadata::features::{DEFAULTS, KNOWN, KRAFT_VERSION, METADATA_VERSION, SUPPORTED};
 use crate::security::first_user::FirstUser;
 
 /// The bootstrap snapshot in `metadata.log.dir`.
 pub const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
+/// The port that a controller without a listener states.
+const CONTROLLER_PORT: u16 = 9093;
 
 /// What a format is asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,7 +55,8 @@ impl Default for FormatOptions {
 /// Who votes in a quorum before it has a leader (KIP-853).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum FirstVoters {
-    /// Those of `controller.quorum.voters` if it names any, else the node alone.
+    /// Those of `controller.quorum.voters` if it names any. Otherwise the node joins the other
+    /// controllers that it is told of, and votes alone only if there are none.
     #[default]
     Configured,
     /// `--standalone`: the node alone.
@@ -62,6 +65,15 @@ pub enum FirstVoters {
     Initial(Vec<Voter>),
     /// `--no-initial-controllers`: the node learns from others.
     Unknown,
+}
+
+impl FirstVoters {
+    /// [`Self::Unknown`] in the place of [`Self::Configured`], if the node joins a dynamic quorum.
+    #[doc(hidden)]
+    pub fn resolve(&self, config: &BrokerConfig) -> &Self {
+        let joins = static_voters(config).is_empty() && !other_controllers(config).is_empty();
+        if *self == Self::Configured && joins { &Self::Unknown } else { self }
+    }
 }
 
 /// Why a second process does not get a log directory.
@@ -181,7 +193,8 @@ pub fn format<S: LogStore>(
     if unformatted.is_empty() {
         return Ok(formatted);
     }
-    let checked = check(store, config, Purpose::Format(&options.voters)).map_err(FormatError::Unavailable)?;
+    let first_voters = options.voters.resolve(config);
+    let checked = check(store, config, Purpose::Format(first_voters)).map_err(FormatError::Unavailable)?;
     for directory in unformatted {
         let own_id = own_id.filter(|_| directory == checked.metadata_log_dir);
         formatted.directories.push((directory, own_id.unwrap_or_else(|| rng.uuid())));
@@ -200,7 +213,7 @@ pub fn format<S: LogStore>(
     let bootstrap = bootstrap.encode(0, options.metadata_version, now.wall);
     for (directory, directory_id) in &formatted.directories {
         write(directory, BOOTSTRAP_FILE, &bootstrap)?;
-        let voters = match &options.voters {
+        let voters = match first_voters {
             FirstVoters::Configured | FirstVoters::Standalone => Some(vec![own_voter(config, *directory_id)]),
             FirstVoters::Initial(voters) => Some(voters.clone()),
             FirstVoters::Unknown => None,
@@ -299,6 +312,46 @@ pub fn bootstrap_servers(config: &BrokerConfig) -> Vec<(Str, u16)> {
     servers.split(',').filter_map(host_and_port).collect()
 }
 
+/// The voters that hold while the log names none. A node with both roles and no list votes alone.
+pub(super) fn configured_voters(config: &BrokerConfig, directory_id: Uuid) -> Vec<Voter> {
+    let (listed, roles) = (static_voters(config), &config.process_roles);
+    let is_alone =
+        listed.is_empty() && bootstrap_servers(config).is_empty() && roles.broker && roles.controller;
+    if is_alone { vec![own_voter(config, directory_id)] } else { listed }
+}
+
+/// Host and port of the controllers that a node is told of, other than itself.
+#[doc(hidden)]
+pub fn other_controllers(config: &BrokerConfig) -> Vec<(Str, u16)> {
+    let voters = static_voters(config);
+    if voters.is_empty() {
+        let servers = bootstrap_servers(config).into_iter();
+        return servers.filter(|(host, port)| !is_own_controller(config, host, *port)).collect();
+    }
+    let others = voters.into_iter().filter(|voter| voter.id != config.node_id);
+    others.flat_map(|voter| voter.endpoints).map(|(_, host, port)| (host, port)).collect()
+}
+
+/// No name is resolved here. A shell first gives a listener on every interface the machine's name.
+fn is_own_controller(config: &BrokerConfig, host: &str, port: u16) -> bool {
+    let is_named = |own: &str| {
+        let is_localhost = [own, host].iter().any(|name| name.eq_ignore_ascii_case("localhost"));
+        let is_default = [own, host].iter().any(|name| matches!(*name, "127.0.0.1" | "::1"));
+        own.eq_ignore_ascii_case(host) || is_localhost && is_default
+    };
+    let is_this_machine = is_loopback(host)
+        || is_wildcard(host)
+        || config.advertised_listeners.iter().any(|it| is_named(&it.host));
+    let bound = config.listeners.iter().filter(|it| config.is_controller_listener(&it.name));
+    let mut own = bound.chain(&config.advertised_controller_listeners).peekable();
+    let is_stated = own.peek().is_none() && is_this_machine && port == CONTROLLER_PORT;
+    config.process_roles.controller
+        && (is_stated
+            || own.any(|it| {
+                it.port == port && (is_named(&it.host) || is_wildcard(&it.host) && is_this_machine)
+            }))
+}
+
 /// Reads `host:port`; an IPv6 address stands in brackets.
 fn host_and_port(text: &str) -> Option<(Str, u16)> {
     let (host, port) = text.trim().rsplit_once(':')?;
@@ -329,7 +382,6 @@ pub(super) fn own_voter(config: &BrokerConfig, directory_id: Uuid) -> Voter {
 /// Name, host and port of each controller listener. One on every interface has the host by which
 /// `controller.quorum.voters` knows this node.
 pub(crate) fn controller_endpoints(config: &BrokerConfig) -> Vec<(Str, Str, u16)> {
-    const CONTROLLER_PORT: u16 = 9093;
     let listed = static_voters(config).into_iter().find(|voter| voter.id == config.node_id);
     let host = |host: &str| match listed.as_ref().and_then(|voter| voter.endpoints.first()) {
         Some((_, listed, _)) if is_wildcard(host) => listed.clone(),

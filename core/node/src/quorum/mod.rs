@@ -20,6 +20,8 @@ pub use control::Voter;
 pub(crate) use directories::{Checked, LOST_KEY, Purpose, check, is_given_up};
 #[doc(hidden)]
 pub use directories::{check_format, check_start};
+#[doc(hidden)]
+pub use format::other_controllers;
 pub use format::{FirstVoters, FormatError, FormatOptions, Formatted, bootstrap_servers, format, in_use};
 pub use open::{OpenError, Opened};
 pub use quorum_state::QuorumState;

@@ -15,7 +15,7 @@ use ottla_protocol::records::metadata::{
 
 use super::checkpoint::{Checkpoint, SnapshotId};
 use super::directories::{self, Directories};
-use super::format::{BOOTSTRAP_FILE, FormatError, bootstrap_servers, own_voter, static_voters};
+use super::format::{BOOTSTRAP_FILE, FormatError, bootstrap_servers, configured_voters, own_voter};
 use super::raft::{Quorum, QuorumConfig, QuorumCx, QuorumEffect, QuorumError, RoleName};
 use super::{METADATA_DIR, METADATA_TOPIC, ToSync, join, metadata_dir, records};
 use crate::config::BrokerConfig;
@@ -24,6 +24,9 @@ use crate::metadata::{ConfigResourceType, MetadataImage, MetadataState, Metadata
 
 /// Bytes of the log that are replayed at a time.
 const REPLAY_BYTES: u64 = 8 << 20;
+
+/// A voter with an empty log votes for any candidate, also for one that lacks committed records.
+pub(super) const NEW_DISK: &str = "Replace the disk of one controller at a time, while the others run";
 
 /// A replica of the metadata log, and what of it is known to hold.
 #[derive(Debug)]
@@ -107,12 +110,16 @@ impl std::fmt::Display for OpenError {
             Self::FormatFirst(directory) => {
                 write!(
                     f,
-                    "{directory} is not formatted: run ottla format with the --cluster-id of its cluster, the same on every node. If the node has run before, mount its disk instead"
+                    "{directory} is not formatted. If the node has run before, mount its disk. If the disk is new, run \
+                     ottla format with the --cluster-id of its cluster, the same on every node. {NEW_DISK}"
                 )
             }
             Self::BadRecord(reason) | Self::Quorum(reason) => f.write_str(reason),
             Self::NoBootstrap(path) => {
-                write!(f, "the metadata log is empty and {path} is not there: format the node")
+                write!(
+                    f,
+                    "the metadata log is empty and {path} is not there: restore that file, or copy it from another controller"
+                )
             }
             Self::Unsupported(reason) => write!(f, "{reason}"),
             Self::Store(path, error) => write!(f, "{path}: {error}"),
@@ -197,16 +204,6 @@ pub fn sync_first<S: LogStore>(effects: &mut Vec<QuorumEffect<S>>, sync: ToSync<
 
 fn quorum_config(config: &BrokerConfig, cluster_id: &str, directory_id: Uuid) -> QuorumConfig {
     let own = own_voter(config, directory_id);
-    let mut static_voters = static_voters(config);
-    let bootstrap_servers = bootstrap_servers(config);
-    // A combined broker and controller with no configured peers is the only voter.
-    if static_voters.is_empty()
-        && bootstrap_servers.is_empty()
-        && config.process_roles.broker
-        && config.process_roles.controller
-    {
-        static_voters.push(own.clone());
-    }
     QuorumConfig {
         node_id: config.node_id,
         directory_id,
@@ -223,8 +220,8 @@ fn quorum_config(config: &BrokerConfig, cluster_id: &str, directory_id: Uuid) ->
         },
         listener: config.controller_listener_names.first().map_or("CONTROLLER", String::as_str).into(),
         endpoints: if config.process_roles.controller { own.endpoints } else { Vec::new() },
-        static_voters,
-        bootstrap_servers,
+        static_voters: configured_voters(config, directory_id),
+        bootstrap_servers: bootstrap_servers(config),
         auto_join: config.controller_quorum_auto_join_enable,
         fast_election: config.ottla_broker_fast_fencing_enable,
         election_timeout_ms: config.controller_quorum_election_timeout_ms.into(),

@@ -58,6 +58,24 @@ impl QuorumState {
             self.leader_id, self.leader_epoch, self.voted_id, self.voted_directory_id
         )
     }
+
+    /// The text in version 0, which Kafka writes for a static quorum. It has the voters.
+    pub(super) fn to_static_text(&self, voters: &[i32]) -> String {
+        let Self { leader_id, leader_epoch, voted_id, .. } = self;
+        let voters: Vec<String> = voters.iter().map(|id| format!(r#"{{"voterId":{id}}}"#)).collect();
+        format!(
+            r#"{{"clusterId":"","leaderId":{leader_id},"leaderEpoch":{leader_epoch},"votedId":{voted_id},"appliedOffset":0,"currentVoters":[{}],"data_version":0}}"#,
+            voters.join(",")
+        )
+    }
+}
+
+/// The ids of the voters in a text of version 0, sorted.
+pub(super) fn current_voters(text: &str) -> Vec<i32> {
+    let mut ids: Vec<i32> =
+        text.split('{').filter_map(|voter| raw_value(voter, "voterId")?.parse().ok()).collect();
+    ids.sort_unstable();
+    ids
 }
 
 /// The text of a scalar in a flat object whose keys are distinct at every depth.
@@ -79,6 +97,10 @@ mod tests {
         assert_eq!(QuorumState::leader(1, 7).to_text(), text);
         let old = r#"{"clusterId":"","leaderId":3,"leaderEpoch":2,"votedId":3,"appliedOffset":0,"currentVoters":[{"voterId":3}],"data_version":0}"#;
         assert_eq!(QuorumState::parse(old).map(|state| (state.leader_epoch, state.voted_id)), Ok((2, 3)));
+        assert_eq!(
+            QuorumState::parse(old).map(|state| state.to_static_text(&current_voters(old))),
+            Ok(old.into())
+        );
     }
 
     #[test]

@@ -226,6 +226,21 @@ fn who_is_told_of_others_begins_no_cluster() {
     assert_eq!(open(others, FirstVoters::Unknown), RoleName::Unattached);
     assert_eq!(open(others, FirstVoters::Standalone), RoleName::Leader);
     assert_eq!(open("", FirstVoters::Unknown), RoleName::Leader);
+    for (listener, servers, role) in [
+        ("a:9093", "A:9093", RoleName::Leader),
+        (":9093", "localhost:9093", RoleName::Leader),
+        ("127.0.0.1:9093", "localhost:9093,127.0.0.1:9093", RoleName::Leader),
+        ("a:9093", "a:9093,b:9093", RoleName::Unattached),
+        ("a:9093", "a:9094", RoleName::Unattached),
+        ("127.0.0.2:9093", "127.0.0.1:9093", RoleName::Unattached),
+        (":9093", "b:9093", RoleName::Unattached),
+    ] {
+        let properties = format!(
+            "listeners=PLAINTEXT://a:9092,CONTROLLER://{listener}\ncontroller.listener.names=CONTROLLER\n\
+             controller.quorum.bootstrap.servers={servers}"
+        );
+        assert_eq!(open(&properties, FirstVoters::Configured), role, "{listener} among {servers}");
+    }
 }
 
 /// What a power loss leaves of a file that was being written: zeros, a beginning or nothing.

@@ -109,6 +109,16 @@ impl Realm {
         Ok(realm)
     }
 
+    /// With further users of PLAIN, by name and password.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_users(mut self, users: &[(String, String)]) -> Self {
+        for (name, password) in users {
+            self.passwords.insert(name.clone(), Sha256::digest(password).into());
+        }
+        self
+    }
+
     /// In the order of `sasl.enabled.mechanisms`.
     pub fn mechanisms(&self) -> impl Iterator<Item = Mechanism> {
         self.mechanisms.iter().map(|(mechanism, _)| *mechanism)

@@ -209,7 +209,17 @@ impl<S: LogStore> Replica<S> {
             let tree = runtime.tip().clone();
             runtime.coordinator_mut().publish(&tree, self.metadata.clone());
         }
+        self.follow_kraft_version(cx)?;
         self.mirror(cx)
+    }
+
+    /// This log must name its voters too before `controller.quorum.voters` leaves the files.
+    fn follow_kraft_version(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<(), OpenError> {
+        let version = self.metadata.kraft_version;
+        if version <= self.quorum().kraft_version() {
+            return Ok(());
+        }
+        self.decide(cx, |_, _, log| log.upgrade(version))
     }
 
     /// Brings Kafka's znodes up to date with the metadata before a client reads them.
@@ -279,6 +289,7 @@ impl<S: LogStore> Replica<S> {
             self.news.push_back(News::CutOff);
         }
         self.decide(cx, |runtime, now, log| runtime.tick(now, log))?;
+        self.follow_kraft_version(cx)?;
         self.maybe_snapshot(cx)
     }
 

@@ -24,7 +24,7 @@ const DOWN_MAX_US: u64 = 3_000_000;
 /// older stored seed has, so those keep their stories.
 const MIXING_RUNS: u64 = 10;
 /// The time allowed for a clean stop while all is well, µs.
-const STOP_US: u64 = 2_000_000;
+pub(super) const STOP_US: u64 = 2_000_000;
 
 /// A fault on one of a node's disks.
 #[derive(Clone, Copy, Debug)]

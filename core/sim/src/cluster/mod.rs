@@ -7,6 +7,7 @@
 mod accidents;
 mod checkers;
 mod disks;
+mod mistakes;
 mod nemesis;
 pub(crate) mod nodes;
 mod parting;

@@ -73,10 +73,18 @@ pub enum Fault {
     DirectoryMissing,
     /// It is started with its disks in each other's places.
     DirectoriesSwapped,
+    /// A node is started with another `controller.quorum.voters`.
+    VotersEdited,
+    /// A controller gets an empty disk, and is formatted as its message advises.
+    DiskReplaced,
 }
 
 impl Fault {
-    /// All of them.
+    /// An operator's mistakes, which end some runs.
+    #[doc(hidden)]
+    pub const MISTAKES: &[Self] = &[Self::VotersEdited, Self::DiskReplaced];
+
+    /// All the others.
     pub const ALL: [Self; 26] = [
         Self::Crash,
         Self::CrashController,
@@ -206,7 +214,10 @@ impl Scenario {
             }
             Fault::DirectoryFailed => self.break_disk(rng, node, false),
             Fault::DiskFull => self.break_disk(rng, node, true),
-            Fault::DirectoryMissing | Fault::DirectoriesSwapped => false,
+            Fault::DirectoryMissing
+            | Fault::DirectoriesSwapped
+            | Fault::VotersEdited
+            | Fault::DiskReplaced => false,
             Fault::AddressLost => {
                 self.world.lead_astray(node, Astray::Nameless);
                 true

@@ -20,7 +20,7 @@ const CONTROLLER_PORT: u16 = 9093;
 const DIRECTORIES: [&str; 2] = ["./data", "./data-2"];
 /// Of a node that is a controller and nothing else.
 const FIRST_CONTROLLER: i32 = 101;
-const CLUSTER_ID: &str = "Vt6ZAsSRQzKTlHsmVVl1bw";
+pub(super) const CLUSTER_ID: &str = "Vt6ZAsSRQzKTlHsmVVl1bw";
 
 /// What a cluster consists of, and how careful it is.
 #[derive(Clone, Debug)]

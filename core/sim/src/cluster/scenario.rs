@@ -444,6 +444,7 @@ impl Scenario {
             self.part_slowly();
         }
         self.mix_up_disks(self.seed);
+        self.make_mistakes(self.seed);
         let is_safe = |_, _, id| ProducerKind::of(id) != ProducerKind::LeaderOnly;
         let last = self.clients.send_last(&mut self.world, is_safe);
         let mut waiting = Vec::new();

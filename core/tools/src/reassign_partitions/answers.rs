@@ -16,6 +16,7 @@ use super::{ReassignPartitions, Stage};
 use crate::ToolCx;
 use crate::admin::Admin;
 use crate::failure::{Refusal, refusal};
+use crate::partitions::TopicPartition;
 
 const EXISTING: &str = "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a new partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle by resubmitting the current reassignment.";
 const VERIFY: &str = "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.";
@@ -56,8 +57,16 @@ impl ReassignPartitions {
             .collect();
         let verifies = matches!(self.action, Action::Verify { .. });
         if let Action::Execute(Execution { plan, .. }) = &self.action {
-            let unknown = plan.partitions.iter().flat_map(|(_, replicas)| replicas);
-            if let Some(unknown) = unknown.copied().find(|id| !self.racks.contains_key(id)) {
+            // A broker that is down may keep the replicas that it has.
+            let has_replica = |(name, index): &TopicPartition, id: &i32| {
+                let topics = answer.topics.iter().filter(|topic| topic.name.as_ref() == Some(name));
+                let mut partitions = topics.flat_map(|topic| &topic.partitions);
+                partitions.any(|it| it.partition_index == *index && it.replica_nodes.contains(id))
+            };
+            let unknown = plan.partitions.iter().find_map(|(place, replicas)| {
+                replicas.iter().find(|id| !self.racks.contains_key(id) && !has_replica(place, id))
+            });
+            if let Some(unknown) = unknown {
                 return Err(Refusal::new(
                     "AdminCommandFailedException",
                     format!("Unknown broker id {unknown}"),

@@ -158,7 +158,10 @@ impl ReassignPartitions {
     fn clear(&mut self, admin: &Admin, out: &mut String) -> Stage {
         let Some(plan) = self.plan() else { return Stage::End };
         let mut brokers: BTreeSet<i32> = admin.brokers().into_iter().collect();
-        brokers.extend(plan.partitions.iter().flat_map(|(_, replicas)| replicas));
+        // Only ZooKeeper's port takes the settings of a broker that is down.
+        if admin.zookeeper().is_some() {
+            brokers.extend(plan.partitions.iter().flat_map(|(_, replicas)| replicas));
+        }
         let s = if brokers.len() == 1 { "" } else { "s" };
         out.push_str(&format!("Clearing broker-level throttles on broker{s} {}\n", ids(&brokers)));
         self.set_brokers(brokers, &settings(&OF_BROKERS, None), String::new());
@@ -177,7 +180,9 @@ impl ReassignPartitions {
                 Stage::TopicThrottles
             }
             Stage::TopicThrottles => {
-                let brokers = moves().brokers();
+                // A broker that is down copies nothing, and cannot take a setting.
+                let mut brokers = moves().brokers();
+                brokers.retain(|id| self.racks.contains_key(id));
                 let saying = format!("The inter-broker throttle limit was set to {rate} B/s\n");
                 self.set_brokers(brokers, &settings(&OF_BROKERS[..2], Some(rate)), saying);
                 Stage::BrokerThrottles

@@ -206,6 +206,12 @@ impl Tries {
     }
 }
 
+/// The stage, topic, partition, offset and plugin with which the error of a record begins.
+pub fn place_of_failure(message: &str) -> Option<&str> {
+    let stage = message.split(' ').next()?;
+    serde_json::from_value::<Stage>(stage.into()).ok().and(message.split_once(": ")).map(|(place, _)| place)
+}
+
 /// A sentence on what a converter was given. It shows none of the bytes but a schema's id.
 pub(super) fn appearance(bytes: &[u8]) -> String {
     let is_text = |text: &&str| !text.contains(|letter: char| letter.is_control() && !letter.is_whitespace());

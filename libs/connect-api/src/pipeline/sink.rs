@@ -11,6 +11,8 @@ use crate::{Context, Error, ErrorKind, Result, SinkOffsets, SinkRecord, SinkTask
 
 /// How often a task that gets no records is called all the same, to act on time.
 const IDLE_PUT_INTERVAL_MS: i64 = 1_000;
+/// A task gets a batch in several puts if its decoded records take more memory.
+const PUT_BYTES_MAX: usize = 32 << 20;
 
 pub(crate) struct SinkPipeline {
     task: Box<dyn SinkTask>,
@@ -38,6 +40,7 @@ pub(crate) struct SinkPipeline {
 #[derive(Default)]
 struct Delivery {
     records: Vec<SinkRecord>,
+    bytes: usize,
     offsets: SinkOffsets,
     /// A put that is tried again may report the same records again.
     reported: BTreeSet<(TopicPartition, i64)>,
@@ -82,7 +85,7 @@ impl SinkPipeline {
         match outcome {
             Ok(()) => {
                 (self.tries, self.delivery) = Default::default();
-                events.extend(self.queue.pop_front().map(|_| Event::Taken));
+                events.extend(self.queue.pop_front_if(|batch| batch.is_empty()).map(|_| Event::Taken));
             }
             Err(error) if error.kind == ErrorKind::Retriable => {
                 let due_ms = self.policy.task_retry_ms(&mut self.tries, now_ms);
@@ -97,7 +100,9 @@ impl SinkPipeline {
 
     fn convert(&mut self, now_ms: i64, events: &mut Vec<Event>) -> Result<()> {
         self.delivery.records.reserve(self.queue.front().map_or(0, VecDeque::len));
-        while let Some(consumed) = self.queue.front_mut().and_then(VecDeque::pop_front) {
+        while self.delivery.bytes < PUT_BYTES_MAX
+            && let Some(consumed) = self.queue.front_mut().and_then(VecDeque::pop_front)
+        {
             let record = match self.chain.decode(&consumed) {
                 Ok(record) => record,
                 Err(failure) => {
@@ -117,6 +122,9 @@ impl SinkPipeline {
                 None => drop(self.delivery.offsets.insert(consumed.partition.clone(), consumed.offset + 1)),
             }
             if let Some(record) = record {
+                let parts =
+                    record.headers.iter().map(|header| &header.data).chain([&record.key, &record.value]);
+                self.delivery.bytes += parts.map(|part| part.value.weight()).sum::<usize>();
                 let consumed_copy = self.policy.needs_originals().then(|| Arc::new(consumed.clone()));
                 let (original_partition, original_offset) = (consumed.partition, consumed.offset);
                 let record =

@@ -11,8 +11,10 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use ottla_auth::Keys;
 use ottla_client::Target;
+use ottla_connect_api::place_of_failure;
 use ottla_http::{Caller, Cluster, Operation};
 use ottla_part::Http;
+use serde_json::Value as Json;
 
 use super::calls::{SIGNATURE, SIGNATURE_ALGORITHM};
 use super::shell::Handle;
@@ -58,15 +60,27 @@ impl Rest {
             )
             .await
             {
-                Ok(request) => respond(
-                    handle.ask(request).await,
-                    &format!("{scheme}://{}", text(&head, "host").unwrap_or_default()),
-                ),
+                Ok(request) => {
+                    let mut response = handle.ask(request).await;
+                    if caller.is_administrator().await != Ok(true)
+                        && let Ok(mut body) = serde_json::from_slice(response.body.as_ref())
+                        && shorten_traces(&mut body)
+                    {
+                        response.body = body.to_string().into();
+                    }
+                    respond(response, &format!("{scheme}://{}", text(&head, "host").unwrap_or_default()))
+                }
                 Err(refusal) => refusal.response(error),
             },
         );
         self.http.serve_with_health(routes, health, move || of_metrics.worker().metrics(), work).await
     }
+}
+
+/// The path of a request that creates a connector lacks its name.
+#[derive(serde::Deserialize)]
+struct Named {
+    name: String,
 }
 
 async fn admit(
@@ -76,6 +90,7 @@ async fn admit(
     has_logins: bool,
 ) -> Result<Request, ottla_http::Refusal> {
     let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
+    let name = serde_json::from_slice(&body).ok().map(|Named { name }| format!(" {name}"));
     let mut request = Request::new(head.method.as_str(), target, body);
     request.content_type = text(head, "content-type");
     request.authorization = text(head, "authorization");
@@ -86,7 +101,27 @@ async fn admit(
         Err(_) if request.is_between_workers() => request.lacks_rights = true,
         verdict => verdict?,
     }
+    let is_validation = head.uri.path().starts_with("/connector-plugins/");
+    if !head.method.is_safe() && !is_validation && !request.lacks_rights {
+        caller.audit_change(&format!("{} {target}{}", head.method, name.unwrap_or_default()));
+    }
     Ok(request)
+}
+
+/// Leaves only the place of a failure, since plugins and databases quote records in their errors.
+/// False if there is no trace.
+fn shorten_traces(json: &mut Json) -> bool {
+    if let (true, Some(trace)) = (json["worker_id"].is_string(), json["trace"].as_str()) {
+        let place = place_of_failure(trace).unwrap_or("It has failed");
+        json["trace"] =
+            format!("{place}. The reason may quote a record, so it needs Alter on the cluster.").into();
+        return true;
+    }
+    match json {
+        Json::Array(elements) => elements.iter_mut().fold(false, |has, it| has | shorten_traces(it)),
+        Json::Object(members) => members.values_mut().fold(false, |has, it| has | shorten_traces(it)),
+        _ => false,
+    }
 }
 
 fn text(head: &Parts, name: &str) -> Option<String> {

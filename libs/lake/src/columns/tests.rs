@@ -144,7 +144,7 @@ fn registered(registry: &MemoryRegistry, (format, schema): (Format, &str), json:
 fn decoded(records: &[((Format, &str), &str)]) -> Vec<String> {
     let (registry, mut columns) = (Arc::new(MemoryRegistry::default()), empty());
     let records: Vec<_> = records.iter().map(|(schema, json)| registered(&registry, *schema, json)).collect();
-    let mut decoder = Decoder::new("orders", None, Some(registry));
+    let mut decoder = Decoder::new("orders", None, Some(registry), false);
     decoder.choose_mode(&records).unwrap();
     assert_eq!(decoder.mode, Some(Mode::Registry));
     for record in &records {
@@ -215,7 +215,7 @@ fn nothing_is_dropped_that_a_schema_cannot_declare() {
 #[test]
 fn the_mode_is_the_one_that_half_of_the_first_values_fit() {
     let chosen = |values: &[&[u8]]| {
-        let mut decoder = Decoder::new("orders", None, Some(Arc::new(MemoryRegistry::default())));
+        let mut decoder = Decoder::new("orders", None, Some(Arc::new(MemoryRegistry::default())), false);
         decoder.choose_mode(&values.iter().map(|value| record(0, value)).collect::<Vec<_>>()).unwrap();
         decoder.mode
     };
@@ -227,7 +227,7 @@ fn the_mode_is_the_one_that_half_of_the_first_values_fit() {
 
 #[test]
 fn a_bad_record_changes_no_column() {
-    let (mut decoder, mut columns) = (Decoder::new("orders", Some(Mode::Json), None), empty());
+    let (mut decoder, mut columns) = (Decoder::new("orders", Some(Mode::Json), None, false), empty());
     for value in [&br#"{"a":1,"b":"#[..], b"{\"a\":\"\xff\"}", b"[1]", b"", b"{} {}"] {
         assert!(matches!(decoder.decode(&record(0, value), &mut columns), Err(Refusal::Bad(_))));
     }

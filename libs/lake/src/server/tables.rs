@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Response, StatusCode, Uri};
 use axum::routing::get;
 use axum::{Extension, Router};
-use ottla_http::{Caller, Operation};
+use ottla_http::{Caller, Operation, Refusal};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
@@ -34,10 +34,13 @@ async fn list(
     lake.state.catch_up().await.map_err(Error::from)?;
     let topics: Vec<String> = lake.state.read().entries.keys().cloned().collect();
     let allowed = caller.topics_allowing(Operation::Describe, topics.iter().map(String::as_str)).await?;
+    let readable = caller.topics_allowing(Operation::Read, topics.iter().map(String::as_str)).await?;
     let (extents, url) = (service.measure().await, service.url_for(&headers));
     let topics = topics.iter().filter(|topic| allowed.contains(topic.as_str()));
+    let tables =
+        topics.filter_map(|topic| service.describe(topic, readable.contains(&**topic), &extents, &url));
     let body = json!({
-        "tables": topics.filter_map(|topic| service.describe(topic, &extents, &url)).collect::<Vec<_>>(),
+        "tables": Json::from_iter(tables),
         "catalog": lake.catalog_url.as_deref().unwrap_or("builtin"),
         "warehouse": lake.home.warehouse.name(),
         "defaults": lake.settings.defaults,
@@ -53,7 +56,7 @@ async fn show(
 ) -> Answer {
     caller.need_on_topic(Operation::Describe, &topic).await?;
     service.lake.state.catch_up().await.map_err(Error::from)?;
-    service.answer(StatusCode::OK, &topic, &headers).await
+    service.answer(StatusCode::OK, &topic, &caller, &headers).await
 }
 
 async fn add(
@@ -69,7 +72,6 @@ async fn add(
         #[serde(default)]
         settings: HashMap<String, Json>,
     }
-    caller.need_on_cluster(Operation::Alter).await?;
     let Wanted { topic, settings } = serde_json::from_slice(&body).map_err(|error| {
         Failure::new(
             StatusCode::BAD_REQUEST,
@@ -78,8 +80,12 @@ async fn add(
     })?;
     let text = |value: Json| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let settings: Given = settings.into_iter().map(|(key, value)| (key, text(value))).collect();
-    let is_new = service.lake.add(&topic, &settings).await?;
-    service.answer(if is_new { StatusCode::CREATED } else { StatusCode::OK }, &topic, &headers).await
+    service.lake.state.catch_up().await.map_err(Error::from)?;
+    let exists = service.lake.state.read().entries.contains_key(&topic);
+    authorize(&caller, &topic, if exists { Operation::Write } else { Operation::Read }).await?;
+    caller.audit_change(&format!("POST /tables {topic} {settings:?}"));
+    let is_new = service.lake.add(&topic, &settings, caller.is_administrator().await?).await?;
+    service.answer(if is_new { StatusCode::CREATED } else { StatusCode::OK }, &topic, &caller, &headers).await
 }
 
 async fn remove(
@@ -88,9 +94,14 @@ async fn remove(
     Path(topic): Path<String>,
     uri: Uri,
 ) -> Answer {
-    caller.need_on_cluster(Operation::Alter).await?;
+    let purge = parameter(uri.query().unwrap_or_default().as_bytes(), "purge");
+    authorize(&caller, &topic, Operation::Write).await?;
+    if purge.as_deref() == Some("true") {
+        authorize(&caller, &topic, Operation::Delete).await?;
+    }
+    caller.audit_change(&format!("DELETE {uri}"));
     let (lake, table) = (Arc::clone(&service.lake), TableName::new(RECORDS, &topic));
-    let message = match parameter(uri.query().unwrap_or_default().as_bytes(), "purge").as_deref() {
+    let message = match purge.as_deref() {
         None | Some("false") => {
             lake.remove(&topic).await?;
             format!(
@@ -109,15 +120,35 @@ async fn remove(
     Ok(reply(StatusCode::OK, &json!({"message": message})))
 }
 
+/// A change needs Read and `operation` on the table's topic, or else Alter on the cluster.
+async fn authorize(caller: &Caller, topic: &str, operation: Operation) -> Result<(), Refusal> {
+    if !caller.is_administrator().await? {
+        caller.need_on_topic(Operation::Read, topic).await?;
+        caller.need_on_topic(operation, topic).await?;
+    }
+    Ok(())
+}
+
 impl Service {
-    async fn answer(&self, status: StatusCode, topic: &str, headers: &HeaderMap) -> Answer {
-        let table = self.describe(topic, &self.measure().await, &self.url_for(headers));
+    async fn answer(&self, status: StatusCode, topic: &str, caller: &Caller, headers: &HeaderMap) -> Answer {
+        let may_read = caller.need_on_topic(Operation::Read, topic).await.is_ok();
+        let table = self.describe(topic, may_read, &self.measure().await, &self.url_for(headers));
         Ok(reply(status, &table.ok_or_else(|| no_table(topic))?))
     }
 
-    fn describe(&self, topic: &str, extents: &HashMap<String, Extent>, url: &str) -> Option<Json> {
+    fn describe(
+        &self,
+        topic: &str,
+        may_read: bool,
+        extents: &HashMap<String, Extent>,
+        url: &str,
+    ) -> Option<Json> {
         let tables = self.lake.state.read();
-        let (entry, status, extent) = (tables.entries.get(topic)?, tables.status(topic), extents.get(topic));
+        let (entry, mut status, extent) =
+            (tables.entries.get(topic)?, tables.status(topic), extents.get(topic));
+        if let Some(error) = status.last_error.as_mut().filter(|_| !may_read) {
+            error.message = "the error may quote a record, so it needs Read on the topic".to_owned();
+        }
         let mut settings = self.lake.settings.defaults.clone();
         settings.extend(entry.settings.clone());
         let read = self.lake.positions().get(topic).cloned();

@@ -76,8 +76,13 @@ impl Scene {
 
     async fn writer(&self, mode: Mode) -> TopicTables {
         let partition = Some(Transform::Day);
-        let settings =
-            TableSettings { mode: Some(mode), commit: Duration::ZERO, partition, stops_at_errors: false };
+        let settings = TableSettings {
+            is_restricted: false,
+            mode: Some(mode),
+            commit: Duration::ZERO,
+            partition,
+            stops_at_errors: false,
+        };
         let mut tables = TopicTables::open(&self.home, "orders", settings, None).await.unwrap();
         tables.resume("id", &[0]).unwrap();
         tables

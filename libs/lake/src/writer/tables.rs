@@ -55,7 +55,7 @@ impl TopicTables {
         let records = Pending::open(home, TableName::new(RECORDS, topic), &[], settings.partition).await?;
         let committed = Progress::read(records.table.metadata().properties(), topic)?;
         Ok(Self {
-            decoder: Decoder::new(topic, committed.mode.or(settings.mode), registry),
+            decoder: Decoder::new(topic, committed.mode.or(settings.mode), registry, settings.is_restricted),
             topic: topic.to_owned(),
             records,
             errors,

@@ -6,6 +6,7 @@ mod read;
 mod translate;
 mod write;
 
+use prost_reflect::prost::encoding::{WireType, decode_key, decode_varint};
 use prost_reflect::{DynamicMessage, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
 
 pub(super) use self::describe::describe;
@@ -14,10 +15,14 @@ pub(super) use self::read::decode;
 pub(super) use self::translate::translate;
 pub(super) use self::write::encode;
 use super::Options;
+use crate::budget::{MAX_RECORD_VALUES, MAX_VALUE_DEPTH, too_many_values};
 use crate::{DataError, Logical, Schema, Type};
 
 /// The start of the name of a struct that stands for a oneof.
 const UNION: &str = "io.confluent.connect.protobuf.Union.";
+
+/// A decoded message counts as so many values, since it has a map of its fields.
+const MESSAGE_VALUES: usize = 6;
 
 // Parameters that keep what Connect's schemas have no place for.
 const ENUM: &str = "io.confluent.connect.protobuf.Enum";
@@ -82,7 +87,48 @@ fn nested(message: &MessageDescriptor) -> impl Iterator<Item = MessageDescriptor
 fn parse(message: &MessageDescriptor, payload: &[u8]) -> Result<DynamicMessage, DataError> {
     let invalid =
         |error| DataError::new(format_args!("the record is not a {}: {error}", message.full_name()));
+    let mut values = 0;
+    if payload.len() > MAX_RECORD_VALUES / MESSAGE_VALUES {
+        count_values(message, payload, 0, &mut values);
+    }
+    if values > MAX_RECORD_VALUES {
+        return Err(too_many_values(MAX_RECORD_VALUES));
+    }
     DynamicMessage::decode(message.clone(), payload).map_err(invalid)
+}
+
+/// Counts before the library decodes, since that takes no limit. It stops where the library will.
+fn count_values(
+    message: &MessageDescriptor,
+    mut rest: &[u8],
+    depth: usize,
+    values: &mut usize,
+) -> Option<()> {
+    while !rest.is_empty() && depth <= MAX_VALUE_DEPTH && *values <= MAX_RECORD_VALUES {
+        let (number, wire_type) = decode_key(&mut rest).ok()?;
+        let length = match wire_type {
+            WireType::Varint => decode_varint(&mut rest).ok().map(|_| 0)?,
+            WireType::ThirtyTwoBit => 4,
+            WireType::SixtyFourBit => 8,
+            WireType::LengthDelimited => decode_varint(&mut rest).ok()?.try_into().ok()?,
+            // A group has no length, so all that follows counts as its worst.
+            WireType::StartGroup | WireType::EndGroup => {
+                *values += std::mem::take(&mut rest).len() * 2;
+                0
+            }
+        };
+        let content = rest.split_off(..length)?;
+        *values += match message.get_field(number).map(|field| field.kind()) {
+            Some(Kind::Message(inner)) => {
+                count_values(&inner, content, depth + 1, values).map(|()| MESSAGE_VALUES)?
+            }
+            None | Some(Kind::String | Kind::Bytes) => 1,
+            Some(Kind::Double | Kind::Fixed64 | Kind::Sfixed64) => length / 8,
+            Some(Kind::Float | Kind::Fixed32 | Kind::Sfixed32) => length / 4,
+            Some(_) => content.iter().filter(|byte| **byte < 0x80).count().max(1),
+        };
+    }
+    Some(())
 }
 
 fn logical_type(message: &MessageDescriptor) -> Option<Logical> {

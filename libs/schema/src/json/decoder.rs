@@ -6,6 +6,7 @@ use bigdecimal::RoundingMode;
 
 use super::mapping::{from_string, misfit};
 use super::{Json, Reader, Token};
+use crate::budget::Budget;
 use crate::{DataError, Logical, Schema, Type, Value, decimal, java};
 
 /// Structs with more fields than this find them by a hash table.
@@ -64,7 +65,12 @@ impl Decoder {
 
     /// Reads a record, and adds to `misfits` the values that [`Decoder::lenient`] made null.
     pub fn decode_counting(&self, bytes: &[u8], misfits: &mut u64) -> Result<Value, DataError> {
-        let mut reading = Reading { json: Reader::of_record(bytes), lenient: self.lenient, misfits };
+        let mut reading = Reading {
+            json: Reader::of_record(bytes),
+            lenient: self.lenient,
+            misfits,
+            budget: Budget::new(bytes.len()),
+        };
         let value = reading.value(&self.root)?;
         reading.json.end()?;
         Ok(value)
@@ -110,6 +116,7 @@ struct Reading<'a, 'b> {
     json: Reader<'a>,
     lenient: bool,
     misfits: &'b mut u64,
+    budget: Budget,
 }
 
 impl Reading<'_, '_> {
@@ -147,7 +154,10 @@ impl Reading<'_, '_> {
         let mut entries = Vec::new();
         self.json.begin_object()?;
         while let Some(key) = self.json.next_key()? {
-            entries.push((key.as_ref().into(), self.value(values).map_err(|error| error.within(&key))?));
+            entries.push((
+                key.as_ref().into(),
+                self.value(values).map_err(|error| error.within(&java::quoted(&key)))?,
+            ));
         }
         // ksqlDB makes its HashMap just large enough, and REDUCE sees the order.
         let mut entries = java::linked_hash_map(entries);
@@ -156,6 +166,7 @@ impl Reading<'_, '_> {
     }
 
     fn structure(&mut self, node: &Node) -> Result<Value, DataError> {
+        self.budget.spend(node.children.len())?;
         let mut values = Vec::new();
         values.resize_with(node.children.len(), || Value::Null);
         let mut exact = Positions::default();

@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use crate::budget::{MAX_RECORD_VALUES, too_many_values};
+
 /// The deepest that arrays and objects may be nested.
 pub const MAX_DEPTH: usize = 256;
 /// The longest number, as in Jackson.
@@ -27,6 +29,8 @@ pub struct Reader<'a> {
     bytes: &'a [u8],
     position: usize,
     depth: usize,
+    /// The elements and members so far.
+    values: usize,
     /// An array or object has just begun, so no comma is due.
     first: bool,
     comments: bool,
@@ -62,7 +66,7 @@ impl<'a> Reader<'a> {
     /// Begins at the start of UTF-8, after its byte order mark if it has one.
     pub fn new(bytes: &'a [u8]) -> Self {
         let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-        Self { bytes, position: 0, depth: 0, first: false, comments: false, leading_zeros: false }
+        Self { bytes, position: 0, depth: 0, values: 0, first: false, comments: false, leading_zeros: false }
     }
 
     /// Begins at the start of a record. As in Kafka's `JsonConverter`, a number may have leading
@@ -342,6 +346,10 @@ impl<'a> Reader<'a> {
             self.position += 1;
             self.depth = self.depth.saturating_sub(1);
             return Ok(false);
+        }
+        self.values += 1;
+        if self.values > MAX_RECORD_VALUES {
+            return Err(self.error(too_many_values(MAX_RECORD_VALUES)));
         }
         if first || self.eat(b',') { Ok(true) } else { Err(self.expected(what)) }
     }

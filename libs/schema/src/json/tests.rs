@@ -45,7 +45,9 @@ fn defaults_cannot_multiply_a_record() {
     let element = Schema::array(Schema::int8()).with_default(vec![Value::Int8(0); 10_000]);
     let text = format!("[{}null]", "null,".repeat(10_000));
     let error = Mapping::default().decode(Some(&Schema::array(element)), text.as_bytes()).unwrap_err();
-    assert!(error.message().contains("values without bytes"), "{error}");
+    assert!(error.message().contains("MAX_RECORD_VALUES"), "{error}");
+    let error = Json::parse(format!("[{}0]", "0,".repeat(crate::budget::MAX_RECORD_VALUES))).unwrap_err();
+    assert!(error.message.contains("MAX_RECORD_VALUES"), "{error}");
 }
 
 #[test]

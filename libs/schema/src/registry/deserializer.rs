@@ -15,6 +15,7 @@ pub struct Deserializer {
     settings: Settings,
     /// The schema that all records are read as.
     reader: Option<Arc<Codec>>,
+    is_restricted: bool,
     /// By topic, id and message indexes.
     known: Mutex<Cache<(String, SchemaId, Vec<u32>), Known>>,
 }
@@ -42,13 +43,21 @@ impl Deserializer {
     /// Reads each record in its own schema, or with `use_latest` in the latest of its subject.
     pub fn new(registry: Arc<dyn Registry>, settings: Settings) -> Self {
         let known = Mutex::new(Cache::new(settings.cached_schemas));
-        Self { registry, settings, reader: None, known }
+        Self { registry, settings, reader: None, is_restricted: false, known }
     }
 
     /// Reads every record as one of this schema; see [`Codec::decode_from`].
     #[must_use]
     pub fn with_reader(self, reader: Codec) -> Self {
         Self { reader: Some(Arc::new(reader)), ..self }
+    }
+
+    /// With `true`, a record is refused unless its topic's subject has its schema. A producer could
+    /// otherwise show the fields of any schema to those who see the result.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn only_of_topics(self, is_restricted: bool) -> Self {
+        Self { is_restricted, ..self }
     }
 
     /// Reads a record. `header` is the value of [`wire::header_name`], if the record has that.
@@ -94,6 +103,11 @@ impl Deserializer {
         let definition = registry.schema(id, settings.subject(topic, None).ok().as_deref());
         let definition = definition
             .map_err(|error| error.after(format_args!("The record's schema {id} cannot be fetched")))?;
+        if self.is_restricted || registry.is_restricted() {
+            let subject = settings.subject(topic, None)?;
+            let foreign = format!("The record's schema {id} is not among those of {subject}");
+            registry.lookup(&subject, &definition, false).map_err(|error| error.after(foreign))?;
+        }
         let mut codec = Codec::of_indexes(&registry.parse(&definition)?, indexes, settings.options)?;
         let subject = settings.subject(topic, codec.name());
         let mut reader = self.reader.clone();

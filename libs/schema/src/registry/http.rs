@@ -30,6 +30,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'
 #[derive(Debug)]
 pub struct HttpRegistry {
     servers: Servers,
+    is_restricted: bool,
     /// By path: a schema never changes, but a missing one may appear.
     schemas: Mutex<Cache<String, Result<Definition, (Instant, Error)>>>,
 }
@@ -68,7 +69,34 @@ impl HttpRegistry {
 
     /// The same for keys that know their files and lines.
     pub fn from_keys(keys: &Keys) -> Result<Self> {
-        Ok(Self { servers: Servers::new(keys)?, schemas: Mutex::new(Cache::new(CACHED_SCHEMAS)) })
+        Ok(Self {
+            servers: Servers::new(keys)?,
+            is_restricted: false,
+            schemas: Mutex::new(Cache::new(CACHED_SCHEMAS)),
+        })
+    }
+
+    /// A client with a Kafka user's headers in place of its own login, if the registry has Kafka's
+    /// users.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_caller(&self, headers: http::HeaderMap) -> Self {
+        Self {
+            is_restricted: false,
+            servers: self.servers.for_caller(headers),
+            schemas: Mutex::new(Cache::new(CACHED_SCHEMAS)),
+        }
+    }
+
+    /// A client for deserializers that are to be as after `only_of_topics`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn only_of_subjects(&self) -> Self {
+        Self {
+            servers: self.servers.clone(),
+            is_restricted: true,
+            schemas: Mutex::new(Cache::new(CACHED_SCHEMAS)),
+        }
     }
 
     fn ask<T: DeserializeOwned>(
@@ -90,6 +118,10 @@ impl HttpRegistry {
 }
 
 impl Registry for HttpRegistry {
+    fn is_restricted(&self) -> bool {
+        self.is_restricted
+    }
+
     fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<Definition> {
         let path = match (id, subject) {
             (SchemaId::Guid(guid), _) => format!("/schemas/guids/{guid}"),

@@ -109,6 +109,7 @@ impl Local {
             keys.set_default("max.retries", "0");
         }
         let registry = registry::open(&keys)?;
+        let registry = registry.map(|it| it as _);
         let context = Context { clients, registry, catalog: Arc::default(), memory_bytes_max, access: None };
         Ok(Self {
             context,

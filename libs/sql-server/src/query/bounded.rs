@@ -1,28 +1,33 @@
 //! Bounded queries: the engine is fed from topics, from the stores of tables, or with a view.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ottla_http::Operation;
 use ottla_kafka::ConsumerRecord;
 use ottla_link::panics::failpoint;
 use ottla_link::process::now_ms;
-use ottla_sql::Value;
 use ottla_sql::bounded::{Input, Options, Plan};
 use ottla_sql::catalog::Source;
 use ottla_sql::run::Materialization;
 use ottla_sql::syntax::{ExprKind, Query, Relation};
-use tokio::task::block_in_place;
+use ottla_sql::{ErrorKind, Value};
+use tokio::task::{JoinSet, block_in_place};
+use tokio::time::timeout;
 
 use super::{information, new_id, no_pg_catalog, sources};
 use crate::context::{Context, seed};
 use crate::error::{Error, Result};
-use crate::rows::{Item, Kind, Output, Row, Rows};
+use crate::keys::TIMEOUT;
+use crate::rows::{ITEM_BYTES, Item, Kind, Output, Row, Rows};
 use crate::scan::{self, Scan, Spans};
 use crate::server::shares::Shares;
+use crate::server::transient::Place;
 
-/// The rows of one item, and about their bytes.
-const BATCH_MAX: (usize, usize) = (1_000, 1 << 20);
+const ITEM_ROWS_MAX: usize = 1_000;
+/// At a server, which holds several copies of a row on its way to the caller.
+const RESULT_ROW_BYTES_MAX: usize = 32 << 20;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The place that an input's records come from.
@@ -35,6 +40,7 @@ enum Feed {
 struct Run {
     plan: Plan,
     output: Output,
+    place: Option<Place>,
     /// The offsets of all topics that have been read, and that are to be read in all.
     done: u64,
     total: u64,
@@ -42,8 +48,8 @@ struct Run {
 }
 
 pub(crate) async fn start(context: &Context, query: &Query) -> Result<Rows> {
-    let permit = match context.server() {
-        Some(server) => Some(server.transient.admit_bounded().await?),
+    let place = match &context.access {
+        Some(access) => Some(access.server.transient.admit_bounded(access.caller.user()).await?),
         None => None,
     };
     let (mut inputs, mut feeds, mut notices) = (Vec::new(), Vec::new(), Vec::new());
@@ -54,8 +60,9 @@ pub(crate) async fn start(context: &Context, query: &Query) -> Result<Rows> {
     }
     let options = Options { memory_bytes_max: context.memory_bytes_max, now_ms: now_ms(), seed: seed() };
     let plan = block_in_place(|| Plan::new(query, inputs, options));
-    let (plan, mut ordered) =
+    let (mut plan, mut ordered) =
         (plan.map_err(|error| Error::from(error).with_notices(&notices))?, Vec::<Feed>::new());
+    context.server().inspect(|server| plan.share_memory(Arc::clone(&server.transient.memory)));
     for it in plan.scans() {
         ordered.extend(match feeds[it.input].take() {
             Some(Feed::Topic(spans)) => {
@@ -74,10 +81,11 @@ pub(crate) async fn start(context: &Context, query: &Query) -> Result<Rows> {
         ordered.iter().map(|feed| if let Feed::Topic(spans) = feed { scan::count(spans) } else { 0 }).sum();
     let (id, context) = (new_id("query"), context.clone());
     Ok(Rows::spawn(id.clone(), Kind::Bounded, columns, |output| async move {
-        let _permit = permit;
-        let mut run = Run { plan, output, done: 0, total, progress_told: Instant::now() };
-        let ended = run.read_all(&context, ordered).await;
+        let mut run = Run { plan, output, place, done: 0, total, progress_told: Instant::now() };
+        let ended = run.read_in_time(&context, ordered).await;
         let report = run.plan.report();
+        // The reader may never take the rest.
+        drop((run.plan, run.place));
         context.server().inspect(|server| server.log.report(&id, &report));
         for sentence in notices.into_iter().chain(report.warnings()) {
             run.output.send(Item::Notice(sentence)).await?;
@@ -142,6 +150,34 @@ async fn stores(context: &Context, table: &Source, query: &Query) -> Option<Shar
 }
 
 impl Run {
+    async fn read_in_time(&mut self, context: &Context, feeds: Vec<Feed>) -> Result {
+        let (limit, began) = (context.server().map_or(Duration::MAX, |it| it.config.timeout), Instant::now());
+        // This task cannot look at its reader or at the clock while it computes.
+        let (is_cancelled, closed, mut watcher) =
+            (self.plan.cancellation(), self.output.closed(), JoinSet::new());
+        watcher.spawn(async move {
+            _ = timeout(limit, closed).await;
+            is_cancelled.store(true, Ordering::Relaxed);
+        });
+        match timeout(limit, self.read_all(context, feeds)).await {
+            Ok(ended) if ended.is_ok() || began.elapsed() < limit => ended,
+            _ => {
+                let sentence =
+                    format!("The query has run for more than {} ms: see {TIMEOUT}.", limit.as_millis());
+                Err(ottla_sql::Error::new(ErrorKind::Limit, sentence).into())
+            }
+        }
+    }
+
+    async fn send(output: &Output, place: Option<&Place>, item: Item) -> Result {
+        let Some(place) = place else { return output.send(item).await };
+        tokio::select! {
+            biased;
+            sent = output.send(item) => sent,
+            error = place.lost_by_stalling() => Err(error),
+        }
+    }
+
     async fn read_all(&mut self, context: &Context, feeds: Vec<Feed>) -> Result {
         for feed in feeds {
             match feed {
@@ -169,7 +205,12 @@ impl Run {
             self.push(&records).await?;
             if self.progress_told.elapsed() > PROGRESS_INTERVAL {
                 self.progress_told = Instant::now();
-                self.output.send(Item::Progress { done: end - scan.left(), total: self.total }).await?;
+                Self::send(
+                    &self.output,
+                    self.place.as_ref(),
+                    Item::Progress { done: end - scan.left(), total: self.total },
+                )
+                .await?;
             }
         }
         self.done = end;
@@ -183,7 +224,7 @@ impl Run {
             let mut rows = Vec::new();
             has_more = block_in_place(|| self.fill(&mut records, &mut rows))?;
             if !rows.is_empty() {
-                self.output.send(Item::Rows(rows)).await?;
+                Self::send(&self.output, self.place.as_ref(), Item::Rows(rows)).await?;
             }
         }
         Ok(())
@@ -197,9 +238,14 @@ impl Run {
     ) -> Result<bool> {
         failpoint("select", "bounded");
         let mut bytes = 0;
-        while rows.len() < BATCH_MAX.0 && bytes < BATCH_MAX.1 {
+        while rows.len() < ITEM_ROWS_MAX && bytes < ITEM_BYTES {
             if let Some(values) = self.plan.next_row()? {
                 bytes += values.iter().map(ottla_sql::values::weight).sum::<usize>();
+                if bytes > RESULT_ROW_BYTES_MAX + ITEM_BYTES && self.place.is_some() {
+                    let sentence =
+                        format!("A row has more than {RESULT_ROW_BYTES_MAX} bytes (RESULT_ROW_BYTES_MAX).");
+                    return Err(ottla_sql::Error::new(ErrorKind::Limit, sentence).into());
+                }
                 rows.push(Row { values, is_tombstone: false });
             } else if let Some(record) = records.next().filter(|_| !self.plan.is_satisfied()) {
                 self.plan.push(&record.into())?;

@@ -66,7 +66,7 @@ async fn tables(context: &Context) -> Result<Vec<String>> {
     for kind in [SourceKind::Stream, SourceKind::Table] {
         names.extend(listings::sources(context, kind).await?.iter().map(|source| source.name.clone()));
     }
-    let topics = context.clients.admin()?.list_topics().await?.into_iter().map(|topic| topic.name);
+    let topics = context.topics().await?.into_iter().map(|topic| topic.name);
     names.extend(topics.filter(|topic| !is_internal(topic) && context.catalog.source(topic).is_none()));
     Ok(names)
 }

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::{new_id, sources, spawn_endless};
 use crate::context::Context;
 use crate::error::Result;
-use crate::rows::{Item, Kind, Output, Rows};
+use crate::rows::{ITEM_BYTES, Item, Kind, Output, Rows};
 use crate::scan::{self, Merge};
 
 /// After so long without a first record, the statement says why.
@@ -39,7 +39,7 @@ pub(super) async fn start(context: &Context, name: &Name, options: Options, text
     let deserializer =
         context.registry.as_ref().map(|it| Deserializer::new(Arc::clone(it), Settings::default()));
     let work = move |output| run(merge, deserializer, options, passed_over, output);
-    spawn_endless(context, (new_id("print"), text), Kind::Print, Vec::new(), work)
+    spawn_endless(context, (new_id("print"), text, vec![topic]), Kind::Print, Vec::new(), work)
 }
 
 async fn run(
@@ -61,11 +61,16 @@ async fn run(
             }
             continue;
         };
-        let mut lines = Vec::new();
+        let (mut lines, mut bytes) = (Vec::new(), 0);
         for record in records? {
             if left > 0 && seen.is_multiple_of(options.interval.unwrap_or(1).max(1)) {
                 guesser.add(&record, &mut lines, |bytes| registered(&mut deserializer, &record.topic, bytes));
                 left -= 1;
+                bytes += lines.last().map_or(0, String::len);
+            }
+            if bytes >= ITEM_BYTES {
+                output.send(Item::Lines(std::mem::take(&mut lines))).await?;
+                bytes = 0;
             }
             (seen, passed_over) = (seen + 1, 0);
         }

@@ -1,12 +1,12 @@
 //! Push queries: one task that follows its topics, with no group and no internal topics.
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ottla_http::Operation;
 use ottla_link::panics::failpoint;
 use ottla_sql::catalog::Catalog;
-use ottla_sql::run::{Incident, PushQuery};
+use ottla_sql::run::{Change, Incident, PushQuery};
 use ottla_sql::syntax::Query;
 use ottla_sql::{Type, Value, values};
 use tokio::task::block_in_place;
@@ -16,18 +16,22 @@ use super::{new_id, sources, spawn_endless};
 use crate::context::Context;
 use crate::error::Result;
 use crate::lock;
-use crate::rows::{Item, Kind, Output, Row, Rows};
+use crate::rows::{ITEM_BYTES, Item, Kind, Output, Row, Rows};
 use crate::scan::{self, Merge, Spans};
 use crate::session::Session;
 
 /// After so long without a record, a query says why it may be printing nothing.
 const QUIET: Duration = Duration::from_millis(1_500);
+/// The longest that a query computes before it can be closed.
+const TURN: Duration = Duration::from_millis(100);
 /// Further errors with records are only counted.
 const INCIDENTS_SHOWN: u64 = 5;
 
 struct Push {
     query: PushQuery,
     merge: Merge,
+    /// Not sent yet.
+    rows: Vec<Change>,
     incidents: Arc<Mutex<Incidents>>,
     /// The records before the query's start, until that has been said or a row has come.
     passed_over: u64,
@@ -70,8 +74,9 @@ pub(super) async fn start(context: &Context, session: &Session, query: &Query, t
         spans.extend(of_topic);
     }
     let (columns, merge) = (query.columns().to_vec(), Merge::start(&context.clients.config, spans)?);
-    let push = Push { query, merge, incidents, passed_over, last_hint: None };
-    spawn_endless(context, (id, text), Kind::Push, columns, |output| push.run(output))
+    let topics = query.inputs().iter().map(|(topic, _)| topic.clone()).collect();
+    let push = Push { query, merge, rows: Vec::new(), incidents, passed_over, last_hint: None };
+    spawn_endless(context, (id, text, topics), Kind::Push, columns, |output| push.run(output))
 }
 
 impl Push {
@@ -91,7 +96,7 @@ impl Push {
         output.send(Item::LimitReached).await
     }
 
-    /// Feeds records until one waits for the registry, and sends their rows.
+    /// Feeds records for one turn, or until one waits for the registry, and sends their rows.
     async fn feed(
         &mut self,
         records: &mut impl Iterator<Item = ottla_kafka::ConsumerRecord>,
@@ -99,16 +104,23 @@ impl Push {
     ) -> Result {
         let fed = block_in_place(|| {
             failpoint("select", "push");
+            let (mut bytes, began) = (0, Instant::now());
             while !self.query.is_waiting()
+                && bytes < ITEM_BYTES
+                && began.elapsed() < TURN
                 && !self.query.is_satisfied()
                 && let Some(record) = records.next()
             {
                 self.query.feed(record)?;
+                let rows = self.query.take_rows();
+                bytes += rows.iter().flat_map(|row| &row.values).map(values::weight).sum::<usize>();
+                self.rows.extend(rows);
             }
             Ok::<_, ottla_sql::Error>(())
         });
         self.send_news(output).await?;
         fed?;
+        tokio::task::yield_now().await;
         if self.query.is_waiting() {
             output.send(Item::Notice("The query waits for the schema registry.".into())).await?;
         }
@@ -126,9 +138,9 @@ impl Push {
             output.send(Item::Notice(notice)).await?;
         }
         let rows = self
-            .query
-            .take_rows()
-            .into_iter()
+            .rows
+            .drain(..)
+            .chain(self.query.take_rows())
             .map(|it| Row { values: it.values, is_tombstone: it.is_tombstone });
         let rows: Vec<_> = rows.collect();
         if rows.is_empty() {

@@ -39,7 +39,20 @@ pub(crate) async fn find(context: &Context, name: &Name) -> Result<Found> {
         catalog = context.catalog;
     }
     if let Some(source) = catalog.source(&name.text) {
-        return Ok(Found { source: source.clone(), is_declared: true, notice: None });
+        // Any user may have declared the name before a topic got it.
+        let topics = if context.server().is_some_and(|it| it.cluster.has_logins()) {
+            context.topics().await?
+        } else {
+            Vec::new()
+        };
+        let shadowed =
+            topics.iter().find(|it| it.name.eq_ignore_ascii_case(&source.name) && it.name != source.topic);
+        if shadowed.is_none() || topics.iter().any(|it| it.name == source.topic) {
+            let notice = shadowed.map(|it| {
+                format!("{} is declared over the topic {}, not {}.", source.name, source.topic, it.name)
+            });
+            return Ok(Found { source: source.clone(), is_declared: true, notice });
+        }
     }
     let topic = topic(context, name, "stream, table or topic").await?;
     context.need_on_topic(Operation::Read, &topic).await?;
@@ -69,15 +82,15 @@ fn infer(context: &Context, topic: &str, samples: &[Sample]) -> Result<(Source, 
 
 /// The topic of exactly this name, else the only one that differs from it in case.
 pub(super) async fn topic(context: &Context, name: &Name, noun: &str) -> Result<String> {
-    let topics = context.clients.admin()?.list_topics().await?;
+    let topics = context.topics().await?;
     let names = || topics.iter().map(|topic| topic.name.as_str());
     if let Some(topic) = ottla_sql::topics::named(name, names())? {
         return Ok(topic.to_owned());
     }
     // A topic that the caller may not describe is not listed.
     context.need_on_topic(Operation::Describe, &name.text).await?;
-    let sees_all = context.need_on_cluster(Operation::Describe).await.is_ok();
-    let declared = context.catalog.sources().filter(|_| sees_all).map(|source| source.name.as_str());
+    let catalog = context.without_hidden().await?.catalog;
+    let declared = catalog.sources().map(|source| source.name.as_str());
     let known = declared.chain(names().filter(|topic| !is_internal(topic)));
     Err(Error::unknown(noun, &name.text, known).at(name.span).into())
 }

@@ -69,7 +69,7 @@ async fn answer(
     let (text, session) = Request::read(body, &mut context).await?;
     let rows = match start(&context, session, &text, lines_before(headers)).await {
         Ok(rows) => rows,
-        Err(error) => return Ok(error.of_statement(&text, Vec::new())),
+        Err(error) => return Ok(error.of_statement(&text, "")),
     };
     let writer = Writer {
         framing: if rows.kind == Kind::Print { Framing::Delimited } else { framing },
@@ -203,11 +203,10 @@ impl Writer {
 }
 
 pub(super) async fn close(context: Context, body: Bytes) -> Result<Response> {
-    let (request, access) = (parse::<Json>(&body)?, context.access()?);
+    let request = parse::<Json>(&body)?;
     let id =
         request["queryId"].as_str().ok_or_else(|| Code::BadRequest.because("The request has no queryId."))?;
-    let may_close_any = context.need_on_cluster(Operation::Alter).await.is_ok();
-    match access.server.transient.close(id, (!may_close_any).then_some(&access.headers)) {
+    match query::close(&context, id).await? {
         true => Ok(ok(&json!({}))),
         false => Err(Code::BadRequest.because(format!("No query with id {id}"))),
     }

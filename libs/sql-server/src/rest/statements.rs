@@ -4,57 +4,68 @@ use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use ottla_sql::syntax::{self, CustomTypes, Piece, Statement};
-use serde_json::Value as Json;
+use tokio::task::block_in_place;
 
 use super::{JSON, KSQL_JSON, Request, accepted, lines_before, respond};
 use crate::context::Context;
 use crate::error::{Code, Error, Result};
-use crate::session::{Parsed, Session};
+use crate::session::Session;
 use crate::statement::{self, echo};
 
 /// The entities of one request, as JSON.
-const RESPONSE_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 pub(super) async fn ksql(mut context: Context, headers: HeaderMap, body: Bytes) -> Result<Response> {
     let media_type = accepted(&headers, &[KSQL_JSON, JSON])?;
     let (script, mut session) = Request::read(&body, &mut context).await?;
     let server = std::sync::Arc::clone(&context.access()?.server);
     server.refresh(&mut context).await;
-    let statements = match read(&syntax::split(&script), lines_before(&headers), &context, session.clone()) {
-        Ok(statements) => statements,
-        Err((error, text)) => return Ok(error.of_statement(&text, Vec::new())),
-    };
+    let lines_before = lines_before(&headers);
+    if let Err((error, text)) =
+        block_in_place(|| check(&syntax::split(&script), lines_before, &context, session.clone()))
+    {
+        return Ok(error.of_statement(&text, ""));
+    }
     // A caller that goes away leaves no statement half done.
     let work = tokio::spawn(async move {
-        let (mut entities, mut bytes) = (Vec::new(), 0);
-        for parsed in statements {
+        // Statements and entities are kept as text, which takes a small part of the memory of their
+        // trees.
+        let mut entities = String::new();
+        for piece in syntax::split(&script) {
             context.catalog = server.own_context().catalog;
-            let outcome =
-                match bytes < RESPONSE_BYTES_MAX {
-                    true => statement::execute(&context, &mut session, &parsed).await,
-                    false => Err(Code::BadRequest
-                        .because(format!("A response has at most {RESPONSE_BYTES_MAX} bytes."))),
-                };
-            match outcome {
-                Ok(more) => {
-                    entities.extend(more.into_iter().inspect(|entity| bytes += entity.to_string().len()));
-                }
-                Err(error) => return error.of_statement(&echo(&parsed), entities),
+            let parsed = match session.parse(piece.text, piece.line + lines_before, context.catalog.types()) {
+                Ok(parsed) => parsed,
+                Err(error) => return error.of_statement(piece.text, &entities),
+            };
+            if entities.len() > RESPONSE_BYTES_MAX {
+                let sentence = format!(
+                    "The response has more than {RESPONSE_BYTES_MAX} bytes (RESPONSE_BYTES_MAX). The statements \
+                     before this one, in line {}, were carried out.",
+                    parsed.line
+                );
+                return Code::BadRequest.because(sentence).of_statement(&echo(&parsed), "");
             }
+            match statement::execute(&context, &mut session, &parsed).await {
+                Ok(more) => more.iter().for_each(|entity| {
+                    entities.extend([if entities.is_empty() { "" } else { "," }, &entity.to_string()]);
+                }),
+                Err(error) => return error.of_statement(&echo(&parsed), &entities),
+            }
+            tokio::task::yield_now().await;
         }
-        respond(StatusCode::OK, media_type, Json::from(entities).to_string())
+        respond(StatusCode::OK, media_type, format!("[{entities}]"))
     });
     work.await.map_err(|error| Code::Server.because(error))
 }
 
 /// Reads all statements before one is carried out, so that a slip in the last changes nothing.
-fn read(
+fn check(
     pieces: &[Piece<'_>],
     lines_before: usize,
     context: &Context,
     mut session: Session,
-) -> Result<Vec<Parsed>, (Error, String)> {
-    let (mut types, mut statements, mut bytes) = (CustomTypes::clone(context.catalog.types()), Vec::new(), 0);
+) -> Result<(), (Error, String)> {
+    let (mut types, mut bytes) = (CustomTypes::clone(context.catalog.types()), 0);
     for piece in pieces {
         let parsed = session.parse(piece.text, piece.line + lines_before, &types);
         let parsed = parsed.map_err(|error| (error, piece.text.to_owned()))?;
@@ -75,7 +86,6 @@ fn read(
             Statement::DropType { name, .. } => _ = types.remove(&name.text),
             _ => {}
         }
-        statements.push(parsed);
     }
-    Ok(statements)
+    Ok(())
 }

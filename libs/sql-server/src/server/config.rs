@@ -1,12 +1,13 @@
 //! A server's checked settings.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_auth::Keys;
 use ottla_link::command::Settings;
 use ottla_part::common::BOOTSTRAP_SERVERS;
+use ottla_schema::registry::HttpRegistry;
 use ottla_sql::catalog;
-use ottla_sql::format::Registry;
 
 use crate::endpoint::Endpoint;
 use crate::keys::{self as key, STANDBYS, STANDBYS_ADVICE};
@@ -21,11 +22,13 @@ pub(crate) struct ServerConfig {
     pub(crate) defaults: catalog::Settings,
     /// For `SHOW PROPERTIES`: no secret is among them.
     pub(crate) shown: Vec<(String, String)>,
-    pub(crate) registry: Option<Arc<dyn Registry>>,
+    pub(crate) registry: Option<Arc<HttpRegistry>>,
     pub(crate) connect: Endpoint,
     pub(crate) replicas: Option<i16>,
     pub(crate) threads: usize,
     pub(crate) memory_bytes_max: usize,
+    pub(crate) pool_bytes: usize,
+    pub(crate) timeout: Duration,
     pub(crate) persistent_queries_max: usize,
     pub(crate) push_queries_max: usize,
     pub(crate) bounded_queries_max: usize,
@@ -75,6 +78,8 @@ impl ServerConfig {
             replicas: key::REPLICAS.get(keys)?.filter(|count| *count > 0).map(|count| count as i16),
             threads: key::THREADS.get(keys)?.map_or(cores, |count| count as usize),
             memory_bytes_max: key::MEMORY.get(keys)? as usize,
+            pool_bytes: key::POOL.get(keys)?.unwrap_or(key::MEMORY.get(keys)?.saturating_mul(2)) as usize,
+            timeout: Duration::from_millis(key::TIMEOUT.get(keys)? as u64),
             persistent_queries_max: key::PERSISTENT_MAX.get(keys)? as usize,
             push_queries_max: key::PUSH_MAX.get(keys)? as usize,
             bounded_queries_max: key::BOUNDED_MAX.get(keys)? as usize,

@@ -157,7 +157,12 @@ impl Persistent {
 
     fn start(&self, server: &Server, query: &PersistentQuery, slot: &Arc<Slot>) -> Result<Instance, String> {
         let (log, id) = (Arc::clone(&server.log), query.id.clone());
-        let environment = environment(server.config.registry.clone(), move |incident| {
+        let registry = server
+            .config
+            .registry
+            .clone()
+            .map(|it| if query.is_restricted { Arc::new(it.only_of_subjects()) } else { it } as _);
+        let environment = environment(registry, move |incident| {
             failpoint("query", &id);
             log.incident(&id, &incident);
         });

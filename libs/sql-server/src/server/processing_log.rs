@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use ottla_auth::secrets::HIDDEN;
 use ottla_kafka::ProducerRecord;
 use ottla_kafka::admin::NewTopic;
 use ottla_link::process::{now_ms, warn_once};
@@ -47,7 +48,7 @@ impl ProcessingLog {
     }
 
     pub(crate) fn incident(&self, query: &str, incident: &Incident) {
-        let sentence = format!("{:.QUOTED_BYTES_MAX$}", incident.to_string());
+        let sentence = self.shared(&incident.to_string());
         let message = match incident {
             Incident::Unreadable { topic, is_key, bytes, .. } => {
                 let bytes =
@@ -74,7 +75,15 @@ impl ProcessingLog {
 
     /// A row that its sink has not taken.
     pub(super) fn production_error(&self, query: &str, sentence: &str) {
-        self.write(query, &json!({"type": 2, "productionError": {"errorMessage": sentence}}));
+        self.write(query, &json!({"type": 2, "productionError": {"errorMessage": self.shared(sentence)}}));
+    }
+
+    /// The log's readers may lack Read on the topic that a record comes from.
+    fn shared(&self, sentence: &str) -> String {
+        format!(
+            "{:.QUOTED_BYTES_MAX$}",
+            if self.includes_rows { sentence.to_owned() } else { without_values(sentence) }
+        )
     }
 
     fn write(&self, query: &str, message: &Json) {
@@ -115,6 +124,29 @@ impl ProcessingLog {
     }
 }
 
+/// An error with its place and its types, but without the texts and numbers that it quotes.
+pub(crate) fn without_values(sentence: &str) -> String {
+    const QUOTES: [char; 3] = ['"', '\'', '`'];
+    let is_opening = |(at, _): &(usize, &str)| !sentence[..*at].ends_with(char::is_alphanumeric);
+    // A value may hold quotes itself, so all goes from the first to the last.
+    let unquoted = match sentence.match_indices(QUOTES).find(is_opening) {
+        None => sentence.to_owned(),
+        Some((at, _)) => {
+            let after = sentence[at + 1..].rsplit_once(QUOTES).map_or("", |(_, after)| after);
+            format!("{}{HIDDEN}{after}", &sentence[..at])
+        }
+    };
+    let words: Vec<&str> = [""].into_iter().chain(unquoted.split(' ')).chain([""]).collect();
+    let shown = words.array_windows().map(|[before, word, after]| {
+        let is_number =
+            word.trim_start_matches(['(', '[', '-', '+']).starts_with(|it: char| it.is_ascii_digit());
+        let is_place = ["partition", "offset", "line", "column"].contains(before);
+        let is_count = ["record", "value", "byte"].iter().any(|noun| after.starts_with(noun));
+        if is_number && !is_place && !is_count { HIDDEN } else { word }
+    });
+    shown.collect::<Vec<_>>().join(" ")
+}
+
 /// Creates the topic and the stream if the file says so, and starts the writer.
 pub(super) async fn start(server: &Arc<Server>, mut entries: mpsc::Receiver<String>) -> Result {
     let config = &server.config.log;
@@ -127,7 +159,7 @@ pub(super) async fn start(server: &Arc<Server>, mut entries: mpsc::Receiver<Stri
             "CREATE STREAM IF NOT EXISTS {stream} ({COLUMNS}) WITH (KAFKA_TOPIC={topic}, VALUE_FORMAT='JSON');"
         );
         let parsed = session.parse(&text, 1, &BTreeMap::new())?;
-        changes::write(server, &session, &parsed).await?;
+        changes::write(server, &server.own_context(), &session, &parsed).await?;
     }
     let server = Arc::clone(server);
     tokio::spawn(async move {
@@ -160,11 +192,31 @@ async fn ensure_topic(server: &Server) -> Result {
         }
         None => {
             server
+                .clients
                 .create_topic(
                     topic,
                     &NewTopic::new(topic).partitions(*partitions).replication_factor(*replicas),
                 )
                 .await
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_keeps_its_place_and_type_but_no_value() {
+        for (sentence, shown) in [
+            (r#"2 values: "it's \"a\" b" is no INTEGER"#, "2 values: [hidden] is no INTEGER"),
+            (
+                "pay-0 at offset 7: field PIN: -4111 is no INT8",
+                "pay-0 at offset 7: field PIN: [hidden] is no INT8",
+            ),
+            ("the record's text \"was cut", "the record's text [hidden]"),
+        ] {
+            assert_eq!(without_values(sentence), shown);
         }
     }
 }

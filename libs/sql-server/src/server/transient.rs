@@ -5,27 +5,44 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::http::HeaderMap;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use axum::http::{HeaderMap, header};
+use ottla_sql::bounded::MemoryPool;
+use tokio::sync::{oneshot, watch};
+use tokio::time::{sleep, timeout};
 
 use super::config::ServerConfig;
-use crate::error::{Code, Result};
+use crate::context::Access;
+use crate::error::{Code, Error, Result};
 use crate::keys::{BOUNDED_MAX, PUSH_MAX};
 use crate::lock;
 
 /// A bounded query waits so long for another one to end.
 const QUEUE_PATIENCE: Duration = Duration::from_secs(30);
+/// A bounded query whose caller reads nothing for so long gives its place to one that waits.
+const STALL_MAX: Duration = Duration::from_secs(10);
+
+/// `None` without logins.
+type User = Option<String>;
 
 pub(crate) struct Transient {
     pushes: Mutex<BTreeMap<String, Push>>,
     pushes_max: usize,
-    bounded: Arc<Semaphore>,
+    /// The user of each bounded query. Those that wait for a place are its receivers.
+    bounded: watch::Sender<Vec<User>>,
     bounded_max: usize,
+    pub(crate) memory: Arc<MemoryPool>,
     started: AtomicU64,
+}
+
+/// A bounded query's place, until it is dropped.
+pub(crate) struct Place {
+    bounded: watch::Sender<Vec<User>>,
+    user: User,
 }
 
 struct Push {
     text: String,
+    user: User,
     /// The caller's login.
     headers: HeaderMap,
     /// The query ends when this is dropped, and this is closed when the query ends.
@@ -37,18 +54,29 @@ impl Transient {
         Self {
             pushes: Mutex::default(),
             pushes_max: config.push_queries_max,
-            bounded: Arc::new(Semaphore::new(config.bounded_queries_max)),
+            bounded: watch::Sender::default(),
+            memory: MemoryPool::new(config.pool_bytes),
             bounded_max: config.bounded_queries_max,
             started: AtomicU64::new(0),
         }
     }
 
-    pub(crate) async fn admit_bounded(&self) -> Result<OwnedSemaphorePermit> {
-        let permit = tokio::time::timeout(QUEUE_PATIENCE, Arc::clone(&self.bounded).acquire_owned()).await;
-        let full = || format!("This server runs {} bounded queries: see {BOUNDED_MAX}.", self.bounded_max);
-        let permit = permit.ok().and_then(Result::ok).ok_or_else(|| Code::TooManyRequests.because(full()))?;
+    pub(crate) async fn admit_bounded(&self, user: User) -> Result<Place> {
+        let is_free = |users: &Vec<User>| has_room(self.bounded_max, users.iter(), &user);
+        let admitted = async {
+            while !self
+                .bounded
+                .send_if_modified(|users| is_free(users).then(|| users.push(user.clone())).is_some())
+            {
+                _ = self.bounded.subscribe().wait_for(is_free).await;
+            }
+        };
+        let full = |_| {
+            format!("This server runs {} bounded queries: see {BOUNDED_MAX}.", self.bounded.borrow().len())
+        };
+        timeout(QUEUE_PATIENCE, admitted).await.map_err(|late| Code::TooManyRequests.because(full(late)))?;
         self.started.fetch_add(1, Ordering::Relaxed);
-        Ok(permit)
+        Ok(Place { bounded: self.bounded.clone(), user })
     }
 
     /// The query has its place until it drops the receiver, which ends if it is closed.
@@ -56,15 +84,15 @@ impl Transient {
         &self,
         id: &str,
         text: &str,
-        headers: &HeaderMap,
+        Access { caller, headers, .. }: &Access,
     ) -> Result<oneshot::Receiver<()>> {
-        let mut pushes = self.pushes();
-        if pushes.len() >= self.pushes_max {
-            let sentence = format!("This server runs {} push queries: see {PUSH_MAX}.", self.pushes_max);
+        let (mut pushes, user) = (self.pushes(), caller.user());
+        if !has_room(self.pushes_max, pushes.values().map(|push| &push.user), &user) {
+            let sentence = format!("This server runs {} push queries: see {PUSH_MAX}.", pushes.len());
             return Err(Code::TooManyPushQueries.because(sentence));
         }
         let (life, closed) = oneshot::channel();
-        pushes.insert(id.to_owned(), Push { text: text.to_owned(), headers: headers.clone(), life });
+        pushes.insert(id.to_owned(), Push { text: text.to_owned(), user, headers: headers.clone(), life });
         self.started.fetch_add(1, Ordering::Relaxed);
         Ok(closed)
     }
@@ -73,7 +101,9 @@ impl Transient {
     pub(crate) fn close(&self, id: &str, headers: Option<&HeaderMap>) -> bool {
         let mut pushes = self.pushes();
         let is_it = |known: &String, push: &mut Push| {
-            known.eq_ignore_ascii_case(id) && headers.is_none_or(|headers| *headers == push.headers)
+            known.eq_ignore_ascii_case(id)
+                && headers
+                    .is_none_or(|it| it.get(header::AUTHORIZATION) == push.headers.get(header::AUTHORIZATION))
         };
         pushes.extract_if(.., is_it).count() > 0
     }
@@ -85,7 +115,7 @@ impl Transient {
 
     /// The push and the bounded queries that run, and all that were started.
     pub(super) fn counts(&self) -> (u64, u64, u64) {
-        let bounded = self.bounded_max - self.bounded.available_permits();
+        let bounded = self.bounded.borrow().len();
         (self.pushes().len() as u64, bounded as u64, self.started.load(Ordering::Relaxed))
     }
 
@@ -93,5 +123,32 @@ impl Transient {
         let mut pushes = lock(&self.pushes);
         pushes.retain(|_, push| !push.life.is_closed());
         pushes
+    }
+}
+
+/// The last quarter of the places is kept for users who have none.
+fn has_room<'a>(places: usize, mut holders: impl ExactSizeIterator<Item = &'a User>, user: &User) -> bool {
+    let free = places.saturating_sub(holders.len());
+    free > places.div_ceil(4) || free > 0 && (user.is_none() || holders.all(|holder| holder != user))
+}
+
+impl Place {
+    /// To be awaited beside a write to the caller.
+    pub(crate) async fn lost_by_stalling(&self) -> Error {
+        loop {
+            sleep(STALL_MAX).await;
+            if self.bounded.receiver_count() > 0 {
+                let sentence = format!(
+                    "No row was read for {STALL_MAX:?} while other queries waited: see {BOUNDED_MAX}."
+                );
+                return Code::TooManyRequests.because(sentence);
+            }
+        }
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.bounded.send_modify(|users| _ = users.extract_if(.., |user| *user == self.user).next());
     }
 }

@@ -21,6 +21,7 @@ pub(super) async fn topic(
     timeout_ms: Option<i64>,
 ) -> Result<Json> {
     let complaint = || async {
+        context.need_on_topic(ottla_http::Operation::Describe, name).await?;
         let Some(topic) = context.clients.topic(name).await? else {
             return Ok(exists.then(|| format!("Topic {name} does not exist.")));
         };

@@ -15,30 +15,53 @@ use ottla_state_topic::Record;
 use serde_json::{Value as Json, json};
 use tokio::task::block_in_place;
 
-use super::warning;
-use crate::context::Context;
+use super::{permissions, warning};
+use crate::context::{Access, Context};
 use crate::error::{Code, Error, Result};
+use crate::query;
 use crate::scan::spans_of;
 use crate::server::Server;
 use crate::session::{Parsed, Session};
 
 pub(super) async fn on_server(context: &Context, session: &Session, parsed: &Parsed) -> Result<Json> {
-    let server = &context.access()?.server;
-    context.need_on_cluster(Operation::Alter).await?;
+    let Access { server, caller, .. } = context.access()?;
     if let Statement::Terminate(Some(id)) = &parsed.statement
-        && server.transient.close(&id.text, None)
+        && query::close(context, &id.text).await?
     {
         return Ok(json!({"@type": "terminate_query", "queryId": id.text, "wasTerminated": true}));
     }
-    write(server, &Session { user: context.access()?.user(), ..session.clone() }, parsed).await
+    write(server, context, &Session { user: caller.user(), ..session.clone() }, parsed).await
 }
 
-/// Topics and subjects are those of the server's own user, as its queries are.
-pub(crate) async fn write(server: &Arc<Server>, session: &Session, parsed: &Parsed) -> Result<Json> {
+/// An administrator's topics and subjects are changed by the server's own user, which also runs all
+/// queries. Any other caller changes them itself.
+pub(crate) async fn write(
+    server: &Arc<Server>,
+    asking: &Context,
+    session: &Session,
+    parsed: &Parsed,
+) -> Result<Json> {
+    let acting = if asking.is_administrator().await? { &server.own_context() } else { asking };
     let decision = server.commands.write(|| async {
-        let context = server.own_context();
-        let mut decision = decide(&context, session, parsed).await?;
-        prepare(server, &context, &mut decision).await?;
+        let context = Context { catalog: server.own_context().catalog, ..acting.clone() };
+        let mut decision = match decide(&context, session, parsed).await {
+            Err(error) => return Err(shown_error(&context, session, parsed, error).await),
+            Ok(decision) => decision,
+        };
+        decision
+            .command
+            .iter_mut()
+            .filter(|_| context.access.is_some())
+            .for_each(|command| command.restrict());
+        if let Some(command) = &decision.command {
+            let mut after = Catalog::clone(&context.catalog);
+            after.replay(command)?;
+            if context.access.is_some() {
+                permissions::check(&context, &after, &decision.effects).await?;
+            }
+            asking.access.iter().for_each(|access| access.caller.audit_change(&parsed.summary()));
+            prepare(server, &context, &after, &mut decision).await?;
+        }
         let records =
             decision.command.iter().map(|it| Record::new(decision.command_id.clone(), it.to_bytes()));
         Ok::<_, Error>((records.collect(), decision))
@@ -55,11 +78,20 @@ pub(crate) async fn write(server: &Arc<Server>, session: &Session, parsed: &Pars
     let mut warnings: Vec<_> =
         errors.map(|(_, cause)| json!({"message": format!("The query has failed: {cause}")})).collect();
     for effect in &decision.effects {
-        warnings.extend(delete(server, effect).await.err().map(|error| json!({"message": error.message})));
+        warnings.extend(delete(acting, effect).await.err().map(|error| json!({"message": error.message})));
     }
     let mut entity = status(&decision, server.commands.read().end - 1);
     entity["warnings"] = warnings.into();
     Ok(entity)
+}
+
+/// The error as it is without the streams and queries that are hidden from the caller.
+async fn shown_error(context: &Context, session: &Session, parsed: &Parsed, error: Error) -> Error {
+    let again = async {
+        decide(&context.without_hidden().await?, session, parsed).await?;
+        context.need_on_cluster(Operation::Alter).await
+    };
+    if context.access.is_none() { error } else { again.await.err().unwrap_or(error) }
 }
 
 /// Changes nothing.
@@ -94,10 +126,7 @@ pub(super) async fn with_request<T>(
 }
 
 /// Everything that has to be there before any server replays the command.
-async fn prepare(server: &Server, context: &Context, decision: &mut Decision) -> Result {
-    let Some(command) = &decision.command else { return Ok(()) };
-    let mut after = Catalog::clone(&context.catalog);
-    after.replay(command)?;
+async fn prepare(server: &Server, context: &Context, after: &Catalog, decision: &mut Decision) -> Result {
     let new: Vec<_> = after.queries().filter(|query| context.catalog.query(&query.id).is_none()).collect();
     let queries_max = server.config.persistent_queries_max;
     if !new.is_empty() && after.queries().count() > queries_max {
@@ -113,7 +142,7 @@ async fn prepare(server: &Server, context: &Context, decision: &mut Decision) ->
                 let topic =
                     NewTopic::new(name).partitions(*partitions).replication_factor(replicas.unwrap_or(-1));
                 let topic = configs.iter().fold(topic, |topic, (key, value)| topic.set(key, value));
-                server.create_topic(name, &topic).await?;
+                context.clients.create_topic(name, &topic).await?;
             }
             Effect::DeleteTopic(name) => check_writable(name)?,
             Effect::DeleteSubject(_) => {}
@@ -144,13 +173,13 @@ async fn pin_start(server: &Server, query: &PersistentQuery) -> Result {
     Ok(())
 }
 
-async fn delete(server: &Server, effect: &Effect) -> Result {
+async fn delete(context: &Context, effect: &Effect) -> Result {
     match effect {
         Effect::CreateTopic { .. } => Ok(()),
         Effect::DeleteSubject(subject) => {
-            crate::registry::delete_subject(server.config.registry.as_deref(), subject)
+            crate::registry::delete_subject(context.registry.as_deref(), subject)
         }
-        Effect::DeleteTopic(name) => match server.clients.admin()?.delete_topic(name).await {
+        Effect::DeleteTopic(name) => match context.clients.admin()?.delete_topic(name).await {
             Err(error) if error.code() != Some(ErrorCode::UnknownTopicOrPartition) => {
                 Err(Code::Server.because(format!("The topic {name} was not deleted: {error}")))
             }

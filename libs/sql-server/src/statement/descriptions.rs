@@ -13,6 +13,7 @@ use crate::error::Result;
 use crate::query::bounded;
 use crate::query::sources::{self, Found};
 use crate::scan::spans_of;
+use crate::server::processing_log::without_values;
 use crate::session::Session;
 
 pub(super) async fn source(context: &Context, name: &Name, extended: bool) -> Result<Json> {
@@ -75,11 +76,11 @@ async fn offsets_of(context: &Context, query: &PersistentQuery) -> Result<Json> 
 }
 
 pub(super) async fn query(context: &Context, id: &Name) -> Result<Json> {
-    context.need_on_cluster(Operation::Describe).await?;
-    let known = || context.catalog.queries().map(|query| query.id.as_str());
-    let query = context
-        .catalog
-        .query(&id.text)
+    let queries = listings::persistent_queries(context).await?;
+    let known = || queries.iter().map(|query| query.id.as_str());
+    let query = queries
+        .iter()
+        .find(|query| query.id == id.text)
         .ok_or_else(|| Error::unknown("query", &id.text, known()).at(id.span))?;
     Ok(json!({"@type": "queryDescription", "queryDescription": persistent(context, query)}))
 }
@@ -91,6 +92,9 @@ pub(super) fn persistent(context: &Context, query: &PersistentQuery) -> Json {
     description["overriddenProperties"] = Json::from_iter(query.settings.iter());
     if let Some(server) = context.server() {
         let errors = server.persistent.errors_of(&query.id).into_iter();
+        let is_shared = server.cluster.has_logins();
+        let errors =
+            errors.map(|(ms, message)| (ms, if is_shared { without_values(&message) } else { message }));
         let errors =
             errors.map(|(ms, message)| json!({"timestamp": ms, "errorMessage": message, "type": "UNKNOWN"}));
         description["queryErrors"] = errors.collect();
@@ -108,6 +112,7 @@ pub(super) async fn explain(context: &Context, session: &Session, statement: &St
     {
         return explain_bounded(context, query, &text).await;
     }
+    let context = &context.without_hidden().await?;
     let explanation = changes::with_request(context, session, statement, |request| {
         context.catalog.explain(statement, &text, request)
     });

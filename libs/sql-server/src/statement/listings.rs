@@ -17,13 +17,10 @@ use crate::session::Session;
 
 pub(super) async fn show(context: &Context, session: &Session, show: Show) -> Result<Json> {
     Ok(match show {
-        Show::Topics { all, extended } => topics(&context.clients.admin()?, all, extended).await?,
+        Show::Topics { all, extended } => topics(context, all, extended).await?,
         Show::Sources { kind, extended: true } => descriptions::sources(context, kind, true).await?,
         Show::Sources { kind, .. } => entity::sources(kind, sources(context, kind).await?),
-        Show::Queries { extended } => {
-            context.need_on_cluster(Operation::Describe).await?;
-            queries(context, extended)
-        }
+        Show::Queries { extended } => queries(context, extended).await?,
         Show::Functions => entity::functions(),
         Show::Types => entity::types(&context.catalog),
         _ => {
@@ -36,15 +33,15 @@ pub(super) async fn show(context: &Context, session: &Session, show: Show) -> Re
 pub(crate) async fn sources(context: &Context, kind: SourceKind) -> Result<Vec<&Source>> {
     let mut sources: Vec<_> = context.catalog.sources().filter(|source| source.kind == kind).collect();
     if context.server().is_some_and(|server| server.cluster.has_logins()) {
-        let topics = context.clients.admin()?.list_topics().await?;
+        let topics = context.topics().await?;
         sources.retain(|source| topics.iter().any(|topic| topic.name == source.topic));
     }
     Ok(sources)
 }
 
-async fn topics(admin: &Admin, all: bool, extended: bool) -> Result<Json> {
-    let consumers = if extended { consumers(admin).await? } else { BTreeMap::new() };
-    let topics = admin.list_topics().await?.into_iter().filter(|topic| all || !is_internal(&topic.name));
+async fn topics(context: &Context, all: bool, extended: bool) -> Result<Json> {
+    let consumers = if extended { consumers(&context.clients.admin()?).await? } else { BTreeMap::new() };
+    let topics = context.topics().await?.into_iter().filter(|topic| all || !is_internal(&topic.name));
     let topics = topics.map(|topic| {
         let replicas = topic.partitions.iter().map(|partition| partition.replicas.len());
         let mut listed = json!({"name": topic.name, "replicaInfo": Json::from_iter(replicas)});
@@ -76,21 +73,34 @@ async fn consumers(admin: &Admin) -> Result<BTreeMap<String, (usize, usize)>> {
     Ok(counts)
 }
 
-fn queries(context: &Context, extended: bool) -> Json {
+/// All persistent queries with Describe on the cluster, and else the caller's own, if it has any.
+pub(super) async fn persistent_queries(context: &Context) -> Result<Vec<&PersistentQuery>> {
+    let Err(refusal) = context.need_on_cluster(Operation::Describe).await else {
+        return Ok(context.catalog.queries().collect());
+    };
+    let user = context.access()?.caller.user();
+    let own: Vec<_> =
+        context.catalog.queries().filter(|query| user.is_some() && query.owner == user).collect();
+    if own.is_empty() { Err(refusal) } else { Ok(own) }
+}
+
+async fn queries(context: &Context, extended: bool) -> Result<Json> {
+    let queries = persistent_queries(context).await?.into_iter();
     if extended {
-        let described = context.catalog.queries().map(|query| descriptions::persistent(context, query));
-        return json!({"@type": "query_descriptions", "queryDescriptions": Json::from_iter(described)});
+        let described = queries.map(|query| descriptions::persistent(context, query));
+        return Ok(json!({"@type": "query_descriptions", "queryDescriptions": Json::from_iter(described)}));
     }
-    let pushes = context.server().map(|server| server.transient.list()).unwrap_or_default();
+    let sees_all = context.need_on_cluster(Operation::Describe).await.is_ok();
+    let pushes =
+        context.server().filter(|_| sees_all).map(|server| server.transient.list()).unwrap_or_default();
     let pushes = pushes.into_iter().map(|(id, text)| {
         json!({
             "id": id, "queryString": text, "queryType": "PUSH", "sinks": [], "sinkKafkaTopics": [],
             "state": "RUNNING", "statusCount": {"RUNNING": 1},
         })
     });
-    let listed =
-        context.catalog.queries().map(|query| entity::running(query, state(context, query))).chain(pushes);
-    json!({"@type": "queries", "queries": Json::from_iter(listed)})
+    let listed = queries.map(|query| entity::running(query, state(context, query))).chain(pushes);
+    Ok(json!({"@type": "queries", "queries": Json::from_iter(listed)}))
 }
 
 pub(super) fn state(context: &Context, query: &PersistentQuery) -> &'static str {

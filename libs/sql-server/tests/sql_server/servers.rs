@@ -40,7 +40,7 @@ fn two_servers_share_a_table_and_answer_for_each_other() {
         for server in [&first, &second] {
             server.until_rows("SELECT COUNT(*), SUM(n) FROM tally;", &json!([[40, 40]]));
             (0..8).for_each(|key| {
-                server.until_rows(&format!("SELECT n FROM tally WHERE k = 'k{key}';"), &json!([[1]]))
+                server.until_rows(&format!("SELECT n FROM tally WHERE k = 'k{key}';"), &json!([[1]]));
             });
             let hosts =
                 || server.0.call("GET", "/clusterStatus", "").text.matches(r#""hostAlive":true"#).count();

@@ -11,7 +11,7 @@ use crate::expression::Expression;
 use crate::{Error, ErrorKind, Result, Value};
 
 /// The pairs that one row may be tried in, over all joins. Joins without an equality multiply
-/// them, and a query can be cancelled only between two records.
+/// them, and a page has no other thread to cancel its query.
 const MAX_PAIRS_PER_ROW: u64 = 50_000_000;
 
 #[derive(Debug, Default)]
@@ -87,6 +87,7 @@ fn extend(joins: &mut [Join], joined: &mut [Value], rest: &mut Rest, pairs: &mut
     rest.run.key(&join.probing_keys, joined, key);
     let mut has_match = false;
     for position in by_key.get(key).into_iter().flatten() {
+        rest.run.check_cancellation()?;
         *pairs += 1;
         if *pairs > MAX_PAIRS_PER_ROW {
             let message =

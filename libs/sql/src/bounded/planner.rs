@@ -77,6 +77,7 @@ pub(super) fn plan(query: &Query, inputs: Vec<Input>, options: Options) -> Resul
     let run = Run {
         context: Context::new(options.now_ms, options.seed),
         memory: Memory::new(options.memory_bytes_max),
+        is_cancelled: std::sync::Arc::default(),
     };
     let rest = Rest { filters, explosion, groups: grouping.map(Groups::new), output, run };
     let joined = vec![Value::Null; scope.columns().len()];

@@ -30,6 +30,10 @@ pub struct PersistentQuery {
     pub settings: Settings,
     /// The user that made it.
     pub owner: Option<String>,
+    /// That user may not see all schemas, so the query decodes only those of its topics' subjects.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_restricted: bool,
     /// Changes when the query is replaced.
     pub revision: u64,
     /// It keeps its state and offsets, and reads nothing.
@@ -69,6 +73,12 @@ pub struct Explanation {
 }
 
 impl PersistentQuery {
+    /// False for the query of a `SOURCE TABLE`, which only fills stores.
+    #[doc(hidden)]
+    pub fn writes_sink(&self) -> bool {
+        self.purpose != Purpose::Keep
+    }
+
     /// `CSAS`, `CTAS`, `INSERT`, or `CST` for the query of a source table.
     pub fn kind(&self) -> &'static str {
         match (self.purpose, self.sink.kind) {

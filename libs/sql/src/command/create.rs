@@ -382,6 +382,7 @@ impl Decider<'_> {
             sink,
             settings: self.request.settings.clone(),
             owner: self.request.owner.map(str::to_owned),
+            is_restricted: false,
             revision: self.catalog.next_number(),
             is_paused: false,
             purpose,

@@ -1,10 +1,14 @@
 //! [`PushQuery`]: a `SELECT … EMIT` as one task that is fed the records of all partitions.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use ottla_client::ConsumerRecord;
 use ottla_streams::{Serde, StreamsConfig, TopologyTest};
 
 use super::aggregation::grace_ms;
 use super::row::{Key, Row};
+use super::topology::{RECORD_BYTES_MAX, ROW_BYTES_MAX};
 use super::{Environment, Job};
 use crate::catalog::{Catalog, Settings};
 use crate::plan::{Plan, Target};
@@ -33,6 +37,7 @@ pub struct PushQuery {
     /// At least the bytes in the stores: they are counted again when this reaches the limit.
     state_bytes: usize,
     state_bytes_max: usize,
+    made_bytes: Arc<AtomicUsize>,
 }
 
 /// A row of a push query.
@@ -54,7 +59,7 @@ impl PushQuery {
         environment: &Environment,
     ) -> Result<Self> {
         let plan = Plan::new(query, catalog.sources_of(query)?, Target::Client, settings)?;
-        let topology = Job::push(&plan, settings, environment)?.topology;
+        let Job { topology, made_bytes, .. } = Job::push(&plan, settings, environment)?;
         let input =
             |index: usize| (plan.inputs[index].source.topic.clone(), plan.reads_from_start(index, settings));
         Ok(Self {
@@ -69,6 +74,7 @@ impl PushQuery {
             is_waiting: false,
             state_bytes: 0,
             state_bytes_max: PUSH_STATE_BYTES_MAX,
+            made_bytes,
         })
     }
 
@@ -138,6 +144,13 @@ impl PushQuery {
     }
 
     fn collect(&mut self, outcome: ottla_streams::Result) -> Result<()> {
+        if self.made_bytes.swap(0, Ordering::Relaxed) > RECORD_BYTES_MAX {
+            let message = format!(
+                "The query makes too much of one record: a row may grow by {ROW_BYTES_MAX} bytes (ROW_BYTES_MAX), \
+                 and all its rows may have {RECORD_BYTES_MAX} (RECORD_BYTES_MAX)."
+            );
+            return Err(Error::new(ErrorKind::Limit, message));
+        }
         self.is_waiting =
             outcome.as_ref().is_err_and(|error| error.kind() == ottla_streams::ErrorKind::Unavailable);
         for (topic, records) in self.task.take_unread() {

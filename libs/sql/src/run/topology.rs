@@ -4,7 +4,7 @@
 //! query that replaces another finds them.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
 use ottla_streams::{Consumed, KStream, KTable, Produced, StreamsBuilder, Topology};
 
@@ -15,7 +15,7 @@ use super::row::{Key, Row};
 use super::table::{Materialization, Rows};
 use super::{Environment, Evaluator, joins};
 use crate::catalog::{PersistentQuery, Purpose, Settings};
-use crate::expression::Expression;
+use crate::expression::{Context, Expression};
 use crate::format::RowWriter;
 use crate::plan::Plan;
 use crate::select::Explosion;
@@ -27,6 +27,10 @@ use crate::{Result, Value};
 pub(super) const RESULT_STORE: &str = "Result";
 /// The most memory that the rows take which table functions make of one row.
 const EXPLODED_BYTES_MAX: usize = 128 << 20;
+/// The most that expressions may add to one row, beyond twice its size.
+pub(super) const ROW_BYTES_MAX: usize = 8 << 20;
+/// The most that a push query makes of one record: a join gives a row for each partner.
+pub(super) const RECORD_BYTES_MAX: usize = EXPLODED_BYTES_MAX + 2 * ROW_BYTES_MAX;
 
 /// A persistent query, ready to be run by Streams.
 #[derive(Debug)]
@@ -39,6 +43,7 @@ pub struct Job {
     /// Numbers the evaluations. Forks of its threads share it, so a simulation has to rewind it.
     #[doc(hidden)]
     pub sequence: Arc<AtomicI64>,
+    pub(super) made_bytes: Arc<AtomicUsize>,
 }
 
 /// Rows on their way.
@@ -82,14 +87,21 @@ impl Job {
             topology: assembly.builder.build(),
             table: table.transpose()?,
             sequence: assembly.evaluator.sequence,
+            made_bytes: Arc::default(),
         })
     }
 
     /// The result goes to [`CLIENT_TOPIC`], in the bytes of stores.
     pub(crate) fn push(plan: &Plan, settings: &Settings, environment: &Environment) -> Result<Self> {
-        let assembly = Assembly::new(plan, settings, environment);
+        let mut assembly = Assembly::new(plan, settings, environment);
+        let made_bytes = Arc::clone(assembly.evaluator.made_bytes.insert(Arc::default()));
         assembly.result(false)?.named("Client").to(CLIENT_TOPIC);
-        Ok(Self { topology: assembly.builder.build(), table: None, sequence: assembly.evaluator.sequence })
+        Ok(Self {
+            topology: assembly.builder.build(),
+            table: None,
+            sequence: assembly.evaluator.sequence,
+            made_bytes,
+        })
     }
 }
 
@@ -222,8 +234,28 @@ fn changes(table: &KTable<Key, Row>) -> KStream<Key, Row> {
 }
 
 impl Evaluator {
+    /// A value beyond [`ROW_BYTES_MAX`] is a failed expression, and ends a push query.
     pub(super) fn all(&self, expressions: &[Expression], row: &[Value]) -> Vec<Value> {
-        self.run(|cx| expressions.iter().map(|expression| expression.evaluate(row, cx)).collect())
+        let count =
+            |bytes| self.made_bytes.as_ref().map_or(0, |made| made.fetch_add(bytes, Ordering::Relaxed));
+        let mut row_bytes = 0_usize;
+        let mut evaluate = |expression: &Expression, cx: &mut Context| {
+            if count(0) > RECORD_BYTES_MAX {
+                return Value::Null;
+            }
+            let value = expression.evaluate(row, cx);
+            let bytes = weight(&value);
+            let beyond = (row_bytes + bytes).saturating_sub(ROW_BYTES_MAX);
+            if beyond > 0 && beyond > 2 * row.iter().map(weight).sum::<usize>() {
+                cx.report(|| format!("A value is NULL, since its row would grow by over {ROW_BYTES_MAX} bytes (ROW_BYTES_MAX)."));
+                count(RECORD_BYTES_MAX + 1);
+                return Value::Null;
+            }
+            row_bytes += bytes;
+            count(bytes);
+            value
+        };
+        self.run(|cx| expressions.iter().map(|expression| evaluate(expression, cx)).collect())
     }
 
     /// The selected values for each result of the table functions; none if they are too large.

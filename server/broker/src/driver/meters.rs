@@ -1,10 +1,13 @@
 //! Collects the machines' measurements for metrics requests.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ottla_node::broker::ShardEvent;
+use ottla_node::metadata::Published;
+use ottla_node::metadata::topics::NO_LEADER;
 use ottla_node::metrics::clients::ClientMeters;
-use ottla_node::metrics::{Facts, Measured, RequestMeters, exposition};
+use ottla_node::metrics::{Facts, Measured, PartitionChanges, RequestMeters, exposition};
 use tokio::sync::oneshot;
 
 use super::Driver;
@@ -20,6 +23,10 @@ pub(super) struct Meters {
     requests: [Mutex<RequestMeters>; COUNTERS],
     clients: Mutex<ClientMeters>,
     asked: Mutex<Vec<Asked>>,
+    changes: Mutex<PartitionChanges>,
+    /// The broker has been in all its ISRs since it was unfenced. It stays ready from then on, or
+    /// one leader with a bad network would make all its followers unready.
+    has_caught_up: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -68,8 +75,34 @@ impl Meters {
         }
     }
 
+    fn changes(&self) -> MutexGuard<'_, PartitionChanges> {
+        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn asked(&self) -> std::sync::MutexGuard<'_, Vec<Asked>> {
         self.asked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<S: Durable> Driver<S> {
+    /// Takes metadata that is about to be published.
+    pub(super) fn count_changes(&self, after: &Published) {
+        let (before, node_id) = (self.published(), self.config.node_id);
+        let is_serving = self.identity.is_let_in(&before.image);
+        self.meters.changes().count(node_id, is_serving, &before, after);
+        if !is_serving || after.delta.brokers_changed.contains(&node_id) {
+            self.meters.has_caught_up.store(false, Ordering::Relaxed);
+        }
+    }
+
+    /// A partition without a leader is not waited for: its leader may be the next node to start.
+    fn is_caught_up(&self, published: &Published) -> bool {
+        if self.meters.has_caught_up.load(Ordering::Relaxed) {
+            return true;
+        }
+        let mut out_of_sync = self.identity.out_of_sync(&published.image).peekable();
+        self.meters.has_caught_up.store(out_of_sync.peek().is_none(), Ordering::Relaxed);
+        out_of_sync.all(|partition| partition.leader == NO_LEADER)
     }
 }
 
@@ -84,7 +117,8 @@ impl<S: Durable> Metered for Driver<S> {
         let published = self.published();
         let leaves =
             published.image.broker(self.config.node_id).is_some_and(|broker| broker.in_controlled_shutdown);
-        !self.config.process_roles.broker || self.identity.is_let_in(&published.image) && !leaves
+        !self.config.process_roles.broker
+            || self.identity.is_let_in(&published.image) && !leaves && self.is_caught_up(&published)
     }
 
     fn exposition(&self, shards: &[Measured], process: &Process) -> String {
@@ -101,6 +135,6 @@ impl<S: Durable> Metered for Driver<S> {
             started_at: process.started_at,
             version: crate::VERSION,
         };
-        exposition(facts, shards)
+        exposition(facts, shards) + &self.meters.changes().exposition()
     }
 }

@@ -395,6 +395,7 @@ impl<S: Durable> Driver<S> {
 
     fn publish(&self, published: &Arc<Published>, ready: &mut Ready<S>) {
         self.security.publish(published);
+        self.count_changes(published);
         for message in router::announcements(self.shards.len(), [].iter(), published) {
             self.post(message, ready);
         }

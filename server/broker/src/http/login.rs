@@ -30,7 +30,7 @@ pub(super) async fn check(
         }
         let Some(pass) = &pass else {
             let mut response = plain(StatusCode::UNAUTHORIZED, "log in as a user of this cluster\n");
-            let challenge = HeaderValue::from_static(r#"Basic realm="Ottla", charset="UTF-8""#);
+            let challenge = HeaderValue::from_static(ottla_auth::CHALLENGE);
             response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
             return response;
         };

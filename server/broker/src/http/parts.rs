@@ -45,7 +45,7 @@ const PARTS: [(&str, &str, &str); 4] = [
 ];
 /// For the head of an answer. Connect takes up to 90 s; the body of a query may never end.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
-/// No cookie, `Origin` or forwarding header of the visitor's goes to a part.
+/// No cookie and no `Origin` of the visitor's goes to a part.
 const PASSED_ON: [&str; 4] = ["accept", "authorization", "content-type", "ottla-notices"];
 
 /// Where the parts are.
@@ -145,9 +145,9 @@ pub(super) async fn forward(
     for (name, value) in head.headers.iter().filter(|(name, _)| PASSED_ON.contains(&name.as_str())) {
         passed = passed.header(name, value);
     }
-    // The part sees this machine as its client, and would let a connector name any file.
+    // The part sees this machine as its client, for ACLs and for the files that a connector names.
     if console.has_logins || !rights.is_on_this_machine() {
-        passed = passed.header(header::FORWARDED, "for=unknown");
+        passed = passed.header(header::FORWARDED, rights.forwarded());
     }
     let read = console.parts.bodies.read(body).await;
     let (body, _room) = read.map_err(|(status, sentence)| Error::bad_request(status, sentence))?;

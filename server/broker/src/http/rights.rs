@@ -15,7 +15,7 @@ use crate::security::visitors::Pass;
 #[derive(Debug)]
 pub(super) enum Rights {
     /// In a node, which has the ACLs.
-    Visitor { pass: Pass, is_on_this_machine: bool },
+    Visitor { pass: Pass, is_on_this_machine: bool, forwarded: String },
     /// Beside a cluster, which is asked.
     Caller(Caller),
 }
@@ -27,7 +27,12 @@ impl<S: Sync> FromRequestParts<S> for Rights {
         let of_node = || {
             let ConnectInfo(visit) = head.extensions.get::<ConnectInfo<Visit>>()?;
             let is_on_this_machine = hosts::is_on_this_machine(visit.caller.0, &head.headers);
-            Some(Self::Visitor { pass: head.extensions.get::<Option<Pass>>()?.clone()?, is_on_this_machine })
+            let forwarded = hosts::forwarded(&hosts::addresses(visit.caller.0, &head.headers));
+            Some(Self::Visitor {
+                pass: head.extensions.get::<Option<Pass>>()?.clone()?,
+                is_on_this_machine,
+                forwarded,
+            })
         };
         head.extensions.get().cloned().map(Self::Caller).or_else(of_node).ok_or(Refusal::NoLogin)
     }
@@ -46,6 +51,14 @@ impl Rights {
         match self {
             Self::Visitor { is_on_this_machine, .. } => *is_on_this_machine,
             Self::Caller(caller) => caller.is_on_this_machine(),
+        }
+    }
+
+    /// The header `Forwarded` with the visitor's address.
+    pub(super) fn forwarded(&self) -> String {
+        match self {
+            Self::Visitor { forwarded, .. } => forwarded.clone(),
+            Self::Caller(caller) => caller.forwarded(),
         }
     }
 

@@ -13,8 +13,9 @@ use ottla_node::config::BrokerConfig;
 use ottla_node::config::parse_properties;
 use ottla_node::config::zookeeper::{self, CHROOT_MARK, Connection, ZOOKEEPER_LISTENER};
 use ottla_node::metadata::{ConfigResource, ConfigResourceType, MetadataImage};
-use ottla_node::quorum::{FirstVoters, FormatOptions, bootstrap_servers, log_dirs};
+use ottla_node::quorum::{FirstVoters, FormatOptions, bootstrap_servers, log_dirs, other_controllers};
 use ottla_node::security::Keys;
+use ottla_protocol::Str;
 
 use super::format;
 use crate::driver::Clock;
@@ -278,21 +279,66 @@ pub fn say_what_is_not_heeded(config: &BrokerConfig, image: &MetadataImage) {
     }
 }
 
+/// The first node of a cluster that has grown cannot tell from an empty disk that it has peers.
+pub(super) fn warn_of_unlisted_controllers(config: &BrokerConfig, image: &MetadataImage) {
+    if other_controllers(config).is_empty() && image.controllers().any(|it| it.id != config.node_id) {
+        tracing::warn!(target: "kafka.server", "controller.quorum.bootstrap.servers names no other controller, though others have joined. Add them, or this node would begin a new cluster on an empty disk");
+    }
+}
+
+/// Refuses `--standalone` on an empty disk while the node's other controllers have a leader.
+/// Scripts format the first node in this way before every start, also after its disk was replaced.
+#[doc(hidden)]
+pub fn check_standalone(config: &BrokerConfig) -> Result<(), String> {
+    if Path::new(&config.metadata_log_dir).join(META_PROPERTIES).exists() {
+        return Ok(());
+    }
+    for (host, port) in
+        other_controllers(config).into_iter().filter(|(host, port)| is_listened_at(host, *port))
+    {
+        let began = Instant::now();
+        let found = describe(config, vec![(host.clone(), port)], |_| began.elapsed() < COMPLAINT);
+        if let Ok(Some((id, true))) = found {
+            return Err(format!(
+                "The controller at {host}:{port} belongs to the running cluster {id}, and a sole voter would begin a \
+                 second one. To join it, format with --cluster-id {id} --no-initial-controllers."
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Asks the controllers; it waits until one answers, as a broker waits for its registration.
 fn cluster_id(config: &BrokerConfig) -> Result<String, String> {
-    let servers = bootstrap_servers(config).into_iter();
-    let bootstrap: Vec<Target> = servers.map(|(host, port)| Target { host, port }).collect();
+    let (servers, mut said) = (bootstrap_servers(config), None);
+    let addresses = servers.iter().map(|(host, port)| format!("{host}:{port}")).collect::<Vec<_>>().join(",");
+    let found = describe(config, servers, |session| {
+        if session.trouble().is_some() && said.is_none_or(|said: Instant| said.elapsed() >= COMPLAINT) {
+            said = Some(Instant::now());
+            tracing::warn!(target: "kafka.server", trouble = ?session.trouble(), "waiting for the cluster at {addresses}: zookeeper-server-start.sh starts one");
+        }
+        true
+    });
+    Ok(found.map_err(|reason| format!("zookeeper.connect: {reason}"))?.unwrap_or_default().0)
+}
+
+/// The id of these controllers' cluster, and whether it has a leader. `None` once `waits` is false.
+fn describe(
+    config: &BrokerConfig,
+    servers: Vec<(Str, u16)>,
+    mut waits: impl FnMut(&Session) -> bool,
+) -> Result<Option<(String, bool)>, String> {
     let (events, inbox) = channel::<LinkEvent>();
     let dialer = listeners::to_controllers(config, &Keys::of_node(&config.settings))?;
-    let (mut links, clock, mut said) = (Links::secured(events, dialer), Clock::start(), None);
+    let (mut links, clock) = (Links::secured(events, dialer), Clock::start());
     let mut session = Session::new(SessionConfig {
-        bootstrap: bootstrap.clone(),
+        bootstrap: servers.into_iter().map(|(host, port)| Target { host, port }).collect(),
         client_id: format!("broker-{}", config.node_id).into(),
         controllers: true,
         ..SessionConfig::default()
     });
     session.tick(clock.now().monotonic);
-    loop {
+    while session.cluster().cluster_id.is_none() && waits(&session) {
         session.take_effects().into_iter().for_each(|effect| links.perform(effect));
         let wait = session.deadline().map_or(COMPLAINT, |deadline| {
             Duration::from_micros(deadline.0.saturating_sub(clock.now().monotonic.0)).min(COMPLAINT)
@@ -309,22 +355,13 @@ fn cluster_id(config: &BrokerConfig) -> Result<String, String> {
         }
         session.take_replies(now);
         if let Some(refusal) = links.refusal() {
-            return Err(format!("zookeeper.connect: {refusal}"));
-        }
-        if let Some(id) = &session.cluster().cluster_id {
-            let id = id.to_string();
-            session.network().close();
-            session.take_effects().into_iter().for_each(|effect| links.perform(effect));
-            return Ok(id);
-        }
-        let is_due = said.is_none_or(|said: Instant| said.elapsed() >= COMPLAINT);
-        if session.trouble().is_some() && is_due {
-            said = Some(Instant::now());
-            let addresses = bootstrap.iter().map(|target| format!("{}:{}", target.host, target.port));
-            let addresses = addresses.collect::<Vec<_>>().join(",");
-            tracing::warn!(target: "kafka.server", trouble = ?session.trouble(), "waiting for the cluster at {addresses}: zookeeper-server-start.sh starts one");
+            return Err(refusal.to_owned());
         }
     }
+    session.network().close();
+    session.take_effects().into_iter().for_each(|effect| links.perform(effect));
+    let cluster = session.cluster();
+    Ok(cluster.cluster_id.as_ref().map(|id| (id.to_string(), cluster.controller.is_some())))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The security of each listener and of links to other nodes, derived from a node's settings.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use ottla_node::config::BrokerConfig;
 use ottla_node::security::jaas::{self, Module};
@@ -21,6 +21,9 @@ pub const ZOOKEEPER: &str = "ZOOKEEPER";
 /// The longest frame before a login, unless `sasl.server.max.receive.size` is set. Kafka's default
 /// of 512 KiB is for Kerberos.
 const LOGIN_BYTES_MAX: i64 = 32 << 10;
+
+/// They are no setting, so that no request can read or change them.
+static PLAIN_USERS: OnceLock<Vec<(String, String)>> = OnceLock::new();
 
 /// How clients get in at one listener.
 #[derive(Debug, Default)]
@@ -137,7 +140,7 @@ impl SecuritySettings {
             self.key_sets.insert(url.to_owned(), Arc::clone(&set));
             Ok(set)
         });
-        realm.map(Arc::new)
+        Ok(Arc::new(realm?.with_users(PLAIN_USERS.get().map_or(&[], Vec::as_slice))))
     }
 }
 
@@ -148,6 +151,12 @@ fn keys_of(config: &BrokerConfig, keys: &Keys, listener: &str) -> Keys {
         keys.set(CLIENT_AUTH, "none", "built-in");
     }
     keys.of_listener(listener)
+}
+
+/// Adds the parts of `ottla up` to the users of PLAIN, before the node starts.
+#[doc(hidden)]
+pub fn add_plain_users(users: Vec<(String, String)>) {
+    _ = PLAIN_USERS.set(users);
 }
 
 /// How a broker speaks to the others.

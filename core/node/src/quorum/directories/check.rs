@@ -15,7 +15,8 @@ use super::stored_metadata::StoredMetadata;
 use super::{LOST_KEY, is_given_up};
 use crate::config::BrokerConfig;
 use crate::metadata::{BrokerRegistration, MetadataImage};
-use crate::quorum::format::{FirstVoters, bootstrap_servers, static_voters};
+use crate::quorum::format::{FirstVoters, other_controllers};
+use crate::quorum::open::NEW_DISK;
 use crate::quorum::{METADATA_DIR, OpenError, Voter, join, log_dirs};
 
 /// Partitions that a message names.
@@ -83,6 +84,7 @@ pub(crate) fn check<S: LogStore>(
         return Ok(checked);
     };
     directories.check_metadata(store, home, &stored)?;
+    super::voters::check(config, &stored)?;
     let (replicas, broker) = (replicas(&stored.image, config.node_id), stored.image.broker(config.node_id));
     checked.lacks_replicas = directories.check_missing(store, &replicas, broker)?;
     checked.committed_end = directories.committed_end(store, &stored);
@@ -200,14 +202,17 @@ impl<'a> Directories<'a> {
         {
             return Err(format!(
                 "{path} has no metadata log, though {other} holds {name}. Mount the disk with \
-                 {METADATA_DIR} and start again. If it is gone for good, so are the topics: move the \
-                 contents of all log directories away to begin anew"
+                 {METADATA_DIR} and start again. If it is gone for good and the cluster has other controllers, \
+                 name them in controller.quorum.bootstrap.servers and run ottla format --ignore-formatted. \
+                 Without others the topics are gone too: move the contents of all log directories away \
+                 to begin anew"
             ));
         }
         let are_others_formatted = self.listings.iter().any(|listing| listing.properties.is_some());
         if home.properties.is_none() && are_others_formatted && matches!(self.purpose, Purpose::Start) {
             return Err(format!(
-                "{}. Mount its disk and start again. If the disk is new, run ottla format --ignore-formatted",
+                "{}. Mount its disk and start again. If the disk is new, run ottla format --ignore-formatted. \
+                 {NEW_DISK}",
                 OpenError::NotFormatted(path.clone())
             ));
         }
@@ -237,13 +242,10 @@ impl<'a> Directories<'a> {
     fn is_only_voter(&self, stored: &StoredMetadata) -> bool {
         let config = self.config;
         let are_own = |voters: &[Voter]| voters.iter().all(|voter| voter.id == config.node_id);
-        let configured = static_voters(config);
         let is_named_alone = match (&stored.voters, self.purpose) {
             (Some(voters), _) | (None, Purpose::Format(FirstVoters::Initial(voters))) => are_own(voters),
             (None, Purpose::Format(FirstVoters::Standalone)) => true,
-            (None, Purpose::Format(FirstVoters::Configured)) => are_own(&configured),
-            (None, _) if configured.is_empty() => bootstrap_servers(config).is_empty(),
-            (None, _) => are_own(&configured),
+            (None, _) => other_controllers(config).is_empty(),
         };
         // Voters that were added since the snapshot have registered.
         let has_others = stored.image.controllers().any(|controller| controller.id != config.node_id);
@@ -313,7 +315,7 @@ impl<'a> Directories<'a> {
             ),
             None => format!(
                 "no log directory has {held}, and {found}. Mount its disk and start again. If the disk is \
-                 new, run ottla format --ignore-formatted"
+                 new, run ottla format --ignore-formatted: partitions without another replica are then lost"
             ),
         }
     }

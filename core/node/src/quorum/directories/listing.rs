@@ -83,4 +83,4 @@ fn parse(file: &str, bytes: &[u8]) -> Result<MetaProperties, OpenError> {
 
 /// The way on for a directory that has lost its `meta.properties`.
 pub(super) const RESTORE: &str = "If the directory is this node's, restore the file, or write it anew with \
-    version=1, the node.id and the cluster.id; otherwise empty the directory";
+    version=1, the node.id and the cluster.id; otherwise take it out of the configuration";

@@ -7,15 +7,20 @@ use ottla_log::{LogError, LogStore, StoreError};
 use ottla_protocol::Uuid;
 
 use crate::metadata::{MetadataImage, MetadataRecord, MetadataState};
+use crate::quorum::control::{self, Control};
 use crate::quorum::open::read_checkpoint;
-use crate::quorum::{SnapshotId, Voter, join, records};
+use crate::quorum::{SnapshotId, Voter, join, quorum_state, records};
 
 /// The newest snapshot and the records behind it, committed or not.
 #[derive(Debug)]
 pub(super) struct StoredMetadata {
     pub image: MetadataImage,
-    /// The voters in the snapshot; `None` in a static quorum.
+    /// The newest voters of a dynamic quorum; `None` in a static one.
     pub voters: Option<Vec<Voter>>,
+    /// The ids of the voters under the last leader. Empty once that record has left the log.
+    pub voters_of_leader: Vec<i32>,
+    /// The ids of the static voters in the node's last run. Empty if it had an earlier release.
+    pub voters_of_last_run: Vec<i32>,
     /// Where the snapshot ends.
     pub snapshot_end: i64,
     /// The topics that were created behind it, each with the offset of its record.
@@ -36,6 +41,7 @@ impl StoredMetadata {
         });
         let (snapshot_end, snapshot) = readable.next().unwrap_or_default();
         let (mut next_offset, mut created) = (snapshot_end, Vec::new());
+        let (mut voters, mut voters_of_leader) = (snapshot.voters, Vec::new());
         let mut state = MetadataState::new(MetadataImage::default());
         snapshot.records.iter().try_for_each(|record| state.replay(record)).ok()?;
 
@@ -57,7 +63,13 @@ impl StoredMetadata {
                     Err(LogError::Store(_)) => return None,
                     Ok(_) | Err(_) => break,
                 };
+                voters_of_leader = control::voters_of_leader(batch.view()).unwrap_or(voters_of_leader);
                 if batch.header().next_offset() > next_offset {
+                    for control in control::read(batch.view()).ok()? {
+                        if let Control::Voters(newer) = control {
+                            voters = Some(newer);
+                        }
+                    }
                     let decoded = records::decode(batch.bytes(), &compressors, next_offset).ok()?;
                     next_offset = decoded.next_offset;
                     created.extend(decoded.records.iter().filter_map(|(offset, record)| match record {
@@ -68,6 +80,9 @@ impl StoredMetadata {
                 }
             }
         }
-        Some(Self { image: state.image().clone(), voters: snapshot.voters, snapshot_end, created })
+        let last_run = store.read(&join(dir, quorum_state::FILE)).unwrap_or_default();
+        let voters_of_last_run = quorum_state::current_voters(&String::from_utf8_lossy(&last_run));
+        let image = state.image().clone();
+        Some(Self { image, voters, voters_of_leader, voters_of_last_run, snapshot_end, created })
     }
 }

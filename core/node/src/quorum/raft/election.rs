@@ -442,6 +442,10 @@ impl<S: LogStore> Quorum<S> {
         if remote_id < 0 {
             return Err(ErrorCode::InvalidRequest);
         }
+        // Only a sole voter itself can have added others, so this one has a list of its own making.
+        if self.voters().is_only_voter(self.key()) && !self.log.voters().has_named(remote_id) {
+            return Err(ErrorCode::InconsistentVoterSet);
+        }
         Ok(())
     }
 

@@ -5,9 +5,10 @@ use std::io::IoSlice;
 
 use ottla_base::planted::Mutation;
 use ottla_base::time::Instant;
+use ottla_log::record::batches;
 use ottla_log::{LogStore, StoreError};
-use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{FetchResponse, FetchSnapshotResponse};
+use ottla_protocol::{Bytes, ErrorCode};
 
 use super::log::{PART_SUFFIX, Validity};
 use super::peers::Peer;
@@ -17,6 +18,7 @@ use super::snapshots::{Purpose, Writing};
 use super::voters::key_of;
 use super::{Quorum, QuorumCx, QuorumError};
 use crate::quorum::checkpoint::SnapshotId;
+use crate::quorum::control::{self, Control};
 use crate::quorum::join;
 
 /// Failed connections to the leader, one after the other, that a follower takes for an accident.
@@ -199,8 +201,8 @@ impl<S: LogStore> Quorum<S> {
                 if end_offset < self.committed_before {
                     return Err(QuorumError::Broken(format!(
                         "the controllers lack metadata that was committed: their log parts from {0} at offset \
-                         {end_offset}. Start them with their earlier disks. If those are gone for good, remove \
-                         {0}: the partitions of unknown topics are then set aside",
+                         {end_offset}. Start them with their earlier disks. If those are gone for good, \
+                         move {0} to a safe place, since it may be the last copy: the partitions of unknown topics are then set aside",
                         self.config.dir
                     )));
                 }
@@ -216,6 +218,7 @@ impl<S: LogStore> Quorum<S> {
             }
             Validity::Valid => {
                 if !fetched.records.is_empty() {
+                    self.check_is_counted(&fetched.records)?;
                     self.log.append_as_follower(cx.store, cx.now, self.epoch, &fetched.records)?;
                 }
                 if fetched.high_watermark >= 0 {
@@ -225,6 +228,36 @@ impl<S: LogStore> Quorum<S> {
         }
         self.heard_from_leader(cx);
         Ok(true)
+    }
+
+    /// A static voter that its leader does not count could later elect a second leader with its
+    /// like.
+    fn check_is_counted(&self, records: &Bytes) -> Result<(), QuorumError> {
+        if self.kraft_version() > 0 || !self.is_voter() {
+            return Ok(());
+        }
+        let mut counted = None;
+        for batch in batches(records).map_while(Result::ok) {
+            if control::read(batch.view())
+                .unwrap_or_default()
+                .iter()
+                .any(|it| matches!(it, Control::Voters(_)))
+            {
+                return Ok(());
+            }
+            if batch.header().partition_leader_epoch == self.epoch {
+                counted = counted.or_else(|| control::voters_of_leader(batch.view()));
+            }
+        }
+        match counted.filter(|ids| !ids.contains(&self.config.node_id)) {
+            None => Ok(()),
+            Some(ids) => Err(QuorumError::Broken(format!(
+                "controller.quorum.voters has {:?}, but the voters of the cluster are {ids:?}. To add a controller, \
+                 run kafka-features upgrade --feature kraft.version=1, list the controllers in \
+                 controller.quorum.bootstrap.servers instead, and use kafka-metadata-quorum add-controller",
+                self.voters().ids()
+            ))),
+        }
     }
 
     fn heard_from_leader(&mut self, cx: &QuorumCx<'_, S>) {

@@ -2,7 +2,6 @@
 
 use ottla_base::time::Now;
 use ottla_log::producer_state::AppendOrigin;
-use ottla_log::record::compression::Compressors;
 use ottla_log::record::{BatchView, batches};
 use ottla_log::{
     AppendBatch, FetchIsolation, FlushPlan, FlushScope, Log, LogError, LogStore, OpenLog, StoreError,
@@ -13,7 +12,7 @@ use ottla_protocol::Bytes;
 use super::voters::{VoterHistory, VoterSet};
 use super::{QuorumConfig, QuorumError};
 use crate::quorum::checkpoint::SnapshotId;
-use crate::quorum::control::Control;
+use crate::quorum::control::{self, Control};
 use crate::quorum::join;
 
 #[cfg(test)]
@@ -402,7 +401,7 @@ fn read_control<S: LogStore>(
     for batch in batches(&bytes) {
         let batch = batch.map_err(|error| broken(error.to_string()))?;
         batch.check_crc().map_err(|error| broken(error.to_string()))?;
-        for control in controls(batch.view()).map_err(broken)? {
+        for control in control::read(batch.view()).map_err(broken)? {
             let at = id.end_offset.saturating_sub(1);
             match control {
                 Control::KRaftVersion(version) => found.kraft_version_at(at, version),
@@ -433,7 +432,7 @@ fn note_control_at(
     base_offset: i64,
     from: i64,
 ) -> Result<(), QuorumError> {
-    let controls = controls(batch).map_err(QuorumError::Broken)?;
+    let controls = control::read(batch).map_err(QuorumError::Broken)?;
     for (offset, control) in (base_offset..).zip(controls).filter(|(offset, _)| *offset >= from) {
         match control {
             Control::KRaftVersion(version) => voters.kraft_version_at(offset, version),
@@ -442,19 +441,4 @@ fn note_control_at(
         }
     }
     Ok(())
-}
-
-/// The control records of a batch; none if it is not a control batch.
-fn controls(batch: BatchView<'_>) -> Result<Vec<Control>, String> {
-    if !batch.is_control() {
-        return Ok(Vec::new());
-    }
-    let batch = ottla_log::record::Batch::read(&Bytes::copy_from_slice(batch.bytes()))
-        .map_err(|error| error.to_string())?;
-    let mut found = Vec::new();
-    for record in batch.records(&Compressors::default()).map_err(|error| error.to_string())? {
-        let record = record.map_err(|error| error.to_string())?;
-        found.push(Control::decode(&record.key.unwrap_or_default(), &record.value.unwrap_or_default())?);
-    }
-    Ok(found)
 }

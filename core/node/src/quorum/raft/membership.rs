@@ -247,7 +247,7 @@ impl<S: LogStore> Quorum<S> {
         batch.append_control(cx.now.wall, ControlRecordType::KRaftVersion, &record);
         batch.append_control(cx.now.wall, ControlRecordType::KRaftVoters, &voters);
         self.append_control(cx, &batch)?;
-        Ok(())
+        self.poll(cx)
     }
 
     fn check_update(

@@ -643,12 +643,13 @@ impl<S: LogStore> Quorum<S> {
     fn remember(&mut self) {
         let leader_id = self.leader_id().unwrap_or(-1);
         let voted = self.voted.unwrap_or(ReplicaKey { id: -1, ..ReplicaKey::default() });
-        self.state_file.write(QuorumState {
+        let state = QuorumState {
             leader_id,
             leader_epoch: self.epoch,
             voted_id: voted.id,
             voted_directory_id: voted.directory_id,
-        });
+        };
+        self.state_file.write(state, self.log.voters());
         // Nothing of before the change waits for it.
         let number = self.state_file.number();
         for (waits_for, _) in self.outbox.iter_mut().filter(|(waits_for, _)| *waits_for == u64::MAX) {

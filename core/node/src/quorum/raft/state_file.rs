@@ -8,7 +8,7 @@ use std::io::IoSlice;
 use ottla_log::{LogStore, StoreError};
 
 use super::log::Sync;
-use super::{QuorumConfig, QuorumError};
+use super::{QuorumConfig, QuorumError, VoterHistory};
 use crate::quorum::join;
 use crate::quorum::quorum_state::{FILE, QuorumState};
 
@@ -21,6 +21,8 @@ pub(super) struct StateFile {
     directories: Vec<String>,
     /// What it is to say, and how often that has changed.
     wanted: Option<(u64, QuorumState)>,
+    /// The ids of the voters while they are static.
+    static_voters: Vec<i32>,
     number: u64,
     durable: u64,
     step: Step,
@@ -66,17 +68,26 @@ impl StateFile {
         let directories =
             std::iter::once(config.dir.clone()).chain(parent.filter(|parent| !parent.is_empty()));
         let directories = directories.collect();
-        let file = Self { path, directories, wanted: None, number: 0, durable: 0, step: Step::Idle };
+        let file = Self {
+            path,
+            directories,
+            wanted: None,
+            static_voters: Vec::new(),
+            number: 0,
+            durable: 0,
+            step: Step::Idle,
+        };
         Ok((file, found))
     }
 
     /// It is to say this.
-    pub fn write(&mut self, state: QuorumState) {
+    pub fn write(&mut self, state: QuorumState, voters: &VoterHistory) {
         if self.wanted.as_ref().is_some_and(|(_, wanted)| *wanted == state) {
             return;
         }
         self.number = self.number.saturating_add(1);
         self.wanted = Some((self.number, state));
+        self.static_voters = if voters.kraft_version() == 0 { voters.last().ids() } else { Vec::new() };
     }
 
     /// What was said last: something that depends on it goes out once [`StateFile::durable`] has
@@ -115,7 +126,11 @@ impl StateFile {
                     Err(error) => return Err(failed(error)),
                 }
                 let file = store.create(&temporary).map_err(failed)?;
-                store.append(&file, &[IoSlice::new(state.to_text().as_bytes())]).map_err(failed)?;
+                let text = match self.static_voters.as_slice() {
+                    [] => state.to_text(),
+                    voters => state.to_static_text(voters),
+                };
+                store.append(&file, &[IoSlice::new(text.as_bytes())]).map_err(failed)?;
                 self.step = Step::Syncing { token, number: *number };
                 Ok(Some((vec![file], Vec::new())))
             }

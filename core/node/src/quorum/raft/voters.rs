@@ -160,6 +160,11 @@ impl VoterHistory {
         self.voters.values().next_back().unwrap_or(&self.configured)
     }
 
+    /// Whether any of the sets has this id.
+    pub(super) fn has_named(&self, id: i32) -> bool {
+        self.voters.values().chain([self.last()]).any(|voters| voters.get(id).is_some())
+    }
+
     /// Where that is said; −1 in the snapshot that a node is formatted with.
     pub fn last_offset(&self) -> Option<i64> {
         self.voters.keys().next_back().copied()

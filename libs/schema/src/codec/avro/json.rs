@@ -21,7 +21,12 @@ pub(in crate::codec) fn from_json(
     out: &mut Vec<u8>,
 ) -> Result<(), DataError> {
     let mut datum = Vec::new();
-    Parsing { avro, budget: Budget::new(0), is_default: false }.value(&mut datum, avro.root(), json, 0)?;
+    Parsing { avro, budget: Budget::of_schema(), is_default: false }.value(
+        &mut datum,
+        avro.root(),
+        json,
+        0,
+    )?;
     out.extend_from_slice(if is_raw(avro) { without_length(&datum)? } else { &datum });
     Ok(())
 }
@@ -33,7 +38,7 @@ pub(super) fn write_default(
     json: &Json,
     out: &mut Vec<u8>,
 ) -> Result<(), DataError> {
-    Parsing { avro, budget: Budget::new(0), is_default: true }.value(out, id, json, 0)
+    Parsing { avro, budget: Budget::of_schema(), is_default: true }.value(out, id, json, 0)
 }
 
 /// Each byte is the character of its number.

@@ -105,7 +105,7 @@ impl Reading<'_> {
         while self.input.has_item(&mut left)? {
             let key = match keys {
                 Some(keys) => self.value(keys, schema.and_then(Schema::key_schema), depth)?,
-                None => self.input.string()?.into(),
+                None => self.input.budget.spend(1).and(self.input.string())?.into(),
             };
             entries.push((key, self.value(values, schema.and_then(Schema::value_schema), depth)?));
         }

@@ -2,12 +2,13 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri};
 use ottla_auth::jaas::Module;
 use ottla_base::backoff::Backoff;
@@ -27,11 +28,14 @@ const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// The longest answer: a schema of the largest size with every character escaped, or many subjects.
 const MAX_ANSWER_BYTES: usize = 32 << 20;
 
+#[derive(Clone)]
 pub(super) struct Servers {
-    servers: Vec<Server>,
+    servers: Arc<[Server]>,
     /// The server that has answered last.
-    current: AtomicUsize,
-    tokens: Option<Tokens>,
+    current: Arc<AtomicUsize>,
+    tokens: Option<Arc<Tokens>>,
+    /// The headers of a Kafka user, and whether the registry has such users.
+    caller: Option<(HeaderMap, OnceLock<bool>)>,
     timeout: Duration,
     retries: u32,
     backoff: Backoff,
@@ -58,13 +62,18 @@ impl Servers {
         }
         let ms = |key, default| number(keys, key, default).map(Duration::from_millis);
         Ok(Self {
-            servers,
-            current: AtomicUsize::new(0),
-            tokens: tokens(keys)?,
+            servers: servers.into(),
+            current: Arc::default(),
+            tokens: tokens(keys)?.map(Arc::new),
+            caller: None,
             timeout: ms("http.read.timeout.ms", 60_000)?,
             retries: number(keys, "max.retries", 3)?,
             backoff: Backoff::new(ms("retries.wait.ms", 1000)?, ms("retries.max.wait.ms", 20_000)?),
         })
+    }
+
+    pub(super) fn for_caller(&self, headers: HeaderMap) -> Self {
+        Self { caller: Some((headers, OnceLock::new())), ..self.clone() }
     }
 
     /// The body of a successful answer. It may be called within any runtime.
@@ -104,7 +113,9 @@ impl Servers {
         let mut request = request
             .map_err(|error| ErrorKind::Refused.because(format_args!("The subject is invalid: {error}")))?;
         *request.headers_mut() = server.headers.clone();
-        if let Some(tokens) = &self.tokens {
+        if let Some(of_caller) = self.headers_of_caller(server).await? {
+            request.headers_mut().extend(of_caller.clone());
+        } else if let Some(tokens) = &self.tokens {
             let token = tokens
                 .current()
                 .await
@@ -114,10 +125,31 @@ impl Servers {
                 header("bearer.auth.issuer.endpoint.url", &format!("Bearer {token}"))?,
             );
         }
+        let response = self.response(server, request).await?;
+        if response.status().is_success() { Ok(response.into_body()) } else { Err(server.refusal(&response)) }
+    }
+
+    /// A registry with users of its own would refuse a caller's password, and must not learn it.
+    async fn headers_of_caller(&self, server: &Server) -> Result<Option<&HeaderMap>> {
+        let Some((headers, has_kafkas_users)) = &self.caller else { return Ok(None) };
+        if has_kafkas_users.get().is_none() {
+            let request = Request::get(format!("{}/schemas/types", server.url)).body(Bytes::new());
+            let response =
+                self.response(server, request.map_err(|error| Error::setting(URL, error))?).await?;
+            let error = server.refusal(&response);
+            if error.kind == ErrorKind::Unreachable {
+                return Err(error);
+            }
+            _ = has_kafkas_users
+                .set(response.headers().get(WWW_AUTHENTICATE).is_some_and(|it| it == ottla_auth::CHALLENGE));
+        }
+        Ok((has_kafkas_users.get() == Some(&true)).then_some(headers))
+    }
+
+    async fn response(&self, server: &Server, request: Request<Bytes>) -> Result<Response<Bytes>> {
         let sent = server.client.send(request, MAX_ANSWER_BYTES);
         match tokio::time::timeout(self.timeout, sent).await {
-            Ok(Ok(response)) if response.status().is_success() => Ok(response.into_body()),
-            Ok(Ok(response)) => Err(server.refusal(&response)),
+            Ok(Ok(response)) => Ok(response),
             // Advice on certificates names the keys of a Kafka client.
             Ok(Err(error)) => {
                 Err(ErrorKind::Unreachable

@@ -3,6 +3,7 @@
 use std::io::IoSlice;
 
 use ottla_log::MemoryStore;
+use ottla_log::record::compression::Compressors;
 use ottla_log::record::{Batch, BatchBuilder, BatchOptions};
 
 use super::*;

@@ -1,0 +1,36 @@
+//! Changes of ISRs and unclean elections, counted from the metadata.
+
+use super::count;
+use crate::metadata::Published;
+use crate::metadata::topics::NO_LEADER;
+
+/// One node counts each change, so a sum over the cluster is their number.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct PartitionChanges {
+    pub(super) isr_shrinks: u64,
+    pub(super) isr_expands: u64,
+    pub(super) unclean_elections: u64,
+}
+
+impl PartitionChanges {
+    /// The leader of a partition counts the changes of its ISR, and the active controller counts
+    /// elections. `is_serving` is false while a broker replays what happened before its start.
+    pub fn count(&mut self, node_id: i32, is_serving: bool, before: &Published, after: &Published) {
+        for (topic_id, indexes) in &after.delta.partitions_changed {
+            for index in indexes {
+                let both = [before, after].map(|published| published.image.partition(*topic_id, *index));
+                let [Some(old), Some(new)] = both else { continue };
+                if is_serving && new.leader == node_id {
+                    count(&mut self.isr_shrinks, old.isr.iter().any(|id| !new.isr.contains(id)).into());
+                    count(&mut self.isr_expands, new.isr.iter().any(|id| !old.isr.contains(id)).into());
+                }
+                let is_elected = new.leader != old.leader && new.leader != NO_LEADER;
+                // The only replica has all that there is, also after a crash.
+                if after.leader_id == node_id && is_elected && new.replicas.len() > 1 {
+                    count(&mut self.unclean_elections, (new.leader_recovery_state != 0).into());
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! An operator's mistakes with the voters. None may lead to a second cluster.
+
+use std::sync::Arc;
+
+use ottla_node::config::override_setting;
+use ottla_node::quorum::FormatOptions;
+
+use super::checkers::{Promise, unwell};
+use super::disks::STOP_US;
+use super::nemesis::{Fault, pick};
+use super::nodes::CLUSTER_ID;
+use super::scenario::Scenario;
+use crate::{Disk as _, SimDisk};
+
+/// One of so many runs ends with them, by a remainder that no older stored seed has.
+const MISTAKEN_RUNS: u64 = 10;
+
+impl Scenario {
+    pub(super) fn make_mistakes(&mut self, seed: u64) {
+        if seed % MISTAKEN_RUNS != 9 || !self.stopping.is_empty() || unwell(&self.hosts()).is_some() {
+            return;
+        }
+        let Some(id) = pick(&mut self.rng, &self.shape.controllers).copied() else { return };
+        if !self.may_die(id, true) {
+            return;
+        }
+        self.checkers.starts_again();
+        self.world.stop_host(id);
+        self.pass(STOP_US);
+        self.world.crash_host(id);
+        self.edit_voters(id);
+        if self.shape.controllers.len() > 1 {
+            self.replace_disk(id);
+        }
+        self.down.insert(id, 0);
+    }
+
+    /// The node is to vote with two new controllers, or alone. Then it gets its file back.
+    fn edit_voters(&mut self, id: i32) {
+        let shrinks =
+            self.shape.has_static_voters && self.shape.controllers.len() > 1 && self.rng.chance(1, 2);
+        let others = if shrinks { "" } else { ",201@node-201:9093,202@node-202:9093" };
+        let Some(host) = self.world.host_mut(id) else { return };
+        let own = host.config.clone();
+        let edited = override_setting(&format!("controller.quorum.voters={id}@node-{id}:9093{others}"));
+        Arc::make_mut(&mut host.config).settings.fixed.extend(edited);
+        self.expect_refusal(id, Fault::VotersEdited);
+        self.world.host_mut(id).into_iter().for_each(|host| host.config = own.clone());
+    }
+
+    /// A node that then began a cluster would break the promises about leaders and metadata.
+    fn replace_disk(&mut self, id: i32) {
+        let Some(host) = self.world.host_mut(id) else { return };
+        let config = host.config.clone();
+        host.store =
+            SimDisk::with_directories(&config.log_dirs.iter().map(String::as_str).collect::<Vec<_>>());
+        self.expect_refusal(id, Fault::DiskReplaced);
+        let Some(host) = self.world.host_mut(id) else { return };
+        let options = FormatOptions { cluster_id: Some(CLUSTER_ID.to_owned()), ..FormatOptions::default() };
+        let formatted = host.store.format(&mut self.rng, &config, &options);
+        self.promises
+            .check(Promise::NodesRun, formatted.is_ok(), || format!("a format of {id}: {formatted:?}"));
+        self.weak.extend(self.shape.brokers.iter().filter(|broker| **broker == id));
+    }
+
+    fn expect_refusal(&mut self, id: i32, fault: Fault) {
+        let files = |run: &Self| run.hosts().get(&id).map(|host| host.files(&host.config.log_dirs));
+        let before = files(self);
+        let started = self.world.start_host(id);
+        let is_refused = started.is_err() && files(self) == before;
+        self.promises.check(Promise::NodesRun, is_refused, || {
+            format!("a start of {id} after {fault:?} went on, or changed files: {started:?}")
+        });
+        self.note(format_args!("{id} was refused after {fault:?}"));
+        *self.faults.entry(fault).or_default() += 1;
+    }
+}

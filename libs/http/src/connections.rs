@@ -1,0 +1,64 @@
+//! The connections of a listener. At their limit a new one takes the place of an old one, so that
+//! no client can keep others out.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use ottla_link::process::warn_once;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::{AbortHandle, JoinSet};
+
+/// The pause after a failed `accept`, which mostly lacks a descriptor.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(10);
+
+/// A connection is idle while nothing holds an upgrade of this.
+pub type Activity = Weak<()>;
+
+struct Connection {
+    client: IpAddr,
+    activity: Arc<()>,
+    task: AbortHandle,
+}
+
+/// Accepts connections until it is dropped, which closes them.
+pub async fn accept<Served: Future + Send + 'static>(
+    socket: &TcpListener,
+    connections_max: usize,
+    serve: impl Fn(TcpStream, IpAddr, Activity) -> Served,
+) {
+    let (mut open, mut tasks) = (Vec::<Connection>::new(), JoinSet::new());
+    loop {
+        let accepted = socket.accept().await;
+        while tasks.try_join_next().is_some() {}
+        open.retain(|connection| !connection.task.is_finished());
+        let lacks_descriptors =
+            |error: &std::io::Error| error.kind() != std::io::ErrorKind::ConnectionAborted;
+        if open.len() >= connections_max || accepted.as_ref().is_err_and(lacks_descriptors) {
+            close_one(&mut open);
+        }
+        match accepted {
+            Ok((stream, client)) => {
+                let (client, activity) = (client.ip().to_canonical(), Arc::new(()));
+                let served = serve(stream, client, Arc::downgrade(&activity));
+                open.push(Connection { client, activity, task: tasks.spawn(async { _ = served.await }) });
+            }
+            Err(error) => {
+                warn_once(&format!("a connection cannot be accepted: {error}"));
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
+            }
+        }
+    }
+}
+
+/// Closes the oldest connection of the address that has the most; an idle one if there is any.
+fn close_one(open: &mut Vec<Connection>) {
+    let mut counts = HashMap::<IpAddr, usize>::new();
+    open.iter().for_each(|connection| *counts.entry(connection.client).or_default() += 1);
+    let rank = |it: &Connection| (Reverse(counts[&it.client]), Arc::strong_count(&it.activity) > 1);
+    if let Some(index) = (0..open.len()).min_by_key(|index| rank(&open[*index])) {
+        open.remove(index).task.abort();
+    }
+}

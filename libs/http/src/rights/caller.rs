@@ -1,0 +1,193 @@
+//! [`Caller`]: the permissions of one request's client, and its lines in the audit log.
+
+use std::collections::HashSet;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use ottla_auth::login::Credentials;
+use ottla_auth::{Mechanism, oauth};
+use ottla_link::link::Dialer;
+use tokio::time::timeout;
+
+use super::{CLUSTER, Cluster, Kind, Operation, QUESTION_TIMEOUT, Refusal};
+
+/// Topics or groups that one request asks about.
+const NAMES_PER_QUESTION_MAX: usize = 1_000;
+/// A longer name is no topic's.
+const TOPIC_NAME_MAX: usize = 249;
+/// Of each text in a line of the audit log.
+const AUDITED_CHARS_MAX: usize = 500;
+
+/// The client of a request, which has passed the login.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    cluster: Arc<Cluster>,
+    /// `None` where the cluster has no logins.
+    pub(super) credentials: Option<Credentials>,
+    /// See [`crate::hosts::addresses`].
+    pub(super) addresses: Vec<Option<IpAddr>>,
+    pub(super) is_on_this_machine: bool,
+    pub(super) outlasts_outage: bool,
+    audit: Arc<Mutex<Audit>>,
+}
+
+#[derive(Debug, Default)]
+struct Audit {
+    /// The last permission that was asked for in vain. Not each one ends a request.
+    lacked: Option<Refusal>,
+    has_refusal: bool,
+}
+
+impl Caller {
+    pub(super) fn new(cluster: &Arc<Cluster>, addresses: Vec<Option<IpAddr>>) -> Self {
+        let (cluster, audit) = (Arc::clone(cluster), Arc::default());
+        Self {
+            cluster,
+            credentials: None,
+            addresses,
+            is_on_this_machine: false,
+            outlasts_outage: false,
+            audit,
+        }
+    }
+
+    /// Fails unless the caller's ACLs allow this on the cluster. Without logins all is allowed.
+    pub async fn need_on_cluster(&self, operation: Operation) -> Result<(), Refusal> {
+        let allowed = self.allowing(operation, Kind::Cluster, [CLUSTER].into()).await?;
+        if allowed.is_empty() { Err(self.lacks(format!("{operation:?} on the cluster"))) } else { Ok(()) }
+    }
+
+    /// The same for a topic, which need not exist.
+    pub async fn need_on_topic(&self, operation: Operation, topic: &str) -> Result<(), Refusal> {
+        let allowed = self.topics_allowing(operation, [topic].into_iter()).await?;
+        if allowed.is_empty() {
+            Err(self.lacks(format!("{operation:?} on the topic {topic:.249}")))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether the caller has Alter on the cluster, with which it could grant itself everything.
+    #[doc(hidden)]
+    pub async fn is_administrator(&self) -> Result<bool, Refusal> {
+        Ok(!self.allowing(Operation::Alter, Kind::Cluster, [CLUSTER].into()).await?.is_empty())
+    }
+
+    /// Those of the topics on which the caller may do this, for a listing.
+    pub async fn topics_allowing<'a>(
+        &self,
+        operation: Operation,
+        topics: impl Iterator<Item = &'a str>,
+    ) -> Result<HashSet<&'a str>, Refusal> {
+        let may_exist = |topic: &&str| self.credentials.is_none() || topic.len() <= TOPIC_NAME_MAX;
+        self.allowing(operation, Kind::Topic, topics.filter(may_exist).collect()).await
+    }
+
+    /// Keeps the groups on which the caller has the right Describe.
+    pub async fn describable_groups<'a>(
+        &self,
+        groups: impl Iterator<Item = &'a str>,
+    ) -> Result<HashSet<&'a str>, Refusal> {
+        self.allowing(Operation::Describe, Kind::Group, groups.collect()).await
+    }
+
+    /// Whether brokers, which see the part's address, may judge any request of the caller by
+    /// themselves.
+    #[doc(hidden)]
+    pub async fn may_tunnel(&self) -> Result<bool, Refusal> {
+        if self.credentials.is_none() {
+            return Ok(true);
+        }
+        let acls = timeout(QUESTION_TIMEOUT, self.cluster.acls(None)).await;
+        Ok(!acls.map_err(|_| Refusal::Unreachable)??.restrict(self))
+    }
+
+    /// The name that the caller has logged in with; a token has none.
+    pub fn name(&self) -> Option<&str> {
+        let of_password = self.credentials.as_ref().filter(|it| it.mechanism != Mechanism::OAuthBearer);
+        of_password.map(|credentials| credentials.name.as_str())
+    }
+
+    /// That name, or the subject of its token. A broker may take another claim for the principal.
+    #[doc(hidden)]
+    pub fn user(&self) -> Option<String> {
+        self.name().map(str::to_owned).or_else(|| oauth::subject(&self.credentials.as_ref()?.secret))
+    }
+
+    /// Whether the request comes from this machine, and not through a proxy.
+    pub fn is_on_this_machine(&self) -> bool {
+        self.is_on_this_machine
+    }
+
+    /// The header `Forwarded` by which another part judges a request as this caller's.
+    #[doc(hidden)]
+    pub fn forwarded(&self) -> String {
+        crate::hosts::forwarded(&self.addresses)
+    }
+
+    /// Opens links to the cluster as the caller; as the part where there are no logins.
+    pub fn dialer(&self) -> Dialer {
+        self.credentials
+            .clone()
+            .map_or_else(|| self.cluster.dialer.clone(), |given| self.cluster.dialer_of(given))
+    }
+
+    /// Writes a change to the audit log, before it is made: a caller that leaves may cut a request
+    /// short. `action` holds no secret and no value of a record.
+    #[doc(hidden)]
+    pub fn audit_change(&self, action: &str) {
+        self.write_audit("allowed", action, None);
+    }
+
+    /// The same for a refusal.
+    #[doc(hidden)]
+    pub fn audit_refusal(&self, action: &str, reason: &str) {
+        self.audit().has_refusal = true;
+        self.write_audit("refused", action, Some(reason));
+    }
+
+    /// The same for a response with 403, unless its route has written a more exact line.
+    pub(crate) fn audit_forbidden(&self, action: &str) {
+        let Audit { lacked, has_refusal } = std::mem::take(&mut *self.audit());
+        if !has_refusal {
+            self.write_audit("refused", action, lacked.map(|it| it.to_string()).as_deref());
+        }
+    }
+
+    fn write_audit(&self, outcome: &str, action: &str, reason: Option<&str>) {
+        if self.credentials.is_none() {
+            return;
+        }
+        let text = |address: &Option<IpAddr>| address.map_or("unknown".to_owned(), |it| it.to_string());
+        let address = self.addresses.iter().map(text).collect::<Vec<_>>().join(",");
+        // The log quotes and escapes these fields, so no caller can forge a line.
+        let cut = |text: &str| format!("{text:.AUDITED_CHARS_MAX$}");
+        let (user, action, reason) = (cut(&self.user().unwrap_or_default()), cut(action), reason.map(cut));
+        tracing::info!(target: "audit", user, address, action, reason, "{outcome}");
+    }
+
+    fn lacks(&self, permission: String) -> Refusal {
+        self.audit().lacked.insert(Refusal::Lacks(permission)).clone()
+    }
+
+    fn audit(&self) -> MutexGuard<'_, Audit> {
+        self.audit.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn allowing<'a>(
+        &self,
+        operation: Operation,
+        kind: Kind,
+        names: HashSet<&'a str>,
+    ) -> Result<HashSet<&'a str>, Refusal> {
+        let Some(credentials) = &self.credentials else { return Ok(names) };
+        let mut allowed = HashSet::new();
+        for names in Vec::from_iter(names).chunks(NAMES_PER_QUESTION_MAX) {
+            let verdicts = self.cluster.verdicts_on(self, credentials, (kind, names)).await?;
+            allowed.extend(
+                names.iter().zip(verdicts).filter_map(|(name, it)| it.allows(operation).then_some(*name)),
+            );
+        }
+        Ok(allowed)
+    }
+}

@@ -1,0 +1,74 @@
+//! The requests by which a broker tells what a user may do (KIP-430).
+
+use std::collections::{HashMap, HashSet};
+use std::io;
+
+use ottla_client::Target;
+use ottla_link::link::Dialer;
+use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_protocol::messages::{DescribeClusterRequest, DescribeGroupsRequest, MetadataRequest};
+use ottla_protocol::{Decoder, Encoder, ErrorCode, Message as _, Request, ResponseHeader, encode_request};
+
+use super::{Kind, Operation};
+
+/// The bits of the operations that a link's user may do on each resource.
+pub(super) async fn operations(
+    dialer: &Dialer,
+    target: &Target,
+    (kind, names): (Kind, &[&str]),
+) -> io::Result<Vec<i32>> {
+    match kind {
+        Kind::Cluster => {
+            let request =
+                DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
+            Ok(vec![call(dialer, target, &request, 0).await?.cluster_authorized_operations])
+        }
+        Kind::Topic => operations_on_topics(dialer, target, names).await,
+        Kind::Group => operations_on_groups(dialer, target, names).await,
+    }
+}
+
+/// Only Describe: any broker refuses a group that lacks it, but only its coordinator tells more.
+async fn operations_on_groups(dialer: &Dialer, target: &Target, groups: &[&str]) -> io::Result<Vec<i32>> {
+    let request = DescribeGroupsRequest {
+        groups: groups.iter().map(|id| (*id).into()).collect(),
+        ..Default::default()
+    };
+    let answered = call(dialer, target, &request, 0).await?.groups;
+    let allowed = answered.iter().filter(|it| it.error_code != ErrorCode::GroupAuthorizationFailed.code());
+    let allowed: HashSet<&str> = allowed.map(|it| it.group_id.as_str()).collect();
+    Ok(groups.iter().map(|id| i32::from(allowed.contains(id)) << Operation::Describe as i32).collect())
+}
+
+async fn operations_on_topics(dialer: &Dialer, target: &Target, topics: &[&str]) -> io::Result<Vec<i32>> {
+    let named =
+        topics.iter().map(|name| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() });
+    let request = MetadataRequest {
+        topics: Some(named.collect()),
+        allow_auto_topic_creation: false,
+        include_topic_authorized_operations: true,
+        ..Default::default()
+    };
+    // The response has an order of its own.
+    let answered = call(dialer, target, &request, 9).await?.topics;
+    let by_name: HashMap<_, _> =
+        answered.iter().map(|it| (it.name.as_deref(), it.topic_authorized_operations)).collect();
+    Ok(topics.iter().map(|name| by_name.get(&Some(*name)).copied().unwrap_or(0)).collect())
+}
+
+pub(super) async fn call<R: Request>(
+    dialer: &Dialer,
+    target: &Target,
+    request: &R,
+    version: i16,
+) -> io::Result<R::Response> {
+    let mut output = Encoder::new();
+    encode_request(&mut output, version, 0, Some("ottla-http".into()), request).map_err(io::Error::other)?;
+    let frame = output.into_bytes().map_err(io::Error::other)?;
+    let (mut sender, mut receiver) = dialer.open(target).await?;
+    sender.send(frame).await?;
+    let mut input = Decoder::new(receiver.next().await?.ok_or(io::ErrorKind::UnexpectedEof)?);
+    ResponseHeader::decode(&mut input, R::API_KEY.response_header_version(version))
+        .map_err(io::Error::other)?;
+    R::Response::decode(&mut input, version).map_err(io::Error::other)
+}

@@ -1,0 +1,147 @@
+//! The parts' users and ACLs on a secured node. Passwords are drawn at each start, and never
+//! stored.
+
+use std::process::ExitCode;
+
+use ottla_broker::security::listeners;
+use ottla_kafka::admin::{Acl, Operation, ResourceType};
+use ottla_kafka::{Admin, Config};
+use ottla_link::links::wait;
+use ottla_link::process::nonce;
+use ottla_node::config::BrokerConfig;
+use ottla_node::security::{Keys, Mechanism};
+
+use super::{Wanted, built_in, plan};
+use crate::parts::{CONNECT, LAKE, REGISTRY, SQL};
+use crate::serve::Given;
+use crate::tools;
+
+const SUPER_USERS: &str = "super.users";
+
+pub(super) struct Login {
+    /// With the node's id, since every node of a cluster draws its own passwords.
+    user: String,
+    password: String,
+    mechanism: Mechanism,
+}
+
+/// Gives a login to each part that needs one. Those that only this node knows take effect at its
+/// start.
+pub(super) fn draw(
+    node: &BrokerConfig,
+    listener: &str,
+    wanted: &mut [Wanted],
+    given: &mut Given,
+) -> Result<(), String> {
+    let keys = Keys::of_node(&node.settings).of_listener(listener);
+    let enabled =
+        keys.list("sasl.enabled.mechanisms").into_iter().filter_map(|name| Mechanism::parse(name).ok());
+    // All brokers know a user of SCRAM.
+    let mechanism =
+        enabled.filter(|it| *it != Mechanism::OAuthBearer).min_by_key(|it| *it == Mechanism::Plain);
+    let Some(mechanism) = mechanism.filter(|_| node.security_protocol(listener).has_sasl()) else {
+        return Ok(());
+    };
+    for wanted in wanted.iter_mut().filter(|it| !it.has_own_login()) {
+        let password = nonce().map_err(|error| format!("no randomness: {error}"))?;
+        wanted.login =
+            Some(Login { user: format!("ottla-{}-{}", wanted.part.name, node.node_id), password, mechanism });
+    }
+    let logins = || wanted.iter().filter_map(|it| it.login.as_ref());
+    if mechanism == Mechanism::Plain {
+        listeners::add_plain_users(logins().map(|it| (it.user.clone(), it.password.clone())).collect());
+    }
+    if allows_everyone(node) {
+        let users: String = logins().map(|it| format!(";User:{}", it.user)).collect();
+        given.settings.push(built_in(
+            SUPER_USERS,
+            &(node.settings.text(SUPER_USERS).unwrap_or_default().to_owned() + &users),
+        ));
+    }
+    Ok(())
+}
+
+/// An ACL on all topics would then close them to all other users.
+fn allows_everyone(node: &BrokerConfig) -> bool {
+    node.settings
+        .text("allow.everyone.if.no.acl.found")
+        .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+}
+
+/// Stores a part's ACLs and user in the cluster, as the node's own user.
+pub(super) fn register(node: &BrokerConfig, wanted: &Wanted) -> Result<(), String> {
+    let Some(Login { user, password, mechanism }) = &wanted.login else { return Ok(()) };
+    let dialer = listeners::to_brokers(node, &Keys::of_node(&node.settings))?;
+    let broker = plan::address(node, &node.inter_broker_listener_name).unwrap_or_default();
+    let failed = |cause: String| format!("{cause}; the login between brokers needs Alter on the cluster");
+    if node.authorizer.is_some() && !allows_everyone(node) {
+        let admin = Admin::new(&Config::new(&broker).with_dialer(dialer.clone()))
+            .map_err(|error| error.to_string())?;
+        let created = wait(admin.create_acls(&acls(wanted, &format!("User:{user}"))));
+        created.map_err(|error| failed(format!("its ACLs cannot be added: {error}")))?;
+    }
+    let options = format!(
+        "--bootstrap-server {broker} --alter --user {user} --add-config {}=[password={password}]",
+        mechanism.name()
+    );
+    let options: Vec<String> = options.split(' ').map(str::to_owned).collect();
+    if *mechanism != Mechanism::Plain
+        && tools::run_by("kafka-configs", &options, Some(dialer)) != ExitCode::SUCCESS
+    {
+        return Err(failed(format!("its user {user} cannot be added")));
+    }
+    Ok(())
+}
+
+/// Connect and SQL work on any topic for their callers, whose own permissions they check first.
+fn acls(Wanted { part, keys, .. }: &Wanted, principal: &str) -> Vec<Acl> {
+    use Operation::{All, Create, Describe, DescribeConfigs, Read, Write};
+    use ResourceType::{Cluster, Group, Topic, TransactionalId};
+    let allow = |operation, kind, name: &str| Acl::allow(principal, operation, kind, name);
+    let of_state = |key, default| {
+        let topic = keys.get(key).unwrap_or(default);
+        let of_topic = [Create, Read, Write, DescribeConfigs].map(|operation| allow(operation, Topic, topic));
+        of_topic.into_iter().chain([allow(Write, TransactionalId, &format!("ottla-{topic}"))])
+    };
+    // For the ACLs with a host, which a part applies itself.
+    let mut acls = vec![allow(Describe, Cluster, "kafka-cluster")];
+    match **part {
+        REGISTRY => acls.extend(of_state("kafkastore.topic", "_schemas")),
+        CONNECT => acls.extend([Topic, Group, TransactionalId].map(|kind| allow(All, kind, "*"))),
+        SQL => {
+            let own = [
+                (Group, "_ottla-sql-"),
+                (TransactionalId, "_ottla-sql-"),
+                (TransactionalId, "ottla-_ottla-sql-"),
+            ];
+            acls.extend(own.map(|(kind, prefix)| allow(All, kind, prefix).prefixed()));
+            acls.push(allow(All, Topic, "*"));
+        }
+        LAKE => {
+            acls.extend(of_state("storage.topic", "_ottla_lake"));
+            acls.extend([
+                allow(Read, Topic, "*"),
+                allow(All, Group, keys.get("group.id").unwrap_or("ottla-lake")).prefixed(),
+            ]);
+        }
+        _ => {}
+    }
+    acls
+}
+
+impl Login {
+    pub(super) fn client_keys(&self) -> [(&'static str, String); 2] {
+        let Self { user, password, mechanism } = self;
+        let module =
+            if *mechanism == Mechanism::Plain { "plain.PlainLoginModule" } else { "scram.ScramLoginModule" };
+        let jaas = format!(
+            r#"org.apache.kafka.common.security.{module} required username="{user}" password="{password}";"#
+        );
+        [("sasl.mechanism", mechanism.name().to_owned()), ("sasl.jaas.config", jaas)]
+    }
+
+    /// As a registry's client takes it.
+    pub(super) fn user_info(&self) -> String {
+        format!("{}:{}", self.user, self.password)
+    }
+}

@@ -1,0 +1,181 @@
+//! The settings that lead the parts of `ottla up` to their node and to each other.
+
+use std::net::TcpListener;
+
+use ottla_broker::http::parts::Parts;
+use ottla_link::tls::CLIENT_AUTH;
+use ottla_node::config::{BrokerConfig, Listener, SecurityProtocol, is_wildcard};
+use ottla_node::security::Keys;
+
+use super::Wanted;
+use super::logins::Login;
+use crate::parts::{CONNECT, LAKE, REGISTRY, SQL};
+
+/// The beginnings of their keys.
+const KEY_STORE: &str = "ssl.key";
+const TRUST_STORE: &str = "ssl.truststore.";
+
+/// The listener that the parts use. With a file it is one with logins, so that they ask for logins
+/// too.
+pub(super) fn listener(node: &BrokerConfig, has_file: bool) -> Option<&Listener> {
+    let listeners = node.advertised_listeners.iter().filter(|it| !node.is_controller_listener(&it.name));
+    listeners.min_by_key(|it| {
+        let (has_sasl, is_plain) =
+            (it.security_protocol.has_sasl(), it.security_protocol == SecurityProtocol::Plaintext);
+        // The users of the console are those of a listener for clients, if there is one.
+        (!(has_file && has_sasl), !is_plain, has_file && it.name == node.inter_broker_listener_name)
+    })
+}
+
+/// Each advertised address of the node, with the one at which this machine reaches it. A public
+/// address often does not lead back through a cloud's NAT or a container's port.
+pub(super) fn routes(node: &BrokerConfig) -> Vec<[(String, u16); 2]> {
+    let route = |told: &Listener| {
+        let bound = node.listeners.iter().find(|bound| bound.name == told.name)?;
+        let host = if is_wildcard(&bound.host) { "127.0.0.1" } else { &bound.host };
+        Some([
+            (told.host.clone(), told.port),
+            (host.to_owned(), if bound.port == 0 { told.port } else { bound.port }),
+        ])
+    };
+    node.advertised_listeners.iter().filter_map(route).collect()
+}
+
+/// `host:port` of an advertised listener.
+pub(super) fn address(node: &BrokerConfig, listener: &str) -> Option<String> {
+    let Listener { host, port, .. } = node.advertised_listeners.iter().find(|it| it.name == listener)?;
+    Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
+}
+
+/// The parts that can start, with all their settings. Those of the user win.
+pub(super) fn complete(
+    node: &BrokerConfig,
+    listener: &str,
+    console: &Parts,
+    wanted: Vec<Wanted>,
+) -> Vec<Wanted> {
+    let Some(broker) = address(node, listener) else { return Vec::new() };
+    let (protocol, of_listener) =
+        (node.security_protocol(listener), Keys::of_node(&node.settings).of_listener(listener));
+    let data = node.log_dirs.first().map_or("data", |data| data.trim_end_matches('/'));
+    let (mut planned, mut registry, mut connect) = (Vec::new(), None, None);
+    for mut wanted in wanted {
+        let has_way = !protocol.has_sasl() && !needs_certificate(node, listener)
+            || wanted.login.is_some()
+            || wanted.has_own_login();
+        let no_login =
+            || format!("the listener {listener} takes no password, and the part has no security.protocol");
+        let url = match if has_way { wanted.free_url() } else { Err(no_login()) } {
+            Ok(url) => url,
+            Err(reason) => {
+                eprintln!("The part {} is skipped: {reason}.", wanted.part.name);
+                continue;
+            }
+        };
+        console.add_started(wanted.part.name, &url);
+        wanted.lead_to_brokers(&broker, node, listener, &of_listener);
+        if url.starts_with("https") && wanted.keys.iter().all(|(key, _)| !key.starts_with(KEY_STORE)) {
+            wanted.copy("listeners.https.", &of_listener, &[KEY_STORE, TRUST_STORE]);
+        }
+        match *wanted.part {
+            REGISTRY => registry = Some(url),
+            CONNECT => {
+                for converter in ["key.converter", "value.converter"] {
+                    let registry = registry.as_deref().filter(|_| wanted.keys.get(converter).is_some());
+                    wanted.lead_to_registry(&format!("{converter}."), registry, &of_listener);
+                }
+                connect = Some(url);
+            }
+            SQL => {
+                wanted.keys.set_default("ksql.streams.state.dir", &format!("{data}-sql"));
+                wanted.lead_to_registry("ksql.", registry.as_deref(), &of_listener);
+                if let Some(url) =
+                    connect.as_ref().filter(|_| wanted.keys.written("ksql.connect.url").is_none())
+                {
+                    wanted.keys.set_default("ksql.connect.url", url);
+                    wanted.copy("ksql.connect.", &of_listener, &[TRUST_STORE]);
+                }
+            }
+            LAKE => {
+                wanted.keys.set_default("warehouse", &format!("{data}-lake"));
+                wanted.lead_to_registry("", registry.as_deref(), &of_listener);
+            }
+            _ => {}
+        }
+        planned.push(wanted);
+    }
+    planned
+}
+
+/// A listener with SASL asks for certificates only by a key of its own (KIP-684).
+fn needs_certificate(node: &BrokerConfig, listener: &str) -> bool {
+    let (keys, protocol) = (Keys::of_node(&node.settings), node.security_protocol(listener));
+    let keys = if protocol.has_sasl() { keys.without(CLIENT_AUTH) } else { keys };
+    protocol.has_tls()
+        && keys.of_listener(listener).get(CLIENT_AUTH).is_some_and(|it| it.eq_ignore_ascii_case("required"))
+}
+
+impl Wanted {
+    pub(super) fn has_own_login(&self) -> bool {
+        self.keys.iter().any(|(key, _)| {
+            key == self.client_key("security.protocol") || key == "ksql.streams.security.protocol"
+        })
+    }
+
+    /// The part's name for a key of its Kafka client.
+    pub(super) fn client_key(&self, key: &str) -> String {
+        self.part.bootstrap_key.replace("bootstrap.servers", key)
+    }
+
+    /// Its first listener, unless another program has that port.
+    fn free_url(&self) -> Result<String, String> {
+        let default = format!("http://127.0.0.1:{}", self.part.port);
+        let url = self.keys.list("listeners").first().copied().unwrap_or(&default);
+        let url = url.replace("://:", "://127.0.0.1:").replace("://0.0.0.0:", "://127.0.0.1:");
+        let address = url.split_once("://").map_or(&*url, |(_, address)| address.trim_end_matches('/'));
+        match TcpListener::bind(address) {
+            Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => Err(format!(
+                "{address} is taken; choose another with --override {}.listeners=http://127.0.0.1:PORT",
+                self.part.name
+            )),
+            _ => Ok(url),
+        }
+    }
+
+    fn lead_to_brokers(&mut self, broker: &str, node: &BrokerConfig, listener: &str, of_listener: &Keys) {
+        let (protocol, prefix) = (node.security_protocol(listener), self.client_key(""));
+        self.keys.set_default(self.part.bootstrap_key, broker);
+        if self.has_own_login() || protocol == SecurityProtocol::Plaintext {
+            return;
+        }
+        let of_login = self.login.iter().flat_map(Login::client_keys);
+        for (key, value) in of_login.chain([("security.protocol", protocol.name().to_owned())]) {
+            self.keys.set_default(&format!("{prefix}{key}"), &value);
+        }
+        self.copy(&prefix, of_listener, &[TRUST_STORE, "ssl.endpoint."]);
+        if needs_certificate(node, listener) {
+            self.copy(&prefix, of_listener, &[KEY_STORE]);
+        }
+    }
+
+    /// A registry that the user has named is not shown the part's login.
+    fn lead_to_registry(&mut self, prefix: &str, url: Option<&str>, of_listener: &Keys) {
+        let prefix = format!("{prefix}schema.registry.");
+        let Some(url) = url.filter(|_| self.keys.written(&format!("{prefix}url")).is_none()) else { return };
+        self.keys.set_default(&format!("{prefix}url"), url);
+        self.copy(&prefix, of_listener, &[TRUST_STORE]);
+        if let Some(login) = &self.login {
+            self.keys.set_default(&format!("{prefix}basic.auth.user.info"), &login.user_info());
+        }
+    }
+
+    /// Takes each group of the node's keys of which the part has none.
+    fn copy(&mut self, prefix: &str, of_listener: &Keys, groups: &[&str]) {
+        for group in groups {
+            if self.keys.below(&format!("{prefix}{group}")).iter().next().is_none() {
+                let keys = of_listener.iter().filter(|(key, _)| key.starts_with(group));
+                keys.for_each(|(key, value)| self.keys.set(&format!("{prefix}{key}"), value, "the node"));
+            }
+        }
+    }
+}

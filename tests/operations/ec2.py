@@ -1,0 +1,255 @@
+"""The files for EC2: OpenTofu against moto, and the user data in a scratch root on a loop device.
+
+It runs as root under `unshare --mount --net`, so that it can reach nothing but its own loopback.
+`OTTLA_TOFU` names conda-forge's environment with OpenTofu and its AWS provider, `OTTLA_RELEASED` the binary
+of the last release, and `OTTLA_RELEASE` its commit. The test itself stands in for systemd.
+"""
+
+import json
+import os
+import re
+import socket
+import sys
+import unittest
+from pathlib import Path
+
+import boto3
+import requests
+from harness import DEPLOY, OTTLA, PATIENCE_S, Folder, folder, has, until
+from kazoo.client import KazooClient
+
+TOFU = Path(os.environ["OTTLA_TOFU"])
+MOCK = "http://127.0.0.1:5000"
+PROVIDER = f"""
+provider "aws" {{
+  region                  = "us-east-1"
+  access_key              = "mock"
+  secret_key              = "mock"
+  skip_metadata_api_check = true
+  endpoints {{
+    ec2 = "{MOCK}"
+    iam = "{MOCK}"
+    ssm = "{MOCK}"
+    sts = "{MOCK}"
+  }}
+}}
+"""
+# The mock has no parameters of Debian's, and no sizes of images.
+OVERRIDE = """
+data "aws_ssm_parameter" "debian" { name = "/debian" }
+resource "aws_instance" "ottla" {
+  root_block_device { volume_size = 8 }
+}
+terraform {
+  required_providers {
+    aws = { source = "registry.terraform.io/hashicorp/aws" }
+  }
+}
+"""
+os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
+assert [name for _, name in socket.if_nameindex() if name.startswith(("eth", "en", "wl"))] == [], (
+    "use unshare --net"
+)
+
+
+class Machine:
+    """This system's files under a scratch layer, with the disk and a user data's commands."""
+
+    def __init__(self, place: Folder, device: str, script: str, binary: str) -> None:
+        self.place, base = place, place.path / f"machine-{len(place.processes)}"
+        self.root, self.data = base / "root", base / "root/var/lib/ottla"
+        disk = "".join(re.findall(r"volume='vol-(\w+)'", script))
+        place.run(
+            "bash",
+            "-ec",
+            f"""
+            mkdir {base}; mount -t tmpfs none {base}; cd {base}; mkdir root upper work
+            mount -t overlay none -o lowerdir=/,upperdir=upper,workdir=work root; cd root
+            mount -t proc none proc; mount -t tmpfs none dev; mkdir -p dev/disk/by-id etc/systemd/system
+            cp -a /dev/null /dev/urandom dev; cp -a {device} dev/nvme1n1; cp {binary} srv/ottla
+            ln -s /dev/nvme1n1 dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_vol{disk}
+            printf '#!/bin/sh\\necho "$@" >> /systemctl\\n' > usr/local/sbin/systemctl
+            chmod +x usr/local/sbin/systemctl
+            ln -s /bin/true usr/local/sbin/apt-get""",
+        )
+        place.run(
+            "chroot",
+            str(self.root),
+            "env",
+            "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin",
+            "bash",
+            "-c",
+            script,
+        )
+        self.processes = []
+        for name in (self.root / "systemctl").read_text().replace("enable --now", "").split():
+            unit = dict(
+                re.findall(r"(\w+)=(.*)", (self.root / f"etc/systemd/system/{name}.service").read_text())
+            )
+            user = f"--userspec={unit['User']}"
+            self.processes.append(place.start("chroot", user, str(self.root), *unit["ExecStart"].split()))
+        until("the node is ready", lambda: requests.get("http://127.0.0.1:8080/ready", timeout=PATIENCE_S).ok)
+
+    def terminate(self) -> None:
+        for process in reversed(self.processes):
+            process.terminate()
+            process.wait(PATIENCE_S)
+        self.place.run("umount", "--recursive", str(self.root.parent))
+
+
+class Ec2(unittest.TestCase):
+    def setUp(self) -> None:
+        self.place = place = self.enterContext(folder())
+        self.addCleanup(place.run, "sh", "-c", "umount --lazy --quiet machine-* || true")
+        place.run("ip", "link", "set", "lo", "up")
+        place.start(sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", "5000")
+        until("the mock responds", lambda: requests.get(f"{MOCK}/moto-api/", timeout=PATIENCE_S).ok)
+        session = boto3.Session("mock", "mock", region_name="us-east-1")
+        self.ec2, self.ssm = (session.client(name, endpoint_url=MOCK) for name in ("ec2", "ssm"))
+        self.images = iter(self.ec2.describe_images()["Images"])
+        self.publish_image()
+        (place.path / "provider.tf").write_text(PROVIDER)
+        (place.path / "mock_override.tf").write_text(OVERRIDE)
+        (place.path / "terraform.tfvars").write_text(
+            'binary_url = "file:///srv/ottla"\nclients = ["203.0.113.7/32"]\n'
+        )
+        self.device = place.run("sh", "-c", "truncate -s 2G disk && losetup --find --show disk").strip()
+        self.addCleanup(place.run, "losetup", "--detach", self.device)
+
+    def test_a_new_deployment_keeps_its_disk(self) -> None:
+        self.use(None)
+        machine = self.boot(OTTLA)
+        self.write_record(machine)
+        machine.terminate()
+        self.publish_image()
+        for change, is_replaced in [
+            ("-refresh=true", False),
+            ("-var=instance_type=t3.large", False),
+            ("-var=availability_zone=us-east-1c", False),
+            ("-var=binary_url=file:///srv/./ottla", True),
+        ]:
+            self.assertEqual(
+                self.deleted(change) & {"aws_instance", "aws_ebs_volume"},
+                {"aws_instance"} if is_replaced else set(),
+            )
+        has(self.tofu("plan", "-destroy", code=1), "prevent_destroy")
+        self.use_everything(self.boot(OTTLA, "-replace=aws_instance.ottla"))
+
+    def test_the_last_release_is_upgraded_with_its_state_and_its_disk(self) -> None:
+        self.use(os.environ["OTTLA_RELEASE"])
+        machine = self.boot(os.environ["OTTLA_RELEASED"])
+        self.write_record(machine)
+        self.place.run(OTTLA, "zookeeper-shell", "localhost:2181", "create", "/kept", "yes")
+        machine.terminate()
+        self.use(None)
+        self.publish_image()
+        deleted = self.deleted("-var=instance_type=t3.large", "-var=availability_zone=us-east-1c")
+        self.assertEqual(deleted, {"aws_instance", "aws_volume_attachment", "aws_eip_association"})
+        self.assertIn("kept", self.use_everything(self.boot(OTTLA)))
+
+    def publish_image(self) -> None:
+        self.ssm.put_parameter(
+            Name="/debian", Value=next(self.images)["ImageId"], Type="String", Overwrite=True
+        )
+
+    def tofu(self, command: str, *options: str, code: int = 0) -> str:
+        return str(self.place.run(str(TOFU / "bin/tofu"), command, "-no-color", *options, code=code))
+
+    def use(self, commit: str | None) -> None:
+        for name in ("main.tf", "user-data.sh"):
+            show = (
+                ["git", "-C", str(DEPLOY), "show", f"{commit}:./ec2/{name}"]
+                if commit
+                else ["cat", f"{DEPLOY}/ec2/{name}"]
+            )
+            (self.place.path / name).write_text(self.place.run(*show))
+        self.tofu("init", f"-plugin-dir={TOFU}/plugins")
+
+    def deleted(self, *options: str) -> set[str]:
+        self.tofu("plan", "-out=plan", *options)
+        changes = json.loads(self.tofu("show", "-json", "plan").splitlines()[0])["resource_changes"]
+        return {it["type"] for it in changes if "delete" in it["change"]["actions"]}
+
+    def boot(self, binary: str, *options: str) -> Machine:
+        self.tofu("apply", "-auto-approve", *options)
+        state = json.loads((self.place.path / "terraform.tfstate").read_text())
+        self.outputs = {name: it["value"] for name, it in state["outputs"].items()}
+        values = {it["type"]: it["instances"][0]["attributes"] for it in state["resources"]}
+        self.assertEqual([rule["to_port"] for rule in values["aws_security_group"]["ingress"]], [9092])
+        self.host = values["aws_eip"]["public_ip"]
+        self.place.run("ip", "address", "replace", self.host, "dev", "lo")
+        return Machine(self.place, self.device, values["aws_instance"]["user_data"], binary)
+
+    def write_record(self, machine: Machine) -> None:
+        login = f"--bootstrap-server {self.host}:9092 --producer.config /var/lib/ottla/certs/admin.properties"
+        self.place.run(
+            "chroot",
+            str(machine.root),
+            "sh",
+            "-c",
+            f"echo before | ottla kafka-console-producer {login} --topic t",
+        )
+
+    def use_everything(self, machine: Machine) -> list[str]:
+        """Gives the znodes below the root."""
+        run, authority = self.place.run, str(machine.data / "certs/ca.pem")
+        run(
+            "sh",
+            "-c",
+            f"aws() {{ cat {machine.root}/dev/console; }}; {self.outputs['client_properties']} > client",
+        )
+        run(
+            "chroot",
+            "--userspec=kafka",
+            str(machine.root),
+            "sh",
+            "-c",
+            self.outputs["renew_certificate"].split("-u kafka")[1],
+        )
+        login = ["--bootstrap-server", self.outputs["bootstrap_servers"], "--command-config", "client"]
+        has(
+            run(OTTLA, "kafka-console-consumer", *login, "--topic=t", "--from-beginning", "--max-messages=1"),
+            "before",
+        )
+        [password] = re.findall('password="(.*)"', (self.place.path / "client").read_text())
+
+        def call(path: str, body: object = None) -> requests.Response:
+            url, method = f"{self.outputs['console']}api/{path}", "POST" if body else "GET"
+            return requests.request(
+                method, url, json=body, auth=("admin", password), verify=authority, timeout=PATIENCE_S
+            )
+
+        until(
+            "the parts are ready",
+            lambda: all(call(f"{it}/ready").ok for it in ("registry", "connect", "sql", "lake")),
+        )
+        has(call("registry/subjects/s/versions", {"schema": '"int"'}).text, '"id":1')
+        has(call("sql/query-stream", {"sql": "SELECT * FROM t;"}).text, "before")
+        sink = {"connector.class": "FileStreamSink", "topics": "t", "file": "/var/lib/ottla/files/t"}
+        sink["value.converter"] = "org.apache.kafka.connect.storage.StringConverter"
+        call("connect/connectors", {"name": "c", "config": sink}).raise_for_status()
+        until("the sink has written", lambda: "before" in (machine.data / "files/t").read_text())
+        call("lake/tables", {"topic": "t"}).raise_for_status()
+        until("the table has its row", lambda: call("lake/tables/t").json()["rows"] == 1)
+
+        (self.place.path / "tls").write_text(
+            f"zookeeper.ssl.client.enable=true\nzookeeper.ssl.truststore.location={authority}"
+        )
+        create = [
+            "--zookeeper",
+            f"{self.host}:2181",
+            "--zk-tls-config-file",
+            "tls",
+            "--create",
+            "--topic",
+            "planted",
+        ]
+        has(run(OTTLA, "kafka-topics", *create, "--partitions=1", "--replication-factor=1", code=1), "login")
+        zookeeper = KazooClient(
+            f"{self.host}:2181", use_ssl=True, ca=authority, auth_data=[("digest", f"admin:{password}")]
+        )
+        zookeeper.start(PATIENCE_S)
+        znodes = list(zookeeper.get_children("/"))
+        zookeeper.stop()
+        machine.terminate()
+        return znodes

@@ -1,0 +1,50 @@
+//! The suites in `tests/operations`.
+
+use std::process::Command;
+
+use crate::phase::{self, Given};
+use crate::repository::{root, target};
+use crate::shell::{Outcome, command, run};
+use crate::{released, suites, system, tools};
+
+const TOFU: &str = "opentofu=1.11.5 terraform-provider-aws=6.46.0";
+
+pub fn gate(given: &Given) -> Outcome {
+    run(unittest("env", "clusters parts")?, given.limit)
+}
+
+pub fn upgrades(given: &Given) -> Outcome {
+    let mut test = unittest("env", "upgrades")?;
+    test.env("OTTLA_RELEASED", released::binary(given)?);
+    run(test, given.limit)
+}
+
+pub fn ec2(given: &Given) -> Outcome {
+    if !system::succeeds("command -v micromamba && unshare --mount --net losetup --find") {
+        phase::skip("ec2", "it needs root, a loop device and micromamba");
+        return Ok(());
+    }
+    tools::installed("tofu", TOFU, |place| {
+        let mut create =
+            command(format!("micromamba create --yes --channel conda-forge {TOFU} --prefix").split(' '));
+        create.arg(place.join("env"));
+        run(create, given.limit)
+    })?;
+    let mut test = unittest("unshare --mount --net", "ec2")?;
+    test.env("OTTLA_TOFU", tools::folder().join("tofu/env"));
+    test.env("OTTLA_RELEASED", released::binary(given)?).env("OTTLA_RELEASE", released::RELEASE);
+    run(test, given.limit)
+}
+
+fn unittest(launcher: &str, modules: &str) -> Outcome<Command> {
+    let mut test = command(launcher.split(' '));
+    test.arg(tools::python()?.join("python"))
+        .args(["-B", "-m", "unittest", "--verbose"])
+        .args(modules.split(' '));
+    test.env("PYTHONPATH", root().join("tests/operations"));
+    if std::env::var_os("OTTLA_BIN").is_none() {
+        suites::build_server()?;
+        test.env("OTTLA_BIN", target().join("debug/ottla"));
+    }
+    Ok(test)
+}
