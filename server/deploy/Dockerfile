@@ -15,7 +15,7 @@ COPY --from=build /archive/ottla /ottla
 COPY server/deploy/image /image
 RUN /image/assemble.sh /root-of-image /ottla /bin/bash-static /bin/busybox
 
-FROM scratch
+FROM scratch AS plain
 COPY --from=root /root-of-image /
 COPY --from=build /archive/LICENSE /archive/THIRD-PARTY-NOTICES.txt /usr/share/doc/ottla/
 # For identity providers at https addresses.
@@ -29,3 +29,18 @@ HEALTHCHECK --interval=5s --start-period=30s CMD ["wget", "-q", "-O", "/dev/null
 # It hears KAFKA_… and ZOOKEEPER_… variables: see server/deploy/README.md.
 ENTRYPOINT ["/usr/bin/ottla", "entrypoint"]
 CMD ["kafka-server-start.sh", "config/server.properties"]
+
+# `--target java` also runs the JARs that are mounted or copied below /usr/share/java/plugins.
+FROM eclipse-temurin:21-jdk AS java
+COPY --from=plain /usr/bin/ottla /usr/bin/
+COPY --from=plain /usr/share/doc/ottla /usr/share/doc/ottla
+COPY --from=apache/kafka:4.3.1 /opt/kafka/libs /usr/share/java/kafka
+RUN mkdir -p /usr/share/java/plugins
+USER 1000:1000
+ENV CONNECT_PLUGIN_PATH=/usr/share/java/plugins
+EXPOSE 8083
+ENTRYPOINT ["/usr/bin/ottla", "entrypoint"]
+CMD ["connect-distributed"]
+
+# The last stage is the default.
+FROM plain

@@ -53,7 +53,9 @@ const CREATION_ATTEMPTS: u32 = 8;
 /// Runs a command, the container's own with what its variables say.
 pub fn run(command: &[String]) -> ExitCode {
     let lossy = |text: OsString| text.to_string_lossy().into_owned();
-    let all: BTreeMap<_, _> = std::env::vars_os().map(|(name, value)| (lossy(name), lossy(value))).collect();
+    let mut all: BTreeMap<_, _> =
+        std::env::vars_os().map(|(name, value)| (lossy(name), lossy(value))).collect();
+    parts::rename_debeziums(&mut all);
     let named = command.first().map_or("", |program| program.rsplit('/').next().unwrap_or(program));
     let script = named.strip_suffix(".sh").unwrap_or(named);
     if let Some(part) = parts::meant(script, &all) {

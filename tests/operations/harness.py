@@ -19,7 +19,7 @@ OTTLA = str(Path(os.environ["OTTLA_BIN"]).absolute())
 DEPLOY = Path(__file__).absolute().parents[2] / "server/deploy"
 CLUSTER = "Vt6ZAsSRQzKTlHsmVVl1bw"
 # Only a hang takes this long.
-PATIENCE_S = 180
+PATIENCE_S = int(os.environ.get("OTTLA_TEST_PATIENCE", "180"))
 # Below the ports that the system gives to clients, and apart from those of the suites in Rust.
 PORTS = itertools.count(3000 + os.getpid() % 16 * 300)
 

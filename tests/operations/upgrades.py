@@ -1,4 +1,4 @@
-"""Clusters of the last release, whose binary `OTTLA_RELEASED` names, get this one node by node."""
+"""Clusters and parts of the last release, whose binary `OTTLA_RELEASED` names, get this one."""
 
 import os
 import threading
@@ -6,7 +6,9 @@ import unittest
 from typing import Any
 
 from confluent_kafka import Consumer, Producer, TopicPartition
+from copies import mirror
 from harness import OTTLA, PATIENCE_S, folder, has, three, until, voters
+from pipelines import COPY, TEXT, Bucket, Pipelines, Postgres, broker, send, texts
 
 
 class Upgrades(unittest.TestCase):
@@ -63,3 +65,38 @@ class Upgrades(unittest.TestCase):
         read = sorted(int(record.value()) for record in consumer.consume(stored, PATIENCE_S))
         self.assertTrue(read == list(range(len(outcomes))), f"{len(read)} of {len(outcomes)} records")
         print(f"{len(read)} records, each once")
+
+
+class Parts(Pipelines):
+    def test_connectors_go_on(self) -> None:
+        server, bucket, other = Postgres(self.place), Bucket(self.place), broker(self.place, 2)
+        self.addCleanup(server.stop)
+        source, target = server.database("CREATE TABLE a (id int PRIMARY KEY)"), server.database()
+        self.worker.connectors = {
+            "capture": source.capture(),
+            "copy": {
+                **target.jdbc("Sink"),
+                **COPY,
+                "topics": f"{source.name}.public.a",
+                "table.name.format": "a",
+                "auto.create": True,
+            },
+            "file": {**TEXT, "connector.class": "FileStreamSource", "file": "lines", "topic": "lines"},
+            "objects": bucket.sink("lines"),
+            "mirror": mirror("Source", other, self.node, "t"),
+        }
+        for binary, wanted in [(os.environ["OTTLA_RELEASED"], ["1"]), (OTTLA, ["1", "2"])]:
+            self.worker.stop().command[0] = binary
+            source.sql(f"INSERT INTO a VALUES ({wanted[-1]})")
+            (self.place.path / "lines").write_text("\n".join([*wanted, ""]))
+            send(other, "t", wanted[-1:])
+            # A new group replays the objects of the release.
+            self.worker.connectors["objects"] = {
+                **bucket.sink("lines"),
+                "consumer.override.group.id": wanted[-1],
+            }
+            self.worker.start()
+            self.becomes(source.rows("a"), target.rows, "a")
+            self.assertEqual(len(texts(self.node, f"{source.name}.public.a")), len(wanted))
+            self.becomes(wanted, bucket.lines, "lines")
+            self.becomes(wanted, texts, self.node, "old.t")

@@ -5,6 +5,7 @@ mod buffer;
 mod chosen_commits;
 mod commits;
 mod fetching;
+mod gaps;
 mod lookups;
 mod rebalance;
 mod truncation;
@@ -16,13 +17,14 @@ use ottla_base::small_map::{SmallMap, SmallSet};
 use ottla_base::time::{Instant, Now};
 use ottla_base::tree::BTreeMap;
 use ottla_log::record::{BatchHeader, Compressors, Record};
-use ottla_protocol::{ErrorCode, Str};
+use ottla_protocol::{ErrorCode, Str, Uuid};
 
 pub use self::assignment::Offset;
 use self::buffer::Buffer;
 use self::chosen_commits::ChosenCommits;
 pub use self::chosen_commits::{CommitId, CommittedOffset};
 use self::commits::LastCommit;
+pub use self::gaps::{Gap, GapCause};
 pub use self::rebalance::Rebalance;
 use self::rebalance::Rebalances;
 use super::assignor::TopicPartition;
@@ -170,6 +172,10 @@ pub enum ConsumerEvent {
 /// Where a partition stands.
 #[derive(Clone, Debug)]
 struct Position {
+    /// Known only to a consumer that reports gaps.
+    topic_id: Option<Uuid>,
+    /// The offset that the leader did not have, until another is found.
+    out_of_range: Option<i64>,
     /// The next offset to fetch, once known.
     fetch: Option<i64>,
     /// The next offset to hand out, and to commit.
@@ -208,6 +214,8 @@ impl Position {
     /// Begins where `look_up` says; without it where the group has committed.
     fn new(look_up: Option<i64>) -> Self {
         Self {
+            topic_id: None,
+            out_of_range: None,
             fetch: None,
             consumed: None,
             fetched_epoch: -1,
@@ -271,6 +279,8 @@ pub struct Consumer {
     /// A partition was taken away with progress that no [`Consumer::take_group_offsets`] has had.
     has_lost_progress: bool,
     events: Vec<ConsumerEvent>,
+    /// `None` unless the caller has asked for them.
+    gaps: Option<Vec<Gap>>,
     asked: SmallMap<RequestId, Asked>,
     /// Brokers that a fetch is under way to.
     fetching: SmallSet<i32>,
@@ -369,6 +379,7 @@ impl Consumer {
             chosen_commits: ChosenCommits::default(),
             has_lost_progress: false,
             events: Vec::new(),
+            gaps: None,
             asked: SmallMap::new(),
             fetching: SmallSet::new(),
             next_auto_commit: Instant(0),
@@ -546,6 +557,7 @@ impl Consumer {
             self.next_auto_commit = at.plus_ms(self.config.auto_commit_interval_ms);
             self.commit(at);
         }
+        self.find_gaps();
         self.find_committed(at);
         self.find_positions(at);
         self.validate_positions(at);
@@ -636,6 +648,7 @@ impl Consumer {
             self.events.push(ConsumerEvent::NoOffset(partition.clone()));
         }
         if let Some(position) = self.positions.get_mut(partition) {
+            position.out_of_range = position.consumed;
             (position.fetch, position.look_up, position.buffer) = (None, look_up, Buffer::default());
             position.not_before = if look_up.is_none() { Instant(u64::MAX) } else { position.not_before };
         }

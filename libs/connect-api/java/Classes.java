@@ -3,11 +3,14 @@ import com.fasterxml.jackson.databind.node.ArrayNode;
 import com.fasterxml.jackson.databind.node.ObjectNode;
 import java.util.ArrayList;
 import java.util.Comparator;
+import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import org.apache.kafka.common.config.ConfigDef;
 import org.apache.kafka.common.config.ConfigException;
+import org.apache.kafka.common.config.provider.ConfigProvider;
 import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.connect.connector.Connector;
 import org.apache.kafka.connect.runtime.isolation.PluginDesc;
@@ -21,9 +24,11 @@ import org.apache.kafka.connect.transforms.predicates.Predicate;
 final class Classes {
     /** By the kinds of src/remote/calls.rs; the latest version of a class comes first. */
     private final Map<String, List<PluginDesc<?>>> kinds = new LinkedHashMap<>();
+    private final Map<String, ConfigProvider> providers = new HashMap<>();
+    private final Plugins plugins;
 
     Classes(String pluginPath, String discovery) {
-        Plugins plugins = new Plugins(Map.of("plugin.path", pluginPath, "plugin.discovery", discovery));
+        plugins = new Plugins(Map.of("plugin.path", pluginPath, "plugin.discovery", discovery));
         kinds.put("source", new ArrayList<>(plugins.sourceConnectors()));
         kinds.put("sink", new ArrayList<>(plugins.sinkConnectors()));
         kinds.put("transformation", new ArrayList<>(plugins.transformations()));
@@ -57,9 +62,25 @@ final class Classes {
         Thread.currentThread().setContextClassLoader(loader);
     }
 
+    /** The value of a config provider that the worker's file names, or null. */
+    synchronized String provide(JsonNode head) throws ClassNotFoundException {
+        String prefix = "config.providers." + head.get("provider").asText();
+        ConfigProvider provider = providers.get(prefix);
+        if (provider == null) {
+            Map<String, String> worker = Session.properties(head.get("worker"));
+            provider = (ConfigProvider) plugins.newPlugin(worker.get(prefix + ".class").trim());
+            enter(provider.getClass().getClassLoader());
+            provider.configure(Utils.entriesWithPrefix(worker, prefix + ".param."));
+            providers.put(prefix, provider);
+        }
+        enter(provider.getClass().getClassLoader());
+        String key = head.get("key").asText();
+        return provider.get(head.get("path").asText(), Set.of(key)).data().get(key);
+    }
+
     ArrayNode describe() {
         ArrayNode all = Session.JSON.createArrayNode();
-        kinds.forEach((kind, plugins) -> plugins.forEach(plugin -> {
+        kinds.forEach((kind, found) -> found.forEach(plugin -> {
             ObjectNode described = all.addObject().put("kind", kind);
             described.putObject("class").put("name", plugin.className()).put("version", plugin.version());
             described.putArray("paths");

@@ -61,7 +61,10 @@ final class ConnectorCalls implements Session.Calls, SourceConnectorContext, Sin
                 connector.start(config);
                 yield null;
             }
-            case "task_configs" -> taskConfigs(head.get("tasks_max").asInt());
+            case "task_configs" -> {
+                session.store(head.get("offsets"));
+                yield taskConfigs(head.get("tasks_max").asInt());
+            }
             default -> throw new IllegalStateException("A connector has no call " + call);
         };
     }

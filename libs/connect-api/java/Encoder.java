@@ -6,6 +6,7 @@ import java.util.Date;
 import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
+import org.apache.kafka.common.header.Headers;
 import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.connect.connector.ConnectRecord;
 import org.apache.kafka.connect.data.Field;
@@ -47,7 +48,29 @@ final class Encoder {
         count = countBefore;
     }
 
+    /** Writes nothing if it fails. */
     void record(ConnectRecord<?> record) {
+        int position = body.position();
+        int known = count;
+        try {
+            parts(record);
+        } catch (DataException error) {
+            body.position(position);
+            schemas.clear();
+            count = known;
+            throw error;
+        }
+    }
+
+    void rawHeaders(Headers headers) {
+        count(headers.toArray().length);
+        headers.forEach(header -> {
+            text(header.key());
+            bytes(header.value());
+        });
+    }
+
+    private void parts(ConnectRecord<?> record) {
         text(record.topic());
         number(record.kafkaPartition());
         number(record instanceof SinkRecord sink ? (Long) sink.kafkaOffset() : null);

@@ -1,6 +1,11 @@
 import com.fasterxml.jackson.databind.node.ObjectNode;
+import java.io.IOException;
 import java.io.PrintWriter;
 import java.io.StringWriter;
+import java.sql.SQLException;
+import java.sql.SQLRecoverableException;
+import java.sql.SQLTransientException;
+import java.util.concurrent.TimeoutException;
 import org.apache.kafka.common.config.ConfigException;
 import org.apache.kafka.connect.errors.DataException;
 import org.apache.kafka.connect.errors.RetriableException;
@@ -44,6 +49,25 @@ final class Errors {
             || error instanceof org.apache.kafka.common.errors.RetriableException;
     }
 
+    /** Whether a cause is the network or a server. The errors of parsers are IOExceptions too. */
+    static boolean isOutage(Throwable error) {
+        for (int count = 0; error != null && count < CAUSES_MAX; count++, error = error.getCause()) {
+            boolean isOfDatabase = error instanceof SQLTransientException
+                    || error instanceof SQLRecoverableException
+                    || error instanceof SQLException sql && ("" + sql.getSQLState()).matches("(08|53|57).*");
+            boolean isOfNetwork = error instanceof IOException && isOfNetwork(error.getClass());
+            if (isOfDatabase || isOfNetwork || isRetriable(error) || error instanceof TimeoutException) {
+                return true;
+            }
+        }
+        return false;
+    }
+
+    private static boolean isOfNetwork(Class<?> type) {
+        String names = "(javax?.net|java.nio.channels)[.].*|java.io.(EOF|InterruptedIO)Exception";
+        return type != null && (type.getName().matches(names) || isOfNetwork(type.getSuperclass()));
+    }
+
     static ObjectNode of(Throwable error, boolean isStarting) {
         if (error instanceof OfStep step) {
             return step.error(isStarting ? "Setting" : "Record");
@@ -52,7 +76,7 @@ final class Errors {
         } else if (error instanceof ConfigException) {
             return error("Setting", causes(error), null);
         }
-        String kind = error instanceof DataException ? "Record" : "Failed";
+        String kind = error instanceof DataException ? "Record" : isOutage(error) ? "Outage" : "Exception";
         return error(kind, causes(error) + "\n" + trace(error), null);
     }
 

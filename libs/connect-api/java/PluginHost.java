@@ -19,6 +19,7 @@ final class PluginHost {
         watcher.setDaemon(true);
         watcher.start();
         try (ServerSocketChannel listener = ServerSocketChannel.open(StandardProtocolFamily.UNIX)) {
+            Loggers.start();
             Classes classes = new Classes(arguments[0], arguments[1]);
             listener.bind(UnixDomainSocketAddress.of(socket));
             while (true) {

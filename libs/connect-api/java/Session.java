@@ -11,6 +11,7 @@ import java.util.ArrayDeque;
 import java.util.Collection;
 import java.util.Deque;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.Queue;
 import java.util.TreeMap;
@@ -46,6 +47,8 @@ final class Session implements Runnable, OffsetStorageReader {
     /** A plugin may use its context on any thread. These go out with the next reply. */
     final Queue<Object> requests = new ConcurrentLinkedQueue<>();
     final Queue<ObjectNode> reports = new ConcurrentLinkedQueue<>();
+    final Queue<List<String>> fieldOrders = new ArrayDeque<>();
+    int filtered;
     PluginDesc<?> plugin;
     Map<String, String> worker;
 
@@ -102,6 +105,9 @@ final class Session implements Runnable, OffsetStorageReader {
         }
         drain(requests, reply, "requests");
         drain(reports, reply, "reports");
+        drain(fieldOrders, reply, "field_orders");
+        reply.put("filtered", filtered);
+        filtered = 0;
         return reply;
     }
 
@@ -110,7 +116,12 @@ final class Session implements Runnable, OffsetStorageReader {
             case "describe" -> {
                 return classes.describe();
             }
+            case "provide" -> {
+                return classes.provide(head);
+            }
+            case "set_levels" -> Loggers.set(head.get("levels"));
             case "begin" -> {
+                Loggers.set(head.get("levels"));
                 Thread.currentThread().setName(head.get("connector").asText() + "-"
                     + head.get("task").asInt());
                 plugin = classes.find(head.get("class"), null);

@@ -11,6 +11,7 @@ import java.util.concurrent.Future;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.metrics.PluginMetrics;
+import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.connect.data.Schema;
 import org.apache.kafka.connect.errors.ConnectException;
 import org.apache.kafka.connect.header.Header;
@@ -21,14 +22,21 @@ import org.apache.kafka.connect.sink.SinkTaskContext;
 
 /** A sink's task with its steps, and its context. */
 final class SinkPipeline implements Session.Calls, SinkTaskContext, ErrantRecordReporter {
+    /** Each failed preCommit repeats records, so the task fails after this many in a row. */
+    private static final int REWINDS_MAX = 2;
+
     private final Session session;
     private final Map<String, String> config;
     private final boolean toleratesErrors;
     private final boolean hasReporter;
+    private final boolean hasDeadLetters;
     private final PluginMetrics metrics;
     private final Steps<SinkRecord> steps;
     private final SinkTask task;
     private final Set<TopicPartition> assignment = ConcurrentHashMap.newKeySet();
+    /** The first offset that the task has not allowed to be committed. */
+    private final Map<TopicPartition, Long> uncommitted = new HashMap<>();
+    private int rewinds;
 
     /** A record that keeps what the worker needs for its dead letter, also through copies. */
     private static final class Consumed extends SinkRecord {
@@ -55,8 +63,8 @@ final class SinkPipeline implements Session.Calls, SinkTaskContext, ErrantRecord
         config = Session.properties(head.get("config"));
         JsonNode common = head.get("common");
         toleratesErrors = common.path("errors.tolerance").asText().equals("all");
-        hasReporter = common.path("errors.log.enable").asBoolean()
-            || !common.path("errors.deadletterqueue.topic.name").asText().isEmpty();
+        hasDeadLetters = !common.path("errors.deadletterqueue.topic.name").asText().isEmpty();
+        hasReporter = common.path("errors.log.enable").asBoolean() || hasDeadLetters;
         metrics = session.metrics();
         steps = Steps.ofTask(session, head);
         task = (SinkTask) ConnectorCalls.task(session, config);
@@ -92,6 +100,7 @@ final class SinkPipeline implements Session.Calls, SinkTaskContext, ErrantRecord
             SinkRecord record =
                 decoder.record().forSink(decoder.text(), decoder.body.getInt(), decoder.body.getLong());
             byte[] consumed = decoder.bytes();
+            uncommitted.putIfAbsent(origin(record), record.originalKafkaOffset());
             received.add(consumed == null ? record : new Consumed(record, consumed));
         }
         List<SinkRecord> records = new ArrayList<>(received.size());
@@ -100,6 +109,8 @@ final class SinkPipeline implements Session.Calls, SinkTaskContext, ErrantRecord
                 SinkRecord changed = steps.transform(steps.decode(record));
                 if (changed != null) {
                     records.add(record instanceof Consumed it ? new Consumed(changed, it.bytes) : changed);
+                } else {
+                    session.filtered++;
                 }
             } catch (Errors.OfStep error) {
                 report(record, error.failure());
@@ -116,10 +127,25 @@ final class SinkPipeline implements Session.Calls, SinkTaskContext, ErrantRecord
         Map<TopicPartition, OffsetAndMetadata> current = new HashMap<>();
         offsets.forEach(pair ->
             current.put(partition(pair.get(0)), new OffsetAndMetadata(pair.get(1).asLong())));
-        Map<TopicPartition, OffsetAndMetadata> allowed = task.preCommit(current);
+        Map<TopicPartition, OffsetAndMetadata> allowed = null;
+        try {
+            allowed = task.preCommit(new HashMap<>(current));
+            rewinds = 0;
+        } catch (RuntimeException error) {
+            if (!Errors.isOutage(error) && ++rewinds > REWINDS_MAX) {
+                throw error;
+            }
+            System.err.println("preCommit failed, so the task rewinds to its last commit: " + Errors.trace(error));
+            current.keySet().forEach(partition -> offset(partition, uncommitted.getOrDefault(partition, -1L)));
+        }
         List<List<Object>> pairs = new ArrayList<>();
         if (allowed != null) {
-            allowed.forEach((partition, offset) -> pairs.add(List.of(json(partition), offset.offset())));
+            allowed.forEach((partition, offset) -> {
+                if (current.containsKey(partition) && offset.offset() <= current.get(partition).offset()) {
+                    pairs.add(List.of(json(partition), offset.offset()));
+                    uncommitted.put(partition, offset.offset());
+                }
+            });
         }
         return pairs;
     }
@@ -131,11 +157,16 @@ final class SinkPipeline implements Session.Calls, SinkTaskContext, ErrantRecord
             }
         } finally {
             partitions.forEach(assignment::remove);
+            partitions.forEach(uncommitted::remove);
         }
     }
 
     private static TopicPartition partition(JsonNode json) {
         return new TopicPartition(json.get("topic").asText(), json.get("partition").asInt());
+    }
+
+    private static TopicPartition origin(SinkRecord record) {
+        return new TopicPartition(record.originalTopic(), record.originalKafkaPartition());
     }
 
     private static ObjectNode json(TopicPartition partition) {
@@ -146,9 +177,14 @@ final class SinkPipeline implements Session.Calls, SinkTaskContext, ErrantRecord
 
     private void report(SinkRecord record, ObjectNode failure) {
         ObjectNode report = Session.JSON.createObjectNode().put("offset", record.originalKafkaOffset());
-        report.set("partition",
-            json(new TopicPartition(record.originalTopic(), record.originalKafkaPartition())));
-        report.put("consumed", record instanceof Consumed consumed ? consumed.bytes : null);
+        report.set("partition", json(origin(record)));
+        if (record instanceof Consumed consumed) {
+            report.put("consumed", consumed.bytes);
+        } else if (hasDeadLetters) {
+            Encoder encoder = new Encoder();
+            encoder.record(steps.encode(record));
+            report.put("copy", Utils.toArray(encoder.take()));
+        }
         session.reports.add(report.set("failure", failure));
     }
 

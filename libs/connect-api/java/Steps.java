@@ -132,7 +132,9 @@ final class Steps<R extends ConnectRecord<R>> {
         raw.forEach(it -> headers.add(it.key(), it.value(), null));
         return record.newRecord(topic, record.kafkaPartition(),
             key == null ? record.keySchema() : null, newKey,
-            value == null ? record.valueSchema() : null, newValue, record.timestamp(), headers);
+            value == null ? record.valueSchema() : null, newValue,
+                // The producer would set it, and commitRecord has to be told the same.
+                record.timestamp() == null ? System.currentTimeMillis() : record.timestamp(), headers);
     }
 
     /** The reverse, for a sink. */
@@ -182,18 +184,20 @@ final class Steps<R extends ConnectRecord<R>> {
         Step<Object> step =
             steps.start(session.plugin, role, null, Session.properties(start.get("settings")));
         return (call, head) -> steps.run(step, plugin -> switch (call) {
-            case "apply", "test" -> callWithRecord(session, plugin);
-            default -> convert(session, plugin, "header".equals(role), call.equals("encode"),
-                head.get("topic").asText());
+            case "apply", "test" -> callWithRecord(session, plugin, head.get("source"));
+            default -> convert(session, plugin, "header".equals(role), head);
         });
     }
 
     @SuppressWarnings("unchecked")
-    private static <R extends ConnectRecord<R>> Object callWithRecord(Session session, Object plugin) {
+    private static <R extends ConnectRecord<R>> Object callWithRecord(
+            Session session, Object plugin, JsonNode source) {
         Decoder.Parts parts = session.decoder.record();
         R record = (R) (parts.offset() != null
             ? parts.forSink(parts.topic(), parts.partition(), parts.offset())
-            : new SourceRecord(null, null, parts.topic(), parts.partition(),
+            : new SourceRecord(
+                        Session.fields(source.get("partition")), Session.fields(source.get("offset")),
+                        parts.topic(), parts.partition(),
                 parts.key().schema(), parts.key().value(), parts.value().schema(), parts.value().value(),
                 parts.timestamp(), parts.headers()));
         if (!(plugin instanceof Transformation)) {
@@ -206,17 +210,20 @@ final class Steps<R extends ConnectRecord<R>> {
         return changed != null;
     }
 
-    private static Object convert(Session session, Object plugin, boolean isHeader, boolean encodes,
-            String topic) {
-        if (encodes) {
+    private static Object convert(Session session, Object plugin, boolean isHeader, JsonNode head) {
+        String topic = head.get("topic").asText();
+        String name = head.get("header").asText();
+        if (head.get("call").asText().equals("encode")) {
             SchemaAndValue data = session.decoder.data();
+            RecordHeaders headers = session.decoder.rawHeaders();
             session.encoder.bytes(isHeader
-                ? ((HeaderConverter) plugin).fromConnectHeader(topic, "", data.schema(), data.value())
-                : ((Converter) plugin).fromConnectData(topic, data.schema(), data.value()));
+                ? ((HeaderConverter) plugin).fromConnectHeader(topic, name, data.schema(), data.value())
+                : ((Converter) plugin).fromConnectData(topic, headers, data.schema(), data.value()));
+            session.encoder.rawHeaders(headers);
             return null;
         }
         byte[] bytes = session.decoder.bytes();
-        SchemaAndValue data = isHeader ? ((HeaderConverter) plugin).toConnectHeader(topic, "", bytes)
+        SchemaAndValue data = isHeader ? ((HeaderConverter) plugin).toConnectHeader(topic, name, bytes)
             : ((Converter) plugin).toConnectData(topic, session.decoder.rawHeaders(), bytes);
         session.encoder.data(data.schema(), data.value());
         return null;

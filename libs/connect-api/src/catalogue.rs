@@ -33,6 +33,8 @@ pub struct Catalogue {
     pub(crate) problems: Vec<String>,
     /// The worker's file has `ottla.runtime=native`.
     pub(crate) prefers_built_in: bool,
+    #[cfg(feature = "native")]
+    pub(crate) jvm: Option<Arc<crate::remote::Process>>,
 }
 
 /// An entry of `GET /connector-plugins`.

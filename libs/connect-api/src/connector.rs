@@ -153,6 +153,12 @@ pub trait SourceTask {
     fn committed(&mut self, _offsets: &[SourceOffset]) -> Result<()> {
         Ok(())
     }
+
+    /// Called every few seconds of a pause, for as long as it returns true.
+    #[doc(hidden)]
+    fn while_paused(&mut self) -> bool {
+        false
+    }
 }
 
 /// The place of a source's record in Kafka.

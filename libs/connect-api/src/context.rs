@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::host::ConsumedRecord;
+use crate::host::{ConsumedRecord, Notices, TopicInfo};
 use crate::pipeline::{Failure, Stage};
 use crate::{
     Boundary, Error, ErrorKind, Fields, Files, Properties, Result, SinkRecord, SourceOffset, TopicPartition,
@@ -57,6 +57,8 @@ struct Shared {
     /// By the text of the partition, in which the keys are sorted.
     offsets: Mutex<BTreeMap<String, SourceOffset>>,
     requests: Mutex<Vec<Request>>,
+    notices: Mutex<Notices>,
+    topics: Mutex<BTreeMap<TopicPartition, TopicInfo>>,
 }
 
 /// A request that a task made during a call. The pipeline acts on it when the call returns.
@@ -73,6 +75,9 @@ pub(crate) enum Request {
     Backoff(i64),
     #[serde(skip)]
     Report(Arc<ConsumedRecord>, Failure),
+    /// Of a record that a JAR has made itself, and that has no bytes yet.
+    #[serde(skip)]
+    ReportCopy(Box<SinkRecord>, Failure),
 }
 
 impl Context {
@@ -86,6 +91,8 @@ impl Context {
             tolerates_errors: AtomicBool::new(false),
             offsets: Mutex::default(),
             requests: Mutex::default(),
+            notices: Mutex::default(),
+            topics: Mutex::default(),
         }));
         context.store(offsets);
         context
@@ -186,6 +193,34 @@ impl Context {
     /// Whether `errors.tolerance=all`.
     pub fn tolerates_errors(&self) -> bool {
         self.0.tolerates_errors.load(Ordering::Relaxed)
+    }
+
+    /// Shows sentences in the status, in place of earlier ones on this subject; `None` removes
+    /// those. Anyone who may read the status sees them, so they must not quote a record.
+    #[doc(hidden)]
+    pub fn warn(&self, subject: &str, text: impl Into<Option<String>>) {
+        self.notices().warnings.insert(subject.to_owned(), text.into());
+    }
+
+    /// Adds to a counter of the status and the metrics.
+    #[doc(hidden)]
+    pub fn count(&self, name: &'static str, increment: u64) {
+        *self.notices().counts.entry(name).or_default() += increment;
+    }
+
+    #[doc(hidden)]
+    pub fn notices(&self) -> MutexGuard<'_, Notices> {
+        locked(&self.0.notices)
+    }
+
+    /// For a sink: the topic of an open partition.
+    #[doc(hidden)]
+    pub fn topic(&self, partition: &TopicPartition) -> TopicInfo {
+        locked(&self.0.topics).get(partition).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn topics(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, TopicInfo>> {
+        locked(&self.0.topics)
     }
 
     pub(crate) fn set_tolerates_errors(&self, tolerates: bool) {

@@ -29,8 +29,14 @@ pub enum ErrorKind {
     Setting,
     /// The task stays failed, unless `errors.tolerance=all` lets it skip the record.
     Record,
-    /// The task is started anew from its saved offsets, after a pause.
+    /// The task is started anew from its saved offsets, after a pause. It stays failed once three
+    /// runs in a row have handled records and saved no new offset.
     Failed,
+    /// Another system is unavailable. The task is started anew for as long as that lasts.
+    Outage,
+    /// An exception of a JAR. Its calls have unknown effects, so runs without records count too.
+    #[doc(hidden)]
+    Exception,
 }
 
 impl Error {
@@ -52,6 +58,11 @@ impl Error {
     /// The task cannot go on, but a new one may.
     pub fn failed(message: impl fmt::Display) -> Self {
         Self::new(ErrorKind::Failed, message)
+    }
+
+    /// A system that the task needs is unavailable.
+    pub fn outage(message: impl fmt::Display) -> Self {
+        Self::new(ErrorKind::Outage, message)
     }
 
     /// An error of any kind, without a key.
@@ -93,7 +104,7 @@ impl std::error::Error for Error {}
 
 impl From<std::io::Error> for Error {
     fn from(error: std::io::Error) -> Self {
-        Self::failed(error)
+        Self::outage(error)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Kafka's two file connectors: lines of a file into a topic, and values into lines of a file.
 
+mod follower;
 mod lines;
 mod sink;
 mod source;
@@ -9,7 +10,7 @@ use std::io;
 pub(crate) use sink::FileStreamSink;
 pub(crate) use source::FileStreamSource;
 
-use crate::{Error, ErrorKind};
+use crate::Error;
 
 /// A path of the wrong kind stays wrong; a folder may yet be mounted, and a full disk recover.
 fn file_error(action: &str, path: &str, error: &io::Error) -> Error {
@@ -17,7 +18,7 @@ fn file_error(action: &str, path: &str, error: &io::Error) -> Error {
     let message = format!("Cannot {action} {path}: {error}");
     match error.kind() {
         InvalidInput | IsADirectory | NotADirectory | Unsupported => Error::setting("file", message),
-        _ => Error::new(ErrorKind::Failed, message).with_key("file"),
+        _ => Error::outage(message).with_key("file"),
     }
 }
 

@@ -16,6 +16,18 @@ pub trait Files: Debug + Send + Sync {
     /// Writes at the end of a file, which is created if need be. A flush makes it durable.
     fn append(&self, path: &str) -> io::Result<Box<dyn Write>>;
 
+    /// A number that a file keeps when it is renamed.
+    #[doc(hidden)]
+    fn identity(&self, _path: &str) -> Option<u64> {
+        None
+    }
+
+    /// The files that a rotation has made of a log, the oldest first.
+    #[doc(hidden)]
+    fn rotated(&self, _path: &str) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Standard input. A read gives 0 bytes while nothing is there.
     fn standard_input(&self) -> io::Result<Box<dyn Read>> {
         Err(io::Error::new(io::ErrorKind::Unsupported, "there is no standard input"))

@@ -19,6 +19,7 @@ mod instance;
 #[cfg(feature = "native")]
 mod threads;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -85,10 +86,15 @@ pub enum Command {
     /// For a source: its oldest unacknowledged batch is in Kafka. There is one entry for each of
     /// the batch's records, `None` where the worker has given one up.
     Acknowledged(Vec<Option<Written>>),
-    /// For a source: these offsets are saved.
+    /// For a source: one more batch is in an open transaction, and no longer uses credit.
+    Released,
+    /// For a source or its connector: these offsets are saved.
     Committed(Vec<SourceOffset>),
     /// For a sink: it has gained these partitions. Their records may follow at once.
     Open(Vec<TopicPartition>),
+    /// For a sink: where an open partition begins, before its first record. It comes again, after
+    /// all puts were taken, if the topic was created again.
+    Position(TopicPartition, i64, TopicInfo),
     /// For a sink: records in the order of their offsets.
     Put(Vec<ConsumedRecord>),
     /// For a sink: asks for the offsets to commit.
@@ -146,12 +152,39 @@ pub enum Event {
     },
     /// Something to log: a call failed, and is tried again.
     Retrying(Error),
+    /// For the status and the metrics.
+    Notices(Notices),
     /// The instance has ended, as it was told to.
     Stopped,
     /// The instance has ended. The error's text is the `trace` of its status, and
     /// [`Error::is_permanent`] says whether to start it again.
     Failed(Error),
 }
+
+/// A topic that a sink reads.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TopicInfo {
+    /// In base64.
+    pub id: String,
+    /// Their number.
+    pub partitions: usize,
+}
+
+/// The things that an instance has noted since its last event of this kind.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Notices {
+    /// By subject. `None` withdraws a warning.
+    pub warnings: BTreeMap<String, Option<String>>,
+    /// The increments of counters.
+    pub counts: BTreeMap<&'static str, u64>,
+    /// The bytes of log that a database keeps for the task.
+    pub slot_lag_bytes: Option<u64>,
+    /// The fields of source partitions, in the order in which Java's worker would store them.
+    pub field_orders: Vec<Vec<String>>,
+}
+
+/// The counter of records that were dropped on request.
+pub const FILTERED: &str = "filtered";
 
 /// The records of one poll, or of a part of it that ends at a transaction's boundary.
 #[derive(Clone, Debug, Default, PartialEq)]

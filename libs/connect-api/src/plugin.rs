@@ -6,18 +6,26 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Config, ConfigDef, Context, Record, Result, SchemaAndValue};
+use crate::{Config, ConfigDef, Context, Record, Result, SchemaAndValue, SourceOffset};
 
 /// Changes or drops single records.
 pub trait Transform {
     /// `None` drops the record.
     fn apply(&mut self, record: Record) -> Result<Option<Record>>;
+
+    /// The source offset of the next record, which Java's records carry.
+    #[doc(hidden)]
+    fn set_source_offset(&mut self, _offset: Option<&SourceOffset>) {}
 }
 
 /// Decides whether a transform applies to a record.
 pub trait Predicate {
     /// Whether it does, unless the transform has `negate=true`.
     fn test(&mut self, record: &Record) -> Result<bool>;
+
+    /// The source offset of the next record, which Java's records carry.
+    #[doc(hidden)]
+    fn set_source_offset(&mut self, _offset: Option<&SourceOffset>) {}
 }
 
 /// Turns the keys, the values or the headers' values of records into bytes and back.
@@ -40,6 +48,21 @@ pub trait Converter {
     ) -> Result<SchemaAndValue> {
         self.decode(topic, bytes)
     }
+
+    /// For a key or a value whose format reads or adds headers.
+    #[doc(hidden)]
+    fn encode_with_headers(
+        &mut self,
+        topic: &str,
+        data: &SchemaAndValue,
+        _headers: &mut Vec<(String, Option<Bytes>)>,
+    ) -> Result<Option<Bytes>> {
+        self.encode(topic, data)
+    }
+
+    /// The name of the header that is converted next.
+    #[doc(hidden)]
+    fn set_header_name(&mut self, _name: &str) {}
 }
 
 /// The part of a record that a converter is made for.

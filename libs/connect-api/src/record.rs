@@ -7,8 +7,9 @@ use std::sync::Arc;
 use ottla_schema::SchemaAndValue;
 use serde::{Deserialize, Serialize};
 
+use crate::Error;
 use crate::host::ConsumedRecord;
-use crate::pipeline::Failure;
+use crate::pipeline::{Failure, Stage};
 
 /// A header. Several may have the same key.
 #[derive(Clone, Debug, PartialEq)]
@@ -99,7 +100,7 @@ pub struct SourceRecord {
     pub(crate) verdict: Option<Verdict>,
 }
 
-/// What has become of a record in the steps that its task runs itself, in another process.
+/// The outcome for a record that its task has decided, or steps in the task's own process.
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(not(feature = "native"), expect(dead_code, reason = "only a native worker has other processes"))]
 pub(crate) enum Verdict {
@@ -111,6 +112,14 @@ impl SourceRecord {
     /// `source_offset` is a [`SourceOffset`], or `None`.
     pub fn new(record: Record, source_offset: impl Into<Option<SourceOffset>>) -> Self {
         Self { record, source_offset: source_offset.into(), boundary: None, verdict: None }
+    }
+
+    /// Marks input that the source cannot convert, for `errors.tolerance` and the dead letters.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn failed(self, error: Error) -> Self {
+        let failure = Failure { stage: Stage::TaskPoll, class: String::new(), error, exception: None };
+        Self { verdict: Some(Verdict::Failed(Box::new(failure))), ..self }
     }
 }
 

@@ -22,10 +22,11 @@ pub use serve::serve;
 
 use crate::catalogue::Origin;
 use crate::catalogue::common::RUNTIME;
-use crate::{Catalogue, ConfigDef, ConnectorKind, Properties, Result};
-use calls::{Class, Described, PluginKind};
+use crate::{Catalogue, ConfigDef, ConnectorKind, Error, Properties, Result, locked};
+use calls::{Call, Class, Described, PluginKind};
 use connector::RemoteConnector;
-use process::{Process, Program};
+pub(crate) use process::Process;
+use process::Program;
 use session::Session;
 
 impl Catalogue {
@@ -34,14 +35,40 @@ impl Catalogue {
     pub fn load(&mut self, worker: &Properties) -> Vec<String> {
         self.prefers_built_in = worker.get(RUNTIME).is_some_and(|runtime| runtime.trim() == "native");
         let found = search::search(worker.get("plugin.path").map_or("", String::as_str));
-        let jvm = found.jar.map(|jar| java::program(&jar, worker));
-        for program in found.executables.into_iter().map(|path| Ok(Program::executable(path))).chain(jvm) {
-            if let Err(error) = program.and_then(|program| self.add_process(&Arc::new(Process::new(program))))
-            {
+        let process = |program| Arc::new(Process::new(program));
+        let jvm = found.jar.map(|jar| java::program(&jar, worker).map(process));
+        self.jvm = jvm.clone().and_then(Result::ok);
+        for process in
+            found.executables.into_iter().map(|path| Ok(process(Program::executable(path)))).chain(jvm)
+        {
+            if let Err(error) = process.and_then(|process| self.add_process(&process)) {
                 self.problems.push(error.message);
             }
         }
         found.warnings.into_iter().chain(self.problems.iter().cloned()).collect()
+    }
+
+    /// Sets the level of a logger in the JVM, without waiting for it. `None` is the root.
+    pub fn set_level(&self, logger: Option<&str>, level: &str) {
+        let Some(jvm) = self.jvm.clone() else { return };
+        let logger = logger.unwrap_or_default();
+        locked(&jvm.levels).retain(|(known, _)| known != logger);
+        locked(&jvm.levels).push((logger.to_owned(), level.to_owned()));
+        std::thread::spawn(move || {
+            let levels = locked(&jvm.levels).clone();
+            Session::ask_briefly::<()>(&jvm, &Call::SetLevels { levels })
+        });
+    }
+
+    /// Asks a config provider of a JAR, by its name in the worker's file, for a path and a key.
+    pub fn provide(&self, worker: &Properties, reference: [&str; 3]) -> Result<Option<String>> {
+        let [provider, path, key] = reference.map(str::to_owned);
+        let missing = || {
+            let error = Error::setting("plugin.path", format!("No JAR has the config provider {provider}."));
+            self.problems.iter().fold(error, Error::and)
+        };
+        let jvm = self.jvm.as_ref().ok_or_else(missing)?;
+        Session::ask_briefly(jvm, &Call::Provide { worker: worker.clone(), provider, path, key })
     }
 
     fn add_process(&mut self, process: &Arc<Process>) -> Result<()> {

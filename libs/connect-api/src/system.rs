@@ -1,7 +1,10 @@
 //! The machine's clock and files.
 
+use std::cmp::Reverse;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::mpsc::{self, Receiver};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -46,6 +49,35 @@ impl Files for System {
         Ok(Box::new(Durable(OpenOptions::new().create(true).append(true).open(path)?)))
     }
 
+    fn identity(&self, path: &str) -> Option<u64> {
+        fs::metadata(path).ok().map(|file| file.ino())
+    }
+
+    fn rotated(&self, path: &str) -> Vec<String> {
+        let path = Path::new(".").join(path);
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let rotation = |entry: fs::DirEntry| {
+            let other = entry.file_name().into_string().ok().filter(|other| is_rotation(&name, other))?;
+            // Of two with the same time, app.log.2 is older than app.log.1.
+            let number = other.rsplit('.').next()?.parse::<u16>().ok();
+            Some((
+                entry.metadata().ok()?.modified().ok()?,
+                Reverse(number),
+                entry.path().to_str()?.to_owned(),
+            ))
+        };
+        let mut found: Vec<_> = path
+            .parent()
+            .into_iter()
+            .flat_map(fs::read_dir)
+            .flatten()
+            .flatten()
+            .filter_map(rotation)
+            .collect();
+        found.sort();
+        found.into_iter().map(|(.., path)| path).collect()
+    }
+
     fn standard_input(&self) -> io::Result<Box<dyn Read>> {
         Ok(Box::new(StandardInput))
     }
@@ -53,6 +85,17 @@ impl Files for System {
     fn standard_output(&self) -> io::Result<Box<dyn Write>> {
         Ok(Box::new(io::stdout()))
     }
+}
+
+/// `app.log.1`, `app.log-20240229` or `app-2024-02-29.log`. `app-2.log` may be another log.
+fn is_rotation(name: &str, other: &str) -> bool {
+    let is_stamp = |text: &str| {
+        text.starts_with(['.', '-', '_'])
+            && text.chars().all(|letter| letter.is_ascii_digit() || ".-_T".contains(letter))
+    };
+    let inside =
+        name.rsplit_once('.').and_then(|(stem, ending)| other.strip_prefix(stem)?.strip_suffix(ending));
+    other.strip_prefix(name).or(inside.filter(|date| date.len() >= "-20240229.".len())).is_some_and(is_stamp)
 }
 
 struct Durable(File);

@@ -22,6 +22,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use crate::context::Request;
+use crate::record::Verdict;
 use crate::{
     Catalogue, Config, Connector, Context, Converter, Environment, Error, MemoryFiles, Properties, Record,
     Result, Role, SinkOffsets, SinkRecord, SinkTask, SourceOffset, SourceTask, Task, TopicPartition, Written,
@@ -128,7 +129,12 @@ impl<'a> SourceHarness<'a> {
     pub fn poll(&mut self) -> Result<Vec<Record>> {
         let Source { task, unsaved, next_offset } = &mut self.state;
         let task = running(task)?;
-        let polled = task.poll()?;
+        let mut polled = task.poll()?;
+        let failure = polled.iter().find_map(|record| match &record.verdict {
+            Some(Verdict::Failed(failure)) => Some(failure.error.clone()),
+            _ => None,
+        });
+        failure.filter(|_| !self.context.tolerates_errors()).map_or(Ok(()), Err)?;
         unsaved.extend(polled.iter().filter_map(|record| record.source_offset.clone()));
         for request in self.context.take_requests() {
             if let Request::SaveOffset(offset) = request {
@@ -142,6 +148,7 @@ impl<'a> SourceHarness<'a> {
             *next_offset = last.offset + 1;
             task.acknowledged(&written)?;
         }
+        polled.retain(|record| record.verdict.is_none());
         Ok(polled.into_iter().map(|polled| polled.record).collect())
     }
 

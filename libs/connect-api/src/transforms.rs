@@ -1,4 +1,4 @@
-//! Kafka's transforms and predicates, and two of Debezium's.
+//! Kafka's transforms and predicates, and three of Debezium's.
 //!
 //! They give Java's bytes, down to the order in which its `HashMap`s hold the entries of values
 //! without a schema.
@@ -21,6 +21,8 @@ pub(crate) use predicates::plugins as predicates;
 
 use crate::{Config, ConfigDef, Record, Result, SchemaAndValue, Transform, TransformPlugin};
 
+/// A setting that a sink gives to `ExtractNewRecordState`.
+pub(crate) const KEEP_TRUNCATES: &str = "ottla.keep.truncates";
 const PACKAGE: &str = "org.apache.kafka.connect.transforms";
 
 pub(crate) fn plugins() -> Vec<TransformPlugin> {

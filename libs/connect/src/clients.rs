@@ -122,9 +122,13 @@ impl ClientKeys {
                 return Err(self.0.blame(key, format!("it is at least {least}")));
             }
         }
-        let is_built_in = |class: &&str| class.starts_with("org.apache.kafka.common.serialization.ByteArray");
+        let is_needless = |class: &str| {
+            class.starts_with("org.apache.kafka.common.serialization.ByteArray")
+                || class == "org.apache.kafka.clients.producer.internals.DefaultPartitioner"
+                || only_monitors(class)
+        };
         for key in CLASSES {
-            if let Some(class) = self.0.get(key).filter(|class| !is_built_in(class)) {
+            if let Some(class) = self.0.list(key).into_iter().find(|class| !is_needless(class)) {
                 return Err(self.0.blame(key, format!("Ottla's clients cannot load the Java class {class}")));
             }
         }
@@ -136,6 +140,12 @@ impl ClientKeys {
                 self.with_group("any").consumer_config("").map(drop)
             }
         }
+    }
+
+    /// A warning for the interceptors that are left out.
+    pub(crate) fn ignored_classes(&self) -> Option<String> {
+        let classes = self.0.get("interceptor.classes")?;
+        Some(format!("The interceptor {classes} only monitors, and is not loaded. Read /metrics instead."))
     }
 
     pub(crate) fn number(&self, key: &str, default: i64) -> Result<i64, String> {
@@ -260,6 +270,18 @@ impl ClientKeys {
         config.session.bootstrap = self.bootstrap()?;
         Ok(config)
     }
+}
+
+fn only_monitors(class: &str) -> bool {
+    [
+        "io.confluent.monitoring.",
+        "io.opentelemetry.",
+        "io.opentracing.",
+        "brave.kafka.",
+        "io.debezium.tracing.",
+    ]
+    .iter()
+    .any(|package| class.starts_with(package))
 }
 
 /// A sentence of [`ClientKeys`], which names its key already.

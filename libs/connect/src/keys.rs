@@ -38,6 +38,8 @@ keys! {
     HEADER_CONVERTER = "header.converter", Text("org.apache.kafka.connect.storage.SimpleHeaderConverter");
     /// The settings of `header.converter`.
     HEADER_CONVERTER_SETTINGS = "header.converter.", Prefix;
+    /// The `url` and the login of the registry for converters that name none. `ottla up` sets them.
+    REGISTRY = "ottla.connect.schema.registry.", Prefix;
     /// The folders with further plugins, as JARs or as executables.
     PLUGIN_PATH = "plugin.path", List("none");
     /// How Kafka's scanner finds the plugins in JARs. `service_load` is the fastest.
@@ -70,7 +72,7 @@ keys! {
     TOPIC_TRACKING = "topic.tracking.enable", Flag(true);
     /// Whether a connector's list of used topics may be reset.
     TOPIC_RESET = "topic.tracking.allow.reset", Flag(true);
-    /// Any class but Kafka's `JmxReporter` is refused: the metrics are at `/metrics`.
+    /// No class is loaded: the metrics are at `/metrics`.
     METRIC_REPORTERS = "metric.reporters", List("none");
     /// How long the worker's own clients wait for one response of a broker.
     REQUEST_TIMEOUT = "request.timeout.ms", OptionalNumber("a client's", 1..=i64::MAX);

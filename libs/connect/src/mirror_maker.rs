@@ -189,7 +189,11 @@ impl Flow<'_> {
                     if CLIENTS.iter().any(|client| key.starts_with(client)) { "" } else { "cluster." };
                 config.insert(format!("{side}.{scope}{key}"), value);
             }
-            config.insert(format!("{side}.cluster.alias"), alias.to_owned());
+            // An empty alias with an empty separator is the old way to keep the names of topics.
+            let key = format!("{side}.cluster.alias");
+            if config.get(&key).is_none_or(|given| !given.is_empty()) {
+                config.insert(key, alias.to_owned());
+            }
         }
         config.extend(properties(&self.keys.below(&format!("{}->{}.", self.source, self.target))));
         let class_name = format!("{PACKAGE}{class}");

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use ottla_auth::Keys;
 use ottla_connect_api::{Catalogue, Properties};
 use ottla_link::command::{self, Command};
+use ottla_link::providers::Providers;
 use ottla_link::text;
 use ottla_part::{options, process};
 use tokio::runtime::Builder;
@@ -20,8 +21,9 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use self::http::Rest;
 use self::shell::Shell;
+use self::surroundings::ThisMachine;
 use crate::keys::{OFFSET_FILE, TABLE};
-use crate::worker::{Mode, Settings, Worker};
+use crate::worker::{Mode, Settings, Surroundings, Worker};
 
 const CONNECTOR_FILES_MAX: usize = 10_000;
 
@@ -122,7 +124,8 @@ fn distributed(arguments: &[String]) -> Result<(), String> {
 /// Placeholders stay in a connector's values until it starts.
 fn declare(worker: &mut Worker, path: &str) -> Result<(), String> {
     let file = text::read(path).map_err(|error| format!("{path}: cannot be read: {error}"))?;
-    if ottla_auth::text::has_stand_ins(&file) {
+    let is_comment = |line: &str| line.trim_start().starts_with(['#', '!']);
+    if file.split(['\n', '\r']).any(|line| !is_comment(line) && ottla_auth::text::has_stand_ins(line)) {
         return Err(format!("{path}: save the file as UTF-8"));
     }
     worker.declare_file(path, &file)
@@ -136,6 +139,7 @@ fn serve(
     TABLE.check(given, |_| false)?;
     let mut keys = given.keys.clone();
     Settings::set_defaults(&mut keys);
+    let early = expand_by_jars(&mut keys)?;
     process::run(&mut Builder::new_current_thread(), async {
         let rest = Rest::bind(&keys).await?;
         let settings = Settings::new(mode, keys, &rest.worker_id, Some(rest.url.clone()))?;
@@ -144,12 +148,30 @@ fn serve(
             format!("Kafka Connect started on {}{}", rest.urls.join(" and "), group.unwrap_or_default());
         // A scan of JARs takes seconds, in which probes are answered.
         let properties = settings.properties();
-        let loaded = process::until_shutdown(spawn_blocking(move || load_catalogue(&properties))).await;
+        let loaded = process::until_shutdown(spawn_blocking(move || {
+            early.unwrap_or_else(|| load_catalogue(&properties))
+        }))
+        .await;
         let Some(catalogue) = loaded.transpose().map_err(|error| error.to_string())? else { return Ok(()) };
         let shell = Shell::new(settings, catalogue, ready)?;
         prepare(&mut shell.worker())?;
         rest.serve(shell.handle(), run(vec![shell])).await
     })
+}
+
+/// Replaces the placeholders of JARs' providers in the worker's own keys. That needs the catalogue
+/// before anything else is started.
+fn expand_by_jars(keys: &mut Keys) -> Result<Option<Arc<Catalogue>>, String> {
+    if !Providers::of(|key| keys.get(key))?.has_installed() {
+        return Ok(None);
+    }
+    let (catalogue, written) = (load_catalogue(&ottla_connect_api::properties(keys.iter())), keys.clone());
+    let machine = ThisMachine::new(keys, Arc::clone(&catalogue))?;
+    for (key, value) in written.iter() {
+        let value = machine.expand(value).map_err(|why| written.blame(key, why))?;
+        keys.set(key, &value, written.origin(key).unwrap_or_default());
+    }
+    Ok(Some(catalogue))
 }
 
 fn load_catalogue(worker: &Properties) -> Arc<Catalogue> {

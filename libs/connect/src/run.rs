@@ -4,6 +4,7 @@
 //! `task.shutdown.graceful.timeout.ms`.
 
 mod connector;
+mod counters;
 mod exactly_once;
 mod outbox;
 mod preparation;
@@ -17,6 +18,7 @@ use ottla_connect_api::host::{Command, Event};
 use ottla_connect_api::{ConnectorKind, Error, Properties, Result};
 
 use self::connector::Publisher;
+pub(crate) use self::counters::Counters;
 use self::exactly_once::ExactlyOnceSource;
 use self::preparation::Preparation;
 use self::sink::Sink;
@@ -37,6 +39,8 @@ pub(crate) struct Run {
     pub(crate) id: Id,
     pub(crate) began: Instant,
     pub(crate) failure: Option<Error>,
+    /// The failure is the plugin's, not that of the worker's clients.
+    pub(crate) has_plugin_failed: bool,
     phase: Phase,
     flow: Flow,
     has_ended: bool,
@@ -78,16 +82,6 @@ pub(crate) struct Scope<'a> {
     pub(crate) secrets: &'a Secrets,
 }
 
-/// Of one job, while it is on this worker.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Counters {
-    pub(crate) records: u64,
-    pub(crate) skipped: u64,
-    pub(crate) retries: u64,
-    pub(crate) commits: u64,
-    pub(crate) failures: u64,
-}
-
 #[derive(Clone, Copy, Default)]
 struct Flow {
     has_started: bool,
@@ -103,6 +97,7 @@ impl Run {
             id: io.new_owner(),
             began: io.at(),
             failure: None,
+            has_plugin_failed: false,
             phase: Phase::Preparing(Preparation::new(plan)),
             flow: Flow::default(),
             has_ended: false,
@@ -234,12 +229,29 @@ impl Run {
                     self.fail(scope, Error::failed("The plugin has stopped by itself."));
                 }
             }
+            (Event::Notices(notices), phase) => {
+                notices.warnings.iter().for_each(|(subject, text)| scope.warn(subject, text.as_deref()));
+                notices.counts.into_iter().for_each(|(name, increment)| scope.counters.add(name, increment));
+                scope.counters.slot_lag_bytes = notices.slot_lag_bytes.or(scope.counters.slot_lag_bytes);
+                if let Phase::Source(Source { offsets, .. })
+                | Phase::ExactlyOnce(ExactlyOnceSource { offsets, .. }) = phase
+                {
+                    offsets.field_orders.extend(notices.field_orders);
+                }
+            }
             (Event::Failed(error), _) => {
+                self.has_plugin_failed = self.failure.is_none();
                 self.has_ended = true;
                 self.fail(scope, error);
             }
             (Event::Skipped { log }, _) => {
                 scope.counters.skipped += 1;
+                if log.is_none() {
+                    scope.warn(
+                        "skipped",
+                        Some("Bad records are skipped. With errors.log.enable=true the log names each one."),
+                    );
+                }
                 log.iter().for_each(|log| {
                     tracing::error!(
                         "{} skips a record: {}",

@@ -89,11 +89,13 @@ impl Settings {
             key::METRIC_REPORTERS.get(&keys).iter().find(|class| !class.ends_with(".JmxReporter"))
         {
             let sentence = format!("Ottla cannot load the Java class {class}: read /metrics instead");
-            return Err(key::METRIC_REPORTERS.blame(&keys, sentence));
+            tracing::warn!("{}", key::METRIC_REPORTERS.blame(&keys, sentence));
         }
         ClientKeys::of_worker(&keys).check(Role::Admin)?;
         for role in Role::ALL {
-            ClientKeys::of_connector(&keys, role, &Properties::new()).check(role)?;
+            let client = ClientKeys::of_connector(&keys, role, &Properties::new());
+            client.check(role)?;
+            client.ignored_classes().iter().for_each(|warning| tracing::warn!("{warning}"));
         }
         let cluster = (mode == Mode::Distributed).then(|| ClusterSettings::new(&keys)).transpose()?;
         if cluster.is_none() && exactly_once(&keys)? != ExactlyOnce::Disabled {

@@ -14,6 +14,8 @@ use crate::stores::{Entry, Store, Stores, Ticket};
 
 #[derive(Clone)]
 pub(crate) struct SourceOffsets {
+    /// The orders in which a JAR lists the fields of its partitions.
+    pub(crate) field_orders: Vec<Vec<String>>,
     owner: Id,
     connector: String,
     own: Option<OwnTopic>,
@@ -44,6 +46,7 @@ impl SourceOffsets {
     ) -> Result<Self> {
         let own = OwnTopic::new(io, (owner, &format!("connector-offsets-{name}")), settings, config)?;
         Ok(Self {
+            field_orders: Vec::new(),
             owner,
             connector: name.to_owned(),
             own,
@@ -84,7 +87,7 @@ impl SourceOffsets {
     }
 
     pub(crate) fn entries(&self, offsets: &[SourceOffset]) -> Vec<Entry> {
-        offsets.iter().map(|offset| self.known.entry(&self.connector, offset)).collect()
+        offsets.iter().map(|offset| self.known.entry(&self.connector, offset, &self.field_orders)).collect()
     }
 
     /// Begins to save, outside of any transaction.

@@ -88,7 +88,8 @@ enum Life {
     Ended,
 }
 
-/// The few things that a worker has to know of its machine. No call may wait.
+/// The few things that a worker has to know of its machine. Only a JAR's config provider may
+/// make a call wait, for a few seconds.
 pub trait Surroundings: Send + Sync {
     /// A value with those of the config providers in place of their placeholders.
     fn expand(&self, value: &str) -> Result<String, String>;

@@ -29,8 +29,8 @@ impl Reading {
         let offset = match zone.split_at_checked(1) {
             None => None,
             Some(("Z", "")) => Some(0),
-            Some(("+", zone)) => Some(clock_micros(zone)?),
-            Some(("-", zone)) => Some(-clock_micros(zone)?),
+            Some(("+", zone)) => Some(offset_micros(zone)?),
+            Some(("-", zone)) => Some(-offset_micros(zone)?),
             Some(_) => return None,
         };
         let is_sound = offset.is_none_or(|offset: i64| offset.abs() < DAY);
@@ -83,8 +83,16 @@ fn days_of(date: &str, is_bc: bool) -> Option<i64> {
     Some(date.duration_since(EPOCH).as_hours() / 24 + year.div_euclid(CYCLE_YEARS) * CYCLE_DAYS)
 }
 
+/// `09`, `09:00` or `0900`.
+fn offset_micros(text: &str) -> Option<i64> {
+    match text.split_at_checked(2).filter(|_| text.len() == 4 && !text.contains(':')) {
+        Some((hours, minutes)) => clock_micros(&format!("{hours}:{minutes}")),
+        None => clock_micros(text),
+    }
+}
+
 fn clock_micros(text: &str) -> Option<i64> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
     let mut micros = 0_i64;
     for (part, unit) in whole.splitn(3, ':').zip([3600 * SECOND, 60 * SECOND, SECOND]) {
         micros = micros.checked_add(i64::from(part.parse::<u32>().ok()?).checked_mul(unit)?)?;

@@ -1,12 +1,16 @@
 //! Debezium's `PostgresConnector`: a snapshot of the tables, and then their changes from the log.
 
 mod catalogue;
+mod changes;
 mod definition;
 mod events;
 mod geometry;
+mod incremental;
 mod offset;
 mod pgoutput;
+mod publication;
 mod settings;
+mod signals;
 mod slot;
 mod snapshot;
 mod stream;
@@ -15,13 +19,14 @@ mod task;
 mod types;
 mod values;
 
+use ottla_connect_api::host::Steps;
 use ottla_connect_api::{
     Config, ConfigDef, Connector, ConnectorKind, Context, Error, Result, SourceOffset, Task,
 };
 
 use self::offset::Position;
 use self::settings::Settings;
-pub(crate) use self::values::parse_any as parse_any_value;
+pub(crate) use self::values::{Placeholder, parse_any as parse_any_value};
 
 /// The release whose events these are.
 const DEBEZIUM_VERSION: &str = "3.7.1.Final";
@@ -45,11 +50,14 @@ impl Connector for PostgresCapture {
 
     /// Like Debezium's, it logs in.
     fn validate(&self, config: &Config, context: &Context) -> Vec<Error> {
-        let checked = Settings::new(config).and_then(|settings| {
-            let mut connection = slot::connect(&settings, context)?;
+        let checked = Settings::new(config, context).and_then(|settings| {
+            let mut connection = slot::connect(&settings)?;
             match config.string("snapshot.mode") {
                 "initial_only" => Ok(()),
-                _ => slot::check_server(&mut connection, &settings, context),
+                _ => {
+                    slot::check_server(&mut connection, &settings)?;
+                    publication::check_keys(&mut connection, &settings)
+                }
             }
         });
         checked.err().into_iter().collect()
@@ -72,8 +80,19 @@ impl Connector for PostgresCapture {
         true
     }
 
+    fn start_pipeline(
+        &self,
+        config: &Config,
+        _: &Config,
+        steps: &mut Steps,
+        context: &Context,
+    ) -> Result<Task> {
+        steps.keep_nulls();
+        self.start_task(config, context)
+    }
+
     fn start_task(&self, config: &Config, context: &Context) -> Result<Task> {
-        task::CaptureTask::start(Settings::new(config)?, context).map(Task::source)
+        task::CaptureTask::start(Settings::new(config, context)?, context).map(Task::source)
     }
 }
 

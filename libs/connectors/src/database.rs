@@ -83,6 +83,8 @@ impl Server {
 pub(crate) struct DatabaseError {
     pub(crate) cause: Cause,
     message: String,
+    /// The SQLSTATE, or the number of an error of MySQL.
+    pub(crate) code: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,7 +100,7 @@ pub(crate) enum Cause {
 
 impl DatabaseError {
     pub(crate) fn new(cause: Cause, message: impl fmt::Display) -> Self {
-        Self { cause, message: message.to_string() }
+        Self { cause, message: message.to_string(), code: String::new() }
     }
 
     /// An error of the server, judged by the class of its SQLSTATE.
@@ -109,7 +111,7 @@ impl DatabaseError {
             "21" | "22" | "23" | "44" | "45" | "54" | "P0" => Cause::Data,
             _ => Cause::Other,
         };
-        Self::new(cause, format_args!("{message} (SQLSTATE {state})"))
+        Self { code: state.to_owned(), ..Self::new(cause, format_args!("{message} (SQLSTATE {state})")) }
     }
 
     pub(crate) fn stopped() -> Self {
@@ -124,7 +126,7 @@ impl DatabaseError {
     pub(crate) fn at_login(self, address_key: &str, password_key: &str) -> Error {
         match self.cause {
             Cause::Login => Error::setting(password_key, self),
-            _ => Error::failed(self).with_key(address_key),
+            _ => Error::outage(self).with_key(address_key),
         }
     }
 }
@@ -147,7 +149,7 @@ impl From<DatabaseError> for Error {
 /// The same error, for which the task is started anew instead of being called again.
 pub(crate) fn without_retry(mut error: Error) -> Error {
     if error.kind == ErrorKind::Retriable {
-        error.kind = ErrorKind::Failed;
+        error.kind = ErrorKind::Outage;
     }
     error
 }

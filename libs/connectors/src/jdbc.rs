@@ -43,6 +43,15 @@ fn definition() -> ConfigDef {
         ConfigKey::string("db.timezone")
             .default("UTC")
             .doc("The time zone of the timestamps that the database holds without one, such as Asia/Seoul."),
+        ConfigKey::string("date.timezone")
+            .default("DB_TIMEZONE")
+            .one_of(&["DB_TIMEZONE", "UTC"])
+            .low()
+            .doc("With either, no time zone moves a date."),
+        ConfigKey::boolean("ottla.logical.types")
+            .default(true)
+            .low()
+            .doc("With false, money is polled as text, and new columns for Debezium's times are integers."),
         ConfigKey::string("quote.sql.identifiers").default("always").one_of(&["always", "never"]).doc(
             "With never, names mean what they would mean without quotes: PostgreSQL takes them in lower \
              case.",
@@ -54,7 +63,6 @@ fn definition() -> ConfigDef {
             "jdbc.credentials.provider.class",
             "io.confluent.connect.jdbc.util.DefaultJdbcCredentialsProvider",
         )
-        .only("date.timezone", "DB_TIMEZONE")
         .only("trim.sensitive.log", "false")
 }
 
@@ -65,6 +73,7 @@ struct Database {
     dialect: Dialect,
     zone: Zone,
     folds_names: bool,
+    has_logical_types: bool,
 }
 
 impl Database {
@@ -75,7 +84,7 @@ impl Database {
         let zone =
             if dialect == Dialect::Sqlite { Zone::UTC } else { calendar::zone(config, "db.timezone")? };
         let folds_names = dialect == Dialect::Postgres && config.string("quote.sql.identifiers") == "never";
-        Ok(Self { url, dialect, zone, folds_names })
+        Ok(Self { url, dialect, zone, folds_names, has_logical_types: config.boolean("ottla.logical.types") })
     }
 
     /// A sink creates the file of an SQLite database, a source does not.

@@ -9,10 +9,12 @@ pub(crate) mod text;
 
 use std::collections::HashMap;
 use std::io;
+use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use fallible_iterator::FallibleIterator;
+use md5::{Digest, Md5};
 use ottla_connect_api::Context;
 use postgres_protocol::IsNull;
 use postgres_protocol::message::backend::{DataRowBody, ErrorResponseBody, Message};
@@ -25,12 +27,17 @@ use crate::database::{Cause, DatabaseError, Result, Server};
 const PREPARED_MAX: usize = 512;
 /// Queued statements are sent once they have this many bytes.
 const SEND_BYTES: usize = 64 << 10;
+const NO_SUCH_STATEMENT: &str = "26000";
 
 /// A session. After an error that is [`Cause::Transient`] it is to be dropped.
 pub(crate) struct Connection {
     socket: Socket,
     /// The names of prepared statements, by their text.
     prepared: HashMap<String, String>,
+    /// False behind a pooler that gives each transaction another session.
+    pub(crate) keeps_statements: bool,
+    /// Counts the updates that have found no row.
+    pub(crate) missed_updates: u64,
     /// The columns of the query whose rows are being read.
     columns: Vec<Column>,
 }
@@ -65,7 +72,13 @@ impl Connection {
         context: &Context,
     ) -> Result<Self> {
         let socket = login::log_in(server, host, port, parameters, context)?;
-        let mut connection = Self { socket, prepared: HashMap::new(), columns: Vec::new() };
+        let mut connection = Self {
+            socket,
+            prepared: HashMap::new(),
+            keeps_statements: true,
+            missed_updates: 0,
+            columns: Vec::new(),
+        };
         // The forms that `text` reads. PgBouncer would refuse these keys in a startup message.
         connection
             .command("SET IntervalStyle = postgres; SET bytea_output = hex; SET extra_float_digits = 3")?;
@@ -87,6 +100,21 @@ impl Connection {
     ) -> Result<Vec<[String; N]>> {
         self.start_with_texts(sql, parameters)?;
         self.all_rows()?.into_iter().map(|row| row.try_into().map_err(|_| unexpected())).collect()
+    }
+
+    /// The one value of a query.
+    pub(crate) fn value<T: FromStr>(&mut self, sql: &str, parameters: &[&str]) -> Result<T> {
+        self.rows(sql, parameters)?.pop().and_then(|[text]| text.parse().ok()).ok_or_else(unexpected)
+    }
+
+    /// The digits after the point that `money` has in the session's locale.
+    pub(crate) fn money_digits(&mut self) -> Result<i32> {
+        self.value("SELECT scale(0::money::numeric)", &[])
+    }
+
+    /// Such as 150004.
+    pub(crate) fn version(&mut self) -> Result<u32> {
+        self.command("SHOW server_version_num")?.concat().concat().parse().map_err(|_| unexpected())
     }
 
     fn all_rows(&mut self) -> Result<Vec<Vec<String>>> {
@@ -122,16 +150,14 @@ impl Connection {
     }
 
     /// Queues a statement that gives no rows. Its error is that of the next [`start`](Self::start).
-    /// With `keep` it stays prepared.
     pub(crate) fn queue<T>(
         &mut self,
         sql: &str,
-        keep: bool,
         parameters: impl IntoIterator<Item = T>,
         write: impl FnMut(T, &mut BytesMut) -> IsNull,
     ) -> Result<()> {
         if !self.prepared.contains_key(sql) {
-            self.prepare(sql, keep)?;
+            self.prepare(sql)?;
         }
         let out = &mut self.socket.output;
         bind(self.prepared.get(sql).map_or("", String::as_str), parameters, write, out)?;
@@ -139,15 +165,21 @@ impl Connection {
         if out.len() >= SEND_BYTES { self.socket.send() } else { Ok(()) }
     }
 
-    fn prepare(&mut self, sql: &str, keep: bool) -> Result<()> {
+    fn prepare(&mut self, sql: &str) -> Result<()> {
         if self.prepared.len() == PREPARED_MAX {
-            self.prepared.clear();
+            self.prepared
+                .drain()
+                .try_for_each(|(_, name)| frontend::close(b'S', &name, &mut self.socket.output))?;
         }
-        let name = if keep { format!("ottla_{}", self.prepared.len()) } else { String::new() };
-        // The name may have been in use before the table of names was cleared.
+        // The clients of a pooler share sessions, so a name must never stand for two texts.
+        let name = if self.keeps_statements {
+            format!("ottla_{}", hex::encode(Md5::digest(sql)))
+        } else {
+            String::new()
+        };
         frontend::close(b'S', &name, &mut self.socket.output)?;
         frontend::parse(&name, sql, [], &mut self.socket.output)?;
-        if keep {
+        if self.keeps_statements {
             self.prepared.insert(sql.to_owned(), name);
         }
         Ok(())
@@ -168,7 +200,10 @@ impl Connection {
                 Ok(Message::ErrorResponse(error)) => {
                     // The server has skipped what followed, and a table may have changed.
                     self.prepared.clear();
-                    failure = Some(server_error(&error));
+                    self.keeps_statements &= failure.insert(server_error(&error)).code != NO_SUCH_STATEMENT;
+                }
+                Ok(Message::CommandComplete(done)) => {
+                    self.missed_updates += u64::from(done.tag()? == "UPDATE 0")
                 }
                 Ok(Message::ReadyForQuery(_)) => return failure.map_or(Ok(None), Err),
                 Ok(_) => {}

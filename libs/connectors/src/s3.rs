@@ -5,10 +5,13 @@
 //! the clock has a say in the cuts.
 
 mod format;
+mod parquet;
 mod partitioner;
+mod parts;
 mod store;
 mod task;
 
+use ottla_connect_api::host::Steps;
 use ottla_connect_api::{
     Config, ConfigDef, ConfigKey, Connector, ConnectorKind, Context, Error, Result, Task,
 };
@@ -28,10 +31,7 @@ const ONLY: &[(&str, &str)] = &[
     ("s3.object.tagging", "false"),
     ("s3.schema.partition.affix.type", "NONE"),
     ("s3.wan.mode", "false"),
-    ("schema.compatibility", "NONE"),
     ("storage.class", "io.confluent.connect.s3.storage.S3Storage"),
-    ("store.kafka.headers", "false"),
-    ("store.kafka.keys", "false"),
 ];
 
 pub(crate) struct S3Sink;
@@ -50,6 +50,7 @@ impl Connector for S3Sink {
             .group("S3", store::keys())
             .group("Objects", task::keys())
             .group("Format", format::keys())
+            .group("Keys and headers", parts::keys())
             .group("Partitioner", partitioner::keys());
         ONLY.iter()
             .fold(definition.not_built(NOT_BUILT), |definition, (key, value)| definition.only(key, value))
@@ -57,6 +58,19 @@ impl Connector for S3Sink {
 
     fn validate(&self, config: &Config, _: &Context) -> Vec<Error> {
         [Settings::new(config).err(), store::builder(config).err()].into_iter().flatten().collect()
+    }
+
+    fn start_pipeline(
+        &self,
+        config: &Config,
+        _: &Config,
+        steps: &mut Steps,
+        context: &Context,
+    ) -> Result<Task> {
+        if config.boolean("store.kafka.headers") {
+            steps.keep_header_bytes();
+        }
+        self.start_task(config, context)
     }
 
     fn start_task(&self, config: &Config, context: &Context) -> Result<Task> {

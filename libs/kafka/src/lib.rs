@@ -34,6 +34,8 @@ mod worker;
 pub use bytes::Bytes;
 pub use ottla_base::ids::TopicPartition;
 pub use ottla_client::consumer::{CommittedOffset, Offset};
+#[doc(hidden)]
+pub use ottla_client::consumer::{Gap, GapCause};
 pub use ottla_client::partitioner::{Partitioner, partition_for_key};
 pub use ottla_client::producer::{BorrowedRecord, GroupOffsets};
 pub use ottla_client::share_consumer::{AcknowledgeType, Receipt, SharedRecord};

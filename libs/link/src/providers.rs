@@ -11,6 +11,9 @@ use crate::text;
 const KEY: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 
+/// Asks an installed provider, given its name, the path and the key.
+type LookUp<'a> = dyn Fn([&str; 3]) -> Result<Option<String>, String> + 'a;
+
 /// Those that a file names.
 #[derive(Debug)]
 pub struct Providers(Vec<(String, Provider)>);
@@ -21,6 +24,8 @@ enum Provider {
     Environment(Option<JavaPattern>),
     File(AllowedPaths),
     Directory(AllowedPaths),
+    /// A class of `plugin.path`, which only a worker of Connect can ask.
+    Installed,
 }
 
 /// `allowed.paths`; none of them allows all.
@@ -55,6 +60,7 @@ impl Providers {
                 }
                 Some("FileConfigProvider") => Provider::File(allowed()),
                 Some("DirectoryConfigProvider") => Provider::Directory(allowed()),
+                None if get("plugin.path").is_some() => Provider::Installed,
                 _ => {
                     return Err(format!(
                         "{class_key}={class}: of {} there are EnvVarConfigProvider, FileConfigProvider and \
@@ -71,13 +77,24 @@ impl Providers {
     /// A value with what its references lead to. One that leads nowhere stays as it is, as in
     /// Kafka.
     pub fn expand(&self, value: &str) -> Result<String, String> {
+        self.expand_with(value, &|_| Ok(None))
+    }
+
+    #[doc(hidden)]
+    pub fn has_installed(&self) -> bool {
+        self.0.iter().any(|(_, provider)| matches!(provider, Provider::Installed))
+    }
+
+    #[doc(hidden)]
+    pub fn expand_with(&self, value: &str, installed: &LookUp<'_>) -> Result<String, String> {
         let mut expanded = String::new();
         let mut rest = value;
         while let Some((before, after)) = rest.split_once("${") {
             expanded.push_str(before);
             let reference = after.split_once('}');
-            let found =
-                reference.and_then(|(reference, _)| self.look_up(reference).transpose()).transpose()?;
+            let found = reference
+                .and_then(|(reference, _)| self.look_up(reference, installed).transpose())
+                .transpose()?;
             match (found, reference) {
                 (Some(found), Some((_, behind))) => {
                     expanded.push_str(&found);
@@ -94,11 +111,12 @@ impl Providers {
     }
 
     /// What `provider:[path:]key` leads to.
-    fn look_up(&self, reference: &str) -> Result<Option<String>, String> {
+    fn look_up(&self, reference: &str, installed: &LookUp<'_>) -> Result<Option<String>, String> {
         let Some((name, place)) = reference.split_once(':') else { return Ok(None) };
         let Some((_, provider)) = self.0.iter().find(|(other, _)| other == name) else { return Ok(None) };
         let (path, key) = place.split_once(':').unwrap_or(("", place));
         Ok(match provider {
+            Provider::Installed => installed([name, path, key])?,
             Provider::Environment(_) if !path.is_empty() => {
                 return Err(format!("${{{reference}}}: an environment variable has no path"));
             }

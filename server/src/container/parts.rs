@@ -14,16 +14,44 @@ use crate::scripts::KAFKA_START;
 /// Beginnings of names that are of a Java machine, of an image, or of Kubernetes' services.
 const NO_SETTINGS: [&str; 7] = ["LOG4J", "JMX", "HEAP", "JVM", "GC_", "SERVICE_HOST", "SERVICE_PORT"];
 
+/// The variables of Debezium's image that are Confluent's without `CONNECT_`.
+const OF_DEBEZIUM: &str = "BOOTSTRAP_SERVERS GROUP_ID CONFIG_STORAGE_TOPIC OFFSET_STORAGE_TOPIC STATUS_STORAGE_TOPIC \
+    KEY_CONVERTER VALUE_CONVERTER REST_PORT OFFSET_FLUSH_INTERVAL_MS OFFSET_FLUSH_TIMEOUT_MS \
+    CONFIG_STORAGE_REPLICATION_FACTOR OFFSET_STORAGE_REPLICATION_FACTOR STATUS_STORAGE_REPLICATION_FACTOR";
+
+/// Adds Confluent's names for the variables of Debezium's image of Connect.
+pub(super) fn rename_debeziums(variables: &mut BTreeMap<String, String>) {
+    if !variables.contains_key("CONFIG_STORAGE_TOPIC") {
+        return;
+    }
+    let others = [
+        ("ADVERTISED_HOST_NAME", "REST_ADVERTISED_HOST_NAME"),
+        ("ADVERTISED_PORT", "REST_ADVERTISED_PORT"),
+        ("SHUTDOWN_TIMEOUT", "TASK_SHUTDOWN_GRACEFUL_TIMEOUT_MS"),
+        ("KAFKA_CONNECT_PLUGINS_DIR", "PLUGIN_PATH"),
+    ];
+    let names = OF_DEBEZIUM.split(' ').map(|name| (name, name)).chain(others);
+    let given: Vec<_> = names.filter_map(|(old, new)| Some((new, variables.get(old)?.clone()))).collect();
+    let defaults =
+        [("GROUP_ID", "1"), ("BOOTSTRAP_SERVERS", "kafka:9092"), ("STATUS_STORAGE_TOPIC", "connect-status")];
+    for (name, value) in given.into_iter().chain(defaults.map(|(name, value)| (name, value.to_owned()))) {
+        variables.entry(format!("CONNECT_{name}")).or_insert(value);
+    }
+}
+
 /// The part that the command names; with the image's own command, the one whose brokers are named.
 pub(super) fn meant(script: &str, variables: &BTreeMap<String, String>) -> Option<&'static Part> {
     let has_brokers = |part: &Part| {
         let name = part.bootstrap_key.to_ascii_uppercase().replace('.', "_");
-        variables.contains_key(&format!("{}{name}", part.variable_prefix))
+        // A registry that is given only ZooKeeper says what it needs.
+        [&name, "KAFKASTORE_CONNECTION_URL"]
+            .iter()
+            .any(|name| variables.contains_key(&format!("{}{name}", part.variable_prefix)))
     };
     // Compose files share one `env_file` among services.
     let is_broker = ["KAFKA_LISTENERS", "KAFKA_ADVERTISED_LISTENERS", "KAFKA_CFG_LISTENERS"];
     let is_broker = is_broker.iter().any(|name| variables.contains_key(*name));
-    let is_unnamed = ["", KAFKA_START].contains(&script) && !is_broker;
+    let is_unnamed = ["", "start", KAFKA_START].contains(&script) && !is_broker;
     PARTS.into_iter().find(|part| script == part.command || is_unnamed && has_brokers(part))
 }
 

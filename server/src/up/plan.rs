@@ -84,6 +84,7 @@ pub(super) fn complete(
                     let registry = registry.as_deref().filter(|_| wanted.keys.get(converter).is_some());
                     wanted.lead_to_registry(&format!("{converter}."), registry, &of_listener);
                 }
+                wanted.lead_to_registry("ottla.connect.", registry.as_deref(), &of_listener);
                 connect = Some(url);
             }
             SQL => {

@@ -43,7 +43,8 @@ fn python(files: &[&str], given: &Given) -> Outcome {
     let programs = tools::python()?;
     let ruff = check(programs.join("ruff"), "check --no-cache --config tests/lint/ruff.toml", files, given);
     // One at a time: scripts in different folders may have the same name.
-    let options = "--strict --no-site-packages --ignore-missing-imports --follow-imports=skip --cache-dir=.tools/mypy-cache";
+    let options = "--strict --no-site-packages --ignore-missing-imports --follow-imports=silent \
+        --cache-dir=.tools/mypy-cache";
     ruff.and(files.iter().try_for_each(|file| check(programs.join("mypy"), options, &[file], given)))
 }
 

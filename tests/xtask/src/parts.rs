@@ -24,6 +24,8 @@ const OF_CONSOLE: &str =
 
 const OF_OPERATIONS: &str = "run the last `python` above in tests/operations, with OTTLA_BIN and `-k NAME`; OTTLA_TEST_KEEP=1 prints the logs";
 
+const OF_COPIES: &[Need] = &[LOCALES, MARIADB, PGBOUNCER, POSTGRES, PYTHON];
+
 pub const GATE: &[Phase] = &[
     Phase {
         advice: OF_CONSOLE,
@@ -49,16 +51,14 @@ pub const GATE: &[Phase] = &[
     phase("parts-sql", 90, "SQL's language", &[PYTHON], sql::gate),
     phase("parts-sql-server", 90, "SQL's server and tools", &[CURL, NODE, PSQL, PYTHON], sql_server::gate),
     phase("parts-lake", 90, "topics as Iceberg tables", &[PYTHON], lake::gate),
-    Phase {
-        advice: OF_OPERATIONS,
-        ..phase(
-            "parts-operations",
-            150,
-            "an operator's steps, and all parts behind logins",
-            &[PROCPS, PYTHON],
-            operations::gate,
-        )
-    },
+    in_python(
+        "parts-operations",
+        150,
+        "an operator's steps, and all parts behind logins",
+        &[PROCPS, PYTHON],
+        operations::gate,
+    ),
+    in_python("parts-copies", 150, "copies by Connect equal their sources", OF_COPIES, operations::copies),
 ];
 
 pub const DEEP: &[Phase] = &[
@@ -110,27 +110,45 @@ pub const DEEP: &[Phase] = &[
         sql_server::deep,
     ),
     phase("lake", 900, "topics as Iceberg tables, with Spark and under faults", &[JAVA, PYTHON], lake::deep),
-    Phase {
-        advice: OF_OPERATIONS,
-        ..phase(
-            "upgrades",
-            900,
-            "clusters of the last release, node by node",
-            &[PYTHON],
-            operations::upgrades,
-        )
-    },
-    Phase {
-        advice: OF_OPERATIONS,
-        ..phase(
-            "ec2",
-            900,
-            "Terraform against a mock, and the user data",
-            &[CURL, IP, PYTHON],
-            operations::ec2,
-        )
-    },
+    in_python(
+        "copies",
+        900,
+        "random tables, objects, mirrors and logs through Connect",
+        OF_COPIES,
+        operations::generated,
+    ),
+    in_python(
+        "jars",
+        300,
+        "a JAR's calls under Java's worker and ours",
+        &[JAVA, MARIADB, PYTHON],
+        operations::jars,
+    ),
+    in_python(
+        "upgrades",
+        900,
+        "clusters and parts of the last release",
+        &[POSTGRES, PYTHON],
+        operations::upgrades,
+    ),
+    in_python(
+        "ec2",
+        900,
+        "Terraform against a mock, and the user data",
+        &[CURL, IP, PYTHON],
+        operations::ec2,
+    ),
 ];
+
+const fn in_python(
+    name: &'static str,
+    budget_s: u64,
+    about: &'static str,
+    needs: &'static [Need],
+    run: fn(&Given) -> Outcome,
+) -> Phase {
+    Phase { advice: OF_OPERATIONS, ..phase(name, budget_s, about, needs, run) }
+}
 
 const fn phase(
     name: &'static str,

@@ -38,10 +38,11 @@ pub fn binary(given: &Given) -> Outcome<PathBuf> {
     if let Some(binary) = std::env::var_os("OTTLA_RELEASED") {
         return Ok(binary.into());
     }
-    tools::installed("released-binary", RELEASE, |place| {
+    tools::installed("released-binary", &format!("{RELEASE} with parts"), |place| {
         let sources = unpack(place, given)?;
         let mut build =
-            command("cargo build --locked --package ottla-server --no-default-features".split(' '));
+            command("cargo build --locked --package ottla-server --no-default-features ".split(' '));
+        build.args(["--features", "connect,lake,registry,sql"]);
         build.current_dir(&sources).env("CARGO_TARGET_DIR", sources.join("target"));
         run(build, given.limit)?;
         fs::rename(sources.join("target/debug/ottla"), place.join("ottla"))?;

@@ -6,10 +6,10 @@ use ottla_base::small_map::{SmallMap, SmallSet};
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
 use ottla_log::record::{BatchError, batches};
-use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::FetchResponse;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_protocol::{ErrorCode, Uuid};
 
 use super::{Asked, Consumer, ConsumerEvent, Position, TopicPartition};
 use crate::network::Reply;
@@ -17,6 +17,8 @@ use crate::session::Destination;
 
 /// Fetch by name, without sessions of its own: a fetch names all partitions of its broker.
 const FETCH_VERSIONS: (i16, i16) = (4, 12);
+/// From this version on a fetch names topics by id, so it cannot read a namesake (KIP-516).
+const TOPIC_ID_VERSION: i16 = 13;
 
 /// How one response was shared among its partitions.
 #[derive(Debug, Default)]
@@ -34,7 +36,7 @@ impl Consumer {
     /// One fetch to each broker that leads something this consumer can go on with.
     pub(super) fn fetch(&mut self, now: Instant) {
         self.is_buffer_full = !self.make_room();
-        if self.is_buffer_full {
+        if self.is_buffer_full || self.has_gaps() {
             return;
         }
         let mut by_leader: SmallMap<i32, Vec<(u64, TopicPartition, i64)>> = SmallMap::new();
@@ -86,7 +88,7 @@ impl Consumer {
 
     fn send_fetch(&mut self, now: Instant, leader: i32, partitions: Vec<(TopicPartition, i64)>) {
         let mut topics: Vec<FetchTopic> = Vec::new();
-        for ((topic, partition), fetch_offset) in &partitions {
+        for (place @ (topic, partition), fetch_offset) in &partitions {
             let entry = FetchPartition {
                 partition: *partition,
                 current_leader_epoch: self.session.cluster().leader_epoch(topic, *partition),
@@ -98,11 +100,14 @@ impl Consumer {
                 Some(last) => last.partitions.push(entry),
                 None => topics.push(FetchTopic {
                     topic: topic.clone(),
+                    topic_id: self.topic_id(place).unwrap_or_default(),
                     partitions: vec![entry],
                     ..FetchTopic::default()
                 }),
             }
         }
+        let has_ids = topics.iter().all(|topic| topic.topic_id != Uuid::default());
+        let versions = if has_ids { (FETCH_VERSIONS.0, TOPIC_ID_VERSION) } else { FETCH_VERSIONS };
         let request = FetchRequest {
             max_wait_ms: self.config.fetch_max_wait_ms,
             min_bytes: self.config.fetch_min_bytes,
@@ -112,8 +117,7 @@ impl Consumer {
             ..FetchRequest::default()
         };
         let patience = self.config.session.request_timeout_ms + i64::from(self.config.fetch_max_wait_ms);
-        let sent =
-            self.session.send_within(now, &Destination::Node(leader), FETCH_VERSIONS, request, patience);
+        let sent = self.session.send_within(now, &Destination::Node(leader), versions, request, patience);
         if let Some(id) = sent {
             self.fetching.insert(leader);
             self.asked.insert(id, Asked::Fetch(leader, partitions.into_iter().collect()));
@@ -131,10 +135,17 @@ impl Consumer {
             return asked.keys().for_each(|partition| self.back_off(now, partition));
         };
         let mut shares = Shares::default();
+        let tracked = asked.keys().filter(|_| self.gaps.is_some());
+        let names: BTreeMap<_, _> =
+            tracked.filter_map(|place| Some((self.topic_id(place)?, &place.0))).collect();
         for topic in &answer.responses {
+            let name = names
+                .get(&topic.topic_id)
+                .copied()
+                .filter(|_| topic.topic.is_empty())
+                .unwrap_or(&topic.topic);
             for data in &topic.partitions {
-                let Some((partition, from)) =
-                    asked.get_key_value(&(topic.topic.clone(), data.partition_index))
+                let Some((partition, from)) = asked.get_key_value(&(name.clone(), data.partition_index))
                 else {
                     continue;
                 };

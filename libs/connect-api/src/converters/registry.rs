@@ -8,16 +8,23 @@ use ottla_schema::registry::{self, Deserializer, ErrorKind, HttpRegistry, Keys, 
 use ottla_schema::{Format, wire};
 
 use super::{common_keys, or_mix_up, registry_class};
-use crate::{Config, ConfigDef, ConfigKey, Converter, ConverterPlugin, Error, Result, Role, SchemaAndValue};
+use crate::{
+    Config, ConfigDef, ConfigKey, Converter, ConverterPlugin, Error, Properties, Result, Role, SchemaAndValue,
+};
 
 /// The release of Confluent's converters that these follow.
 const VERSION: &str = "8.1.0";
+const URL: &str = "schema.registry.url";
 
 pub(super) fn plugins() -> impl Iterator<Item = ConverterPlugin> {
     [Format::Avro, Format::Protobuf, Format::Json].into_iter().map(|format| {
-        ConverterPlugin::new(registry_class(format.name()), definition(format), move |config, role, _| {
-            Ok(Box::new(RegistryConverter::new(format, config, role == Role::Key)?))
-        })
+        ConverterPlugin::new(
+            registry_class(format.name()),
+            definition(format),
+            move |config, role, context| {
+                Ok(Box::new(RegistryConverter::new(format, config, context.worker(), role == Role::Key)?))
+            },
+        )
         .with_version(VERSION)
     })
 }
@@ -30,10 +37,22 @@ struct RegistryConverter {
 }
 
 impl RegistryConverter {
-    fn new(format: Format, config: &Config, is_key: bool) -> Result<Self> {
+    fn new(format: Format, config: &Config, worker: &Properties, is_key: bool) -> Result<Self> {
         refuse_other_files(format, config)?;
         let mut keys = Keys::default();
         config.originals().iter().for_each(|(key, value)| keys.set(key, value, "the converter"));
+        // The worker's login is shown only to the worker's registry.
+        if keys.get(URL).is_none() {
+            for (key, value) in crate::config::below(worker, "ottla.connect.schema.registry.") {
+                keys.set(&format!("schema.registry.{key}"), &value, "the worker");
+            }
+        }
+        if keys.get(URL).is_none() {
+            return Err(Error::setting(
+                URL,
+                format!("Missing required configuration \"{URL}\" which has no default value."),
+            ));
+        }
         let registry = Arc::new(HttpRegistry::from_keys(&keys).map_err(converted)?);
         let mut settings = Settings::from_keys(&keys, is_key).map_err(converted)?;
         settings.fetch_versions = true;
@@ -149,10 +168,10 @@ fn definition(format: Format) -> ConfigDef {
 
 fn registry_keys() -> [ConfigKey; 6] {
     [
-        ConfigKey::list("schema.registry.url")
-            .non_empty()
+        ConfigKey::list(URL)
+            .optional()
             .high()
-            .doc("The addresses of the registry, such as http://localhost:8081."),
+            .doc("The addresses of the registry, such as http://localhost:8081; by default the worker's."),
         ConfigKey::int("max.retries")
             .default(3)
             .at_least(0)

@@ -1,69 +1,29 @@
 //! Cuts the bytes of a file that may still grow into lines, and counts them in bytes.
 
-use std::borrow::Cow;
 use std::io::{self, Read};
 
+use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
+
+use crate::Files;
+
 const READ_BYTES: usize = 64 << 10;
-
-/// A file's encoding, from its byte order mark. A file without one is UTF-8.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Encoding {
-    Utf8,
-    Utf16Little,
-    Utf16Big,
-}
-
-impl Encoding {
-    /// With the length of the mark; `None` while the first bytes may still become a mark.
-    pub(super) fn of(start: &[u8]) -> Option<(Self, u64)> {
-        match start {
-            [] | [0xef] | [0xef, 0xbb] | [0xff] | [0xfe] => None,
-            [0xef, 0xbb, 0xbf, ..] => Some((Self::Utf8, 3)),
-            [0xff, 0xfe, ..] => Some((Self::Utf16Little, 2)),
-            [0xfe, 0xff, ..] => Some((Self::Utf16Big, 2)),
-            _ => Some((Self::Utf8, 0)),
-        }
-    }
-
-    fn width(self) -> usize {
-        if self == Self::Utf8 { 1 } else { 2 }
-    }
-
-    fn unit(self, bytes: &[u8]) -> Option<u16> {
-        match (self, bytes) {
-            (Self::Utf8, &[byte, ..]) => Some(byte.into()),
-            (Self::Utf16Little, &[low, high, ..]) | (Self::Utf16Big, &[high, low, ..]) => {
-                Some(u16::from_be_bytes([high, low]))
-            }
-            _ => None,
-        }
-    }
-
-    /// The position of the first CR or LF.
-    fn line_end(self, bytes: &[u8]) -> Option<usize> {
-        if self == Self::Utf8 {
-            return memchr::memchr2(b'\n', b'\r', bytes);
-        }
-        bytes.chunks_exact(2).position(|pair| matches!(self.unit(pair), Some(LF | CR))).map(|index| index * 2)
-    }
-
-    /// As in Java, what is not of the encoding becomes U+FFFD.
-    fn text(self, bytes: &[u8]) -> Cow<'_, str> {
-        if self == Self::Utf8 {
-            return std::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed);
-        }
-        let letters = char::decode_utf16(bytes.chunks_exact(2).filter_map(|pair| self.unit(pair)));
-        letters.map(|letter| letter.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
-    }
-}
-
+/// Stored fingerprints depend on it.
+const FINGERPRINT_BYTES: usize = 512;
 const LF: u16 = 0x0a;
 const CR: u16 = 0x0d;
 
+/// A place in a file.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Mark {
+    pub(super) position: u64,
+    /// A hash of the bytes before it, which tells the file from a later one of its name.
+    pub(super) fingerprint: Option<u64>,
+}
+
 /// Lines end with LF, CR or CRLF. A last line without an end is not given yet.
 pub(super) struct Lines {
+    pub(super) encoding: &'static Encoding,
     reader: Box<dyn Read>,
-    encoding: Encoding,
     buffer: Vec<u8>,
     /// Where the next line begins in the buffer.
     start: usize,
@@ -74,14 +34,50 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    /// `reader` stands at `position`.
-    pub(super) fn new(reader: Box<dyn Read>, encoding: Encoding, position: u64) -> Self {
-        Self { reader, encoding, buffer: Vec::new(), start: 0, searched: 0, position }
+    pub(super) fn new(reader: Box<dyn Read>, encoding: &'static Encoding) -> Self {
+        Self { reader, encoding, buffer: Vec::new(), start: 0, searched: 0, position: 0 }
     }
 
-    /// The byte behind the last line that was given.
+    /// `None` if the file has no such mark, or is too short to tell whether it has a byte order
+    /// mark.
+    pub(super) fn open(
+        files: &dyn Files,
+        path: &str,
+        mark: Mark,
+        encoding: &'static Encoding,
+    ) -> io::Result<Option<Self>> {
+        let mut first = Vec::new();
+        files.open(path, 0)?.take(3).read_to_end(&mut first)?;
+        if matches!(first[..], [] | [0xef] | [0xef, 0xbb] | [0xff] | [0xfe]) {
+            return Ok(None);
+        }
+        let (encoding, skipped) = Encoding::for_bom(&first).unwrap_or((encoding, 0));
+        let position = mark.position.max(skipped as u64);
+        let before = position.min(FINGERPRINT_BYTES as u64);
+        let mut lines = Self { position, ..Self::new(files.open(path, position - before)?, encoding) };
+        lines.start = (&mut lines.reader).take(before).read_to_end(&mut lines.buffer)?;
+        let is_same = lines.start as u64 == before && (mark.fingerprint.is_none() || lines.mark() == mark);
+        Ok(is_same.then_some(lines))
+    }
+
     pub(super) fn position(&self) -> u64 {
         self.position
+    }
+
+    /// Behind the last line that was given.
+    pub(super) fn mark(&self) -> Mark {
+        self.mark_at(self.start)
+    }
+
+    /// Behind all that was read.
+    pub(super) fn end(&self) -> Mark {
+        self.mark_at(self.buffer.len())
+    }
+
+    fn mark_at(&self, index: usize) -> Mark {
+        let hash =
+            twox_hash::XxHash64::oneshot(0, &self.buffer[index.saturating_sub(FINGERPRINT_BYTES)..index]);
+        Mark { position: self.position + (index - self.start) as u64, fingerprint: Some(hash) }
     }
 
     /// The bytes that were read and are in no line yet.
@@ -89,26 +85,38 @@ impl Lines {
         self.buffer.len() - self.start
     }
 
-    /// The next line of what has been read.
-    pub(super) fn next(&mut self) -> Option<Cow<'_, str>> {
-        let (encoding, width, rest) = (self.encoding, self.encoding.width(), &self.buffer[self.start..]);
-        let Some(found) = encoding.line_end(&rest[self.searched..]) else {
-            self.searched = rest.len() - rest.len() % width;
-            return None;
+    /// The next line of what has been read, and its length with its end. In a file that
+    /// `is_complete` the last line needs no end.
+    pub(super) fn peek(&mut self, is_complete: bool) -> Option<(&[u8], usize)> {
+        let (encoding, rest) = (self.encoding, &self.buffer[self.start..]);
+        let width = if [UTF_16LE, UTF_16BE].contains(&encoding) { 2 } else { 1 };
+        let unit = |index: usize| match *rest.get(index..index + width)? {
+            [low, high] if encoding == UTF_16LE => Some(u16::from_le_bytes([low, high])),
+            [high, low] => Some(u16::from_be_bytes([high, low])),
+            _ => Some(rest[index].into()),
         };
-        self.searched += found;
-        let end = self.searched;
-        // A CR at the end of the file may yet get its LF.
-        let is_pair = encoding.unit(&rest[end..]) == Some(CR) && encoding.unit(&rest[end + width..])? == LF;
-        let length = end + if is_pair { 2 * width } else { width };
+        let end = match width {
+            1 => memchr::memchr2(b'\n', b'\r', &rest[self.searched..]).map(|found| self.searched + found),
+            _ => (self.searched..rest.len()).step_by(2).find(|index| matches!(unit(*index), Some(LF | CR))),
+        };
+        self.searched = end.unwrap_or(rest.len() - rest.len() % width);
+        let Some(end) = end else { return (is_complete && !rest.is_empty()).then_some((rest, rest.len())) };
+        match (unit(end), unit(end + width)) {
+            (Some(CR), Some(LF)) => Some((&rest[..end], end + 2 * width)),
+            // A CR at the end of the file may yet get its LF.
+            (Some(CR), None) if !is_complete => None,
+            _ => Some((&rest[..end], end + width)),
+        }
+    }
+
+    pub(super) fn advance(&mut self, length: usize) {
         (self.start, self.searched) = (self.start + length, 0);
         self.position += length as u64;
-        Some(encoding.text(&rest[..end]))
     }
 
     /// Reads more, and returns whether there was more.
     pub(super) fn fill(&mut self) -> io::Result<bool> {
-        self.buffer.drain(..std::mem::take(&mut self.start));
+        self.start -= self.buffer.drain(..self.start.saturating_sub(FINGERPRINT_BYTES)).len();
         let kept = self.buffer.len();
         self.buffer.resize(kept + READ_BYTES, 0);
         let count = self.reader.read(&mut self.buffer[kept..]);

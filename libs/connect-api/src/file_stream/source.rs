@@ -1,11 +1,14 @@
 //! `FileStreamSourceConnector`. Its position counts bytes, where Java's counts characters and then
 //! skips that many bytes.
 
-use std::io::{self, Read};
+use std::io;
 use std::sync::Arc;
 
+use encoding_rs::{Encoding, UTF_8};
+
 use super::file_error;
-use super::lines::{Encoding, Lines};
+use super::follower::{Follower, OpenFile};
+use super::lines::Mark;
 use crate::{
     Config, ConfigDef, ConfigKey, Connector, ConnectorKind, Context, Error, KAFKA_VERSION, Record, Result,
     Schema, SchemaAndValue, SourceOffset, SourceRecord, SourceTask, Task, json,
@@ -13,8 +16,9 @@ use crate::{
 
 /// The longest line. A producer sends no more than 1 MiB unless it is told to.
 const LINE_BYTES_MAX: usize = 64 << 20;
-/// A poll ends once it has this many bytes, whatever `batch.size` is.
-const POLL_BYTES_MAX: u64 = 1 << 20;
+/// It is not in the definition, which tools compare with Java's.
+const ENCODING: &str = "ottla.encoding";
+const FINGERPRINT: &str = "ottla_fingerprint_v1";
 
 pub(crate) struct FileStreamSource;
 
@@ -45,19 +49,31 @@ impl Connector for FileStreamSource {
             .define(batch_size.doc("The most lines of one poll."))
     }
 
+    fn validate(&self, config: &Config, _: &Context) -> Vec<Error> {
+        encoding(config).err().into_iter().collect()
+    }
+
     fn start_task(&self, config: &Config, context: &Context) -> Result<Task> {
         let path = config.optional("file").map(str::to_owned);
         let offset = path.as_ref().and_then(|path| context.offset(&json!({ "filename": path })));
-        Ok(Task::source(FileSourceTask {
+        let mark = Mark {
             position: offset.as_ref().map_or(Ok(0), position)?,
-            path,
+            fingerprint: offset
+                .and_then(|offset| u64::from_str_radix(offset.get(FINGERPRINT)?.as_str()?, 16).ok()),
+        };
+        Ok(Task::source(FileSourceTask {
+            follower: Follower {
+                path,
+                file: None,
+                mark,
+                encoding: encoding(config)?,
+                context: context.clone(),
+            },
             topic: config.string("topic").into(),
             batch_size: config.int("batch.size").try_into().unwrap_or(1),
             marks_each_line: config.originals().contains_key("transforms"),
             schema: Schema::string(),
-            lines: None,
             was_missing: false,
-            context: context.clone(),
         }))
     }
 
@@ -89,69 +105,63 @@ fn position(offset: &crate::Fields) -> Result<u64> {
 }
 
 struct FileSourceTask {
-    /// `None` for standard input.
-    path: Option<String>,
+    follower: Follower,
     topic: Arc<str>,
     batch_size: usize,
     /// Only a transform fails on one line and not on the next, and its error is to say on which.
     /// Otherwise the offset of a poll's last line is enough.
     marks_each_line: bool,
     schema: Schema,
-    /// Where to begin.
-    position: u64,
-    /// `None` until the file exists.
-    lines: Option<Lines>,
     was_missing: bool,
-    context: Context,
 }
 
 impl FileSourceTask {
-    /// `None` while the file is too short to tell its encoding.
-    fn open(&self) -> io::Result<Option<Lines>> {
-        let files = self.context.files();
-        let Some(path) = &self.path else {
-            return Ok(Some(Lines::new(files.standard_input()?, Encoding::Utf8, 0)));
-        };
-        let mut start = Vec::new();
-        files.open(path, 0)?.take(3).read_to_end(&mut start)?;
-        let Some((encoding, mark_bytes)) = Encoding::of(&start) else { return Ok(None) };
-        let position = self.position.max(mark_bytes);
-        Ok(Some(Lines::new(files.open(path, position)?, encoding, position)))
-    }
-
     fn name(&self) -> &str {
-        self.path.as_deref().unwrap_or("standard input")
+        self.follower.path.as_deref().unwrap_or("standard input")
     }
 
-    /// As in Java, standard input has an offset too, which says nothing.
-    fn offset(&self, position: u64) -> SourceOffset {
-        let position = self.path.as_ref().map(|_| position);
-        SourceOffset::new(json!({ "filename": self.path }), json!({ "position": position }))
-    }
-
-    fn read(&self, lines: &mut Lines) -> Result<Vec<SourceRecord>> {
-        let (mut records, first, timestamp) = (Vec::new(), lines.position(), Some(self.context.now_ms()));
-        while records.len() < self.batch_size && lines.position() - first < POLL_BYTES_MAX {
-            if let Some(line) = lines.next() {
-                let value = SchemaAndValue::new(self.schema.clone(), &*line);
-                let record = Record { timestamp, ..Record::new(self.topic.clone(), value) };
-                records.push(SourceRecord::new(
-                    record,
-                    self.marks_each_line.then(|| self.offset(lines.position())),
-                ));
-            } else if lines.unfinished_bytes() > LINE_BYTES_MAX && records.is_empty() {
-                let (position, name) = (lines.position(), self.name());
-                let message =
-                    format!("The line at byte {position} of {name} is longer than {LINE_BYTES_MAX} bytes.");
-                return Err(Error::setting("file", message));
-            } else if lines.unfinished_bytes() > LINE_BYTES_MAX
-                || !lines.fill().map_err(|error| file_error("read", self.name(), &error))?
-            {
+    /// The lines that are buffered. A bad one has a poll of its own, so those before it are saved.
+    fn records(&mut self) -> Result<Vec<SourceRecord>> {
+        let (name, mut records) = (self.name().to_owned(), Vec::new());
+        let Follower { path, file: Some(OpenFile { lines, is_complete, .. }), context, .. } =
+            &mut self.follower
+        else {
+            return Ok(records);
+        };
+        let (encoding, first, timestamp) = (lines.encoding, lines.position(), Some(context.now_ms()));
+        let record =
+            |value| SourceRecord::new(Record { timestamp, ..Record::new(self.topic.clone(), value) }, None);
+        while records.len() < self.batch_size
+            && let Some((line, length)) = lines.peek(*is_complete)
+        {
+            let Some(text) = encoding.decode_without_bom_handling_and_without_replacement(line) else {
+                if records.is_empty() {
+                    let error = Error::record(format!(
+                        "The line at byte {first} of {name} is not {}. Name the file's encoding, such as CP949.",
+                        encoding.name()
+                    ));
+                    records.push(
+                        record(SchemaAndValue::schemaless(line.to_vec())).failed(error.with_key(ENCODING)),
+                    );
+                    lines.advance(length);
+                }
                 break;
-            }
+            };
+            let record = record(SchemaAndValue::new(self.schema.clone(), &*text));
+            lines.advance(length);
+            records.push(SourceRecord {
+                source_offset: self.marks_each_line.then(|| offset(path.as_deref(), lines.mark())),
+                ..record
+            });
         }
-        if let Some(last) = records.last_mut() {
-            last.source_offset = Some(self.offset(lines.position()));
+        match records.last_mut() {
+            Some(last) => last.source_offset = Some(offset(path.as_deref(), lines.mark())),
+            None if lines.unfinished_bytes() > LINE_BYTES_MAX => {
+                let message =
+                    format!("The line at byte {first} of {name} is longer than {LINE_BYTES_MAX} bytes.");
+                return Err(Error::setting("file", message));
+            }
+            None => {}
         }
         Ok(records)
     }
@@ -159,18 +169,44 @@ impl FileSourceTask {
 
 impl SourceTask for FileSourceTask {
     fn poll(&mut self) -> Result<Vec<SourceRecord>> {
-        let opened = match self.lines.take().map_or_else(|| self.open(), |lines| Ok(Some(lines))) {
-            // A retriable error is logged, and once is enough.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let is_known = std::mem::replace(&mut self.was_missing, true);
-                let waiting = format!("{} is not there. The task waits for it.", self.name());
-                return if is_known { Ok(Vec::new()) } else { Err(Error::retriable(waiting)) };
+        loop {
+            let records = self.records()?;
+            if !records.is_empty() {
+                return Ok(records);
             }
-            opened => opened.map_err(|error| file_error("open", self.name(), &error))?,
-        };
-        let Some(mut lines) = opened else { return Ok(Vec::new()) };
-        let records = self.read(&mut lines);
-        self.lines = Some(lines);
-        records
+            match self.follower.fill() {
+                Ok(true) => {}
+                Ok(false) => return Ok(records),
+                // A retriable error is logged, and once is enough.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    let is_known = std::mem::replace(&mut self.was_missing, true);
+                    let waiting = format!("{} is not there. The task waits for it.", self.name());
+                    return if is_known { Ok(records) } else { Err(Error::retriable(waiting)) };
+                }
+                Err(error) => return Err(file_error("read", self.name(), &error)),
+            }
+        }
     }
+}
+
+/// As in Java, standard input has an offset too, which says nothing.
+fn offset(path: Option<&str>, Mark { position, fingerprint }: Mark) -> SourceOffset {
+    let offset = match path.and(fingerprint) {
+        Some(hash) => json!({ "position": position, FINGERPRINT: format!("{hash:x}") }),
+        None => json!({ "position": null }),
+    };
+    SourceOffset::new(json!({ "filename": path }), offset)
+}
+
+fn encoding(config: &Config) -> Result<&'static Encoding> {
+    let Some(name) = config.originals().get(ENCODING) else { return Ok(UTF_8) };
+    let label = name.trim().to_ascii_lowercase();
+    let label = match &*label {
+        "cp949" | "ms949" => "euc-kr",
+        "cp932" => "shift_jis",
+        "latin-1" => "latin1",
+        label => label,
+    };
+    Encoding::for_label_no_replacement(label.as_bytes())
+        .ok_or_else(|| Error::setting(ENCODING, format!("{name} is no known encoding.")))
 }

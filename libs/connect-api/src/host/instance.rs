@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Command, Event, Job, Start};
+use super::{Command, Event, Job, Notices, Start};
 use crate::pipeline::{SinkPipeline, SourcePipeline, Steps};
 use crate::{
     Catalogue, Config, Connector, ConnectorKind, Context, Environment, Error, Properties, Result, Role, Task,
@@ -27,8 +27,11 @@ pub(crate) struct Parts<'a> {
     pub(crate) context: &'a Context,
 }
 
-/// Empty once it has ended.
-pub(crate) struct Instance(Option<Box<dyn Running>>);
+/// Nothing is running once it has ended.
+pub(crate) struct Instance {
+    running: Option<Box<dyn Running>>,
+    context: Context,
+}
 
 impl Start {
     pub(crate) fn context(&self, environment: &Environment) -> Context {
@@ -46,24 +49,19 @@ impl Instance {
         now_ms: i64,
         events: &mut Vec<Event>,
     ) -> Self {
-        match begin(catalogue, start, context, now_ms) {
-            Ok((event, running)) => {
-                events.push(event);
-                Self(running)
-            }
-            Err(error) => {
-                events.push(Event::Failed(error));
-                Self(None)
-            }
-        }
+        let (event, running) =
+            begin(catalogue, start, context, now_ms).unwrap_or_else(|error| (Event::Failed(error), None));
+        events.extend(running.as_ref().and_then(|_| take_notices(context)));
+        events.push(event);
+        Self { running, context: context.clone() }
     }
 
     pub(crate) fn has_ended(&self) -> bool {
-        self.0.is_none()
+        self.running.is_none()
     }
 
     pub(crate) fn deadline_ms(&self) -> Option<i64> {
-        self.0.as_ref()?.deadline_ms()
+        self.running.as_ref()?.deadline_ms()
     }
 
     pub(crate) fn handle(&mut self, command: Command, now_ms: i64, events: &mut Vec<Event>) {
@@ -84,17 +82,25 @@ impl Instance {
         events: &mut Vec<Event>,
         call: impl FnOnce(&mut dyn Running, &mut Vec<Event>) -> Result<()>,
     ) {
-        if let Some(Err(error)) = self.0.as_mut().map(|running| call(&mut **running, events)) {
+        let Some(running) = &mut self.running else { return };
+        let (first, outcome) = (events.len(), call(&mut **running, events));
+        // The order of a partition's fields has to arrive before its offset.
+        events.splice(first..first, take_notices(&self.context));
+        if let Err(error) = outcome {
             self.end(Event::Failed(error), events);
         }
     }
 
     /// The plugins are dropped first, so that a successor finds their files and slots free.
     fn end(&mut self, last: Event, events: &mut Vec<Event>) {
-        if self.0.take().is_some() {
+        if self.running.take().is_some() {
             events.push(last);
         }
     }
+}
+
+fn take_notices(context: &Context) -> Option<Event> {
+    Some(std::mem::take(&mut *context.notices())).filter(|it| *it != Notices::default()).map(Event::Notices)
 }
 
 /// The first event, and what goes on running after it.
@@ -187,7 +193,10 @@ impl RunningConnector {
 }
 
 impl Running for RunningConnector {
-    fn handle(&mut self, _: Command, _: i64, _: &mut Vec<Event>) -> Result<()> {
+    fn handle(&mut self, command: Command, _: i64, _: &mut Vec<Event>) -> Result<()> {
+        if let Command::Committed(offsets) = command {
+            self.context.store(&offsets);
+        }
         Ok(())
     }
 

@@ -21,6 +21,7 @@ const TASK_RETRY_DELAY_MAX_MS: i64 = 5_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub(crate) enum Stage {
+    TaskPoll,
     TaskPut,
     Transformation,
     KeyConverter,
@@ -31,6 +32,7 @@ pub(crate) enum Stage {
 impl Stage {
     fn name(self) -> &'static str {
         match self {
+            Self::TaskPoll => "TASK_POLL",
             Self::TaskPut => "TASK_PUT",
             Self::Transformation => "TRANSFORMATION",
             Self::KeyConverter => "KEY_CONVERTER",
@@ -140,7 +142,7 @@ impl Policy {
                 Ok(Event::Skipped { log: self.logs.then(|| format!("{error}{value}")) })
             }
             ErrorKind::Record => Err(error.and("With errors.tolerance=all such records are skipped.")),
-            ErrorKind::Retriable => Err(Error { kind: ErrorKind::Failed, ..error }),
+            ErrorKind::Retriable => Err(Error { kind: ErrorKind::Outage, ..error }),
             _ => Err(error),
         }
     }
@@ -153,6 +155,7 @@ impl Policy {
         original: ProducedRecord,
     ) -> Option<ProducedRecord> {
         let topic = self.dead_letter_topic.clone().filter(|_| failure.error.kind == ErrorKind::Record)?;
+        self.context.count("dead_letters", 1);
         let mut letter = ProducedRecord { topic, partition: None, ..original };
         if self.has_context_headers {
             let exception =

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::failure::{Failure, Place, Policy, Tries};
 use super::steps::Chain;
 use crate::context::Request;
-use crate::host::{Command, ConsumedRecord, Event, Parts, ProducedRecord, Running};
+use crate::host::{Command, ConsumedRecord, Event, FILTERED, Parts, ProducedRecord, Running, TopicInfo};
 use crate::{Context, Error, ErrorKind, Result, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
 
 /// How often a task that gets no records is called all the same, to act on time.
@@ -43,7 +45,7 @@ struct Delivery {
     bytes: usize,
     offsets: SinkOffsets,
     /// A put that is tried again may report the same records again.
-    reported: BTreeSet<(TopicPartition, i64)>,
+    reported: BTreeSet<(TopicPartition, i64, [Option<Bytes>; 2])>,
 }
 
 impl SinkPipeline {
@@ -104,6 +106,10 @@ impl SinkPipeline {
             && let Some(consumed) = self.queue.front_mut().and_then(VecDeque::pop_front)
         {
             let record = match self.chain.decode(&consumed) {
+                Ok(None) => {
+                    self.context.count(FILTERED, 1);
+                    None
+                }
                 Ok(record) => record,
                 Err(failure) => {
                     self.retry_ms = self.policy.step_retry_ms(&failure, &mut self.tries, now_ms);
@@ -202,8 +208,35 @@ impl SinkPipeline {
             self.discard(partition);
             self.open.remove(partition);
             self.current.remove(partition);
+            self.context.topics().remove(partition);
         }
+        self.take_requests(events)?;
         events.push(Event::Closed(partitions));
+        Ok(())
+    }
+
+    /// For the task, a partition of a topic that was created again is closed and opened.
+    fn begin_at(&mut self, partition: TopicPartition, offset: i64, topic: &TopicInfo) -> Result<()> {
+        let before = self.context.topics().insert(partition.clone(), topic.clone());
+        if before.is_some_and(|before| before.id != topic.id) {
+            self.task.pre_commit(&self.current.remove_entry(&partition).into_iter().collect())?;
+            self.task.close(std::slice::from_ref(&partition))?;
+            self.task.open(std::slice::from_ref(&partition))?;
+        }
+        self.current.entry(partition).or_insert(offset);
+        Ok(())
+    }
+
+    fn report(
+        &mut self,
+        consumed: &ConsumedRecord,
+        failure: &Failure,
+        events: &mut Vec<Event>,
+    ) -> Result<()> {
+        let ConsumedRecord { partition, offset, key, value, .. } = consumed.clone();
+        if self.delivery.reported.insert((partition, offset, [key, value])) {
+            self.skip(failure, consumed, events)?;
+        }
         Ok(())
     }
 
@@ -235,10 +268,17 @@ impl SinkPipeline {
                 Request::Resume(partition) => events.push(Event::ResumePartition(partition)),
                 Request::Commit => wants_commit = true,
                 Request::Backoff(pause_ms) => self.backoff_ms = Some(pause_ms),
-                Request::Report(consumed, failure) => {
-                    if self.delivery.reported.insert((consumed.partition.clone(), consumed.offset)) {
-                        self.skip(&failure, &consumed, events)?;
-                    }
+                Request::Report(consumed, failure) => self.report(&consumed, &failure, events)?,
+                Request::ReportCopy(copy, failure) => {
+                    let SinkRecord { record, original_partition: partition, original_offset: offset, .. } =
+                        *copy;
+                    let ProducedRecord { timestamp, key, value, headers, .. } =
+                        self.chain.serialize(record).map_err(|failure| failure.error)?;
+                    self.report(
+                        &ConsumedRecord { partition, offset, timestamp, key, value, headers },
+                        &failure,
+                        events,
+                    )?;
                 }
                 Request::Seek(..) | Request::EndTransaction(_) | Request::SaveOffset(_) => {}
             }
@@ -256,6 +296,10 @@ impl Running for SinkPipeline {
                 self.task.open(&partitions)?;
                 self.act_on_requests(events)?;
                 events.push(Event::Opened);
+            }
+            Command::Position(partition, offset, topic) => {
+                self.begin_at(partition, offset, &topic)?;
+                self.act_on_requests(events)?;
             }
             Command::Put(mut records) => {
                 if !self.seeks.is_empty() {

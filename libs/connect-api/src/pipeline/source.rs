@@ -10,7 +10,8 @@ use super::failure::{Failure, Place, Policy, Tries};
 use super::steps::Chain;
 use crate::context::Request;
 use crate::host::{
-    Command, Event, Parts, ProducedRecord, Running, SOURCE_CREDIT_BATCHES, SOURCE_CREDIT_BYTES, SourceBatch,
+    Command, Event, FILTERED, Parts, ProducedRecord, Running, SOURCE_CREDIT_BATCHES, SOURCE_CREDIT_BYTES,
+    SourceBatch,
 };
 use crate::record::Verdict;
 use crate::{
@@ -20,6 +21,8 @@ use crate::{
 
 /// What a record counts against the credit besides its bytes, so that empty ones are bounded too.
 const RECORD_OVERHEAD_BYTES: usize = 64;
+/// A task that stops is paused too, and has saved its last offsets within this time.
+const PAUSED_CALL_INTERVAL_MS: i64 = 3_000;
 
 pub(crate) struct SourcePipeline {
     task: Box<dyn SourceTask>,
@@ -31,12 +34,15 @@ pub(crate) struct SourcePipeline {
     /// `transaction.boundary=connector`
     has_boundaries: bool,
     is_paused: bool,
+    paused_call_ms: Option<i64>,
     /// The rest of a poll, while a step waits for another try.
     polled: VecDeque<SourceRecord>,
     batch: SourceBatch,
     receipt: Receipt,
     unacknowledged: VecDeque<Receipt>,
     unacknowledged_bytes: usize,
+    /// So many of the oldest unacknowledged batches use no credit.
+    released: usize,
     tries: Tries,
     due_ms: i64,
 }
@@ -69,11 +75,13 @@ impl SourcePipeline {
             json,
             has_boundaries: common.string("transaction.boundary") == "connector",
             is_paused: false,
+            paused_call_ms: None,
             polled: VecDeque::new(),
             batch: SourceBatch::default(),
             receipt: Receipt::default(),
             unacknowledged: VecDeque::new(),
             unacknowledged_bytes: 0,
+            released: 0,
             tries: Tries::default(),
             due_ms: i64::MIN,
         })
@@ -87,11 +95,18 @@ impl SourcePipeline {
             let original = self.policy.needs_originals().then(|| record.clone());
             let may_retry = verdict.is_none();
             let encoded = match verdict {
-                None => self.chain.encode(record),
+                None => {
+                    let of_poll = || self.polled.back()?.source_offset.as_ref();
+                    self.chain.encode(record, source_offset.as_ref().or_else(of_poll))
+                }
                 Some(Verdict::Dropped) => Ok(None),
                 Some(Verdict::Failed(failure)) => Err(failure),
             };
             let (fate, produced) = match encoded {
+                Ok(None) => {
+                    self.context.count(FILTERED, 1);
+                    (Fate::Dropped, None)
+                }
                 Ok(produced) => (Fate::Produced, produced),
                 Err(failure) => {
                     let retry_ms = self.policy.step_retry_ms(&failure, &mut self.tries, now_ms);
@@ -190,6 +205,7 @@ impl SourcePipeline {
     fn acknowledge(&mut self, written: Vec<Option<Written>>) -> Result<()> {
         let Some(receipt) = self.unacknowledged.pop_front() else { return Ok(()) };
         self.unacknowledged_bytes -= receipt.bytes;
+        self.released = self.released.saturating_sub(1);
         let mut written = written.into_iter();
         let of_record = |fate: &Fate| match fate {
             Fate::Produced => written.next().flatten(),
@@ -202,10 +218,18 @@ impl SourcePipeline {
 }
 
 impl Running for SourcePipeline {
-    fn handle(&mut self, command: Command, _: i64, events: &mut Vec<Event>) -> Result<()> {
+    fn handle(&mut self, command: Command, now_ms: i64, events: &mut Vec<Event>) -> Result<()> {
         let outcome = match command {
             Command::Pause | Command::Resume => {
                 self.is_paused = command == Command::Pause;
+                self.paused_call_ms = self.is_paused.then_some(now_ms + PAUSED_CALL_INTERVAL_MS);
+                Ok(())
+            }
+            Command::Released => {
+                if let Some(receipt) = self.unacknowledged.get_mut(self.released) {
+                    self.unacknowledged_bytes -= take(&mut receipt.bytes);
+                    self.released += 1;
+                }
                 Ok(())
             }
             Command::Acknowledged(written) => self.acknowledge(written),
@@ -224,12 +248,16 @@ impl Running for SourcePipeline {
     }
 
     fn deadline_ms(&self) -> Option<i64> {
-        let has_credit = self.unacknowledged.len() < SOURCE_CREDIT_BATCHES
+        let has_credit = self.unacknowledged.len() - self.released < SOURCE_CREDIT_BATCHES
             && self.unacknowledged_bytes < SOURCE_CREDIT_BYTES;
-        (has_credit && !self.is_paused).then_some(self.due_ms)
+        if self.is_paused { self.paused_call_ms } else { has_credit.then_some(self.due_ms) }
     }
 
     fn work(&mut self, now_ms: i64, events: &mut Vec<Event>) -> Result<()> {
+        if self.is_paused {
+            self.paused_call_ms = self.task.while_paused().then_some(now_ms + PAUSED_CALL_INTERVAL_MS);
+            return Ok(());
+        }
         if self.polled.is_empty() {
             match self.task.poll() {
                 Ok(records) => self.polled = records.into(),

@@ -6,7 +6,7 @@ use super::failure::{Failure, Stage, appearance};
 use crate::host::{ConsumedRecord, ProducedRecord};
 use crate::{
     Context, Converter, ConverterPlugin, Error, ErrorKind, Header, Plugin, Predicate, PredicatePlugin,
-    Properties, Record, Result, Role, SchemaAndValue, Transform, TransformPlugin,
+    Properties, Record, Result, Role, SchemaAndValue, SourceOffset, Transform, TransformPlugin,
 };
 
 /// The steps of a task. A task in another process takes out those that it runs itself.
@@ -15,6 +15,33 @@ pub struct Steps {
     pub(crate) transforms: Vec<TransformStep>,
     /// In the order of [`Role::ALL`]. Without a converter, the task gives and takes bytes.
     pub(crate) converters: [Option<Step<ConverterPlugin>>; 3],
+}
+
+impl Steps {
+    /// Stops the steps from replacing a null by its field's default, unless their settings say so.
+    pub fn keep_nulls(&mut self) {
+        self.set_default("replace.null.with.default", "false");
+        self.set_default("ignore.default.for.nullables", "true");
+    }
+
+    fn set_default(&mut self, key: &str, value: &str) {
+        let transforms = self.transforms.iter_mut().map(|step| &mut step.transform.settings);
+        for settings in transforms.chain(self.converters.iter_mut().flatten().map(|step| &mut step.settings))
+        {
+            settings.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+        }
+    }
+
+    /// Lets the event of a TRUNCATE reach the task, which `ExtractNewRecordState` would drop.
+    pub fn keep_truncates(&mut self) {
+        self.set_default(crate::transforms::KEEP_TRUNCATES, "true");
+    }
+
+    /// Gives the task the bytes of headers, unless the connector names a converter. The default one
+    /// would read `007` as 7.
+    pub fn keep_header_bytes(&mut self) {
+        self.converters[2].take_if(|step| step.is_inherited);
+    }
 }
 
 #[derive(Debug)]
@@ -106,15 +133,28 @@ impl Chain {
     }
 
     /// A source's record as bytes; `None` if a transform has dropped it.
-    pub(super) fn encode(&mut self, record: Record) -> Result<Option<ProducedRecord>, Box<Failure>> {
-        let Some(Record { topic, partition, key, value, timestamp, headers, .. }) = self.transform(record)?
-        else {
-            return Ok(None);
+    pub(super) fn encode(
+        &mut self,
+        record: Record,
+        offset: Option<&SourceOffset>,
+    ) -> Result<Option<ProducedRecord>, Box<Failure>> {
+        for Conditional { transform, predicate, .. } in &mut self.transforms {
+            transform.set_source_offset(offset);
+            predicate.iter_mut().for_each(|(_, predicate)| predicate.set_source_offset(offset));
+        }
+        self.transform(record)?.map(|record| self.serialize(record)).transpose()
+    }
+
+    /// Applies the converters alone.
+    pub(super) fn serialize(&mut self, record: Record) -> Result<ProducedRecord, Box<Failure>> {
+        let Record { topic, partition, key, value, timestamp, headers, .. } = record;
+        let header = |Header { key, data }| {
+            self.header.of_header(&key).encode(&topic, &data, &mut Vec::new()).map(|bytes| (key, bytes))
         };
-        let header = |Header { key, data }| Ok((key, self.header.encode(&topic, &data)?));
-        let headers = headers.into_iter().map(header).collect::<Result<_, Box<Failure>>>()?;
-        let (key, value) = (self.key.encode(&topic, &key)?, self.value.encode(&topic, &value)?);
-        Ok(Some(ProducedRecord { topic, partition, timestamp, key, value, headers }))
+        let mut headers = headers.into_iter().map(header).collect::<Result<_, _>>()?;
+        let key = self.key.encode(&topic, &key, &mut headers)?;
+        let value = self.value.encode(&topic, &value, &mut headers)?;
+        Ok(ProducedRecord { topic, partition, timestamp, key, value, headers })
     }
 
     /// Bytes as a sink's record; `None` if a transform has dropped it.
@@ -123,7 +163,10 @@ impl Chain {
         let key = self.key.decode(topic, consumed.key.as_ref(), &consumed.headers)?;
         let value = self.value.decode(topic, consumed.value.as_ref(), &consumed.headers)?;
         let header = |(key, bytes): &(String, Option<Bytes>)| {
-            Ok(Header { key: key.clone(), data: self.header.decode(topic, bytes.as_ref(), &[])? })
+            Ok(Header {
+                key: key.clone(),
+                data: self.header.of_header(key).decode(topic, bytes.as_ref(), &[])?,
+            })
         };
         let headers = consumed.headers.iter().map(header).collect::<Result<_, Box<Failure>>>()?;
         self.transform(Record {
@@ -181,9 +224,21 @@ impl Conversion {
         Ok(Self { role, converter: converter.transpose()? })
     }
 
-    fn encode(&mut self, topic: &str, data: &SchemaAndValue) -> Result<Option<Bytes>, Box<Failure>> {
+    fn of_header(&mut self, name: &str) -> &mut Self {
+        self.converter.iter_mut().for_each(|(_, converter)| converter.set_header_name(name));
+        self
+    }
+
+    fn encode(
+        &mut self,
+        topic: &str,
+        data: &SchemaAndValue,
+        headers: &mut Vec<(String, Option<Bytes>)>,
+    ) -> Result<Option<Bytes>, Box<Failure>> {
         let Some((step, converter)) = &mut self.converter else { return Ok(data.value.as_bytes().cloned()) };
-        converter.encode(topic, data).map_err(|error| step.failure(self.role.into(), error))
+        converter
+            .encode_with_headers(topic, data, headers)
+            .map_err(|error| step.failure(self.role.into(), error))
     }
 
     fn decode(

@@ -12,6 +12,17 @@ use crate::{ConfigKey, Error, Properties, Role, SourceOffset, TopicPartition};
 pub(super) enum Call {
     /// Replies with a [`Described`] for each class, the latest version first.
     Describe,
+    /// For the JVM: the levels of loggers, in the order in which they were set. The root is `""`.
+    SetLevels {
+        levels: Vec<(String, String)>,
+    },
+    /// For the JVM: replies with the value that a config provider has, or null.
+    Provide {
+        worker: Properties,
+        provider: String,
+        path: String,
+        key: String,
+    },
     /// The first call on every other connection.
     Begin {
         class: Class,
@@ -19,6 +30,9 @@ pub(super) enum Call {
         task: usize,
         offsets: Vec<SourceOffset>,
         worker: Properties,
+        /// As in `SetLevels`, for a JVM that was started again.
+        #[serde(default)]
+        levels: Vec<(String, String)>,
     },
     /// Replies with a `ConfigValue` for each key.
     Validate {
@@ -43,6 +57,8 @@ pub(super) enum Call {
     /// Replies with the last configurations, unless the connector wants to be asked again.
     TaskConfigs {
         tasks_max: usize,
+        #[serde(default)]
+        offsets: Vec<SourceOffset>,
     },
     /// `common` has Connect's common keys, with their defaults.
     StartTask {
@@ -76,16 +92,22 @@ pub(super) enum Call {
         settings: Properties,
     },
     /// The body has a record. Replies whether its own body has one.
-    Apply,
+    Apply {
+        source: Option<SourceOffset>,
+    },
     /// The body has a record. Replies with a boolean.
-    Test,
-    /// The body has a value, and that of the reply its bytes.
+    Test {
+        source: Option<SourceOffset>,
+    },
+    /// The body has a value and headers, and that of the reply its bytes and the headers.
     Encode {
         topic: String,
+        header: String,
     },
     /// The body has bytes and headers, and that of the reply their value.
     Decode {
         topic: String,
+        header: String,
     },
 }
 
@@ -97,6 +119,9 @@ pub(super) struct Reply {
     /// What the plugin has asked of its context since the last reply.
     pub(super) requests: Vec<Request>,
     pub(super) reports: Vec<Report>,
+    pub(super) field_orders: Vec<Vec<String>>,
+    /// The records of a sink that the child's transforms have dropped.
+    pub(super) filtered: u64,
 }
 
 /// A sink's bad record.
@@ -106,6 +131,8 @@ pub(super) struct Report {
     pub(super) offset: i64,
     /// In base64, the bytes that came with the record for its dead letter.
     pub(super) consumed: Option<String>,
+    /// In base64, the record itself if the task has made it.
+    pub(super) copy: Option<String>,
     pub(super) failure: Failure,
 }
 

@@ -264,8 +264,11 @@ impl Decoder {
     pub(super) fn consumed(body: Bytes, partition: TopicPartition, offset: i64) -> Result<ConsumedRecord> {
         let mut own = Self::new(body);
         let (timestamp, key, value) = (own.number()?, own.bytes()?, own.bytes()?);
-        let headers = own.list(|own| Ok((own.text()?.unwrap_or_default().to_string(), own.bytes()?)))?;
-        Ok(ConsumedRecord { partition, offset, timestamp, key, value, headers })
+        Ok(ConsumedRecord { partition, offset, timestamp, key, value, headers: own.raw_headers()? })
+    }
+
+    pub(super) fn raw_headers(&mut self) -> Result<Vec<(String, Option<Bytes>)>> {
+        self.list(|this| Ok((this.text()?.unwrap_or_default().to_string(), this.bytes()?)))
     }
 
     pub(super) fn written(&mut self) -> Result<Vec<Option<Written>>> {

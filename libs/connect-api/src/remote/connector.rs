@@ -51,7 +51,15 @@ impl RemoteConnector {
         Self { process, class, kind, definition, classes, session: None }
     }
 
+    fn refusal(&self) -> Option<Error> {
+        let message = "IcebergSinkConnector reads private fields of Java's worker, so it cannot commit here. \
+                       Ottla writes Iceberg tables itself: see `ottla lake add --help`.";
+        (self.class.name == "org.apache.iceberg.connect.IcebergSinkConnector")
+            .then(|| Error::setting("connector.class", message))
+    }
+
     fn begin(&self, context: &Context) -> Result<Session> {
+        self.refusal().map_or(Ok(()), Err)?;
         Session::begin(&self.process, &self.class, context)
     }
 
@@ -124,6 +132,9 @@ impl Connector for RemoteConnector {
     }
 
     fn validate_keys(&self, config: &Properties, context: &Context) -> Result<Vec<ConfigValue>> {
+        if let Some(error) = self.refusal() {
+            return Ok(vec![ConfigValue::refused("connector.class", error.message)]);
+        }
         self.ask(&Call::Validate { config: config.clone() }, context)
     }
 
@@ -150,10 +161,10 @@ impl Connector for RemoteConnector {
         Ok(Some(Arc::new(Self { session: Some(Arc::new(Mutex::new(session))), ..self.clone() })))
     }
 
-    fn task_configs(&self, _: &Config, tasks_max: usize, _: &Context) -> Result<Vec<Properties>> {
+    fn task_configs(&self, _: &Config, tasks_max: usize, context: &Context) -> Result<Vec<Properties>> {
         let session =
             self.session.as_ref().ok_or_else(|| Error::failed("The connector has not been started."))?;
-        locked(session).call(&Call::TaskConfigs { tasks_max })
+        locked(session).call(&Call::TaskConfigs { tasks_max, offsets: context.offsets() })
     }
 
     fn reconfiguration_interval(&self, _: &Config) -> Option<Duration> {

@@ -18,11 +18,12 @@ const LIBS_KEY: &str = "ottla.connect.kafka.libs";
 const USUAL_LIBS: [&str; 2] = ["/opt/kafka/libs", "/usr/share/java/kafka"];
 const JAVA_VERSION_MIN: u32 = 17;
 /// The first has the `main`.
-const SOURCES: [&str; 10] = [
+const SOURCES: [&str; 11] = [
     include_str!("../../java/PluginHost.java"),
     include_str!("../../java/Classes.java"),
     include_str!("../../java/Session.java"),
     include_str!("../../java/Errors.java"),
+    include_str!("../../java/Loggers.java"),
     include_str!("../../java/ConnectorCalls.java"),
     include_str!("../../java/Steps.java"),
     include_str!("../../java/SourcePipeline.java"),
@@ -55,7 +56,7 @@ pub(super) fn program(jar: &Path, worker: &Properties) -> Result<Program> {
     let options = [
         ("KAFKA_HEAP_OPTS", "-Xmx2G"),
         ("KAFKA_JVM_PERFORMANCE_OPTS", "-Djava.awt.headless=true"),
-        ("KAFKA_LOG4J_OPTS", "-Dlog4j2.level=WARN"),
+        ("KAFKA_LOG4J_OPTS", "-Dlog4j2.level=INFO"),
         ("KAFKA_OPTS", ""),
     ];
     let options =

@@ -25,6 +25,7 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How to start a child.
+#[derive(Debug)]
 pub(super) struct Program {
     /// For errors.
     pub(super) name: String,
@@ -43,11 +44,15 @@ impl Program {
     }
 }
 
-pub(super) struct Process {
+#[derive(Debug)]
+pub(crate) struct Process {
+    /// The levels of loggers that were set through REST.
+    pub(super) levels: Mutex<Vec<(String, String)>>,
     program: Program,
     running: Mutex<Option<Running>>,
 }
 
+#[derive(Debug)]
 struct Running {
     child: Child,
     folder: TempDir,
@@ -55,7 +60,7 @@ struct Running {
 
 impl Process {
     pub(super) fn new(program: Program) -> Self {
-        Self { program, running: Mutex::new(None) }
+        Self { levels: Mutex::default(), program, running: Mutex::new(None) }
     }
 
     pub(super) fn name(&self) -> &str {

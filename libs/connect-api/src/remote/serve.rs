@@ -66,7 +66,7 @@ fn run_session(connectors: &[&dyn Connector], socket: &UnixStream) -> io::Result
     // Also after a panic, which the worker then sees as the end of this one task.
     let _closer = Closer(socket);
     let mut session = match frame::read(socket) {
-        Ok((Call::Begin { class, connector, task, offsets, worker }, _)) => {
+        Ok((Call::Begin { class, connector, task, offsets, worker, .. }, _)) => {
             let context = Context::new(Environment::native(worker), &connector, task, &offsets);
             let found = connectors.iter().find(|connector| connector.class() == class.name);
             let Some(&connector) = found else {
@@ -176,6 +176,7 @@ impl Session<'_> {
                 partition: record.partition.clone(),
                 offset: record.offset,
                 consumed,
+                copy: None,
                 failure,
             });
         }
@@ -201,7 +202,8 @@ impl Session<'_> {
                 *state = State::Connector { started: connector.start(&config, context)?, config, last: None };
                 Ok(json(()))
             }
-            (Call::TaskConfigs { tasks_max }, State::Connector { started, config, last }) => {
+            (Call::TaskConfigs { tasks_max, offsets }, State::Connector { started, config, last }) => {
+                context.store(&offsets);
                 let connector = started.as_deref().unwrap_or(*connector);
                 let interval = connector.reconfiguration_interval(config);
                 if last

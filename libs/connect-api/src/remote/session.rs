@@ -14,8 +14,8 @@ use super::codec::{Decoder, Encoder};
 use super::frame;
 use super::process::Process;
 use crate::context::Request;
-use crate::host::ConsumedRecord;
-use crate::{Context, Environment, Error, Properties, Result};
+use crate::host::{ConsumedRecord, FILTERED};
+use crate::{Context, Environment, Error, Properties, Result, SinkRecord, locked};
 
 /// How long a call may go on once its task is to stop, and how long the child may then take to
 /// drop the task. After that the connection is given up.
@@ -38,6 +38,13 @@ impl Session {
         Self::connect(process, &Self::no_context())?.call(&Call::Describe)
     }
 
+    /// A single call, which is given up after [`STOP_TIMEOUT`].
+    pub(super) fn ask_briefly<T: DeserializeOwned>(process: &Arc<Process>, call: &Call) -> Result<T> {
+        let context = Self::no_context();
+        context.set_stopping();
+        Self::connect(process, &context)?.call(call)
+    }
+
     /// For a question that is about a class, and not about one connector.
     pub(super) fn no_context() -> Context {
         Context::new(Environment::native(Properties::new()), "", 0, &[])
@@ -47,7 +54,15 @@ impl Session {
         let mut session = Self::connect(process, context)?;
         let (connector, task) = (context.connector().to_owned(), context.task());
         let (offsets, worker) = (context.offsets(), context.worker().clone());
-        session.call::<()>(&Call::Begin { class: class.clone(), connector, task, offsets, worker })?;
+        let levels = locked(&process.levels).clone();
+        session.call::<()>(&Call::Begin {
+            class: class.clone(),
+            connector,
+            task,
+            offsets,
+            worker,
+            levels,
+        })?;
         Ok(session)
     }
 
@@ -65,6 +80,10 @@ impl Session {
         let (reply, body): (Reply, _) =
             sent.and_then(|()| frame::read(waiting)).map_err(|error| self.broken(&error))?;
         self.decoder.body = body;
+        self.context.notices().field_orders.extend(reply.field_orders);
+        if reply.filtered > 0 {
+            self.context.count(FILTERED, reply.filtered);
+        }
         reply.requests.into_iter().for_each(|request| self.context.request(request));
         reply.reports.into_iter().try_for_each(|report| self.report(report))?;
         match reply.error {
@@ -77,16 +96,18 @@ impl Session {
         }
     }
 
-    fn report(&self, Report { partition, offset, consumed, failure }: Report) -> Result<()> {
-        let consumed = match consumed {
-            Some(text) => Decoder::consumed(
-                BASE64_STANDARD.decode(text).map_err(Error::failed)?.into(),
-                partition,
-                offset,
-            )?,
-            None => ConsumedRecord::empty(partition, offset),
-        };
-        self.context.request(Request::Report(Arc::new(consumed), failure));
+    fn report(&self, Report { partition, offset, consumed, copy, failure }: Report) -> Result<()> {
+        let bytes = |text| BASE64_STANDARD.decode(text).map(Into::into).map_err(Error::failed);
+        self.context.request(match (consumed, copy) {
+            (Some(text), _) => {
+                Request::Report(Arc::new(Decoder::consumed(bytes(text)?, partition, offset)?), failure)
+            }
+            (None, Some(text)) => {
+                let record = Decoder::new(bytes(text)?).record()?;
+                Request::ReportCopy(Box::new(SinkRecord::new(record, partition, offset)), failure)
+            }
+            (None, None) => Request::Report(Arc::new(ConsumedRecord::empty(partition, offset)), failure),
+        });
         Ok(())
     }
 
@@ -132,10 +153,7 @@ impl Read for Waiting<'_> {
             if self.session.context.is_stopping()
                 && self.stopping_since.get_or_insert_with(Instant::now).elapsed() > STOP_TIMEOUT
             {
-                return Err(io::Error::new(
-                    io::ErrorKind::TimedOut,
-                    "a call did not return when its task was to stop",
-                ));
+                return Err(io::Error::new(io::ErrorKind::TimedOut, "a call did not return in time"));
             }
         }
     }

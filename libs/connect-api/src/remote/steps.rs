@@ -10,7 +10,7 @@ use super::process::Process;
 use super::session::Session;
 use crate::{
     Config, ConfigDef, Context, Converter, ConverterPlugin, Predicate, PredicatePlugin, Record, Result, Role,
-    SchemaAndValue, Transform, TransformPlugin,
+    SchemaAndValue, SourceOffset, Transform, TransformPlugin,
 };
 
 pub(super) fn transform(process: Arc<Process>, class: Class, definition: ConfigDef) -> TransformPlugin {
@@ -38,7 +38,12 @@ pub(super) fn converter(process: Arc<Process>, class: Class, definition: ConfigD
     plugin.with_version(version)
 }
 
-struct RemoteStep(Session);
+struct RemoteStep {
+    session: Session,
+    /// Of the next record.
+    source: Option<SourceOffset>,
+    header: String,
+}
 
 impl RemoteStep {
     fn start(
@@ -51,30 +56,54 @@ impl RemoteStep {
     ) -> Result<Box<Self>> {
         let mut session = Session::begin(process, class, context)?;
         session.call::<()>(&Call::StartStep { kind, role, settings: config.originals().clone() })?;
-        Ok(Box::new(Self(session)))
+        Ok(Box::new(Self { session, source: None, header: String::new() }))
     }
 }
 
 impl Transform for RemoteStep {
+    fn set_source_offset(&mut self, offset: Option<&SourceOffset>) {
+        self.source = offset.cloned();
+    }
+
     fn apply(&mut self, record: Record) -> Result<Option<Record>> {
-        self.0.encoder.record(&record);
-        let is_kept: bool = self.0.call(&Call::Apply)?;
-        is_kept.then(|| self.0.decoder.record()).transpose()
+        self.session.encoder.record(&record);
+        let is_kept: bool = self.session.call(&Call::Apply { source: self.source.take() })?;
+        is_kept.then(|| self.session.decoder.record()).transpose()
     }
 }
 
 impl Predicate for RemoteStep {
+    fn set_source_offset(&mut self, offset: Option<&SourceOffset>) {
+        self.source = offset.cloned();
+    }
+
     fn test(&mut self, record: &Record) -> Result<bool> {
-        self.0.encoder.record(record);
-        self.0.call(&Call::Test)
+        self.session.encoder.record(record);
+        self.session.call(&Call::Test { source: self.source.take() })
     }
 }
 
 impl Converter for RemoteStep {
     fn encode(&mut self, topic: &str, data: &SchemaAndValue) -> Result<Option<Bytes>> {
-        self.0.encoder.data(data);
-        self.0.call::<()>(&Call::Encode { topic: topic.to_owned() })?;
-        self.0.decoder.bytes()
+        self.encode_with_headers(topic, data, &mut Vec::new())
+    }
+
+    fn encode_with_headers(
+        &mut self,
+        topic: &str,
+        data: &SchemaAndValue,
+        headers: &mut Vec<(String, Option<Bytes>)>,
+    ) -> Result<Option<Bytes>> {
+        self.session.encoder.data(data);
+        self.session.encoder.raw_headers(headers);
+        self.session.call::<()>(&Call::Encode { topic: topic.to_owned(), header: self.header.clone() })?;
+        let bytes = self.session.decoder.bytes()?;
+        *headers = self.session.decoder.raw_headers()?;
+        Ok(bytes)
+    }
+
+    fn set_header_name(&mut self, name: &str) {
+        name.clone_into(&mut self.header);
     }
 
     fn decode(&mut self, topic: &str, bytes: Option<&Bytes>) -> Result<SchemaAndValue> {
@@ -87,9 +116,9 @@ impl Converter for RemoteStep {
         bytes: Option<&Bytes>,
         headers: &[(String, Option<Bytes>)],
     ) -> Result<SchemaAndValue> {
-        self.0.encoder.bytes(bytes.map(|bytes| &bytes[..]));
-        self.0.encoder.raw_headers(headers);
-        self.0.call::<()>(&Call::Decode { topic: topic.to_owned() })?;
-        self.0.decoder.data()
+        self.session.encoder.bytes(bytes.map(|bytes| &bytes[..]));
+        self.session.encoder.raw_headers(headers);
+        self.session.call::<()>(&Call::Decode { topic: topic.to_owned(), header: self.header.clone() })?;
+        self.session.decoder.data()
     }
 }

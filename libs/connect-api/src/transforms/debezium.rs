@@ -1,8 +1,9 @@
-//! Debezium's two common transforms, which work on the envelopes of change events.
+//! Debezium's common transforms, which work on the envelopes of change events.
 
 mod event_router;
 mod json_payload;
 mod new_record_state;
+mod table_router;
 
 use super::plugin;
 use crate::{Schema, SchemaAndValue, TransformPlugin};
@@ -10,8 +11,13 @@ use crate::{Schema, SchemaAndValue, TransformPlugin};
 /// The release whose keys and records these follow.
 const VERSION: &str = "3.7.1.Final";
 
-pub(super) fn plugins() -> [TransformPlugin; 2] {
+pub(super) fn plugins() -> [TransformPlugin; 3] {
     [
+        plugin(
+            "io.debezium.transforms.ByLogicalTableRouter",
+            table_router::definition(),
+            table_router::TableRouter::new,
+        ),
         plugin(
             "io.debezium.transforms.ExtractNewRecordState",
             new_record_state::definition(),

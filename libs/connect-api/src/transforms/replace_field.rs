@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use super::PartTransform;
 use super::fields::{Defaults, Object, SchemaCache, checked, colon_parts, entries, names, structure};
-use crate::{Config, ConfigDef, ConfigKey, Error, Record, Result, Schema, SchemaAndValue, Value};
+use crate::catalogue::aliases;
+use crate::{Config, ConfigDef, ConfigKey, Record, Result, Schema, SchemaAndValue, Value};
 
 const PURPOSE: &str = "field replacement";
 
@@ -39,15 +40,14 @@ struct Rules {
 
 impl ReplaceField {
     pub(super) fn new(config: &Config) -> Result<Self> {
-        // Kafka 4 ignores the old names, so a field that was meant to go would be passed on.
-        for (old, new) in [("blacklist", "exclude"), ("whitelist", "include")] {
-            if config.originals().contains_key(old) && config.list(new).is_empty() {
-                return Err(Error::setting(old, format!("Since Kafka 4, {old} is called {new}.")));
-            }
-        }
+        // Kafka 4 ignores the old names, and passes on a field that was meant to go.
+        let names = |new, old| match config.list(new) {
+            [] => aliases(config.originals(), old).map(str::to_owned).collect(),
+            names => names.to_vec(),
+        };
         let rules = Rules {
-            exclude: config.list("exclude").to_vec(),
-            include: config.list("include").to_vec(),
+            exclude: names("exclude", "blacklist"),
+            include: names("include", "whitelist"),
             renames: config.list("renames").iter().flat_map(|item| rename(item)).collect(),
         };
         Ok(Self { rules, defaults: Defaults::of(config), selections: SchemaCache::default() })

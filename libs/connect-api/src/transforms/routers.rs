@@ -64,7 +64,7 @@ impl RegexRouter {
         Ok(Self { whole, first, replacement: replacement.to_owned(), last: None })
     }
 
-    fn route(&self, topic: &Arc<str>) -> Result<Arc<str>> {
+    pub(super) fn route(&self, topic: &Arc<str>) -> Result<Arc<str>> {
         if !self.whole.matches(topic)? {
             return Ok(topic.clone());
         }

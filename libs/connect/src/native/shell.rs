@@ -31,6 +31,7 @@ pub(super) struct Shell {
     /// The credits of plugins, the requests in flight and the server's connections bound it.
     inbox: mpsc::UnboundedReceiver<Message>,
     host: ThreadHost,
+    catalogue: Arc<Catalogue>,
     caller: Arc<Caller>,
     /// `None` for a client whose keys are refused.
     clients: BTreeMap<ClientId, Option<Connections>>,
@@ -54,18 +55,20 @@ enum Message {
 
 impl Shell {
     pub(super) fn new(settings: Settings, catalogue: Arc<Catalogue>, ready: String) -> Result<Self, String> {
-        let (caller, surroundings) = (Caller::new(&settings.keys)?, ThisMachine::new(&settings.keys)?);
+        let (caller, surroundings) =
+            (Caller::new(&settings.keys)?, ThisMachine::new(&settings.keys, Arc::clone(&catalogue))?);
         let (messages, inbox) = mpsc::unbounded_channel();
         let events = messages.clone();
         let host = ThreadHost::new(Arc::clone(&catalogue), settings.properties(), move |id, event| {
             _ = events.send(Message::Input(Input::Plugin(id, event)));
         });
         let offset_file = OFFSET_FILE.get(&settings.keys).unwrap_or_default().to_owned();
-        let worker = Worker::new(settings, catalogue, Arc::new(surroundings), process::rng())?;
+        let worker = Worker::new(settings, Arc::clone(&catalogue), Arc::new(surroundings), process::rng())?;
         Ok(Self {
             handle: Handle { worker: Arc::new(Mutex::new(worker)), messages },
             inbox,
             host,
+            catalogue,
             caller: Arc::new(caller),
             clients: BTreeMap::new(),
             responders: BTreeMap::new(),
@@ -152,7 +155,10 @@ impl Shell {
                     handle.tell(Input::OffsetFileWritten(written));
                 });
             }
-            Effect::SetLevel(logger, level) => set_level(logger.as_deref(), &level),
+            Effect::SetLevel(logger, level) => {
+                set_level(logger.as_deref(), &level);
+                self.catalogue.set_level(logger.as_deref(), &level);
+            }
             Effect::Ready => tracing::info!("{}", self.ready),
             Effect::Ended(outcome) => return Some(outcome),
         }

@@ -3,9 +3,11 @@
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_auth::Keys;
+use ottla_connect_api::{Catalogue, Properties};
 use ottla_link::process;
 use ottla_link::providers::Providers;
 use ottla_part::common::PROVIDERS;
@@ -19,17 +21,22 @@ const PROVIDED_BYTES_MAX: u64 = 8 << 20;
 pub(super) struct ThisMachine {
     providers: Providers,
     has_providers: bool,
+    /// For the providers of JARs.
+    catalogue: Arc<Catalogue>,
+    worker: Properties,
     /// Without links.
     roots: Vec<PathBuf>,
 }
 
 impl ThisMachine {
-    pub(super) fn new(keys: &Keys) -> Result<Self, String> {
+    pub(super) fn new(keys: &Keys, catalogue: Arc<Catalogue>) -> Result<Self, String> {
         let root =
             |root| fs::canonicalize(root).map_err(|error| FILE_ROOTS.blame(keys, format!("{root}: {error}")));
         Ok(Self {
             providers: Providers::of(|key| keys.get(key))?,
             has_providers: PROVIDERS.is_set(keys),
+            catalogue,
+            worker: ottla_connect_api::properties(keys.iter()),
             roots: FILE_ROOTS.get(keys).into_iter().map(root).collect::<Result<_, _>>()?,
         })
     }
@@ -44,7 +51,9 @@ impl Surroundings for ThisMachine {
         };
         match provider_paths(value).filter(|_| self.has_providers).find(is_unfit) {
             Some(path) => Err(format!("{path} is no plain file of at most {PROVIDED_BYTES_MAX} bytes")),
-            None => self.providers.expand(value),
+            None => self.providers.expand_with(value, &|reference| {
+                self.catalogue.provide(&self.worker, reference).map_err(|error| error.message)
+            }),
         }
     }
 
@@ -109,7 +118,7 @@ mod tests {
         symlink(at("root2/missing"), at("root/dangling")).unwrap();
         let mut keys = Keys::default();
         keys.set(FILE_ROOTS.name, &at("root"), "test");
-        let machine = ThisMachine::new(&keys).unwrap();
+        let machine = ThisMachine::new(&keys, Arc::default()).unwrap();
         for path in ["root/new", "root/new/deeper", "root2/../root"] {
             assert!(machine.is_below_roots(&at(path)), "{path}");
         }

@@ -1,5 +1,7 @@
 //! The bodies of responses, with their fields in Java's order.
 
+use std::collections::BTreeMap;
+
 use ottla_connect_api::{Properties, SourceOffset};
 use serde::Serialize;
 
@@ -52,6 +54,10 @@ pub(crate) struct JobStatus<'a> {
     version: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     trace: Option<&'a str>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    warnings: &'a [String],
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    counters: &'a BTreeMap<String, u64>,
 }
 
 #[derive(Serialize)]
@@ -76,6 +82,14 @@ pub(crate) struct LoggerLevel {
 impl<'a> JobStatus<'a> {
     pub(crate) fn new(job: &Job, status: &'a Status) -> Self {
         let (version, trace) = (status.version.as_deref(), status.trace.as_deref());
-        Self { id: job.task, state: status.state, worker_id: &status.worker_id, version, trace }
+        Self {
+            id: job.task,
+            state: status.state,
+            worker_id: &status.worker_id,
+            version,
+            trace,
+            warnings: &status.warnings,
+            counters: &status.counters,
+        }
     }
 }

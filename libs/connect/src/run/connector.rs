@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use ottla_base::backoff::Backoff;
 use ottla_base::time::Instant;
+use ottla_connect_api::host::Command;
 use ottla_connect_api::{Error, ErrorKind, Properties, Result};
 
 use super::Scope;
 use crate::rest::Operation;
 
 const BACKOFF: Backoff = Backoff::from_ms(250, 60_000);
+/// A connector hears of new offsets no more often.
+const OFFSETS_INTERVAL_MS: i64 = 1_000;
 
 #[derive(Clone)]
 pub(super) struct Publisher {
@@ -22,6 +25,8 @@ pub(super) struct Publisher {
     is_asking: bool,
     attempts: u32,
     not_before: Instant,
+    /// The changes of the offset store that the connector knows, and when it may be told again.
+    offsets_told: (u64, Instant),
 }
 
 impl Publisher {
@@ -34,6 +39,7 @@ impl Publisher {
             is_asking: false,
             attempts: 0,
             not_before: Instant(0),
+            offsets_told: (0, Instant(0)),
         }
     }
 
@@ -51,7 +57,18 @@ impl Publisher {
         (self.tasks, self.published, self.attempts, self.not_before) = (Some(tasks), None, 0, Instant(0));
     }
 
+    fn tell_offsets(&mut self, scope: &mut Scope<'_>) {
+        let store = &scope.stores.state.offsets;
+        if store.changes != self.offsets_told.0 && scope.io.is_due(self.offsets_told.1) {
+            self.offsets_told = (store.changes, scope.io.after_ms(OFFSETS_INTERVAL_MS));
+            if let Some(offsets) = store.of(&scope.job.connector).list().ok().filter(|it| !it.is_empty()) {
+                scope.command(Command::Committed(offsets));
+            }
+        }
+    }
+
     pub(super) fn tick(&mut self, scope: &mut Scope<'_>) -> Result<()> {
+        self.tell_offsets(scope);
         if let Some(Ok(response)) = scope.io.take_answer(scope.id) {
             self.is_asking = false;
             match response.refusal() {

@@ -6,7 +6,7 @@ use ottla_connect_api::host::{Command, SOURCE_CREDIT_BATCHES, SOURCE_CREDIT_BYTE
 use ottla_connect_api::{Boundary, Error, Properties, Result, SourceOffset};
 use ottla_protocol::Str;
 
-use super::outbox::{Outbox, Unsaved};
+use super::outbox::{Outbox, Sent, Unsaved};
 use super::preparation::transactional_id;
 use super::{Flow, Scope};
 use crate::clients::{Role, bad_setting, fenced, undelivered};
@@ -16,12 +16,14 @@ use crate::stores::Store;
 #[derive(Clone)]
 pub(super) struct ExactlyOnceSource {
     pub(super) outbox: Outbox,
-    offsets: SourceOffsets,
+    pub(super) offsets: SourceOffsets,
     offsets_topic: Str,
     policy: Policy,
     /// Of the open transaction, and of aborted ones before it.
     unsaved: Unsaved,
     began: Instant,
+    /// Written batches of the open transaction, whose credit the plugin has back.
+    released: Vec<Sent>,
     /// The transaction that ends, with the offsets in it.
     ending: Option<(Boundary, Vec<SourceOffset>)>,
     /// The first failure of one of its records.
@@ -70,6 +72,7 @@ impl ExactlyOnceSource {
             policy,
             unsaved: Unsaved::default(),
             began: Instant(0),
+            released: Vec::new(),
             ending: None,
             failure: None,
             is_broken: false,
@@ -140,7 +143,7 @@ impl ExactlyOnceSource {
         self.status() == TransactionStatus::Open
     }
 
-    /// Batches are acknowledged after their commit, unless that would leave the plugin no credit.
+    /// Batches are acknowledged after their commit, so a transaction must not use up the credit.
     fn end_if_due(&mut self, scope: &mut Scope<'_>, flow: Flow) {
         let sent = &mut self.outbox.sent;
         let is_short_of_credit = sent.len() >= SOURCE_CREDIT_BATCHES / 2
@@ -152,8 +155,8 @@ impl ExactlyOnceSource {
             }
             Policy::Connector => {
                 while let Some(sent) = sent.pop_front_if(|sent| is_short_of_credit && sent.outstanding == 0) {
-                    scope.counters.records += sent.written.len() as u64;
-                    scope.command(Command::Acknowledged(sent.written));
+                    self.released.push(sent);
+                    scope.command(Command::Released);
                 }
             }
             Policy::Interval(ms)
@@ -191,7 +194,7 @@ impl ExactlyOnceSource {
                 .or(cause.map(|cause| undelivered("of the transaction", &cause)));
             return Err(cause.unwrap_or_else(|| Error::failed("The broker has aborted a transaction.")));
         }
-        for mut sent in std::mem::take(&mut self.outbox.sent) {
+        for mut sent in self.released.drain(..).chain(self.outbox.sent.drain(..)) {
             if boundary == Boundary::Abort {
                 sent.written.fill(None);
             }
@@ -203,6 +206,7 @@ impl ExactlyOnceSource {
                 scope.stores.write_offsets(scope.io, self.offsets.entries(&offsets));
             }
             scope.counters.commits += 1;
+            scope.counters.set_progress(&offsets);
             scope.command(Command::Committed(offsets));
         }
         // The records that a connector has aborted are not read again, as in Java.

@@ -22,7 +22,7 @@ use crate::topics::{Creation, CreationGroups};
 
 /// Beyond so many, a task forgets which topics exist.
 const KNOWN_TOPICS_MAX: usize = 10_000;
-/// The log says why a task is stuck after this time, and again after each such time.
+/// The status says why a task is stuck after this time.
 const STALL_MS: i64 = 30_000;
 
 #[derive(Clone)]
@@ -64,6 +64,8 @@ impl Outbox {
         config: &Properties,
         producer: Client<Producer>,
     ) -> Result<Self> {
+        scope
+            .warn("interceptors", scope.settings.client(Role::Producer, config).ignored_classes().as_deref());
         let mut creator = None;
         if scope.settings.creates_topics
             && let Some(groups) = CreationGroups::of(config)?
@@ -106,8 +108,9 @@ impl Outbox {
         self.producer.transmit(scope.io);
         self.creator.iter_mut().for_each(|creator| creator.admin.transmit(scope.io));
         if !self.producer.is_idle() && scope.io.is_due(self.last_progress.plus_ms(STALL_MS)) {
-            self.last_progress = scope.io.at();
-            tracing::warn!("{} waits: {}", scope.job.title(), self.obstacle());
+            scope.warn("producer", Some(&format!("The task waits: {}.", self.obstacle())));
+        } else if self.last_progress == scope.io.at() {
+            scope.warn("producer", None);
         }
     }
 

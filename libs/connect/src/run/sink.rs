@@ -7,9 +7,11 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use ottla_base::time::Instant;
-use ottla_client::consumer::{CommitId, CommittedOffset, Rebalance};
+use ottla_client::consumer::{CommitId, CommittedOffset, GapCause, Rebalance};
 use ottla_client::{Consumer, ConsumerRecord, Producer, RecordId, Topics};
-use ottla_connect_api::host::{Command, ConsumedRecord, Event, SINK_CREDIT_BATCHES, SOURCE_CREDIT_BYTES};
+use ottla_connect_api::host::{
+    Command, ConsumedRecord, Event, SINK_CREDIT_BATCHES, SOURCE_CREDIT_BYTES, TopicInfo,
+};
 use ottla_connect_api::{Error, Properties, Result, SinkOffsets, TopicPartition};
 use ottla_pattern::JavaPattern;
 use ottla_protocol::{ErrorCode, Str};
@@ -37,6 +39,9 @@ pub(super) struct Sink {
     put_records: usize,
     /// The partitions that the plugin has.
     open: BTreeSet<TopicPartition>,
+    /// Those whose position and topic it has not been told, and the metadata of the others.
+    untold: BTreeSet<TopicPartition>,
+    metadata_epoch: u64,
     /// The commands that await their answers.
     puts: usize,
     closes: usize,
@@ -59,9 +64,11 @@ pub(crate) fn group_id(connector: &str) -> String {
 impl Sink {
     pub(super) fn new(scope: &mut Scope<'_>, config: &Properties) -> Result<Self> {
         let keys = scope.settings.client(Role::Consumer, config).with_group(&group_id(&scope.job.connector));
+        scope.warn("interceptors", keys.ignored_classes().as_deref());
         let client = (scope.id, &*format!("connector-consumer-{}", scope.job));
         let topics = list(config, "topics").map(Str::from).collect();
         let mut consumer = keys.member(scope.io, client, topics).map_err(bad_setting)?;
+        consumer.report_gaps();
         let pattern = config.get("topics.regex").map(|text| text.trim()).filter(|text| !text.is_empty());
         let pattern = pattern
             .map(JavaPattern::new)
@@ -84,6 +91,8 @@ impl Sink {
                 .try_into()
                 .unwrap_or(1),
             open: BTreeSet::new(),
+            untold: BTreeSet::new(),
+            metadata_epoch: 0,
             puts: 0,
             closes: 0,
             is_flushing: false,
@@ -136,7 +145,7 @@ impl Sink {
         self.consumer.transmit(scope.io);
         outcome.and(self.take_commits(scope))?;
         self.consumer.take_events().into_iter().try_for_each(check)?;
-        Ok(self.consumer.is_closed())
+        Ok(self.consumer.is_closed() && self.dead_letters.as_ref().is_none_or(|it| it.is_idle()))
     }
 
     fn advance(&mut self, scope: &mut Scope<'_>, flow: Flow) -> Result<()> {
@@ -147,6 +156,10 @@ impl Sink {
                 Rebalance::Assigned(partitions) => {
                     let partitions = named(partitions);
                     self.open.extend(partitions.iter().cloned());
+                    self.untold.extend(partitions.iter().cloned());
+                    self.committed.retain(|partition, _| {
+                        self.open.contains(partition) && !partitions.contains(partition)
+                    });
                     scope.command(Command::Open(partitions));
                 }
                 Rebalance::Revoking(partitions) => self.close(scope, named(partitions), false),
@@ -156,6 +169,8 @@ impl Sink {
         if flow.is_ending {
             self.close(scope, self.open.iter().cloned().collect(), false);
         } else {
+            self.take_gaps(scope);
+            self.tell_positions(scope);
             self.put(scope, flow);
             self.flush(scope);
         }
@@ -168,6 +183,52 @@ impl Sink {
             }
         }
         committed
+    }
+
+    /// The plugin first finishes with the records before a gap.
+    fn take_gaps(&mut self, scope: &mut Scope<'_>) {
+        if self.puts > 0 || self.is_flushing {
+            return;
+        }
+        for gap in self.consumer.take_gaps() {
+            let partition = TopicPartition::new(&*gap.partition.0, gap.partition.1);
+            scope.warn(&partition.topic, Some(&gap.to_string()));
+            match gap.cause {
+                GapCause::Skipped(offsets) => {
+                    scope.counters.add("lost_offsets", offsets.end.abs_diff(offsets.start))
+                }
+                GapCause::Recreated(_) => {
+                    self.flushed.iter_mut().for_each(|(_, offsets)| _ = offsets.remove(&partition));
+                    // The group may hold an offset of the old topic, which the next commit
+                    // replaces.
+                    self.committed.insert(partition.clone(), -1);
+                    self.untold.insert(partition);
+                }
+            }
+        }
+    }
+
+    fn tell_positions(&mut self, scope: &mut Scope<'_>) {
+        // A topic may have gained partitions.
+        let epoch = self.consumer.session().metadata_epoch();
+        if self.puts == 0 && std::mem::replace(&mut self.metadata_epoch, epoch) != epoch {
+            self.untold.clone_from(&self.open);
+        }
+        self.untold.retain(|partition| {
+            let (place, is_open) = (place(partition), self.open.contains(partition));
+            let known = self.consumer.position(&place).zip(self.consumer.topic_id(&place));
+            let Some((offset, id)) = known.filter(|_| is_open) else { return is_open };
+            let partitions =
+                self.consumer.session().cluster().topics.get(&place.0).map_or(0, |it| it.partitions.len());
+            // As in Java, the position at which a task begins is not committed.
+            self.committed.entry(partition.clone()).or_insert(offset);
+            scope.command(Command::Position(
+                partition.clone(),
+                offset,
+                TopicInfo { id: id.to_string(), partitions },
+            ));
+            false
+        });
     }
 
     fn follow_pattern(&mut self) {
@@ -185,7 +246,6 @@ impl Sink {
     fn close(&mut self, scope: &mut Scope<'_>, mut partitions: Vec<TopicPartition>, lost: bool) {
         partitions.retain(|partition| self.open.remove(partition));
         if !partitions.is_empty() {
-            partitions.iter().for_each(|partition| _ = self.committed.remove(partition));
             self.closes += 1;
             scope.command(Command::Close { partitions, lost });
         }
@@ -247,7 +307,7 @@ impl Sink {
         Ok(())
     }
 
-    fn commit(&mut self, scope: &Scope<'_>) {
+    fn commit(&mut self, scope: &mut Scope<'_>) {
         if self.is_broken {
             self.flushed.clear();
         }
@@ -256,18 +316,18 @@ impl Sink {
             self.flushed.pop_front_if(|(behind, _)| self.commit.is_none() && is_written(*behind))
         {
             offsets.retain(|partition, offset| {
-                self.consumer.position(&place(partition)).is_some()
+                self.consumer.position(&place(partition)) >= Some(*offset)
                     && self.committed.get(partition) != Some(offset)
             });
             if !offsets.is_empty() {
+                scope.counters.set_progress(&offsets);
                 let entries = offsets
                     .iter()
                     .map(|(partition, offset)| (place(partition), CommittedOffset::new(*offset)));
                 self.commit = Some(
                     self.consumer.commit_offsets(entries.collect(), scope.io.after_ms(COMMIT_TIMEOUT_MS)),
                 );
-                self.committed
-                    .extend(offsets.into_iter().filter(|(partition, _)| self.open.contains(partition)));
+                self.committed.extend(offsets);
             }
         }
     }
@@ -283,7 +343,7 @@ impl Sink {
                     return Err(refused("commit the offsets of the connector's group", "Read", error));
                 }
                 Err(error) => {
-                    self.committed.clear();
+                    self.committed.values_mut().for_each(|offset| *offset = -1);
                     tracing::warn!("{} could not commit its offsets: {}", scope.job.title(), error.name());
                 }
             }

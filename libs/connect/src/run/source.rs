@@ -13,7 +13,7 @@ use crate::source_offsets::SourceOffsets;
 #[derive(Clone)]
 pub(super) struct Source {
     pub(super) outbox: Outbox,
-    offsets: SourceOffsets,
+    pub(super) offsets: SourceOffsets,
     unsaved: Unsaved,
     saving: Option<Vec<SourceOffset>>,
     next_save: Instant,
@@ -89,6 +89,7 @@ impl Source {
         }
         if let Some(saved) = self.saving.take() {
             scope.counters.commits += 1;
+            scope.counters.set_progress(&saved);
             scope.command(Command::Committed(saved));
         }
         if !self.unsaved.is_empty() && (flow.is_ending || flow.is_paused || scope.io.is_due(self.next_save)) {

@@ -1,7 +1,8 @@
 //! The offsets of sources, by the keys `["CONNECTOR",{partition}]`.
 //!
 //! Java finds an offset by the bytes of its key. So keys are compared after parsing, a known one
-//! keeps its bytes, and a new one lists its fields in the order of a `HashMap`.
+//! keeps its bytes, and a new one lists its fields in a JAR's order, or else in that of a
+//! `HashMap`.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +15,8 @@ use super::Entry;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OffsetStore {
+    /// Counts the records.
+    pub(crate) changes: u64,
     connectors: BTreeMap<String, ConnectorOffsets>,
     /// Records of another form, which a file has to keep.
     foreign: BTreeMap<Bytes, Bytes>,
@@ -25,6 +28,7 @@ pub(crate) struct ConnectorOffsets(BTreeMap<String, (Bytes, Bytes)>);
 
 impl OffsetStore {
     pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
+        self.changes += 1;
         // A slice would keep its whole fetch in memory.
         let (key, value) = (Bytes::copy_from_slice(key), value.map(Bytes::copy_from_slice));
         match (serde_json::from_slice::<(String, Option<Fields>)>(&key), value) {
@@ -73,12 +77,20 @@ impl ConnectorOffsets {
         partitions.map(|partition| SourceOffset { partition, offset: None }).collect()
     }
 
-    pub(crate) fn entry(&self, connector: &str, SourceOffset { partition, offset }: &SourceOffset) -> Entry {
+    pub(crate) fn entry(
+        &self,
+        connector: &str,
+        SourceOffset { partition, offset }: &SourceOffset,
+        orders: &[Vec<String>],
+    ) -> Entry {
+        let order = orders.iter().find(|order| {
+            order.len() == partition.len() && order.iter().all(|name| partition.contains_key(name))
+        });
         let key = match self.0.get(&text_of(partition)) {
             Some((key, _)) => key.clone(),
-            None => bytes_of(&Json::array([Json::from(connector), as_hash_map(partition)])),
+            None => bytes_of(&Json::array([Json::from(connector), ordered(partition, order)])),
         };
-        Entry { key, value: offset.as_ref().map(|offset| bytes_of(&as_hash_map(offset))) }
+        Entry { key, value: offset.as_ref().map(|offset| bytes_of(&ordered(offset, None))) }
     }
 }
 
@@ -92,9 +104,10 @@ fn bytes_of(json: &Json) -> Bytes {
     writer.finish().into()
 }
 
-fn as_hash_map(fields: &Fields) -> Json {
+fn ordered(fields: &Fields, order: Option<&Vec<String>>) -> Json {
     let mut fields: Vec<_> = fields.iter().collect();
     sort_as_hash_map(&mut fields, 16, |(name, _)| string_hash(name));
+    fields.sort_by_key(|(name, _)| order?.iter().position(|known| known == *name));
     Json::object(
         fields.into_iter().map(|(name, value)| (name, Json::parse(value.to_string()).unwrap_or_default())),
     )

@@ -27,6 +27,11 @@ pub(crate) struct Status {
     pub(crate) generation: i32,
     /// Of the plugin.
     pub(crate) version: Option<String>,
+    /// Java's workers ignore these two fields.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) counters: BTreeMap<String, u64>,
 }
 
 #[derive(Clone, Debug, Default)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ottla_base::backoff::Backoff;
 use ottla_base::time::Instant;
-use ottla_connect_api::{Catalogue, Error, Result};
+use ottla_connect_api::{Catalogue, Error, ErrorKind, Result};
 
 use super::checks::expand;
 use super::{Surroundings, Worker};
@@ -21,7 +21,9 @@ use crate::stores::status::{self, State, Status};
 
 /// The pause before a failed job starts again. It doubles, and begins anew after a longer run.
 const RESTART_BACKOFF: Backoff = Backoff::from_ms(1_000, 60_000);
-/// A status that another worker has overwritten is written again after this time.
+/// A job stays failed after this many runs that have failed at the same offsets.
+const REPEATS_MAX: u32 = 3;
+/// A status with new counters, or one that another worker has overwritten, waits for this long.
 const REPAIR_MS: i64 = 1_000;
 const TRACE_BYTES_MAX: usize = 32 << 10;
 
@@ -47,6 +49,9 @@ pub(super) struct Slot {
     pub(super) is_restarting: bool,
     failure: Option<Failure>,
     failures_in_a_row: u32,
+    /// The runs that have failed without progress, and the records and progress after the last run.
+    repeats: u32,
+    last_run: (u64, u64),
     plugin_version: Option<String>,
     secrets: Secrets,
     pub(super) counters: Counters,
@@ -180,6 +185,8 @@ impl Worker {
 impl Slot {
     pub(super) fn restart(&mut self) {
         (self.is_restarting, self.is_dismissed, self.failure, self.failures_in_a_row) = (true, true, None, 0);
+        self.counters.warnings.clear();
+        self.repeats = 0;
     }
 
     /// Whether the job has come to the state that is asked of this version, or has failed.
@@ -203,6 +210,8 @@ impl Slot {
         match (&mut self.run, current) {
             (None, None) => {
                 (self.failure, self.failures_in_a_row) = (None, 0);
+                self.counters.warnings.clear();
+                self.repeats = 0;
                 self.version = self.wanted.map_or(0, |(version, _)| version);
             }
             (None, Some(_)) => {}
@@ -269,6 +278,12 @@ impl Slot {
         if RESTART_BACKOFF.has_recovered(io.at() - run.began) {
             self.failures_in_a_row = 0;
         }
+        let (records, progress) =
+            std::mem::replace(&mut self.last_run, (self.counters.records, self.counters.progress));
+        if progress != self.counters.progress {
+            self.repeats = 0;
+        }
+        self.counters.slot_lag_bytes = None;
         match run.failure {
             Some(error) if self.is_dismissed => {
                 tracing::warn!(
@@ -277,7 +292,12 @@ impl Slot {
                     self.secrets.remove_from(&error.to_string())
                 );
             }
-            Some(error) => self.fail(io, job, &error),
+            Some(error) => {
+                let may_repeat_effects = error.kind == ErrorKind::Exception
+                    || error.kind == ErrorKind::Failed && records != self.counters.records;
+                self.repeats += u32::from(run.has_plugin_failed && may_repeat_effects);
+                self.fail(io, job, &error);
+            }
             None => {}
         }
     }
@@ -287,7 +307,11 @@ impl Slot {
         let mut trace = self.secrets.remove_from(&text);
         trace.truncate(trace.floor_char_boundary(TRACE_BYTES_MAX));
         let backoff_ms = RESTART_BACKOFF.pause_ms(self.failures_in_a_row);
-        let restart_at = (!error.is_permanent()).then(|| io.after_ms(backoff_ms));
+        if self.repeats >= REPEATS_MAX {
+            trace += &format!("\nIt has failed {REPEATS_MAX} times without progress.");
+        }
+        let restart_at =
+            (!error.is_permanent() && self.repeats < REPEATS_MAX).then(|| io.after_ms(backoff_ms));
         trace += &match restart_at {
             Some(_) => format!("\nIt starts again by itself after {} s.", backoff_ms / 1_000),
             None => "\nIt stays FAILED until its configuration changes or it is restarted.".to_owned(),
@@ -321,13 +345,19 @@ impl Slot {
         let trace = self.failure.as_ref().map(|failure| &failure.trace).filter(|_| state == State::Failed);
         let is_news =
             self.reported.as_ref().is_none_or(|last| last.state != state || last.trace.as_ref() != trace);
-        if !is_news && self.agreed == stores.state.status.changes {
+        let (warnings, counters) = (self.counters.warnings.values(), self.counters.irregular());
+        let is_same = !is_news
+            && self
+                .reported
+                .as_ref()
+                .is_some_and(|last| last.counters == counters && warnings.clone().eq(&last.warnings));
+        if is_same && self.agreed == stores.state.status.changes {
             return;
         }
         let stored = stores.state.status.jobs.get(job);
         let is_taken_over =
             stored.is_some_and(|stored| stored.worker_id != worker_id && stored.generation > generation);
-        if !is_news && (is_taken_over || stored == self.reported.as_ref()) {
+        if !is_news && (is_taken_over || is_same && stored == self.reported.as_ref()) {
             self.agreed = stores.state.status.changes;
             return;
         }
@@ -338,7 +368,15 @@ impl Slot {
             tracing::info!("{} is {}", job.title(), format!("{state:?}").to_uppercase());
         }
         let (trace, version) = (trace.cloned(), self.plugin_version.clone());
-        let status = Status { state, trace, worker_id: worker_id.to_owned(), generation, version };
+        let status = Status {
+            state,
+            trace,
+            worker_id: worker_id.to_owned(),
+            generation,
+            version,
+            warnings: warnings.cloned().collect(),
+            counters,
+        };
         if state != State::Unassigned || !is_taken_over && stores.state.config.version(job).is_some() {
             stores.write_status(io, status::of_job(job, Some(&status)));
         }

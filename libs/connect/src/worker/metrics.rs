@@ -50,6 +50,27 @@ impl Worker {
             let samples = slots(true).map(|(job, slot)| (labels(job), measure(slot) as f64));
             metrics.counters(&name(ending), help, samples);
         }
+        let outcomes = slots(true).flat_map(|(job, slot)| {
+            slot.counters.named.iter().map(|(kind, count)| {
+                let mut labels = labels(job);
+                labels.push(("kind", (*kind).to_owned()));
+                (labels, *count as f64)
+            })
+        });
+        metrics.counters(
+            &name("task_outcomes_total"),
+            "Records that were filtered, dead-lettered, lost or changed",
+            outcomes,
+        );
+        let warnings = slots(true).map(|(job, slot)| (labels(job), slot.counters.warnings.len() as f64));
+        metrics.gauges(&name("task_warnings"), "Warnings in the status", warnings);
+        let kept =
+            slots(true).filter_map(|(job, slot)| Some((labels(job), slot.counters.slot_lag_bytes? as f64)));
+        metrics.gauges(
+            &name("source_task_slot_lag_bytes"),
+            "Log that a replication slot has not confirmed",
+            kept,
+        );
         let lag = |slot: &Slot| u64::try_from(slot.run.as_ref()?.lag()?).ok();
         let lags = slots(true).filter_map(|(job, slot)| Some((labels(job), lag(slot)? as f64)));
         metrics.gauges(&name("sink_task_records_lag"), "Records that a sink has not been given", lags);

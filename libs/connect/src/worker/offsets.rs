@@ -104,7 +104,13 @@ impl Worker {
                 }
             }
             (OffsetsStep::Reading, _) => match self.read_offsets(call)? {
-                Some(offsets) if call.change == OffsetsChange::None => {
+                Some(mut offsets) if call.change == OffsetsChange::None => {
+                    // These would not fit a position that the caller edits and sends back.
+                    for offset in offsets.iter_mut().filter_map(|it| it.offset.as_mut()) {
+                        offset.retain(|field, _| {
+                            !["ottla_fingerprint_v1", "ottla_topic_ids_v1"].contains(&&**field)
+                        });
+                    }
                     return Ok(Next::Respond(Response::json(200, &views::Offsets { offsets })));
                 }
                 Some(offsets) => {

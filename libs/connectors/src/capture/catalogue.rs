@@ -12,12 +12,16 @@ use crate::postgres::{Connection, text, unexpected};
 /// Domains and arrays may be built on each other this deep.
 const TYPE_DEPTH_MAX: usize = 16;
 
+#[derive(Clone)]
 pub(super) struct CapturedTable {
     pub(super) oid: u32,
     pub(super) schema: String,
     pub(super) name: String,
     /// An unlogged table cannot be published.
     pub(super) is_logged: bool,
+    pub(super) is_partitioned: bool,
+    /// `relreplident`
+    pub(super) identity: u8,
 }
 
 impl CapturedTable {
@@ -35,42 +39,97 @@ pub(super) fn captured_tables(
     connection: &mut Connection,
     settings: &Settings,
 ) -> Result<Vec<CapturedTable>> {
-    let sql = "SELECT c.oid, nspname, relname, relpersistence FROM pg_class c \
-               JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind IN ('r', 'p') \
-               AND nspname !~ '^(pg_|information_schema$)'";
-    let mut tables = Vec::new();
-    for [oid, schema, name, persistence] in connection.rows(sql, &[])? {
-        if settings.captures(&schema, &name) {
-            tables.push(CapturedTable { oid: number(&oid)?, schema, name, is_logged: persistence == "p" });
-        }
-    }
+    let mut tables = all_tables(connection)?;
+    tables.retain(|table| settings.captures(&table.schema, &table.name));
     tables.sort_by_cached_key(|table| {
         (settings.tables.included.position(&table.full_name()), table.full_name().to_lowercase())
     });
     Ok(tables)
 }
 
+pub(super) fn all_tables(connection: &mut Connection) -> Result<Vec<CapturedTable>> {
+    tables(connection, "WHERE relkind IN ('r', 'p') AND nspname !~ '^(pg_|information_schema$)'")
+}
+
+/// The table itself, and then those that it is a partition of. None if it was dropped.
+pub(super) fn lineage(connection: &mut Connection, oid: u32) -> Result<Vec<CapturedTable>> {
+    let rest = format!(
+        "JOIN (WITH RECURSIVE up(id, depth) AS (SELECT {oid}::oid, 0 UNION SELECT inhparent, depth + 1 \
+         FROM up JOIN pg_inherits ON inhrelid = id) TABLE up) up ON id = c.oid \
+         WHERE depth = 0 OR relkind = 'p' ORDER BY depth"
+    );
+    tables(connection, &rest)
+}
+
+/// The tables that hold the rows of this one: itself, its partitions, or its heirs too.
+pub(super) fn leaves(connection: &mut Connection, oid: u32) -> Result<Vec<CapturedTable>> {
+    let rest = format!(
+        "WHERE relkind <> 'p' AND c.oid IN (WITH RECURSIVE down(id) AS (SELECT {oid}::oid \
+         UNION SELECT inhrelid FROM down JOIN pg_inherits ON inhparent = id) TABLE down)"
+    );
+    tables(connection, &rest)
+}
+
+fn tables(connection: &mut Connection, rest: &str) -> Result<Vec<CapturedTable>> {
+    let sql = format!(
+        "SELECT c.oid, nspname, relname, relpersistence, relkind, ascii(relreplident::text) FROM pg_class c \
+         JOIN pg_namespace n ON n.oid = relnamespace {rest}"
+    );
+    let table = |[oid, schema, name, persistence, kind, identity]: [String; 6]| {
+        Ok(CapturedTable {
+            oid: number(&oid)?,
+            schema,
+            name,
+            is_logged: persistence == "p",
+            is_partitioned: kind == "p",
+            identity: number(&identity)?,
+        })
+    };
+    connection.rows(&sql, &[])?.into_iter().map(table).collect()
+}
+
+/// Whether other sessions see these transactions yet. The log has a commit a moment earlier, and
+/// much earlier while it waits for a synchronous standby.
+pub(super) fn are_visible(connection: &mut Connection, xids: &[u32]) -> Result<bool> {
+    let running =
+        connection.rows::<1>("SELECT transactionid FROM pg_locks WHERE locktype = 'transactionid'", &[])?;
+    Ok(!running.iter().any(|[xid]| xid.parse().is_ok_and(|xid| xids.contains(&xid))))
+}
+
+/// The end of the log that a stream can be sent.
+pub(super) fn log_end(connection: &mut Connection) -> Result<u64> {
+    let sql = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() \
+               ELSE pg_current_wal_flush_lsn() END - '0/0'";
+    connection.value(sql, &[])
+}
+
 /// A column as the table has it now.
 pub(super) struct CurrentColumn {
     pub(super) column: RelationColumn,
     pub(super) is_required: bool,
+    pub(super) is_generated: bool,
     /// The expression; empty if there is none.
     pub(super) default: String,
 }
 
 pub(super) fn columns(connection: &mut Connection, table: u32) -> Result<Vec<CurrentColumn>> {
-    let sql = "SELECT attname, atttypid, atttypmod, attnotnull OR typnotnull, pg_get_expr(adbin, adrelid) \
-               FROM pg_attribute JOIN pg_type t ON t.oid = atttypid \
+    let sql = "SELECT attname, atttypid, atttypmod, attnotnull OR typnotnull, pg_get_expr(adbin, adrelid), \
+               to_jsonb(a) ->> 'attgenerated' FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid \
                LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum) WHERE attrelid = $1 \
                AND attnum > 0 AND NOT attisdropped ORDER BY attnum";
-    let column = |[name, type_oid, modifier, required, default]: [String; 5]| {
+    let column = |[name, type_oid, modifier, required, default, generated]: [String; 6]| {
         let column = RelationColumn {
             name,
             type_oid: number(&type_oid)?,
             modifier: number(&modifier)?,
             identifies: false,
         };
-        Ok(CurrentColumn { column, is_required: required == "t", default })
+        Ok(CurrentColumn {
+            column,
+            is_required: required == "t",
+            is_generated: !generated.is_empty(),
+            default,
+        })
     };
     connection.rows(sql, &[&table.to_string()])?.into_iter().map(column).collect()
 }
@@ -91,6 +150,7 @@ pub(super) fn key(connection: &mut Connection, table: u32) -> Result<Vec<String>
 pub(super) struct ColumnType {
     /// Of the elements, if it is an array. Empty for a composite type, whose name says nothing.
     pub(super) name: String,
+    /// For `money`, the digits after its point.
     pub(super) modifier: i32,
     pub(super) labels: Option<Vec<String>>,
     pub(super) is_array: bool,
@@ -116,6 +176,9 @@ pub(super) fn column_type(connection: &mut Connection, column: &RelationColumn) 
             }
             ("b", "A") if name.starts_with('_') && !found.is_array => (oid, found.is_array) = (element, true),
             ("c", _) => break,
+            ("b", _) if name == "money" => {
+                return Ok(ColumnType { name, modifier: connection.money_digits()?, ..found });
+            }
             ("e", _) => {
                 let labels =
                     text::array(&labels).ok_or_else(unexpected)?.into_iter().flatten().map(String::from);

@@ -1,6 +1,6 @@
 //! The keys of Debezium's `PostgresConnector`.
 
-use ottla_connect_api::{ConfigDef, ConfigKey};
+use ottla_connect_api::{Config, ConfigDef, ConfigKey, Error, Result};
 
 pub(super) const UNICODE_TOPICS: &str = "io.debezium.schema.SchemaUnicodeTopicNamingStrategy";
 const PLAIN_TOPICS: &str = "io.debezium.schema.SchemaTopicNamingStrategy";
@@ -14,27 +14,28 @@ const NOT_BUILT: &[&str] = &[
     "database.sslfactory",
     "datatype.propagate.source.type",
     "driver.",
-    "notification.enabled.channels",
     "post.processors",
-    "signal.data.collection",
-    "signal.kafka.",
     "slot.stream.params",
-    // Names before Debezium 2. Ignored, they would let more be captured than was meant.
-    "column.blacklist",
-    "column.whitelist",
-    "schema.blacklist",
-    "schema.whitelist",
-    "table.blacklist",
-    "table.whitelist",
+];
+/// The keys before Debezium 2, and their present names.
+const RENAMED: [(&str, &str); 8] = [
+    ("column.blacklist", "column.exclude.list"),
+    ("column.whitelist", "column.include.list"),
+    ("database.server.name", "topic.prefix"),
+    ("schema.blacklist", "schema.exclude.list"),
+    ("schema.whitelist", "schema.include.list"),
+    ("table.blacklist", "table.exclude.list"),
+    ("table.whitelist", "table.include.list"),
+    ("toasted.value.placeholder", "unavailable.value.placeholder"),
+];
+/// Older settings, and the present ones that mean the same.
+const REPLACED: [[(&str, &str); 2]; 2] = [
+    [("sanitize.field.names", "true"), ("field.name.adjustment.mode", "avro")],
+    [("truncate.handling.mode", "include"), ("skipped.operations", "none")],
 ];
 const ONLY: &[(&str, &str)] = &[
     ("database.ssl", "false"),
     ("include.schema.comments", "false"),
-    ("money.fraction.digits", "2"),
-    ("offset.mismatch.strategy", "no_validation"),
-    ("openlineage.integration.enabled", "false"),
-    ("signal.enabled.channels", "source"),
-    ("slot.failover", "false"),
     ("snapshot.query.mode", "select_all"),
     ("sourceinfo.struct.maker", "io.debezium.connector.postgresql.PostgresSourceInfoStructMaker"),
     ("table.ignore.builtin", "true"),
@@ -48,9 +49,29 @@ pub(super) fn definition() -> ConfigDef {
         .group("Replication", replication())
         .group("Filters", filters())
         .group("Snapshot", snapshot())
+        .group("Signals", super::signals::keys())
         .group("Events", events())
         .group("Types", types());
     ONLY.iter().fold(definition.not_built(NOT_BUILT), |definition, (key, value)| definition.only(key, value))
+}
+
+/// The same configuration in the present keys, which win over older ones.
+pub(super) fn modernised(config: &Config) -> Result<Config> {
+    let (given, mut all) = (config.originals(), config.originals().clone());
+    let renamed = RENAMED.into_iter().filter_map(|(old, new)| Some((new, given.get(old)?.as_str())));
+    let replaced = REPLACED
+        .into_iter()
+        .filter(|[(old, value), _]| given.get(*old).is_some_and(|it| it.trim() == *value));
+    for (key, value) in renamed.chain(replaced.map(|[_, new]| new)) {
+        all.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+    }
+    let config = definition().parse(&all)?;
+    let missing = "Missing required configuration \"topic.prefix\" which has no default value.";
+    if config.optional("topic.prefix").is_some() {
+        Ok(config)
+    } else {
+        Err(Error::setting("topic.prefix", missing))
+    }
 }
 
 /// The first value is the default.
@@ -99,10 +120,20 @@ fn connection() -> [ConfigKey; 11] {
     ]
 }
 
-fn replication() -> [ConfigKey; 12] {
+fn replication() -> [ConfigKey; 14] {
     let slot = only_of("a-z, 0-9 and _", |letter| matches!(letter, 'a'..='z' | '0'..='9' | '_'));
     [
-        choice("plugin.name", &["pgoutput"], "The decoding plugin. Only PostgreSQL's own is supported."),
+        choice(
+            "plugin.name",
+            &["pgoutput", "decoderbufs", "wal2json"],
+            "The decoding plugin. PostgreSQL's own, pgoutput, is used in any case.",
+        ),
+        flag("slot.failover", false, "Whether a new slot is copied to standbys, from PostgreSQL 17 on."),
+        choice(
+            "offset.mismatch.strategy",
+            &["trust_offset", "trust_slot", "trust_greater_lsn", "no_validation"],
+            "With trust_offset, a slot that is ahead of the offset counts as lost. The others warn.",
+        ),
         text(
             "slot.name",
             "The replication slot, which is created if it is missing. Each connector needs its own.",
@@ -121,8 +152,7 @@ fn replication() -> [ConfigKey; 12] {
         choice(
             "publication.autocreate.mode",
             &["all_tables", "filtered", "no_tables", "disabled"],
-            "What a missing publication is created for. With filtered it is also kept equal to the \
-             captured tables.",
+            "What a missing publication is created for. With filtered, newly captured tables are added.",
         ),
         flag(
             "publish.via.partition.root",
@@ -188,7 +218,7 @@ fn snapshot() -> [ConfigKey; 4] {
     [
         choice(
             "snapshot.mode",
-            &["initial", "always", "initial_only", "no_data", "never", "when_needed"],
+            &["initial", "always", "initial_only", "no_data", "never", "when_needed", "exported"],
             "When the existing rows are read: at the first start, at each, at the first with no changes \
              after it, never, or also when the slot is lost.",
         ),
@@ -202,7 +232,7 @@ fn snapshot() -> [ConfigKey; 4] {
         ),
         choice(
             "snapshot.locking.mode",
-            &["none", "shared"],
+            &["none", "shared", "minimal"],
             "With shared, no table can be altered during a snapshot.",
         )
         .low(),
@@ -218,7 +248,7 @@ fn events() -> [ConfigKey; 13] {
     let adjustments = ["none", "avro", "avro_unicode"];
     [
         ConfigKey::string("topic.prefix")
-            .non_empty()
+            .optional()
             .check(topic())
             .high()
             .doc("A table's topic is PREFIX.SCHEMA.TABLE. It also names the offsets."),
@@ -262,7 +292,7 @@ fn events() -> [ConfigKey; 13] {
     ]
 }
 
-fn types() -> [ConfigKey; 8] {
+fn types() -> [ConfigKey; 9] {
     let precisions =
         ["adaptive", "adaptive_time_microseconds", "connect", "isostring", "microseconds", "nanoseconds"];
     [
@@ -274,6 +304,11 @@ fn types() -> [ConfigKey; 8] {
         ),
         choice("binary.handling.mode", &["bytes", "base64", "base64-url-safe", "hex"], "The form of bytea.")
             .low(),
+        ConfigKey::int("money.fraction.digits")
+            .default(2)
+            .between(0, 10)
+            .low()
+            .doc("The scale of money, unless lc_monetary has more digits."),
         choice("hstore.handling.mode", &["json", "map"], "The form of hstore.").low(),
         choice(
             "interval.handling.mode",
@@ -293,9 +328,9 @@ fn types() -> [ConfigKey; 8] {
         .default("__debezium_unavailable_value"),
         choice(
             "event.converting.failure.handling.mode",
-            &["warn", "skip", "fail"],
-            "Whether a value that its field cannot hold, such as a decimal NaN, becomes null or fails the \
-             task.",
+            &["fail", "warn", "skip"],
+            "Whether a value that an optional field cannot hold, such as a decimal NaN, fails the task or \
+             becomes null.",
         ),
     ]
 }

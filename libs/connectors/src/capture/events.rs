@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use ottla_connect_api::{Context, Header, Record, Result};
+use ottla_connect_api::{Error, Header, Record, Result};
 use ottla_schema::{Schema, SchemaAndValue, Value, java};
 
 use super::pgoutput::Datum;
@@ -32,6 +32,7 @@ pub(super) struct Events {
     counts: Option<Vec<(String, i64)>>,
     /// The fields of `source` that never change: version, connector, name and database.
     constants: [Value; 4],
+    no_snapshot: Value,
     headers: Vec<Header>,
     /// The letters of `skipped.operations`.
     skipped: String,
@@ -60,8 +61,8 @@ impl Topic {
 }
 
 impl Events {
-    pub(super) fn new(settings: &Settings, context: &Context) -> Self {
-        let config = &settings.config;
+    pub(super) fn new(settings: &Settings) -> Self {
+        let Settings { config, context, .. } = settings;
         let prefix = config.string("topic.prefix");
         let run =
             name_uuid(format!("{} {} {}", context.connector(), std::process::id(), now_nanos()).as_bytes());
@@ -81,6 +82,7 @@ impl Events {
         Self {
             records: Vec::new(),
             source: Source::default(),
+            no_snapshot: "false".into(),
             counts: config.boolean("provide.transaction.metadata").then(Vec::new),
             constants: [DEBEZIUM_VERSION, "postgresql", prefix, &settings.server.database].map(Value::from),
             headers: headers
@@ -110,19 +112,12 @@ impl Events {
     }
 
     /// An update of the key is a delete and an insert, so that compaction forgets the old key.
-    /// With `only_deletes` no more than that delete is written.
-    pub(super) fn update<'a>(
+    pub(super) fn update(
         &mut self,
         table: &Table,
-        old: Option<&[Datum<'a>]>,
-        new: &mut [Datum<'a>],
-        only_deletes: bool,
+        old: Option<&[Datum<'_>]>,
+        new: &[Datum<'_>],
     ) -> Result<()> {
-        for (new, old) in new.iter_mut().zip(old.unwrap_or_default()) {
-            if let (Datum::Unchanged, Datum::Text(_)) = (*new, old) {
-                *new = *old;
-            }
-        }
         let (key, after) = (table.key(new)?, table.value(new)?);
         let before = old.map(|old| table.value(old)).transpose()?.unwrap_or_default();
         let old_key = old.filter(|old| table.has_key(old)).map(|old| table.key(old)).transpose()?;
@@ -133,19 +128,33 @@ impl Events {
                 let (to_new, to_old) =
                     (header("__debezium.newkey", &key), header("__debezium.oldkey", &old_key));
                 self.change(table, old_key, [before, Value::Null], "d", to_new);
-                if !only_deletes {
-                    self.change(table, key, [Value::Null, after], "c", to_old);
-                }
+
+                self.change(table, key, [Value::Null, after], "c", to_old);
             }
-            None if only_deletes || self.skips_unchanged && before == after => {}
+            None if self.skips_unchanged && before == after => {}
             None => self.change(table, key, [before, after], "u", None),
         }
         Ok(())
     }
 
     pub(super) fn delete(&mut self, table: &Table, old: &[Datum<'_>]) -> Result<()> {
+        if !table.has_key(old) && !self.skips("d") {
+            let name = table.relation.full_name();
+            return Err(Error::setting(
+                "message.key.columns",
+                format!(
+                    "A row of {name} was deleted, and the log lacks its key. Name the columns of the replica \
+                 identity as the key, or set skipped.operations=d. ALTER TABLE {name} REPLICA IDENTITY FULL \
+                 covers later deletes."
+                ),
+            ));
+        }
         self.change(table, table.key(old)?, [table.value(old)?, Value::Null], "d", None);
         Ok(())
+    }
+
+    pub(super) fn skips(&self, operation: &str) -> bool {
+        self.skipped.contains(operation)
     }
 
     pub(super) fn truncate(&mut self, table: &Table) {
@@ -160,14 +169,14 @@ impl Events {
         operation: &str,
         header: Option<Header>,
     ) {
-        if self.skipped.contains(operation) {
+        if self.skips(operation) {
             return;
         }
-        let transaction = self.count(|| format!("{}.{}", table.relation.schema, table.relation.name));
+        let transaction = self.count(|| table.relation.full_name());
         self.push(
             table,
             key,
-            [before, after, self.source_block(&table.names, Value::Null), transaction],
+            [before, after, self.source_block(&table.names, self.no_snapshot.clone()), transaction],
             operation,
             header,
         );
@@ -201,7 +210,7 @@ impl Events {
     pub(super) fn message(&mut self, prefix: &str, content: &[u8]) {
         let transaction = if self.source.xid.is_some() { self.count(String::new) } else { Value::Null };
         let message = Value::Struct(vec![prefix.into(), self.binary.value(content.to_vec())]);
-        let source = self.source_block(&["".into(), "".into()], Value::Null);
+        let source = self.source_block(&["".into(), "".into()], self.no_snapshot.clone());
         let value = vec!["m".into(), (now_nanos() / 1_000_000).into(), source, transaction, message];
         self.records.push(self.messages.record(prefix.into(), value));
     }

@@ -61,6 +61,18 @@ pub(super) struct Relation {
     pub(super) schema: String,
     pub(super) name: String,
     pub(super) columns: Vec<RelationColumn>,
+    /// As `relreplident` has it: `d` for the primary key, `f` for the whole row.
+    pub(super) identity: u8,
+}
+
+impl Relation {
+    pub(super) fn full_name(&self) -> String {
+        format!("{}.{}", self.schema, self.name)
+    }
+
+    pub(super) fn place(&self, column: &str) -> Option<usize> {
+        self.columns.iter().position(|it| it.name == column)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -78,6 +90,12 @@ pub(super) enum Datum<'a> {
     /// A large value that an update has left as it was. The log does not have it.
     Unchanged,
     Text(&'a str),
+}
+
+impl<'a> Datum<'a> {
+    pub(super) fn text(self) -> Option<&'a str> {
+        if let Self::Text(text) = self { Some(text) } else { None }
+    }
 }
 
 /// None if the bytes are no frame.
@@ -157,10 +175,9 @@ impl<'a> Reader<'a> {
     }
 
     fn relation(&mut self) -> Option<Relation> {
-        let (schema, name, is_full) =
-            (self.string()?.to_owned(), self.string()?.to_owned(), self.byte()? == b'f');
+        let (schema, name, identity) = (self.string()?.to_owned(), self.string()?.to_owned(), self.byte()?);
         let columns = (0..self.short()?).map(|_| {
-            let (identifies, name) = (self.byte()? & 1 == 1 && !is_full, self.string()?.to_owned());
+            let (identifies, name) = (self.byte()? & 1 == 1 && identity != b'f', self.string()?.to_owned());
             Some(RelationColumn {
                 name,
                 type_oid: self.int()?,
@@ -168,7 +185,7 @@ impl<'a> Reader<'a> {
                 identifies,
             })
         });
-        Some(Relation { schema, name, columns: columns.collect::<Option<_>>()? })
+        Some(Relation { schema, name, identity, columns: columns.collect::<Option<_>>()? })
     }
 
     fn tuple(&mut self) -> Option<Vec<Datum<'a>>> {

@@ -1,14 +1,15 @@
 //! The settings of change capture that have to be parsed: server, filters and names.
 
-use ottla_connect_api::{Config, Error, Result};
+use ottla_connect_api::{Config, Context, Error, Result};
 
-use super::definition::UNICODE_TOPICS;
+use super::definition::{UNICODE_TOPICS, modernised};
 use crate::database::{CONNECT_TIMEOUT, Patterns, Server, Tls, TlsMode};
 
 pub(super) struct Settings {
     /// For the keys that are read as they are.
     pub(super) config: Config,
     pub(super) server: Server,
+    pub(super) context: Context,
     schemas: Filter,
     pub(super) tables: Filter,
     pub(super) columns: Filter,
@@ -50,7 +51,8 @@ impl Filter {
 }
 
 impl Settings {
-    pub(super) fn new(config: &Config) -> Result<Self> {
+    pub(super) fn new(config: &Config, context: &Context) -> Result<Self> {
+        let config = &modernised(config)?;
         let text = |key| config.optional(key).map(str::to_owned);
         let server = Server {
             hosts: vec![(config.string("database.hostname").to_owned(), config.int("database.port") as u16)],
@@ -68,6 +70,7 @@ impl Settings {
         };
         Ok(Self {
             config: config.clone(),
+            context: context.clone(),
             server,
             schemas: Filter::new(config, "schema")?,
             tables: Filter::new(config, "table")?,
@@ -85,6 +88,37 @@ impl Settings {
         table != "spatial_ref_sys"
             && self.schemas.takes(schema)
             && self.tables.takes(&format!("{schema}.{table}"))
+    }
+
+    pub(super) fn has_own_key(&self, table: &str) -> bool {
+        self.keys.iter().any(|(tables, _)| tables.matches(table))
+    }
+
+    pub(super) fn streams(&self) -> bool {
+        self.config.string("snapshot.mode") != "initial_only"
+    }
+
+    pub(super) fn is_signal_table(&self, schema: &str, table: &str) -> bool {
+        let name = self.config.string("signal.data.collection").replace('"', "");
+        name.rsplit('.').take(2).eq([table, schema])
+    }
+
+    /// Warns of keys that change no event, and have no effect here.
+    pub(super) fn warn_of_ignored_keys(&self) {
+        let keys = [
+            ("notification.enabled.channels", ""),
+            ("openlineage.integration.enabled", "false"),
+            ("plugin.name", "pgoutput"),
+        ];
+        for (key, default) in keys {
+            let value = self.config.originals().get(key).filter(|value| value.trim() != default);
+            self.context.warn(
+                key,
+                value.map(|value| {
+                    format!("{key}={value} is not built, and is ignored. The events are the same.")
+                }),
+            );
+        }
     }
 
     /// `topic.prefix`, followed by these parts.

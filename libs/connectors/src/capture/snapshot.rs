@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use ottla_connect_api::Result;
+use ottla_connect_api::{Error, Result};
 use ottla_schema::{SchemaAndValue, Value};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
@@ -11,6 +11,7 @@ use super::catalogue::{self, CapturedTable};
 use super::events::{Events, Source, now_nanos};
 use super::offset::{Position, Stage};
 use super::pgoutput::{Datum, Relation, parse_lsn};
+use super::publication::{Publication, Selection};
 use super::settings::Settings;
 use super::slot::Point;
 use super::table::Table;
@@ -22,6 +23,7 @@ pub(super) struct Snapshot {
     /// Where it stands while it runs.
     pub(super) position: Position,
     tables: VecDeque<CapturedTable>,
+    publication: Publication,
     current: Option<Scan>,
     /// A row's event says whether it is a last one, so it waits for the next.
     held: Option<HeldRow>,
@@ -31,8 +33,9 @@ pub(super) struct Snapshot {
 /// A table whose rows are arriving.
 struct Scan {
     table: Rc<Table>,
-    /// For each column of the result, its place in the table. Known with the first row.
-    places: Option<Vec<Option<usize>>>,
+    /// For each column of the result, its place in the table.
+    places: Vec<Option<usize>>,
+    has_rows: bool,
 }
 
 struct HeldRow {
@@ -63,12 +66,25 @@ impl Snapshot {
         tables.retain(|table| {
             settings.snapshot_tables.is_empty() || settings.snapshot_tables.matches(&table.full_name())
         });
-        for table in tables.iter().filter(|_| settings.config.string("snapshot.locking.mode") == "shared") {
-            connection.command(&format!("LOCK TABLE {} IN ACCESS SHARE MODE", table.quoted()))?;
+        // A table that cannot be read fails now, before the rows of others are written in vain.
+        let publication = Publication::find(connection, settings)?.unwrap_or_default();
+        connection.command("SAVEPOINT unlocked")?;
+        for table in &tables {
+            Scan::prepare(table, &publication, connection, settings)?;
+            if settings.config.string("snapshot.locking.mode") != "shared" {
+                connection.command("ROLLBACK TO SAVEPOINT unlocked")?;
+            }
         }
         let position =
             Position { lsn, stage: Stage::InSnapshot, xid: xid.parse().ok(), time: now_nanos() / 1000 };
-        Ok(Self { position, tables: tables.into(), current: None, held: None, has_written: false })
+        Ok(Self {
+            position,
+            tables: tables.into(),
+            publication,
+            current: None,
+            held: None,
+            has_written: false,
+        })
     }
 
     /// Reads one row, and gives its size; `None` once all are read and the transaction has ended.
@@ -84,10 +100,12 @@ impl Snapshot {
                 self.release(events, None);
                 return Ok(None);
             };
-            self.current = Some(Scan::start(&next, connection, settings)?);
+            let (scan, sql) = Scan::prepare(&next, &self.publication, connection, settings)?;
+            connection.start_with_texts(&sql, &[])?;
+            self.current = Some(scan);
             return Ok(Some(0));
         };
-        let Relation { schema, name, columns } = &scan.table.relation;
+        let Relation { schema, name, columns, .. } = &scan.table.relation;
         let Some(row) = connection
             .next_row()
             .map_err(|error| error.within(format_args!("Cannot read {schema}.{name}")))?
@@ -95,21 +113,20 @@ impl Snapshot {
             self.current = None;
             return Ok(Some(0));
         };
-        let is_first_of_table = scan.places.is_none();
-        let places = scan.places.get_or_insert_with(|| {
-            connection
-                .columns()
-                .iter()
-                .map(|found| columns.iter().position(|column| column.name == found.name))
-                .collect()
-        });
+        let is_first_of_table = !std::mem::replace(&mut scan.has_rows, true);
         let mut tuple = vec![Datum::Null; columns.len()];
-        for (place, text) in places.iter().zip(row.texts()?) {
+        for (place, text) in scan.places.iter().zip(row.texts()?) {
             if let (Some(place), Some(text)) = (place, text) {
                 tuple[*place] = Datum::Text(text);
             }
         }
         let table = scan.table.clone();
+        if table.is_outdated_by(&tuple) {
+            return Err(Error::setting(
+                OVERRIDES,
+                format!("The query gives a value that {schema}.{name} cannot have."),
+            ));
+        }
         let next = HeldRow { key: table.key(&tuple)?, value: table.value(&tuple)?, table, is_first_of_table };
         self.release(events, Some(next));
         Ok(Some(row.bytes()))
@@ -133,20 +150,47 @@ impl Snapshot {
 }
 
 impl Scan {
-    fn start(captured: &CapturedTable, connection: &mut Connection, settings: &Settings) -> Result<Self> {
-        let columns =
-            catalogue::columns(connection, captured.oid)?.into_iter().map(|current| current.column).collect();
-        let relation = Relation { schema: captured.schema.clone(), name: captured.name.clone(), columns };
-        let table = Table::new(captured.oid, relation, connection, settings)?;
+    /// Locks the table against changes of its definition, and gives its query.
+    fn prepare(
+        captured: &CapturedTable,
+        publication: &Publication,
+        connection: &mut Connection,
+        settings: &Settings,
+    ) -> Result<(Self, String)> {
+        let Selection { mut table, from } = publication.select(captured, connection, settings)?;
         let (config, full_name) = (&settings.config, captured.full_name());
         let is_overridden = config.string(OVERRIDES).split(',').any(|name| name.trim() == full_name);
-        let sql =
-            config.originals().get(&format!("{OVERRIDES}.{full_name}")).filter(|_| is_overridden).cloned();
-        let sql = sql.unwrap_or_else(|| {
-            let names: Vec<_> = table.needed_columns().map(escape_identifier).collect();
-            format!("SELECT {} FROM {}", names.join(", "), captured.quoted())
-        });
-        connection.start_with_texts(&sql, &[])?;
-        Ok(Self { table: Rc::new(table), places: None })
+        let sql = match config.originals().get(&format!("{OVERRIDES}.{full_name}")).filter(|_| is_overridden)
+        {
+            Some(sql) => sql.trim_end().trim_end_matches(';').to_owned(),
+            None => format!(
+                "SELECT {} {from}",
+                Vec::from_iter(table.needed_columns().map(escape_identifier)).join(", ")
+            ),
+        };
+        connection.rows::<0>(&format!("SELECT * FROM ({sql}\n) t LIMIT 0"), &[]).map_err(|error| {
+            error.within(format_args!(
+                "Cannot read {full_name}, which needs SELECT, and BYPASSRLS if it has policies"
+            ))
+        })?;
+        let places: Vec<_> =
+            connection.columns().iter().map(|found| table.relation.place(&found.name)).collect();
+        if is_overridden {
+            let row = (0..table.relation.columns.len())
+                .map(|place| if places.contains(&Some(place)) { Datum::Unchanged } else { Datum::Null });
+            table = Table::new(table.oid, table.relation, &Vec::from_iter(row), connection, settings)?;
+        }
+        // A table that was rewritten or replaced since the snapshot's point would look empty.
+        for leaf in catalogue::leaves(connection, captured.oid)? {
+            let sql = "SELECT relkind = 'f' OR relfilenode = pg_relation_filenode(to_regclass($2)) \
+                       FROM pg_class WHERE oid = $1";
+            if connection.rows::<1>(sql, &[&leaf.oid.to_string(), &leaf.quoted()])? != [["t"]] {
+                return Err(Error::retriable(format!(
+                    "{full_name} was rewritten, so the snapshot begins again."
+                ))
+                .with_key("snapshot.locking.mode"));
+            }
+        }
+        Ok((Self { table: Rc::new(table), places, has_rows: false }, sql))
     }
 }

@@ -3,15 +3,18 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use ottla_connect_api::{Context, Error, Result};
+use ottla_connect_api::{Error, Result};
 use postgres_protocol::escape::escape_identifier;
 
-use super::events::{Events, Source, now_nanos};
+use super::changes::Reading;
+use super::signals::Signal;
+
+use super::events::{Source, now_nanos};
 use super::offset::{Event, Position, Stage};
 use super::pgoutput::{self, Datum, Frame, Message, Relation};
 use super::settings::Settings;
+use super::slot;
 use super::table::Table;
-use super::{catalogue, slot};
 use crate::postgres::{Connection, unexpected};
 
 /// The first release whose `pgoutput` sends logical messages.
@@ -21,6 +24,7 @@ pub(super) struct Stream {
     connection: Connection,
     /// By their identifiers; `None` for a table that is not captured.
     tables: HashMap<u32, Option<Table>>,
+    signal_table: Option<u32>,
     /// The transaction that is arriving, and its last event.
     transaction: Option<(u32, Event)>,
     last_commit: Option<u64>,
@@ -29,30 +33,16 @@ pub(super) struct Stream {
     confirmed: u64,
     status_due: Instant,
     status_interval: Duration,
-    /// Before a snapshot that is not the slot's first, only deletes are read, up to its LSN. It has
-    /// every row that exists, but could not tell that one has gone.
-    deletes_until: Option<u64>,
-}
-
-/// The parts of the task that a step of the stream uses.
-pub(super) struct Reading<'a> {
-    pub(super) catalogue: &'a mut Connection,
-    pub(super) settings: &'a Settings,
-    pub(super) events: &'a mut Events,
-    pub(super) position: &'a mut Position,
+    /// Before a snapshot that is not the slot's first, the changes up to its LSN are read. It could
+    /// not tell of the rows that have gone, nor of the tables that it leaves out.
+    until: Option<u64>,
 }
 
 impl Stream {
     /// From the position, or from the slot's own if that is later.
-    pub(super) fn start(
-        position: &Position,
-        deletes_until: Option<u64>,
-        settings: &Settings,
-        context: &Context,
-    ) -> Result<Self> {
-        let (config, mut connection) = (&settings.config, slot::connect_for_replication(settings, context)?);
-        let version: u32 =
-            catalogue::number(&connection.command("SHOW server_version_num")?.concat().concat())?;
+    pub(super) fn start(position: &Position, until: Option<u64>, settings: &Settings) -> Result<Self> {
+        let (config, mut connection) = (&settings.config, slot::connect_for_replication(settings)?);
+        let version = connection.version()?;
         // The command's strings know no backslash.
         let publication = escape_identifier(config.string("publication.name")).replace('\'', "''");
         connection.start_copy(&format!(
@@ -64,13 +54,14 @@ impl Stream {
         Ok(Self {
             connection,
             tables: HashMap::new(),
+            signal_table: None,
             transaction: None,
             last_commit: position.resumable().filter(|_| position.stage != Stage::AfterSnapshot),
             received: 0,
             confirmed: 0,
             status_due: Instant::now(),
             status_interval: Duration::from_millis(config.long("status.update.interval.ms") as u64),
-            deletes_until,
+            until,
         })
     }
 
@@ -90,11 +81,23 @@ impl Stream {
     }
 
     pub(super) fn has_caught_up(&self) -> bool {
-        self.deletes_until.is_some_and(|lsn| self.received >= lsn)
+        self.until.is_some_and(|lsn| self.received >= lsn)
     }
 
     /// Reads one frame, and gives its size; `None` if the server is silent for `wait`.
     pub(super) fn step(&mut self, wait: Duration, reading: &mut Reading<'_>) -> Result<Option<usize>> {
+        if self.transaction.is_none()
+            && self.until.is_none()
+            && let Some(size) = reading.incremental.step(
+                self.received,
+                reading.catalogue,
+                reading.settings,
+                reading.events,
+            )?
+        {
+            // The reply says how far the stream is.
+            return self.send_status(true).map(|()| Some(size));
+        }
         let next = self.connection.next_copy(wait).map_err(|error| {
             // Once a frame has come, the fault is the connection's, not the slot's.
             let is_refused = self.received == 0;
@@ -119,7 +122,7 @@ impl Stream {
     /// A transaction that was read in part stays noted: it commits later than `lsn`.
     fn advance(&mut self, lsn: u64, position: &mut Position) {
         self.received = self.received.max(lsn);
-        if self.deletes_until.is_none() && lsn > position.lsn {
+        if self.until.is_none() && lsn > position.lsn {
             position.lsn = lsn;
             if position.stage == Stage::AfterSnapshot {
                 position.stage = Stage::BetweenTransactions;
@@ -128,12 +131,12 @@ impl Stream {
     }
 
     fn handle(&mut self, lsn: u64, message: Message<'_>, reading: &mut Reading<'_>) -> Result<()> {
-        let only_deletes = self.deletes_until.is_some();
         match message {
             Message::Begin { commit_lsn, time, xid } => {
                 self.received = self.received.max(commit_lsn);
                 reading.events.source =
                     Source { time, xid: Some(xid.into()), lsn, last_commit: self.last_commit, origin: None };
+                reading.incremental.note_transaction(xid);
                 self.transaction = Some((xid, Event { lsn, number: 0 }));
                 let length = reading.events.records.len();
                 if !self.has_caught_up() {
@@ -153,24 +156,38 @@ impl Stream {
             }
             Message::Type => Ok(()),
             Message::Relation(oid, relation) => self.describe(oid, relation, reading),
-            Message::Insert { .. } | Message::Logical { .. } if only_deletes => Ok(()),
             Message::Insert { relation, new } => {
                 self.refresh(relation, &new, reading)?;
-                self.change(lsn, "INSERT", relation, reading, |table, events| events.insert(table, &new))
+                self.change(lsn, "INSERT", relation, reading, |table, reading| {
+                    reading.replaces_row("c", table, &new);
+                    reading.events.insert(table, &new)
+                })?;
+                if self.signal_table == Some(relation) {
+                    let text =
+                        |index: usize| new.get(index).and_then(|datum| datum.text()).unwrap_or_default();
+                    reading.incremental.signal(
+                        Signal::of_row(text(1), text(2)),
+                        reading.catalogue,
+                        reading.settings,
+                    )?;
+                }
+                Ok(())
             }
-            Message::Update { relation, old, mut new } => {
+            Message::Update { relation, old, new } => {
                 self.refresh(relation, &new, reading)?;
-                self.change(lsn, "UPDATE", relation, reading, |table, events| {
-                    events.update(table, old.as_deref(), &mut new, only_deletes)
+                self.change(lsn, "UPDATE", relation, reading, |table, reading| {
+                    reading.update(table, old.as_deref(), new)
                 })
             }
             Message::Delete { relation, old } => {
-                self.change(lsn, "DELETE", relation, reading, |table, events| events.delete(table, &old))
+                self.change(lsn, "DELETE", relation, reading, |table, reading| {
+                    reading.replaces_row("d", table, &old);
+                    reading.events.delete(table, &old)
+                })
             }
-            Message::Truncate { relations } => relations.into_iter().try_for_each(|relation| {
-                self.change(lsn, "TRUNCATE", relation, reading, |table, events| {
-                    events.truncate(table);
-                    Ok(())
+            Message::Truncate { relations } => relations.iter().try_for_each(|relation| {
+                self.change(lsn, "TRUNCATE", *relation, reading, |table, reading| {
+                    reading.truncate(table, &relations)
                 })
             }),
             Message::Logical { is_transactional, prefix, content } => {
@@ -182,27 +199,39 @@ impl Stream {
     fn end(&mut self, lsn: u64, reading: &mut Reading<'_>) {
         (self.transaction, self.last_commit) = (None, Some(lsn));
         self.advance(lsn, reading.position);
-        if self.deletes_until.is_none() {
+        if self.until.is_none() {
             let Source { xid, time, .. } = reading.events.source;
             *reading.position =
                 Position { stage: Stage::BetweenTransactions, xid, time, ..*reading.position };
         }
     }
 
-    fn describe(&mut self, oid: u32, relation: Relation, reading: &mut Reading<'_>) -> Result<()> {
-        let is_captured = reading.settings.captures(&relation.schema, &relation.name);
-        let table = is_captured.then(|| Table::new(oid, relation, reading.catalogue, reading.settings));
-        self.tables.insert(oid, table.transpose()?);
+    fn describe(&mut self, oid: u32, mut relation: Relation, reading: &mut Reading<'_>) -> Result<()> {
+        let settings = reading.settings;
+        if settings.is_signal_table(&relation.schema, &relation.name) {
+            self.signal_table = Some(oid);
+        }
+        let before = self.tables.insert(oid, None).flatten();
+        if !settings.captures(&relation.schema, &relation.name) {
+            // The changes of a partition are those of the captured table that it belongs to.
+            let Some(root) = reading.captured_lineage(oid)? else { return Ok(()) };
+            (relation.schema, relation.name) = (root.schema, root.name);
+        }
+        if let Some(before) = before.filter(|before| before.relation != relation) {
+            reading.warn_of_alteration(&before, &relation)?;
+        }
+        reading.incremental.discard();
+        self.tables.insert(oid, Some(Table::new(oid, relation, &[], reading.catalogue, settings)?));
         Ok(())
     }
 
     fn refresh(&mut self, oid: u32, tuple: &[Datum<'_>], reading: &mut Reading<'_>) -> Result<()> {
-        match self.tables.get(&oid) {
-            Some(Some(table)) if table.lacks_label(tuple) => {
-                self.describe(oid, table.relation.clone(), reading)
-            }
-            _ => Ok(()),
+        if let Some(Some(table)) = self.tables.get_mut(&oid)
+            && table.is_outdated_by(tuple)
+        {
+            *table = Table::new(oid, table.relation.clone(), tuple, reading.catalogue, reading.settings)?;
         }
+        Ok(())
     }
 
     fn message(
@@ -236,12 +265,12 @@ impl Stream {
         kind: &'static str,
         relation: u32,
         reading: &mut Reading<'_>,
-        write: impl FnOnce(&Table, &mut Events) -> Result<()>,
+        write: impl FnOnce(&Table, &mut Reading<'_>) -> Result<()>,
     ) -> Result<()> {
         self.count(lsn, reading);
         let length = reading.events.records.len();
         if let Some(table) = self.tables.get(&relation).ok_or_else(unexpected)? {
-            write(table, reading.events)?;
+            write(table, reading)?;
         }
         self.note(kind, length, reading)
     }
@@ -259,7 +288,7 @@ impl Stream {
         let (xid, event) = self.transaction.ok_or_else(unexpected)?;
         if reading.position.covers(xid, event) {
             reading.events.records.truncate(length);
-        } else if self.deletes_until.is_none() && reading.events.records.len() > length {
+        } else if self.until.is_none() && reading.events.records.len() > length {
             let (stage, time) = (Stage::InTransaction(event, kind), reading.events.source.time);
             *reading.position = Position { stage, xid: Some(xid.into()), time, ..*reading.position };
         }

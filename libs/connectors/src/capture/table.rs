@@ -1,21 +1,23 @@
 //! A captured table: its topic, its schemas, and its rows as keys and values.
 
-use std::cell::Cell;
 use std::sync::Arc;
 
-use ottla_connect_api::{Config, Error, Result};
+use ottla_connect_api::{Config, Context, Error, Result};
 use ottla_schema::{Schema, SchemaAndValue, Type, Value, java};
+use postgres_protocol::escape::escape_identifier;
 
 use super::catalogue::{self, ColumnType, CurrentColumn};
 use super::pgoutput::{Datum, Relation};
 use super::settings::{Disguise, Settings};
-use super::values::Form;
+use super::values::{Form, Placeholder};
 use super::{events, types};
-use crate::postgres::Connection;
+use crate::database::Cause;
+use crate::postgres::{Connection, Row};
 
 const ON_FAILURE: &str = "event.converting.failure.handling.mode";
 
 pub(super) struct Table {
+    pub(super) oid: u32,
     pub(super) relation: Relation,
     pub(super) topic: Arc<str>,
     /// As the field `source` has them: schema and table.
@@ -25,7 +27,7 @@ pub(super) struct Table {
     key: Vec<Column>,
     value: Vec<Column>,
     fails_on_values: bool,
-    has_warned: Cell<bool>,
+    context: Context,
 }
 
 struct Column {
@@ -33,7 +35,7 @@ struct Column {
     index: usize,
     schema: Schema,
     form: Form,
-    /// For a null: a required field has its default, or else a zero.
+    /// For a column that an old row lacks: a required field has its default, or else a zero.
     missing: Value,
     unchanged: Option<Value>,
     labels: Option<Vec<String>>,
@@ -41,16 +43,36 @@ struct Column {
 }
 
 impl Table {
-    /// The relation says which columns a change has. The catalogue adds what it knows of them now.
+    /// The relation says which columns a change has. The catalogue adds what it knows of them now,
+    /// but a column that is null in `row` is optional.
     pub(super) fn new(
         oid: u32,
         relation: Relation,
+        row: &[Datum<'_>],
         connection: &mut Connection,
         settings: &Settings,
     ) -> Result<Self> {
         let (current, full_name) =
             (catalogue::columns(connection, oid)?, format!("{}.{}", relation.schema, relation.name));
-        let key_indexes = key_indexes(&relation, catalogue::key(connection, oid)?, settings, &full_name);
+        let (declared, warn) =
+            (catalogue::key(connection, oid)?, |name: &str, text: String| settings.context.warn(name, text));
+        for CurrentColumn { column, .. } in
+            current.iter().filter(|it| it.is_generated && relation.place(&it.column.name).is_none())
+        {
+            let name = format!("{full_name}.{}", column.name);
+            if declared.contains(&column.name) && !settings.has_own_key(&full_name) {
+                return Err(generated_key(&name));
+            }
+            if settings.columns.takes(&name) {
+                warn(
+                    &name,
+                    format!(
+                        "{name} is left out, since the log lacks generated columns. Generate it in the copy too."
+                    ),
+                );
+            }
+        }
+        let key_indexes = key_indexes(&relation, declared, settings, &full_name);
         let (mut key, mut value) = (Vec::new(), Vec::new());
         for (index, column) in relation.columns.iter().enumerate() {
             let name = format!("{full_name}.{}", column.name);
@@ -60,10 +82,21 @@ impl Table {
             }
             let kind = catalogue::column_type(connection, column)?;
             let current = current.iter().find(|current| current.column.name == column.name);
-            let new = || Column::new(index, &kind, current, &settings.config);
+            let is_required =
+                current.is_some_and(|it| it.is_required) && row.get(index) != Some(&Datum::Null);
+            let new = || Column::new(index, &kind, current, is_required, &settings.config);
             let Some(column) = new() else {
-                tracing::warn!(
-                    "{name} is left out, since its type has no schema; see include.unknown.datatypes"
+                if is_key {
+                    return Err(Error::setting(
+                        "include.unknown.datatypes",
+                        format!("{name} is part of the key, and its type has no schema."),
+                    ));
+                }
+                warn(
+                    &name,
+                    format!(
+                        "{name} is left out, since its type has no schema. See include.unknown.datatypes."
+                    ),
                 );
                 continue;
             };
@@ -97,7 +130,8 @@ impl Table {
             key,
             value,
             fails_on_values: settings.config.string(ON_FAILURE) == "fail",
-            has_warned: Cell::new(false),
+            context: settings.context.clone(),
+            oid,
         })
     }
 
@@ -110,10 +144,12 @@ impl Table {
             .map(|index| self.relation.columns[index].name.as_str())
     }
 
-    /// Whether the row has a new label of an enum. The server does not announce those.
-    pub(super) fn lacks_label(&self, tuple: &[Datum<'_>]) -> bool {
-        self.value.iter().any(|column| match (&column.labels, tuple.get(column.index)) {
+    /// Whether a new row has a new label of an enum, which the server does not announce, or a null
+    /// from before a NOT NULL.
+    pub(super) fn is_outdated_by(&self, tuple: &[Datum<'_>]) -> bool {
+        self.value.iter().chain(&self.key).any(|column| match (&column.labels, tuple.get(column.index)) {
             (Some(labels), Some(Datum::Text(text))) => !labels.iter().any(|label| label == text),
+            (_, Some(Datum::Null)) => !column.schema.is_optional(),
             _ => false,
         })
     }
@@ -121,8 +157,59 @@ impl Table {
     /// Whether an old row says what the key was. It has only the replica identity.
     pub(super) fn has_key(&self, tuple: &[Datum<'_>]) -> bool {
         self.key.iter().all(|column| {
-            column.schema.is_optional() || matches!(tuple.get(column.index), Some(Datum::Text(_)))
+            let is_logged = self.relation.identity == b'f' || self.relation.columns[column.index].identifies;
+            is_logged && column.schema.is_optional()
+                || matches!(tuple.get(column.index), Some(Datum::Text(_)))
         })
+    }
+
+    /// Whether an unchanged value of this row has no placeholder that its readers know.
+    pub(super) fn needs_values(&self, tuple: &[Datum<'_>]) -> bool {
+        let is_unchanged = |column: &&Column| tuple.get(column.index) == Some(&Datum::Unchanged);
+        self.key.iter().any(|it| is_unchanged(&it))
+            || self
+                .value
+                .iter()
+                .filter(is_unchanged)
+                .any(|it| it.unchanged.is_none() || it.form.lacks_known_placeholder())
+    }
+
+    /// The unchanged values of a row as the table has them now, unless the row or a column is gone.
+    /// If they have changed since, a later event says so too.
+    pub(super) fn read_unchanged(
+        &self,
+        tuple: &[Datum<'_>],
+        connection: &mut Connection,
+    ) -> Result<Option<Row>> {
+        let (mut wanted, mut conditions, mut key) = (Vec::new(), Vec::new(), Vec::new());
+        for (column, datum) in self.relation.columns.iter().zip(tuple) {
+            let name = escape_identifier(&column.name);
+            match datum {
+                Datum::Unchanged if column.identifies => return Ok(None),
+                Datum::Unchanged => wanted.push(name),
+                Datum::Text(text) if column.identifies => {
+                    key.push(*text);
+                    conditions.push(format!("{name} = ${}", key.len()));
+                }
+                _ => {}
+            }
+        }
+        let lineage = catalogue::lineage(connection, self.oid)?;
+        let Some(table) = lineage.first().filter(|_| !key.is_empty()) else { return Ok(None) };
+        let only = if table.is_partitioned { "" } else { "ONLY " };
+        connection.start_with_texts(
+            &format!(
+                "SELECT {} FROM {only}{} WHERE {}",
+                wanted.join(", "),
+                table.quoted(),
+                conditions.join(" AND ")
+            ),
+            &key,
+        )?;
+        match std::iter::from_fn(|| connection.next_row().transpose()).collect::<Result<Vec<_>, _>>() {
+            Err(error) if error.cause == Cause::Transient => Err(error.into()),
+            rows => Ok(rows.ok().and_then(|mut rows| rows.pop())),
+        }
     }
 
     pub(super) fn key(&self, tuple: &[Datum<'_>]) -> Result<SchemaAndValue> {
@@ -141,6 +228,13 @@ impl Table {
         for column in columns {
             let value = match tuple.get(column.index).copied().unwrap_or(Datum::Null) {
                 Datum::Null => Some(column.missing.clone()),
+                // A truncated placeholder would pass for a value.
+                Datum::Unchanged
+                    if column.unchanged.is_some() && !matches!(column.disguise, Some(Disguise::Mask(_))) =>
+                {
+                    values.extend(column.unchanged.clone());
+                    continue;
+                }
                 Datum::Unchanged => column.unchanged.clone(),
                 Datum::Text(text) => column.form.value(text),
             };
@@ -151,23 +245,39 @@ impl Table {
     }
 
     fn unconverted(&self, column: &Column, tuple: &[Datum<'_>]) -> Result<Value> {
-        let Relation { schema, name, columns } = &self.relation;
+        let name = format!("{}.{}", self.relation.full_name(), self.relation.columns[column.index].name);
+        if !self.fails_on_values && column.schema.is_optional() {
+            self.context.count("values_made_null", 1);
+            self.context.warn(
+                &name,
+                format!("Values of {name} that its field cannot hold became null, as {ON_FAILURE} allows."),
+            );
+            return Ok(Value::Null);
+        }
         let value = match tuple.get(column.index) {
             Some(Datum::Text(text)) => java::quoted(text),
-            _ => "a placeholder for an unchanged value".to_owned(),
+            _ => "a placeholder for an unchanged value, and the row is gone".to_owned(),
         };
-        let message =
-            format!("The field of {schema}.{name}.{} cannot hold {value}", columns[column.index].name);
-        if self.fails_on_values {
-            return Err(Error::record(message).with_key(ON_FAILURE));
-        }
-        if !self.has_warned.replace(true) {
-            tracing::warn!(
-                "{message}; such values of this table are written as missing, unless {ON_FAILURE}=fail"
-            );
-        }
-        Ok(column.missing.clone())
+        let (key, advice) = match column.form {
+            Form::Numeric(..) => ("decimal.handling.mode", "A string or a double can"),
+            _ => ("column.exclude.list", "The column can be left out"),
+        };
+        let other = if column.schema.is_optional() {
+            format!(", and {ON_FAILURE}=warn writes null")
+        } else {
+            String::new()
+        };
+        Err(Error::record(format!("The field of {name} cannot hold {value}. {advice}{other}.")).with_key(key))
     }
+}
+
+pub(super) fn generated_key(column: &str) -> Error {
+    Error::setting(
+        "message.key.columns",
+        format!(
+            "{column} is part of the key, and the log lacks generated columns. Name other columns as the key."
+        ),
+    )
 }
 
 /// By `message.key.columns`, the primary key or a unique index. For a table that has been dropped
@@ -189,8 +299,14 @@ fn key_indexes(
     }
     let declared: Option<Vec<_>> =
         declared.iter().map(|name| columns().position(|(_, it)| it.name == *name)).collect();
-    let identity = || columns().filter(|(_, column)| column.identifies).map(|(index, _)| index).collect();
-    declared.filter(|indexes| !indexes.is_empty()).unwrap_or_else(identity)
+    let identity: Vec<_> =
+        columns().filter(|(_, column)| column.identifies).map(|(index, _)| index).collect();
+    let was_other = |key: &[usize]| {
+        relation.identity == b'd'
+            && !identity.is_empty()
+            && (key.len() != identity.len() || key.iter().any(|index| !identity.contains(index)))
+    };
+    declared.filter(|key| !key.is_empty() && !was_other(key)).unwrap_or(identity)
 }
 
 impl Column {
@@ -198,23 +314,20 @@ impl Column {
         index: usize,
         kind: &ColumnType,
         current: Option<&CurrentColumn>,
+        is_required: bool,
         config: &Config,
     ) -> Option<Self> {
         let (schema, form) = types::field(kind, config)?;
         let default =
             current.and_then(|current| form.value(&types::default_text(kind, &form, &current.default)?));
         let default = default.filter(|_| schema.kind() != Type::Struct);
-        let is_required = current.is_some_and(|current| current.is_required);
+
         let zero = || {
             if let Form::ZonedTimestamp(_) = form { Form::ZonedTimestamp(0) } else { form.clone() }
                 .value(form.zero())
         };
         let missing = is_required.then(|| default.clone().or_else(zero)).flatten().unwrap_or_default();
-        let placeholder = config.string("unavailable.value.placeholder");
-        let placeholder = placeholder
-            .strip_prefix("hex:")
-            .and_then(|it| hex::decode(it).ok())
-            .unwrap_or(placeholder.into());
+        let placeholder = Placeholder::new(config.string("unavailable.value.placeholder")).bytes;
         Some(Self {
             index,
             schema: schema.with_optional(!is_required).with_default(default),

@@ -5,13 +5,16 @@ use std::time::{Duration, Instant};
 
 use ottla_connect_api::{Context, Error, Result, SourceOffset, SourceRecord, SourceTask, json};
 
+use super::changes::Reading;
 use super::events::{Events, now_nanos};
+use super::incremental::{Incremental, OFFSET_FIELD, Progress};
 use super::offset::{Position, Stage};
-use super::pgoutput;
+use super::signals::SignalTopic;
+
 use super::settings::Settings;
-use super::slot;
 use super::snapshot::Snapshot;
-use super::stream::{Reading, Stream};
+use super::stream::Stream;
+use super::{catalogue, pgoutput, publication, slot};
 use crate::database::{self, POLL_BYTES_MAX};
 use crate::postgres::Connection;
 
@@ -23,15 +26,21 @@ const LINGER: Duration = Duration::from_millis(2);
 const IDLE_OFFSET_INTERVAL: Duration = Duration::from_secs(1);
 /// After this many lost connections in a row the task fails, so that its status shows why.
 const RECONNECTS_MAX: u32 = 3;
+/// How often the publication is compared with the tables, and the slot with the log.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct CaptureTask {
     settings: Settings,
-    context: Context,
     events: Events,
     /// That of the last record in `events`, or a later one.
     position: Position,
     /// The last that the worker was given, and when.
-    offered: (Position, Instant),
+    offered: (Position, Progress, Instant),
+    incremental: Incremental,
+    signals: Option<SignalTopic>,
+    check_due: Instant,
+    /// The stream was closed during a pause.
+    was_paused: bool,
     /// The LSN of the last offset that the worker has saved.
     saved: u64,
     owes_snapshot: bool,
@@ -41,7 +50,7 @@ pub(super) struct CaptureTask {
     heartbeat_due: Instant,
 }
 
-/// With a snapshot and a stream, the stream has deletes to catch up on first.
+/// With a snapshot and a stream, the stream catches up first.
 struct Session {
     sql: Connection,
     snapshot: Option<Snapshot>,
@@ -50,7 +59,19 @@ struct Session {
 
 impl CaptureTask {
     pub(super) fn start(settings: Settings, context: &Context) -> Result<Self> {
-        let stored = context.offset(&partition(&settings)).map(|offset| Position::of(&offset));
+        settings.warn_of_ignored_keys();
+        let offset = context.offset(&partition(&settings));
+        let progress = offset
+            .as_ref()
+            .and_then(|offset| offset.get(OFFSET_FIELD)?.as_str())
+            .map(serde_json::from_str)
+            .transpose();
+        let progress: Progress = progress
+            .map_err(|error| {
+                Error::record(format!("The stored offset's {OFFSET_FIELD} is damaged: {error}"))
+            })?
+            .unwrap_or_default();
+        let stored = offset.as_ref().map(Position::of);
         let position = stored.unwrap_or(Some(Position::default()));
         let position =
             position.ok_or_else(|| Error::setting("topic.prefix", "The stored offset has no lsn."))?;
@@ -60,11 +81,15 @@ impl CaptureTask {
             _ => position.resumable().is_none(),
         };
         let mut task = Self {
-            events: Events::new(&settings, context),
+            events: Events::new(&settings),
+            signals: SignalTopic::open(&settings, progress.next_signal)?,
+            incremental: Incremental::new(progress.clone()),
+            check_due: Instant::now(),
+            was_paused: false,
             settings,
-            context: context.clone(),
+
             position,
-            offered: (position, Instant::now()),
+            offered: (position, progress, Instant::now()),
             saved: position.resumable().unwrap_or(0),
             owes_snapshot,
             session: None,
@@ -75,67 +100,99 @@ impl CaptureTask {
         Ok(task)
     }
 
-    fn streams(&self) -> bool {
-        self.settings.config.string("snapshot.mode") != "initial_only"
-    }
-
     fn connect(&mut self) -> Result<Session> {
-        let mut sql = slot::connect(&self.settings, &self.context)?;
-        if !self.streams() {
+        let mut sql = slot::connect(&self.settings)?;
+        if !self.settings.streams() {
             let snapshot =
                 self.owes_snapshot.then(|| Snapshot::begin(&mut sql, None, &self.settings)).transpose()?;
             return Ok(Session { sql, snapshot, stream: None });
         }
-        slot::check_server(&mut sql, &self.settings, &self.context)?;
-        slot::prepare_publication(&mut sql, &self.settings)?;
+        slot::check_server(&mut sql, &self.settings)?;
+        publication::prepare(&mut sql, &self.settings)?;
         let confirmed = self.usable_slot(&mut sql)?;
         if self.owes_snapshot || confirmed.is_none() {
             // The old offset may be that of another server, and lie in this one's future.
             self.saved = 0;
         }
-        let (settings, context) = (&self.settings, &self.context);
+        let settings = &self.settings;
+        self.incremental.discard();
+        self.incremental.show(settings);
         if self.owes_snapshot {
-            let point = slot::create(confirmed.is_some(), settings, context)?;
+            let point = slot::create(confirmed.is_some(), settings)?;
             let snapshot = Snapshot::begin(&mut sql, Some(&point), settings)?;
             self.position = snapshot.position;
-            let stream = confirmed
-                .map(|_| Stream::start(&self.position, Some(point.lsn), settings, context))
-                .transpose()?;
+            let stream =
+                confirmed.map(|_| Stream::start(&self.position, Some(point.lsn), settings)).transpose()?;
             return Ok(Session { sql, snapshot: Some(snapshot), stream });
         }
         if confirmed.is_none() || self.position.resumable().is_none() {
-            let lsn = confirmed
-                .map_or_else(|| slot::create(false, settings, context).map(|point| point.lsn), Ok)?;
+            let lsn = confirmed.map_or_else(|| slot::create(false, settings).map(|point| point.lsn), Ok)?;
             self.position =
                 Position { lsn, stage: Stage::BetweenTransactions, xid: None, time: now_nanos() / 1000 };
         }
-        Ok(Session {
-            sql,
-            snapshot: None,
-            stream: Some(Stream::start(&self.position, None, settings, context)?),
-        })
+        Ok(Session { sql, snapshot: None, stream: Some(Stream::start(&self.position, None, settings)?) })
     }
 
     /// The slot's own position, or none if a slot is to be created. A slot that lacks changes is an
     /// error, unless a snapshot may make up for them.
     fn usable_slot(&mut self, sql: &mut Connection) -> Result<Option<u64>> {
-        let (config, found) = (&self.settings.config, slot::find(sql, &self.settings)?);
-        let kept_from = found.as_ref().and_then(|slot| slot.kept_from);
-        let lost = self.position.resumable().filter(|lsn| kept_from.is_none_or(|kept_from| kept_from > *lsn));
-        self.owes_snapshot |= lost.is_some() && config.string("snapshot.mode") == "when_needed";
-        if let Some(lsn) = lost.filter(|_| !self.owes_snapshot && !config.boolean("slot.drop.on.stop")) {
-            let message = format!(
-                "The slot {} no longer has the changes from {} on. Delete the connector's offsets, or let \
-                 snapshot.mode=when_needed read the tables again.",
-                config.string("slot.name"),
-                pgoutput::lsn_text(lsn),
-            );
-            return Err(Error::setting("snapshot.mode", message));
+        let (Settings { config, context, .. }, found) = (&self.settings, slot::find(sql, &self.settings)?);
+        let (name, end) = (config.string("slot.name"), catalogue::log_end(sql)?);
+        let confirmed = found
+            .as_ref()
+            .filter(|slot| slot.kept_from.is_some() && slot.confirmed <= end)
+            .map(|slot| slot.confirmed);
+        // Debezium confirms single events, and its driver may confirm more than any offset has.
+        let read = self.position.resumable().map(|lsn| {
+            if let Stage::InTransaction(event, _) = self.position.stage { lsn.max(event.lsn) } else { lsn }
+        });
+        let trusts_slot = config.string("offset.mismatch.strategy") != "trust_offset"
+            || config.string("lsn.flush.mode") == "connector_and_driver";
+        if let Some(lsn) = read.filter(|lsn| *lsn > end || confirmed.is_none_or(|confirmed| confirmed > *lsn))
+        {
+            let (is_ahead, text) = (lsn <= end && confirmed.is_some(), pgoutput::lsn_text(lsn));
+            let loss = match lsn > end {
+                true => format!("The offset {text} lies beyond the server's log, as after a restore."),
+                false => format!("The slot {name} no longer has the changes from {text} on."),
+            };
+            let is_accepted = is_ahead && trusts_slot;
+            self.owes_snapshot |= !is_accepted && config.string("snapshot.mode") == "when_needed";
+            if !(self.owes_snapshot
+                || is_accepted
+                || confirmed.is_none() && config.boolean("slot.drop.on.stop"))
+            {
+                let other =
+                    if is_ahead { " offset.mismatch.strategy=trust_slot goes on without them." } else { "" };
+                let advice =
+                    "Delete the connector's offsets, or let snapshot.mode=when_needed read the tables again.";
+                return Err(Error::setting("snapshot.mode", format!("{loss} {advice}{other}")));
+            }
+            let missing = if self.owes_snapshot {
+                "The new snapshot has no events for deleted rows."
+            } else {
+                "Changes may be missing."
+            };
+            context.warn("slot", format!("{loss} {missing}"));
         }
-        if found.is_some() && kept_from.is_none() {
-            slot::remove(&self.settings, &self.context)?;
+        if found.is_some() && confirmed.is_none() {
+            slot::remove(&self.settings)?;
         }
-        Ok(found.filter(|slot| slot.kept_from.is_some()).map(|slot| slot.confirmed))
+        Ok(confirmed)
+    }
+
+    /// The work beside the stream: signals from a topic, warnings, and the slot's lag.
+    fn check(&mut self, sql: &mut Connection) -> Result<()> {
+        for (offset, signal) in self.signals.iter_mut().flat_map(|topic| topic.poll(&self.settings)) {
+            // A new task reads the signal again.
+            self.incremental.signal(signal, sql, &self.settings).map_err(database::without_retry)?;
+            self.incremental.progress.next_signal = Some(offset + 1);
+        }
+        if Instant::now() >= self.check_due {
+            publication::compare(sql, &self.settings)?;
+            measure_lag(sql, &self.settings)?;
+            self.check_due = Instant::now() + CHECK_INTERVAL;
+        }
+        Ok(())
     }
 
     /// Fills `events` for one poll.
@@ -143,6 +200,9 @@ impl CaptureTask {
         let (started, records_max) = (Instant::now(), self.settings.config.int("max.batch.size") as usize);
         if let Some(stream) = &mut session.stream {
             stream.confirm(confirmable(&self.settings, self.saved))?;
+        }
+        if session.snapshot.is_none() && self.settings.streams() {
+            self.check(&mut session.sql)?;
         }
         let mut bytes = 0;
         while self.events.records.len() < records_max
@@ -159,7 +219,7 @@ impl CaptureTask {
         let interval = Duration::from_millis(self.settings.config.long("heartbeat.interval.ms") as u64);
         if !interval.is_zero()
             && session.snapshot.is_none()
-            && self.streams()
+            && self.settings.streams()
             && Instant::now() >= self.heartbeat_due
         {
             if let Some(sql) = self.settings.config.optional("heartbeat.action.query") {
@@ -176,11 +236,13 @@ impl CaptureTask {
 
     /// The size of what was read; `None` if nothing is there.
     fn step(&mut self, session: &mut Session) -> Result<Option<usize>> {
-        let Self { settings, events, position, .. } = self;
+        let Self { settings, events, position, incremental, .. } = self;
         if let Some(stream) = session.stream.as_mut().filter(|stream| !stream.has_caught_up()) {
             let wait = if events.records.is_empty() { POLL_WAIT } else { LINGER };
-            return stream
-                .step(wait, &mut Reading { catalogue: &mut session.sql, settings, events, position });
+            return stream.step(
+                wait,
+                &mut Reading { catalogue: &mut session.sql, settings, events, position, incremental },
+            );
         }
         session.stream = None;
         let Some(snapshot) = &mut session.snapshot else { return Ok(None) };
@@ -189,8 +251,8 @@ impl CaptureTask {
         }
         self.position = Position { stage: Stage::AfterSnapshot, ..snapshot.position };
         (session.snapshot, self.owes_snapshot) = (None, false);
-        if self.streams() {
-            session.stream = Some(Stream::start(&self.position, None, &self.settings, &self.context)?);
+        if self.settings.streams() {
+            session.stream = Some(Stream::start(&self.position, None, &self.settings)?);
         }
         Ok(None)
     }
@@ -198,6 +260,7 @@ impl CaptureTask {
 
 impl SourceTask for CaptureTask {
     fn poll(&mut self) -> Result<Vec<SourceRecord>> {
+        self.session.take_if(|_| mem::take(&mut self.was_paused));
         let read = self.session.take().map_or_else(|| self.connect(), Ok).and_then(|mut session| {
             self.read(&mut session)?;
             Ok(session)
@@ -208,20 +271,35 @@ impl SourceTask for CaptureTask {
         })?);
         let mut records: Vec<_> =
             mem::take(&mut self.events.records).into_iter().map(|it| SourceRecord::new(it, None)).collect();
-        let is_due = self.position != self.offered.0 && self.offered.1.elapsed() >= IDLE_OFFSET_INTERVAL;
+        let progress = &self.incremental.progress;
+        let is_due = *progress != self.offered.1
+            || self.position != self.offered.0 && self.offered.2.elapsed() >= IDLE_OFFSET_INTERVAL;
         if is_due || !records.is_empty() {
-            let offset = SourceOffset::new(partition(&self.settings), self.position.offset());
+            let mut offset = self.position.offset();
+            if *progress != Progress::default() {
+                offset[OFFSET_FIELD] = json!(progress).to_string().into();
+            }
+            let offset = SourceOffset::new(partition(&self.settings), offset);
             match records.last_mut() {
                 Some(last) => last.source_offset = Some(offset),
-                None => self.context.save_offset(offset),
+                None => self.settings.context.save_offset(offset),
             }
-            self.offered = (self.position, Instant::now());
+            self.offered = (self.position, progress.clone(), Instant::now());
         }
         Ok(records)
     }
 
     fn idle(&self) -> Duration {
-        if self.streams() || self.owes_snapshot { Duration::ZERO } else { POLL_WAIT }
+        if self.settings.streams() || self.owes_snapshot { Duration::ZERO } else { POLL_WAIT }
+    }
+
+    /// A server that shuts down waits for its streams, so one that is not read is closed.
+    fn while_paused(&mut self) -> bool {
+        let Some(session) = self.session.as_mut().filter(|session| session.snapshot.is_none()) else {
+            return false;
+        };
+        (session.stream, self.was_paused) = (None, true);
+        measure_lag(&mut session.sql, &self.settings).is_ok()
     }
 
     fn committed(&mut self, offsets: &[SourceOffset]) -> Result<()> {
@@ -239,11 +317,17 @@ impl Drop for CaptureTask {
         // A task that has failed is started again, and needs its slot.
         if self.session.take().is_some()
             && self.settings.config.boolean("slot.drop.on.stop")
-            && let Err(error) = slot::remove(&self.settings, &self.context)
+            && let Err(error) = slot::remove(&self.settings)
         {
             tracing::warn!("the replication slot was not dropped: {error}");
         }
     }
+}
+
+fn measure_lag(sql: &mut Connection, settings: &Settings) -> Result<()> {
+    let (slot, end) = (slot::find(sql, settings)?, catalogue::log_end(sql)?);
+    settings.context.notices().slot_lag_bytes = slot.map(|slot| end.saturating_sub(slot.confirmed));
+    Ok(())
 }
 
 fn partition(settings: &Settings) -> serde_json::Value {

@@ -30,7 +30,6 @@ const TEXTS: [&str; 17] = [
     "tstzrange",
     "varchar",
 ];
-const MONEY_SCALE: i32 = 2;
 
 /// None if the column is left out.
 pub(super) fn field(column: &ColumnType, config: &Config) -> Option<(Schema, Form)> {
@@ -81,8 +80,9 @@ fn scalar(column: &ColumnType, config: &Config) -> Option<(Schema, Form)> {
             (schema, Form::Numeric(number, size.map(|(_, scale)| scale)))
         }
         "money" => {
-            let (schema, number) = decimal(None, Some(MONEY_SCALE), config);
-            (schema, Form::Money(Box::new(Form::Numeric(number, Some(MONEY_SCALE)))))
+            let scale = Some(config.int("money.fraction.digits").max(column.modifier));
+            let (schema, number) = decimal(None, scale, config);
+            (schema, Form::Money(Box::new(Form::Numeric(number, scale)), column.modifier))
         }
         "bytea" => {
             let (schema, binary) = binary(config);

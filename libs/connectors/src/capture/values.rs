@@ -27,7 +27,8 @@ pub(super) enum Form {
     Text,
     /// With its scale, if it has one.
     Numeric(Number, Option<i32>),
-    Money(Box<Form>),
+    /// With the digits that it is printed with.
+    Money(Box<Form>, i32),
     Bytea(Binary),
     /// The bytes of the text.
     Unknown(Binary),
@@ -87,15 +88,7 @@ impl Form {
             Self::Float64 => Value::Float64(text.parse().ok()?),
             Self::Text => text.into(),
             Self::Numeric(number, scale) => numeric(text, *number, *scale)?,
-            Self::Money(form) => {
-                let sign = text.contains(['-', '(']).then_some('-');
-                form.value(
-                    &sign
-                        .into_iter()
-                        .chain(text.chars().filter(|it| it.is_ascii_digit() || *it == '.'))
-                        .collect::<String>(),
-                )?
-            }
+            Self::Money(form, digits) => form.value(&text::money(text, *digits))?,
             Self::Bytea(binary) => binary.value(text::bytea(text)?),
             Self::Unknown(binary) => binary.value(text.into()),
             Self::Bits => {
@@ -139,7 +132,7 @@ impl Form {
             Self::Array { element, is_optional } => {
                 let value = |text: Option<std::borrow::Cow<'_, str>>| match text {
                     None if *is_optional => Some(Value::Null),
-                    text => element.value(text.as_deref().unwrap_or(element.zero())),
+                    text => element.value(&text?),
                 };
                 Value::Array(text::array(text)?.into_iter().map(value).collect::<Option<_>>()?)
             }
@@ -157,7 +150,7 @@ impl Form {
             .into()
     }
 
-    /// The text of the value that a required field has where the log has none.
+    /// The text of the value that a required field of `before` has where the log has none.
     pub(super) fn zero(&self) -> &'static str {
         match self {
             Self::Text | Self::Unknown(_) | Self::HstoreJson | Self::HstoreMap | Self::Vector(_) => "",
@@ -170,6 +163,12 @@ impl Form {
         }
     }
 
+    /// Debezium has no placeholder for these, so their readers would take ours for data.
+    pub(super) fn lacks_known_placeholder(&self) -> bool {
+        let (Self::Vector(element) | Self::Array { element, .. }) = self else { return false };
+        matches!(**element, Self::Int16 | Self::Float32 | Self::Float64)
+    }
+
     /// The placeholder for an unchanged large value, if the field can hold it.
     pub(super) fn placeholder(&self, placeholder: &[u8], is_uuid: bool) -> Option<Value> {
         let text = || Value::from(&*String::from_utf8_lossy(placeholder));
@@ -178,16 +177,52 @@ impl Form {
             Self::Bytea(Binary::Bytes) | Self::Unknown(Binary::Bytes) => placeholder.to_vec().into(),
             Self::Text | Self::Bytea(_) | Self::Unknown(_) => text(),
             Self::HstoreJson | Self::HstoreMap => self.hstore(vec![(text(), text())]),
-            Self::Array { element, .. } => Value::Array(match **element {
+            Self::Vector(element) | Self::Array { element, .. } => Value::Array(match **element {
                 Self::Text if is_uuid => vec![name_uuid(placeholder).into()],
                 Self::Int32 | Self::Date(Unit::Millis | Unit::Micros | Unit::Nanos) => {
                     bytes.map(|it| Value::Int32(it.into())).collect()
                 }
-                Self::Int64 => bytes.map(|byte| Value::Int64(byte.into())).collect(),
+                Self::Int16 | Self::Int64 | Self::Float32 | Self::Float64 => {
+                    bytes.map(|byte| element.value(&byte.to_string())).collect::<Option<_>>()?
+                }
                 _ => vec![element.placeholder(placeholder, false)?],
             }),
             _ => return None,
         })
+    }
+}
+
+/// `unavailable.value.placeholder`, which stands for a large value that an update has not changed.
+pub(crate) struct Placeholder {
+    pub(super) bytes: Vec<u8>,
+    /// Its forms as a string, as an `hstore` in JSON, and in an array of UUIDs.
+    texts: [String; 3],
+}
+
+impl Placeholder {
+    pub(crate) fn new(setting: &str) -> Self {
+        let bytes =
+            setting.strip_prefix("hex:").and_then(|it| hex::decode(it).ok()).unwrap_or(setting.into());
+        let text = |form: Form| {
+            form.placeholder(&bytes, false).as_ref().and_then(Value::as_str).unwrap_or_default().to_owned()
+        };
+        Self { texts: [text(Form::Text), text(Form::HstoreJson), name_uuid(&bytes)], bytes }
+    }
+
+    pub(crate) fn matches(&self, value: &Value) -> bool {
+        let number = |item: &Value| item.as_i64().map(|it| it as f64).or(item.as_f64());
+        !self.bytes.is_empty()
+            && match value {
+                Value::String(text) => self.texts.iter().any(|known| **known == **text),
+                Value::Bytes(bytes) => *bytes == self.bytes,
+                Value::Map(entries) => matches!(&entries[..], [(key, _)] if self.matches(key)),
+                Value::Array(items) if items.len() == 1 => self.matches(&items[0]),
+                Value::Array(items) => items
+                    .iter()
+                    .map(number)
+                    .eq(self.bytes.iter().map(|byte| Some(f64::from(byte.cast_signed())))),
+                _ => false,
+            }
     }
 }
 
@@ -288,7 +323,7 @@ pub(crate) fn parse_any(text: &str) {
     let units = [Unit::Connect, Unit::Nanos, Unit::Iso].into_iter();
     let temporal = units.flat_map(|unit| [Form::Date(unit), Form::Time(unit), Form::Timestamp(unit)]);
     let others = [
-        Form::Money(Box::new(Form::Numeric(Number::Text, Some(2)))),
+        Form::Money(Box::new(Form::Numeric(Number::Text, Some(2))), 2),
         Form::Numeric(Number::Precise, None),
         Form::Bytea(Binary::Hex),
         Form::Bits,

@@ -11,6 +11,9 @@ use super::driver::Cell;
 use crate::calendar::{self, DAY};
 use crate::capture::VARIABLE_SCALE_DECIMAL;
 
+/// Names the schema of a whole number in JSON, whose next value may have a fraction.
+pub(super) const JSON_NUMBER: &str = "ottla.JsonNumber";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dialect {
     Postgres,
@@ -54,25 +57,29 @@ impl Dialect {
         if self == Self::Postgres { format!("${number}") } else { "?".to_owned() }
     }
 
-    /// Gives name, type, whether it may be null, and whether it counts up by itself.
+    /// Gives name, type, and whether it may be null, counts up by itself, and is generated.
     pub(super) fn columns_query(self, table: &TableId) -> (&'static str, Vec<Cell<'_>>) {
         let name = Cell::Text(table.name.as_str().into());
         match self {
             Self::Postgres => (
-                "SELECT attname, format_type(atttypid, NULL), NOT attnotnull, \
-                 attidentity <> '' OR pg_get_expr(adbin, adrelid) LIKE 'nextval(%' FROM pg_attribute \
+                "SELECT attname, CASE WHEN typtype = 'd' THEN format_type(typbasetype, typtypmod) \
+                 WHEN typname = 'money' THEN 'money(' || scale(0::money::numeric) || ')' \
+                 ELSE format_type(atttypid, atttypmod) END, NOT attnotnull, \
+                 attidentity <> '' OR pg_get_expr(adbin, adrelid) LIKE 'nextval(%', \
+                 to_jsonb(a) ->> 'attgenerated' <> '' FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid \
                  LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum) \
                  WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
                 vec![Cell::Text(self.table(table).into())],
             ),
             Self::MySql => (
-                "SELECT column_name, data_type, is_nullable = 'YES', extra LIKE '%auto_increment%' \
+                "SELECT column_name, column_type, is_nullable = 'YES', extra LIKE '%auto_increment%', \
+                 extra LIKE '% GENERATED%' \
                  FROM information_schema.columns WHERE table_schema = COALESCE(?, DATABASE()) \
                  AND table_name = ? ORDER BY ordinal_position",
                 vec![table.schema.as_deref().map_or(Cell::Null, |schema| Cell::Text(schema.into())), name],
             ),
             Self::Sqlite => (
-                "SELECT name, type, NOT (`notnull` OR is_rowid), is_rowid FROM (SELECT *, pk \
+                "SELECT name, lower(type), NOT (`notnull` OR is_rowid), is_rowid, hidden > 1 FROM (SELECT *, pk \
                  AND upper(type) = 'INTEGER' AND max(pk) OVER () = 1 AS is_rowid \
                  FROM pragma_table_xinfo(?) WHERE hidden <> 1)",
                 vec![name],
@@ -150,11 +157,23 @@ impl Dialect {
         }
     }
 
-    /// The type of a new column, if the database has one for this schema.
-    pub(super) fn column_type(self, schema: &Schema, is_key: bool) -> Option<String> {
+    /// The type of a new column. With `knows_debezium`, its dates and times are no plain numbers.
+    pub(super) fn column_type(self, schema: &Schema, is_key: bool, knows_debezium: bool) -> String {
+        let of_debezium =
+            schema.name().and_then(|name| name.strip_prefix("io.debezium.time.")).filter(|_| knows_debezium);
         let [postgres, mysql, sqlite] = match (schema.logical(), schema.kind()) {
+            _ if of_debezium == Some("Date") => ["DATE", "DATE", "INTEGER"],
+            _ if matches!(of_debezium, Some("Time" | "MicroTime" | "NanoTime")) => {
+                ["TIME", "TIME(6)", "INTEGER"]
+            }
+            _ if matches!(of_debezium, Some("Timestamp" | "MicroTimestamp" | "NanoTimestamp")) => {
+                ["TIMESTAMP", "DATETIME(6)", "INTEGER"]
+            }
+            (_, Type::Int64) if schema.name() == Some(JSON_NUMBER) && !is_key => {
+                ["DECIMAL", "BIGINT", "NUMERIC"]
+            }
             (Some(Logical::Decimal), _) if self == Self::MySql => {
-                return Some(format!("DECIMAL(65,{})", schema.scale()?.clamp(0, 30)));
+                return format!("DECIMAL(65,{})", schema.scale().unwrap_or(30).clamp(0, 30));
             }
             (Some(Logical::Decimal), _) => ["DECIMAL", "", "NUMERIC"],
             (Some(Logical::Date), _) => ["DATE", "DATE", "NUMERIC"],
@@ -176,18 +195,25 @@ impl Dialect {
             (_, Type::Struct) if schema.name() == Some(VARIABLE_SCALE_DECIMAL) => {
                 ["DECIMAL", "DECIMAL(65,30)", "NUMERIC"]
             }
-            (_, Type::Array) if self == Self::Postgres => {
-                let element = schema.value_schema().filter(|element| element.kind() != Type::Array)?;
-                return Some(self.column_type(element, false)? + "[]");
-            }
-            (_, Type::Array | Type::Map | Type::Struct) => return None,
+
+            (_, Type::Array | Type::Map | Type::Struct) => match schema.value_schema() {
+                Some(element)
+                    if self == Self::Postgres
+                        && schema.kind() == Type::Array
+                        && (element.kind().is_primitive()
+                            || element.name() == Some(VARIABLE_SCALE_DECIMAL)) =>
+                {
+                    return self.column_type(element, false, knows_debezium) + "[]";
+                }
+                _ => ["JSONB", "JSON", "TEXT"],
+            },
         };
         let name = match self {
             Self::Postgres => postgres,
             Self::MySql => mysql,
             Self::Sqlite => sqlite,
         };
-        Some(name.to_owned())
+        name.to_owned()
     }
 
     /// A column's default, which no database takes as a parameter.

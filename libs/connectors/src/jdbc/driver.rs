@@ -13,6 +13,9 @@ pub(super) trait Driver: Send {
     /// Runs a statement that is kept prepared. The error may come only with the next `run`.
     fn write(&mut self, sql: &str, parameters: &mut dyn Iterator<Item = &Cell<'_>>) -> Result<()>;
 
+    /// The writes since the last call that were updates, and have found no row.
+    fn take_missed_updates(&mut self) -> u64;
+
     /// Gives each row to `each` as it arrives. After a break the connection is to be dropped.
     fn query(&mut self, sql: &str, parameters: &[Cell<'_>], each: &mut RowHandler<'_>) -> Result<()>;
 }
@@ -84,6 +87,8 @@ pub(super) enum SqlType {
     /// With precision and scale, if it has them. `numeric.mapping` applies to it.
     Numeric(Option<(i32, i32)>),
     Decimal(i32, i32),
+    /// With the digits that it is printed with.
+    Money(i32),
     Text,
     Bytes,
     Date,
@@ -92,13 +97,67 @@ pub(super) enum SqlType {
 }
 
 /// A column as the catalogue has it.
-#[derive(Debug)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct TableColumn {
     pub(super) name: String,
     pub(super) is_nullable: bool,
     pub(super) is_auto_increment: bool,
-    /// It holds dates, times, timestamps or intervals.
-    pub(super) is_temporal: bool,
+    pub(super) is_generated: bool,
+    /// In lower case, as the database prints it.
+    pub(super) type_name: String,
+    /// Of the elements, if it is an array.
+    pub(super) kind: Kind,
+}
+
+/// The types to which a value is not sent as it is, or that may round it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) enum Kind {
+    /// With the digits after the point.
+    Exact(i64),
+    Money(i64),
+    Float32,
+    Date,
+    /// A time, a timestamp or an interval, with the digits of a second.
+    Clock(u32),
+    /// MySQL's `TIMESTAMP`, which is read in the session's time zone.
+    Instant(u32),
+    Bits,
+    Vector,
+    #[default]
+    Other,
+}
+
+impl Kind {
+    pub(super) fn of(type_name: &str, dialect: Dialect) -> Self {
+        let size =
+            type_name.split(['(', ')']).nth(1).and_then(|size| size.rsplit(',').next()?.parse::<i64>().ok());
+        let digits = size.unwrap_or(if dialect == Dialect::MySql { 0 } else { 6 }).clamp(0, 6) as u32;
+        match (
+            type_name
+                .split([' ', '(', '['])
+                .next()
+                .and_then(|name| name.rsplit('.').next())
+                .unwrap_or_default(),
+            dialect,
+        ) {
+            ("date" | "time" | "timestamp" | "datetime", Dialect::Sqlite) => Self::Clock(3),
+            (_, Dialect::Sqlite) => Self::Other,
+            ("tinyint" | "smallint" | "mediumint" | "int" | "integer" | "bigint", _) => Self::Exact(0),
+            ("numeric" | "decimal", _) => size.map_or(Self::Other, Self::Exact),
+            ("money", _) => Self::Money(size.unwrap_or(2)),
+            ("real" | "float", _) => Self::Float32,
+            ("date", _) => Self::Date,
+            ("timestamp", Dialect::MySql) => Self::Instant(digits),
+            ("time" | "timestamp" | "datetime" | "interval", _) => Self::Clock(digits),
+            ("bit", _) => Self::Bits,
+            ("vector" | "halfvec", _) => Self::Vector,
+            _ => Self::Other,
+        }
+    }
+
+    pub(super) fn is_temporal(self) -> bool {
+        matches!(self, Self::Date | Self::Clock(_) | Self::Instant(_))
+    }
 }
 
 impl dyn Driver + '_ {
@@ -121,13 +180,13 @@ impl dyn Driver + '_ {
     /// None if there is no such table.
     pub(super) fn columns(&mut self, dialect: Dialect, table: &TableId) -> Result<Vec<TableColumn>> {
         let (sql, parameters) = dialect.columns_query(table);
-        let column = |[name, kind, nullable, increments]: [String; 4]| TableColumn {
+        let column = |[name, kind, nullable, increments, generated]: [String; 5]| TableColumn {
             name,
             is_nullable: nullable == "1",
             is_auto_increment: increments == "1",
-            is_temporal: ["date", "time", "interval"]
-                .iter()
-                .any(|start| kind.to_ascii_lowercase().starts_with(start)),
+            is_generated: generated == "1",
+            kind: Kind::of(&kind, dialect),
+            type_name: kind,
         };
         Ok(self.texts(sql, &parameters)?.into_iter().map(column).collect())
     }

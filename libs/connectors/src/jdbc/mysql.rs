@@ -28,7 +28,7 @@ pub(super) struct MySql {
     runtime: Runtime,
     context: Context,
     zero_dates_are_null: bool,
-    tiny_int_is_bit: bool,
+    missed_updates: u64,
 }
 
 impl MySql {
@@ -42,6 +42,7 @@ impl MySql {
             .init([SESSION.to_owned()].into_iter().chain(variables).collect())
             .stmt_cache_size(PREPARED_MAX)
             .tcp_keepalive(Some(KEEPALIVE_IDLE))
+            .client_found_rows(true)
             .prefer_socket(false);
         let connection = server.connect(|host, port| {
             let connecting = log_in(options.clone().ip_or_hostname(host).tcp_port(port), &server.tls);
@@ -58,7 +59,7 @@ impl MySql {
             zero_dates_are_null: ["convertToNull", "CONVERT_TO_NULL"]
                 .iter()
                 .any(|it| parameters.is("zeroDateTimeBehavior", it)),
-            tiny_int_is_bit: !parameters.is("tinyInt1isBit", "false"),
+            missed_updates: 0,
         })
     }
 
@@ -94,15 +95,23 @@ impl Driver for MySql {
     }
 
     fn write(&mut self, sql: &str, parameters: &mut dyn Iterator<Item = &Cell<'_>>) -> Result<()> {
-        self.call(async |connection| connection.exec_drop(sql, params(parameters)).await)
+        self.call(async |connection| connection.exec_drop(sql, params(parameters)).await)?;
+        self.missed_updates += u64::from(
+            sql.starts_with("UPDATE") && self.connection.as_ref().is_some_and(|it| it.affected_rows() == 0),
+        );
+        Ok(())
+    }
+
+    fn take_missed_updates(&mut self) -> u64 {
+        std::mem::take(&mut self.missed_updates)
     }
 
     fn query(&mut self, sql: &str, parameters: &[Cell<'_>], each: &mut RowHandler<'_>) -> Result<()> {
-        let (zero_dates_are_null, tiny_int_is_bit) = (self.zero_dates_are_null, self.tiny_int_is_bit);
+        let zero_dates_are_null = self.zero_dates_are_null;
         self.call(async |connection| {
             let mut result = connection.exec_iter(sql, params(parameters)).await?;
             let result_column = |column: &Column| {
-                let kind = sql_type(column, tiny_int_is_bit);
+                let kind = sql_type(column);
                 let adds_nulls = zero_dates_are_null && matches!(kind, SqlType::Date | SqlType::Timestamp);
                 ResultColumn { name: column.name_str().into_owned(), kind, adds_nulls }
             };
@@ -167,10 +176,10 @@ fn read_cell((value, column): (Value, &ResultColumn)) -> Cell<'static> {
 }
 
 /// As Connector/J reports a column, and the next wider type for one without a sign.
-fn sql_type(column: &Column, tiny_int_is_bit: bool) -> SqlType {
+fn sql_type(column: &Column) -> SqlType {
     let (is_unsigned, length) = (column.flags().contains(ColumnFlags::UNSIGNED_FLAG), column.column_length());
     match column.column_type() {
-        ColumnType::MYSQL_TYPE_TINY if !is_unsigned || tiny_int_is_bit && length == 1 => SqlType::Int8,
+        ColumnType::MYSQL_TYPE_TINY if !is_unsigned => SqlType::Int8,
         ColumnType::MYSQL_TYPE_BIT if length <= 8 => SqlType::Int8,
         ColumnType::MYSQL_TYPE_TINY => SqlType::Int16,
         ColumnType::MYSQL_TYPE_SHORT if !is_unsigned => SqlType::Int16,
@@ -201,13 +210,16 @@ impl From<mysql_async::Error> for DatabaseError {
             let is_too_large = matches!(error, mysql_async::Error::Driver(DriverError::PacketTooLarge));
             return Self::new(if is_too_large { Cause::Other } else { Cause::Transient }, error);
         };
-        let judged = Self::of_state(&error.state, format_args!("{}; error {}", error.message, error.code));
+        let mut judged =
+            Self::of_state(&error.state, format_args!("{}; error {}", error.message, error.code));
         match error.code {
             // A lock was not given in time, the server is read-only, or the session was ended.
             1205 | 1290 | 1317 | 1927 | 4031 => Self::new(Cause::Transient, judged),
             // A cut or missing value, a failed check, or a name or default that cannot be one.
             1059 | 1060 | 1067 | 1103 | 1166 | 1265 | 1300 | 1364 | 1366 | 3819 => {
-                Self::new(Cause::Data, judged)
+                judged.cause = Cause::Data;
+                judged.code = error.code.to_string();
+                judged
             }
             _ => judged,
         }

@@ -15,8 +15,7 @@ use crate::postgres::{Column, Connection};
 
 pub(super) struct Postgres {
     connection: Connection,
-    /// `prepareThreshold=0` is for poolers that lose prepared statements.
-    keeps_statements: bool,
+    money_digits: i32,
 }
 
 impl Postgres {
@@ -30,14 +29,15 @@ impl Postgres {
             names.iter().filter_map(|(name, key)| Some((*key, url.parameters.get(name)?))).collect();
         let wants_primary =
             ["primary", "master"].iter().any(|kind| url.parameters.is("targetServerType", kind));
-        let connection = url.server.connect(|host, port| {
+        let mut connection = url.server.connect(|host, port| {
             let mut connection = Connection::open(&url.server, (host, port), &startup, context)?;
             if wants_primary && connection.command("SHOW transaction_read_only")? == [["on"]] {
                 return Err(DatabaseError::new(Cause::Transient, "the server is no primary"));
             }
             Ok(connection)
         })?;
-        Ok(Self { connection, keeps_statements: !url.parameters.is("prepareThreshold", "0") })
+        connection.keeps_statements = !url.parameters.is("prepareThreshold", "0");
+        Ok(Self { money_digits: connection.money_digits()?, connection })
     }
 }
 
@@ -47,7 +47,11 @@ impl Driver for Postgres {
     }
 
     fn write(&mut self, sql: &str, parameters: &mut dyn Iterator<Item = &Cell<'_>>) -> Result<()> {
-        self.connection.queue(sql, self.keeps_statements, parameters, write_cell)
+        self.connection.queue(sql, parameters, write_cell)
+    }
+
+    fn take_missed_updates(&mut self) -> u64 {
+        std::mem::take(&mut self.connection.missed_updates)
     }
 
     fn query(&mut self, sql: &str, parameters: &[Cell<'_>], each: &mut RowHandler<'_>) -> Result<()> {
@@ -55,7 +59,8 @@ impl Driver for Postgres {
         let mut columns = Vec::new();
         while let Some(row) = self.connection.next_row()? {
             if columns.is_empty() {
-                columns.extend(self.connection.columns().iter().map(result_column));
+                columns
+                    .extend(self.connection.columns().iter().map(|it| result_column(it, self.money_digits)));
             }
             let cells: Vec<_> = row.texts()?.into_iter().zip(&columns).map(read_cell).collect();
             if each(&columns, &cells).is_break() {
@@ -88,7 +93,7 @@ fn read_cell<'a>((text, column): (Option<&'a str>, &ResultColumn)) -> Cell<'a> {
     }
 }
 
-fn result_column(column: &Column) -> ResultColumn {
+fn result_column(column: &Column, money_digits: i32) -> ResultColumn {
     let kind = match column.type_oid {
         oid::BOOL => SqlType::Boolean,
         oid::INT2 => SqlType::Int16,
@@ -97,6 +102,7 @@ fn result_column(column: &Column) -> ResultColumn {
         oid::FLOAT4 => SqlType::Float32,
         oid::FLOAT8 => SqlType::Float64,
         oid::NUMERIC => SqlType::Numeric(text::numeric_size(column.modifier)),
+        oid::MONEY => SqlType::Money(money_digits),
         oid::BYTEA => SqlType::Bytes,
         oid::DATE => SqlType::Date,
         oid::TIME | oid::TIMETZ => SqlType::Time,

@@ -2,15 +2,19 @@
 
 mod cells;
 mod layout;
+mod structs;
 mod tables;
+mod truncates;
 
 use std::collections::HashSet;
 use std::rc::Rc;
 
+use ottla_connect_api::host::Steps;
 use ottla_connect_api::{
     Config, ConfigDef, ConfigKey, Connector, ConnectorKind, Context, Error, ErrorKind, Result, SinkRecord,
     SinkTask, Task,
 };
+use ottla_schema::Schema;
 
 use self::layout::{Layout, Operation, Settings};
 use self::tables::Tables;
@@ -24,6 +28,11 @@ const STATEMENT_ROWS_MAX: usize = 256;
 const STATEMENT_PARAMETERS_MAX: usize = 32_766;
 /// Well below MySQL's `max_allowed_packet`. A larger row has a statement of its own.
 const STATEMENT_BYTES_MAX: usize = 1 << 20;
+/// PostgreSQL's and MySQL's errors for a NOT NULL column that gets no value.
+const MISSING_VALUE: [&str; 2] = ["23502", "1364"];
+/// With its present offset as its zone, a session of MySQL has no hour that occurs twice.
+const FIX_ZONE: &str = "SET @ottla_zone = @@session.time_zone, time_zone = CONCAT(IF(NOW() < UTC_TIMESTAMP(), '', '+'), \
+                        TIME_FORMAT(TIMEDIFF(NOW(), UTC_TIMESTAMP()), '%H:%i'))";
 
 pub(crate) struct JdbcSink;
 
@@ -49,11 +58,18 @@ impl Connector for JdbcSink {
             ConfigKey::boolean("delete.enabled").default(false).doc(
                 "Whether a record without a value deletes the row of its key. It needs pk.mode=record_key.",
             ),
-            ConfigKey::int("batch.size").default(3000).at_least(0).doc("The most rows in one statement."),
-            ConfigKey::boolean("replace.null.with.default")
-                .default(true)
+            ConfigKey::boolean(truncates::ENABLED)
+                .optional()
+                .doc("Whether Debezium's TRUNCATE empties the table. If unset, a sink that deletes stops."),
+            ConfigKey::string("unavailable.value.placeholder")
+                .default("__debezium_unavailable_value")
                 .low()
-                .doc("Whether a null is written as the default of its field."),
+                .doc("An upsert or an update leaves a column alone whose value is this."),
+            ConfigKey::int("batch.size").default(3000).at_least(0).doc("The most rows in one statement."),
+            ConfigKey::boolean("replace.null.with.default").default(true).low().doc(
+                "Whether a null is written as the default of its field. In Debezium's rows only \
+                     if this is set.",
+            ),
             ConfigKey::int("max.retries").default(10).at_least(0).doc(
                 "How often a write is repeated after a lost connection or a deadlock, before the task \
                  restarts.",
@@ -76,6 +92,10 @@ impl Connector for JdbcSink {
             ConfigKey::list("fields.whitelist")
                 .default("")
                 .doc("The fields of the value that are written; all by default."),
+            ConfigKey::string("string.output.value.column.name")
+                .default("recordValue")
+                .low()
+                .doc("The column for a value that is a plain string."),
             ConfigKey::boolean("auto.create").default(false).doc("Whether a missing table is created."),
             ConfigKey::boolean("auto.evolve")
                 .default(false)
@@ -91,6 +111,24 @@ impl Connector for JdbcSink {
         [Database::new(config).err(), Settings::new(config).err()].into_iter().flatten().collect()
     }
 
+    fn start_pipeline(
+        &self,
+        config: &Config,
+        _: &Config,
+        steps: &mut Steps,
+        context: &Context,
+    ) -> Result<Task> {
+        if config.string("pk.mode") == "record_key"
+            || config.originals().values().any(|it| it.ends_with("ExtractNewRecordState"))
+        {
+            steps.keep_nulls();
+        }
+        if truncates::are_wanted(config) {
+            steps.keep_truncates();
+        }
+        self.start_task(config, context)
+    }
+
     fn start_task(&self, config: &Config, context: &Context) -> Result<Task> {
         let (database, settings) = (Database::new(config)?, Settings::new(config)?);
         Ok(Task::sink(Writer {
@@ -99,6 +137,7 @@ impl Connector for JdbcSink {
             rows_max: (config.int("batch.size") as usize).clamp(1, STATEMENT_ROWS_MAX),
             retries_max: config.int("max.retries"),
             retries: 0,
+            config: config.clone(),
             context: context.clone(),
         }))
     }
@@ -111,6 +150,7 @@ struct Writer {
     rows_max: usize,
     retries_max: i32,
     retries: i32,
+    config: Config,
     context: Context,
 }
 
@@ -125,6 +165,10 @@ struct Row<'a> {
 struct Refusals<'a> {
     records: Vec<(&'a SinkRecord, Error)>,
     are_tolerated: bool,
+    /// The column of each value that is written, but rounded.
+    rounded: Vec<String>,
+    /// Records that could change no row.
+    missed: u64,
 }
 
 impl Refusals<'_> {
@@ -138,9 +182,11 @@ impl SinkTask for Writer {
         if records.is_empty() {
             return Ok(());
         }
-        match self.write(records) {
+        let records = structs::of(records, self.config.string("string.output.value.column.name"));
+        match self.write(&records) {
             Ok(mut refusals) => {
                 self.retries = 0;
+                self.warn_of(&refusals);
                 refusals.records.sort_by_key(|(record, _)| record.original_offset);
                 refusals
                     .records
@@ -163,13 +209,28 @@ impl Writer {
         let mut driver =
             self.driver.take().map_or_else(|| self.tables.database().connect(true, &self.context), Ok)?;
         // Tables are changed first: in MySQL that would commit a transaction.
-        let (rows, mut refusals) = self.rows(&mut *driver, records)?;
+        let (mut rows, mut refusals) = self.rows(&mut *driver, records)?;
+        // A refusal may be that of a column which was widened since.
+        if !refusals.records.is_empty()
+            || self.tables.has_changed(&mut *driver, rows.iter().map(|row| &row.layout))?
+        {
+            self.tables.forget();
+            (rows, refusals) = self.rows(&mut *driver, records)?;
+        }
         if refusals.end_the_task() {
             return Ok(refusals);
         }
+        let has_instants = self.tables.database().dialect == Dialect::MySql
+            && rows
+                .iter()
+                .flat_map(|row| &row.layout.columns)
+                .any(|it| cells::is_instant(&it.schema, it.target.kind));
+        if has_instants {
+            driver.run(FIX_ZONE)?;
+        }
         driver.run("BEGIN")?;
-        match self.send(&mut *driver, &rows).and_then(|()| driver.run("COMMIT")) {
-            Ok(()) => {}
+        match self.send(&mut *driver, &rows).and_then(|()| self.commit(&mut *driver, &rows)) {
+            Ok(()) => refusals.missed += driver.take_missed_updates(),
             Err(error) if error.cause == Cause::Transient => return Err(error.into()),
             Err(_) => {
                 // Some errors have ended the transaction already.
@@ -178,8 +239,33 @@ impl Writer {
                 refusals = self.write_carefully(&mut *driver, records)?;
             }
         }
-        self.driver = Some(driver);
+        // The rows are committed, so a failure here must not repeat them.
+        self.driver = (!has_instants || driver.run("SET time_zone = @ottla_zone").is_ok()).then_some(driver);
         Ok(refusals)
+    }
+
+    /// The writes may have waited for an `ALTER TABLE`, and then used the types from before it.
+    fn commit(&mut self, driver: &mut dyn Driver, rows: &[Row<'_>]) -> database::Result<()> {
+        if self.tables.database().dialect == Dialect::Postgres
+            && self.tables.has_changed(driver, rows.iter().map(|row| &row.layout))?
+        {
+            return Err(DatabaseError::new(Cause::Other, "a table was altered"));
+        }
+        driver.run("COMMIT")
+    }
+
+    fn warn_of(&self, Refusals { rounded, missed, .. }: &Refusals<'_>) {
+        for column in rounded {
+            self.context.count("rounded_values", 1);
+            self.context
+                .warn(column, format!("The column {column} has rounded values. Widen it with ALTER TABLE."));
+        }
+        if *missed > 0 {
+            let warning = "Some updates have changed no row. Unless their rows were deleted later, the table lacks \
+                           them: a record with a placeholder cannot be inserted.";
+            self.context.count("missed_updates", *missed);
+            self.context.warn("updates", warning.to_owned());
+        }
     }
 
     /// Reads the tables anew, and finds the records that the database refuses.
@@ -208,12 +294,23 @@ impl Writer {
     ) -> database::Result<()> {
         let Some(first) = rows.first().filter(|_| !refusals.end_the_task()) else { return Ok(()) };
         driver.run("SAVEPOINT part")?;
+        driver.take_missed_updates();
         let Err(error) = self.send(driver, rows).and_then(|()| driver.run("RELEASE SAVEPOINT part")) else {
+            refusals.missed += driver.take_missed_updates();
             return Ok(());
         };
         let error: DatabaseError =
             error.within(format_args!("Cannot write to the table {}", first.layout.table));
-        if error.cause != Cause::Data {
+        // No record of this schema has the column, so the table is at fault.
+        let lacks_column = MISSING_VALUE.contains(&&*error.code)
+            && first.record.value.schema.as_ref().and_then(Schema::name) != Some(structs::INFERRED)
+            && rows.iter().all(|row| {
+                row.cells
+                    .iter()
+                    .zip(&row.layout.columns)
+                    .all(|(cell, column)| *cell != Cell::Null || column.target.is_nullable)
+            });
+        if error.cause != Cause::Data || lacks_column {
             return Err(error);
         }
         driver.run("ROLLBACK TO SAVEPOINT part")?;
@@ -233,16 +330,29 @@ impl Writer {
         records: &'a [SinkRecord],
     ) -> Result<(Vec<Row<'a>>, Refusals<'a>)> {
         let mut rows = Vec::with_capacity(records.len());
-        let mut refusals = Refusals { records: Vec::new(), are_tolerated: self.context.tolerates_errors() };
+        let mut refusals = Refusals {
+            records: Vec::new(),
+            rounded: Vec::new(),
+            missed: 0,
+            are_tolerated: self.context.tolerates_errors(),
+        };
         for record in records {
+            if truncates::is_truncate(record) {
+                truncates::check(record, &self.config, &self.context)?;
+            }
             let row = self.tables.layout(driver, record).and_then(|layout| {
                 let row = |layout: Rc<Layout>| {
-                    Ok(Row { record, cells: layout.cells(record, self.tables.database())?, layout })
+                    Ok(Row {
+                        record,
+                        cells: layout.cells(record, self.tables.database(), &mut refusals.rounded)?,
+                        layout,
+                    })
                 };
                 layout.map(row).transpose()
             });
             match row {
-                Ok(row) => rows.extend(row),
+                Ok(Some(row)) => rows.push(row),
+                Ok(None) => refusals.missed += u64::from(!record.value.value.is_null()),
                 Err(error) if error.kind == ErrorKind::Record => refusals.records.push((record, error)),
                 Err(error) => return Err(error),
             }

@@ -45,7 +45,7 @@ impl Connector for JdbcSource {
             .group("Tables", table_keys())
             .group("Mode", mode_keys())
             .group("Records", record_keys())
-            .not_built(&["timestamp.columns.mapping", "incrementing.column.mapping", "query.masked"])
+            .not_built(&["query.masked"])
     }
 
     fn validate(&self, config: &Config, _: &Context) -> Vec<Error> {
@@ -56,7 +56,7 @@ impl Connector for JdbcSource {
         let (database, selection) = (Database::new(config)?, Selection::new(config)?);
         let tables = match config.optional("query") {
             Some(_) => Vec::new(),
-            None => selection.tables(&database, &mut *database.connect(false, context)?)?,
+            None => selection.tables(&database, &mut *database.connect(false, context)?, context)?,
         };
         let count = tables.len().min(tasks_max).max(1);
         let task = |index| {
@@ -92,11 +92,23 @@ impl Connector for JdbcSource {
                 serde_json::from_str(share).map_err(|error| Error::setting(TABLES, error))?
             }
             (None, None) => Selection::new(config)?
-                .tables(&settings.database, &mut *driver)?
+                .tables(&settings.database, &mut *driver, context)?
                 .into_iter()
                 .map(Some)
                 .collect(),
         };
+        if let Some(key) = ["table.whitelist", "table.include.list"]
+            .into_iter()
+            .find(|key| tables.is_empty() && !config.list(key).is_empty())
+        {
+            let message = format!(
+                "No table of the kinds in table.types matches {}. The connector looks again every \
+                 table.poll.interval.ms.",
+                config.list(key).join(", ")
+            );
+            return Err(Error::failed(message).with_key(key));
+        }
+        reader::compare_zones(&settings.database, &mut *driver, context)?;
         let reader = |table| Ok((Instant::now(), Reader::new(table, &settings, &mut *driver, context)?));
         Ok(Task::source(Poller {
             waiting: tables.into_iter().map(reader).collect::<Result<_>>()?,
@@ -139,7 +151,7 @@ fn table_keys() -> [ConfigKey; 10] {
     ]
 }
 
-fn mode_keys() -> [ConfigKey; 8] {
+fn mode_keys() -> [ConfigKey; 10] {
     let levels = ["DEFAULT", "READ_UNCOMMITTED", "READ_COMMITTED", "REPEATABLE_READ", "SERIALIZABLE"];
     [
         ConfigKey::string("mode")
@@ -155,6 +167,12 @@ fn mode_keys() -> [ConfigKey; 8] {
         ConfigKey::list("timestamp.column.name").default("").doc(
             "The column with the time of a row's last change. Of several, the first that is not null counts.",
         ),
+        ConfigKey::list("incrementing.column.mapping")
+            .default("")
+            .doc("PATTERN:COLUMN,… names the incrementing column by SCHEMA.TABLE."),
+        ConfigKey::list("timestamp.columns.mapping")
+            .default("")
+            .doc("PATTERN:[COLUMN|COLUMN],… names the timestamp columns by SCHEMA.TABLE."),
         ConfigKey::long("timestamp.initial")
             .optional()
             .low()
@@ -282,7 +300,7 @@ impl Poller {
         let thread = thread::Builder::new().name("jdbc-query".to_owned()).spawn(move || {
             let read = contain(|| {
                 let mut driver = driver.map_or_else(|| connect(&settings, &context), Ok)?;
-                reader.read(&settings, &mut *driver, &context, &sender)?;
+                reader.read(&settings, &mut *driver, &sender)?;
                 Ok(driver)
             });
             let failed = |panic| Error::new(ErrorKind::Setting, format!("A query has panicked: {panic}"));

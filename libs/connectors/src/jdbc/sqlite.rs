@@ -14,7 +14,10 @@ const PREPARED_MAX: usize = 128;
 /// The wait for another connection's lock, as in Java's driver.
 const BUSY_TIMEOUT_MS: u16 = 3000;
 
-pub(super) struct Sqlite(Connection);
+pub(super) struct Sqlite {
+    connection: Connection,
+    missed_updates: u64,
+}
 
 impl Sqlite {
     pub(super) fn open(url: &FileUrl, creates: bool) -> Result<Self> {
@@ -34,24 +37,29 @@ impl Sqlite {
                 connection.pragma(None, pragma, value, |_| Ok(()))?;
             }
         }
-        Ok(Self(connection))
+        Ok(Self { connection, missed_updates: 0 })
     }
 }
 
 impl Driver for Sqlite {
     fn run(&mut self, sql: &str) -> Result<()> {
         // A deferred transaction that has read does not wait for the lock to write.
-        self.0.execute(if sql == "BEGIN" { "BEGIN IMMEDIATE" } else { sql }, [])?;
+        self.connection.execute(if sql == "BEGIN" { "BEGIN IMMEDIATE" } else { sql }, [])?;
         Ok(())
     }
 
     fn write(&mut self, sql: &str, parameters: &mut dyn Iterator<Item = &Cell<'_>>) -> Result<()> {
-        self.0.prepare_cached(sql)?.execute(params_from_iter(parameters))?;
+        let rows = self.connection.prepare_cached(sql)?.execute(params_from_iter(parameters))?;
+        self.missed_updates += u64::from(rows == 0 && sql.starts_with("UPDATE"));
         Ok(())
     }
 
+    fn take_missed_updates(&mut self) -> u64 {
+        std::mem::take(&mut self.missed_updates)
+    }
+
     fn query(&mut self, sql: &str, parameters: &[Cell<'_>], each: &mut RowHandler<'_>) -> Result<()> {
-        let mut statement = self.0.prepare(sql)?;
+        let mut statement = self.connection.prepare(sql)?;
         // `ATTACH` and `VACUUM INTO` would reach files that the worker has not checked.
         if statement.column_count() == 0 || !statement.readonly() {
             return Err(DatabaseError::new(Cause::Other, "the statement is no query"));

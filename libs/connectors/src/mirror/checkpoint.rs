@@ -1,18 +1,19 @@
 //! `MirrorCheckpointConnector`: translates the offsets of the source's groups for the target.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
 use ottla_connect_api::{
     Config, ConfigDef, ConfigKey, Connector, ConnectorKind, Context, Error, Properties, Result, SourceOffset,
     SourceRecord, SourceTask, Task, json,
 };
+use ottla_kafka::admin::OffsetSpec;
 use ottla_kafka::{CommittedOffset, Consumer, ErrorCode, Offset, TopicPartition};
 
 use super::cluster::{Cluster, Side, briefly, missing_servers};
 use super::keys::{self, Filter};
 use super::policy::Policy;
-use super::syncs::Runs;
+use super::syncs::{Run, Runs};
 use super::{ByteSchemas, Repeated, records};
 
 const GROUPS: &str = "task.assigned.groups";
@@ -144,9 +145,11 @@ impl SourceTask for MirrorCheckpointTask {
     fn poll(&mut self) -> Result<Vec<SourceRecord>> {
         let polled = briefly(self.consumer.poll()).transpose();
         let polled =
-            polled.map_err(|error| Error::failed(format!("{} cannot be read: {error}", self.syncs.topic)))?;
-        for (partition, run) in polled.iter().flatten().filter_map(records::read_offset_sync) {
-            self.groups.runs.entry(partition).or_default().add(run);
+            polled.map_err(|error| Error::outage(format!("{} cannot be read: {error}", self.syncs.topic)))?;
+        for record in polled.iter().flatten() {
+            if let Some((partition, run)) = records::read_offset_sync(record) {
+                self.groups.add(partition, run, records::topic_ids(record));
+            }
         }
         self.has_caught_up |= !self.groups.runs.is_empty() && self.consumer.lag(&self.syncs) == Some(0);
         if !self.has_caught_up {
@@ -171,17 +174,59 @@ struct Groups {
     target: Cluster,
     policy: Policy,
     topics: Filter,
-    /// By the partition in the source.
-    runs: HashMap<TopicPartition, Runs>,
+    /// By the partition in the source, with the topic ids of their copy.
+    runs: HashMap<TopicPartition, (Runs, Option<String>)>,
     /// By group and by the partition in the target: the offset in the source, and its translation.
     checkpoints: BTreeMap<String, BTreeMap<TopicPartition, (i64, CommittedOffset)>>,
 }
 
 impl Groups {
+    fn add(&mut self, upstream: TopicPartition, run: Run, ids: Option<String>) {
+        let at = TopicPartition::new(self.policy.counterpart(&upstream.topic), upstream.partition);
+        let (runs, known) = self.runs.entry(upstream).or_default();
+        if known.is_some() && ids.is_some() && *known != ids
+            || runs.last_downstream() > Some(run.last_downstream)
+        {
+            *runs = Runs::default();
+            self.checkpoints.values_mut().for_each(|checkpoints| _ = checkpoints.remove(&at));
+        }
+        runs.add(run);
+        *known = ids;
+    }
+
+    /// The partitions of the target whose syncs describe the present copy. Syncs outlive a
+    /// rehearsal, and a topic that is created again; the checkpoints of such partitions are
+    /// dropped.
+    fn current_copies(&mut self) -> Result<HashSet<TopicPartition>> {
+        let (source, target, mut current) =
+            (self.source.topic_ids()?, self.target.topic_ids()?, HashSet::new());
+        for (upstream, (runs, ids)) in &self.runs {
+            let at = TopicPartition::new(self.policy.counterpart(&upstream.topic), upstream.partition);
+            let Some((source, target)) = source.get(&*upstream.topic).zip(target.get(&*at.topic)) else {
+                continue;
+            };
+            let is_current = match ids {
+                Some(ids) => ids.split_once(':') == Some((source, target)),
+                None => {
+                    let ends = self
+                        .target
+                        .ask(self.target.admin.list_offsets(&[(at.clone(), OffsetSpec::Latest)]))?;
+                    ends.is_ok_and(|ends| ends.get(&at).map(|end| end.offset) > runs.last_downstream())
+                }
+            };
+            current.extend(is_current.then_some(at));
+        }
+        self.checkpoints
+            .values_mut()
+            .for_each(|checkpoints| checkpoints.retain(|at, _| current.contains(at)));
+        Ok(current)
+    }
+
     /// The records of the checkpoints that have moved on, or whose group was set back.
     fn translate(&mut self, now_ms: i64) -> Result<Vec<SourceRecord>> {
         let ask = |group: &String| self.source.ask(self.source.admin.list_group_offsets(group));
         let committed = self.checkpoints.keys().map(ask).collect::<Result<Vec<_>>>()?;
+        let current = self.current_copies()?;
         let (topic, schemas, mut records) = (self.policy.checkpoints(), ByteSchemas::new(), Vec::new());
         for ((group, checkpoints), committed) in self.checkpoints.iter_mut().zip(committed) {
             let committed = committed.inspect_err(|error| {
@@ -193,14 +238,16 @@ impl Groups {
             for (upstream, committed) in
                 committed.into_iter().flatten().filter(|(at, _)| self.topics.takes(&at.topic))
             {
-                let Some(offset) = self.runs.get(&upstream).and_then(|runs| runs.translate(committed.offset))
+                let Some(offset) =
+                    self.runs.get(&upstream).and_then(|(runs, _)| runs.translate(committed.offset))
                 else {
                     continue;
                 };
                 let at = TopicPartition::new(self.policy.counterpart(&upstream.topic), upstream.partition);
-                if checkpoints
-                    .get(&at)
-                    .is_some_and(|last| last.0 <= committed.offset && last.1.offset >= offset)
+                if !current.contains(&at)
+                    || checkpoints
+                        .get(&at)
+                        .is_some_and(|last| last.0 <= committed.offset && last.1.offset >= offset)
                 {
                     continue;
                 }
@@ -217,7 +264,8 @@ impl Groups {
     }
 
     /// Commits in the target, but never backwards. The target refuses if a group has members.
-    fn commit(&self) -> Result<()> {
+    fn commit(&mut self) -> Result<()> {
+        self.current_copies()?;
         let target = &self.target;
         for (group, checkpoints) in self.checkpoints.iter().filter(|(_, checkpoints)| !checkpoints.is_empty())
         {

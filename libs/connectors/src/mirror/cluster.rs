@@ -1,5 +1,6 @@
 //! The clients of a flow's two clusters, and calls that end when their task does.
 
+use std::collections::HashMap;
 use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
@@ -71,7 +72,7 @@ impl Side {
 pub(super) struct Cluster {
     pub(super) admin: Admin,
     alias: String,
-    context: Context,
+    pub(super) context: Context,
 }
 
 impl Cluster {
@@ -102,7 +103,16 @@ impl Cluster {
 
     /// The same where a refusal is an error too.
     pub(super) fn get<T>(&self, call: impl Future<Output = Result<T, ottla_kafka::Error>>) -> Result<T> {
-        self.ask(call)?.map_err(|error| Error::failed(self.said(&error)))
+        self.ask(call)?.map_err(|error| Error::outage(self.said(&error)))
+    }
+
+    /// By name.
+    pub(super) fn topic_ids(&self) -> Result<HashMap<String, String>> {
+        Ok(self
+            .get(self.admin.list_topics())?
+            .into_iter()
+            .map(|topic| (topic.name, topic.id.to_string()))
+            .collect())
     }
 
     pub(super) fn said(&self, error: &ottla_kafka::Error) -> String {

@@ -34,7 +34,6 @@ pub(super) fn common() -> ConfigDef {
         .define(
             ConfigKey::string("replication.policy.separator")
                 .default(".")
-                .non_empty()
                 .low()
                 .doc("Stands between the alias and the topic."),
         )

@@ -30,7 +30,7 @@ impl Policy {
 
     /// The name of a topic's copy.
     pub(super) fn remote(&self, topic: &str) -> String {
-        if self.has_aliases(topic) {
+        if self.has_aliases(topic) || self.separator.is_empty() && !self.is_identity {
             format!("{}{}{topic}", self.source, self.separator)
         } else {
             topic.to_owned()
@@ -72,7 +72,7 @@ impl Policy {
     }
 
     fn has_aliases(&self, topic: &str) -> bool {
-        !self.is_identity || topic.ends_with(HEARTBEATS)
+        !self.separator.is_empty() && (!self.is_identity || topic.ends_with(HEARTBEATS))
     }
 }
 

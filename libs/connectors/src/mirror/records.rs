@@ -6,6 +6,8 @@ use super::syncs::Run;
 
 /// Our addition to an offset sync, which Java's reader ignores: `Run::first` in eight bytes.
 const RUN_HEADER: &[u8] = b"ottla.run.v1";
+/// The ids of the original and of the copy, as `SOURCE:TARGET`.
+const IDS_HEADER: &[u8] = b"ottla.topic.ids.v1";
 const VERSION_0: [u8; 2] = [0, 0];
 
 /// A string of Kafka's protocol. Topics, groups and the metadata of offsets were such before.
@@ -38,6 +40,17 @@ pub(super) fn offset_sync(topic: &str, upstream: &TopicPartition, run: Run) -> P
     let mut record = ProducerRecord::new(topic, value).with_key(partition(upstream)).with_partition(0);
     record.headers.push((RUN_HEADER.into(), Some(run.first.to_be_bytes().to_vec().into())));
     record
+}
+
+pub(super) fn with_topic_ids(mut sync: ProducerRecord, ids: &[String; 2]) -> ProducerRecord {
+    sync.headers.push((IDS_HEADER.into(), Some(ids.join(":").into())));
+    sync
+}
+
+/// The syncs of Java and of earlier releases have none.
+pub(super) fn topic_ids(sync: &ConsumerRecord) -> Option<String> {
+    let (_, ids) = sync.headers.iter().find(|(key, _)| key == IDS_HEADER)?;
+    String::from_utf8(ids.as_ref()?.to_vec()).ok()
 }
 
 pub(super) fn read_offset_sync(record: &ConsumerRecord) -> Option<(TopicPartition, Run)> {

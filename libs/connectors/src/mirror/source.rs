@@ -8,9 +8,9 @@ use ottla_connect_api::{
     Config, ConfigDef, ConfigKey, Connector, ConnectorKind, Context, Error, Header, Properties, Record,
     Result, SourceOffset, SourceRecord, SourceTask, Task, Written, json,
 };
-use ottla_kafka::{Consumer, ConsumerRecord, Delivery, Offset, Producer, TopicPartition};
+use ottla_kafka::{Consumer, ConsumerRecord, Delivery, GapCause, Offset, Producer, TopicPartition};
 
-use super::cluster::{Side, briefly};
+use super::cluster::{Cluster, Side, briefly};
 use super::policy::Policy;
 use super::syncs::{Progress, Run};
 use super::topics::Topics;
@@ -18,6 +18,12 @@ use super::{ByteSchemas, Repeated, keys, records};
 
 pub(super) const REPEATED: [&str; 3] = ["refresh.topics", "sync.topic.configs", "sync.topic.acls"];
 const PARTITIONS: &str = "task.assigned.partitions";
+/// The field of an offset that has the ids of the original and of the copy, as `SOURCE:TARGET`.
+const TOPIC_IDS: &str = "ottla_topic_ids_v1";
+/// How often the task looks whether a copy was deleted.
+const TARGET_CHECK_INTERVAL_MS: i64 = 10_000;
+/// The id of every topic before Kafka 2.8.
+const NO_ID: &str = "AAAAAAAAAAAAAAAAAAAAAA";
 /// The longest time for which a copied record is in no offset sync.
 const SYNC_INTERVAL_MS: i64 = 1000;
 /// The most offset syncs that wait for their cluster. A later one makes up for one left out.
@@ -125,11 +131,16 @@ impl Connector for MirrorSourceConnector {
 }
 
 struct MirrorSourceTask {
+    target: Cluster,
+    target_check_ms: i64,
+    /// A transform may read the offset of each record.
+    marks_each_record: bool,
     consumer: Consumer,
     partitions: Vec<Partition>,
     indexes: HashMap<TopicPartition, usize>,
     /// The partition's index and the offset of each record that is on its way to the target.
-    unacknowledged: VecDeque<(usize, i64)>,
+    /// A record of a deleted topic has no offset.
+    unacknowledged: VecDeque<(usize, Option<i64>)>,
     syncs: Option<SyncWriter>,
     schemas: ByteSchemas,
     context: Context,
@@ -141,11 +152,47 @@ struct Partition {
     /// As the source offsets name it.
     source_partition: serde_json::Value,
     progress: Progress,
+    /// Of the original and of the copy; empty for a topic that is missing.
+    topic_ids: [String; 2],
+}
+
+impl Partition {
+    /// Java's offsets, and those of earlier releases, have no ids.
+    fn start(&self, context: &Context) -> Offset {
+        let saved = context.offset(&self.source_partition).unwrap_or_default();
+        let ids = saved.get(TOPIC_IDS).and_then(|ids| ids.as_str()).unwrap_or_default();
+        if ids.split(':').zip(&self.topic_ids).any(|(then, now)| !["", NO_ID, now].contains(&then)) {
+            self.warn_of_new_topic(context);
+            return Offset::Beginning;
+        }
+        let copied = saved.get("offset").and_then(|offset| offset.as_i64()).filter(|offset| *offset >= 0);
+        copied.map_or(Offset::Committed, |offset| Offset::At(offset.saturating_add(1)))
+    }
+
+    fn warn_of_new_topic(&self, context: &Context) {
+        let topic = &self.upstream.topic;
+        context.warn(
+            topic,
+            format!(
+                "The topic {topic} or its copy was deleted and created again. It is copied from its start."
+            ),
+        );
+    }
+
+    fn offset(&self, offset: i64) -> Option<SourceOffset> {
+        Some(SourceOffset::new(
+            self.source_partition.clone(),
+            json!({"offset": offset, TOPIC_IDS: self.topic_ids.join(":")}),
+        ))
+    }
 }
 
 impl MirrorSourceTask {
     fn new(config: &Config, context: &Context) -> Result<Self> {
         let policy = Policy::new(config);
+        let target = Cluster::new(Side::Target, config, context)?;
+        let (originals, copies) =
+            (Cluster::new(Side::Source, config, context)?.topic_ids()?, target.topic_ids()?);
         let partition = |name: &str| {
             let (topic, index) = name.rsplit_once('-')?;
             let upstream = TopicPartition::new(topic, index.parse().ok()?);
@@ -156,19 +203,16 @@ impl MirrorSourceTask {
                 remote: policy.remote(topic).into(),
                 source_partition,
                 progress: Progress::default(),
+                topic_ids: [originals.get(topic), copies.get(&policy.remote(topic))]
+                    .map(|id| id.cloned().unwrap_or_default()),
             })
         };
         let partitions: Option<Vec<_>> = super::assigned(config, PARTITIONS).map(partition).collect();
         let partitions =
             partitions.ok_or_else(|| Error::setting(PARTITIONS, "It must list TOPIC-PARTITION."))?;
-        let start = |partition: &Partition| {
-            let copied =
-                context.offset(&partition.source_partition).and_then(|saved| saved.get("offset")?.as_i64());
-            let next =
-                copied.filter(|offset| *offset >= 0).map(|offset| Offset::At(offset.saturating_add(1)));
-            (partition.upstream.clone(), next.unwrap_or(Offset::Committed))
-        };
+        let start = |partition: &Partition| (partition.upstream.clone(), partition.start(context));
         let mut consumer = Side::Source.consumer(config)?;
+        consumer.take_gaps();
         consumer.assign(&Vec::from_iter(partitions.iter().map(start))).map_err(Error::failed)?;
         let syncs = config
             .boolean("emit.offset-syncs.enabled")
@@ -176,11 +220,63 @@ impl MirrorSourceTask {
             .transpose()?;
         let indexes = partitions.iter().enumerate().map(|(index, it)| (it.upstream.clone(), index)).collect();
         let (unacknowledged, schemas) = (VecDeque::new(), ByteSchemas::new());
-        Ok(Self { consumer, partitions, indexes, unacknowledged, syncs, schemas, context: context.clone() })
+        Ok(Self {
+            target,
+            target_check_ms: 0,
+            marks_each_record: config.originals().contains_key("transforms"),
+            consumer,
+            partitions,
+            indexes,
+            unacknowledged,
+            syncs,
+            schemas,
+            context: context.clone(),
+        })
     }
 
-    fn copy(&self, read: ConsumerRecord, topic: Arc<str>) -> SourceRecord {
-        let mut record = Record::new(topic, self.schemas.of(read.value)).with_key(self.schemas.of(read.key));
+    fn follow_topics(&mut self) -> Result<()> {
+        for gap in self.consumer.take_gaps() {
+            let Some(&index) =
+                self.indexes.get(&TopicPartition::new(gap.partition.0.clone(), gap.partition.1))
+            else {
+                continue;
+            };
+            self.context.warn(&gap.partition.0, gap.to_string());
+            match gap.cause {
+                GapCause::Skipped(offsets) => {
+                    self.context.count("lost_offsets", offsets.end.abs_diff(offsets.start))
+                }
+                GapCause::Recreated(id) => self.begin_anew(index).topic_ids[0] = id.to_string(),
+            }
+        }
+        if self.context.now_ms() < self.target_check_ms {
+            return Ok(());
+        }
+        let copies = self.target.topic_ids()?;
+        self.target_check_ms = self.context.now_ms() + TARGET_CHECK_INTERVAL_MS;
+        for index in 0..self.partitions.len() {
+            let partition = &self.partitions[index];
+            let Some(id) = copies.get(&*partition.remote).filter(|id| **id != partition.topic_ids[1]) else {
+                continue;
+            };
+            if !["", NO_ID].contains(&&*partition.topic_ids[1]) {
+                partition.warn_of_new_topic(&self.context);
+                self.consumer.seek(&partition.upstream, Offset::Beginning).map_err(Error::failed)?;
+            }
+            self.begin_anew(index).topic_ids[1].clone_from(id);
+        }
+        Ok(())
+    }
+
+    fn begin_anew(&mut self, index: usize) -> &mut Partition {
+        self.unacknowledged.iter_mut().filter(|(of, _)| *of == index).for_each(|(_, offset)| *offset = None);
+        self.partitions[index].progress = Progress::default();
+        &mut self.partitions[index]
+    }
+
+    fn copy(&self, read: ConsumerRecord, partition: &Partition) -> SourceRecord {
+        let mut record = Record::new(partition.remote.clone(), self.schemas.of(read.value))
+            .with_key(self.schemas.of(read.key));
         (record.partition, record.timestamp) =
             (Some(read.partition), (read.timestamp >= 0).then_some(read.timestamp));
         let header = |(key, value): (ottla_kafka::Bytes, _)| Header {
@@ -188,7 +284,7 @@ impl MirrorSourceTask {
             data: self.schemas.of(value),
         };
         record.headers = read.headers.into_iter().map(header).collect();
-        SourceRecord::new(record, None)
+        SourceRecord::new(record, self.marks_each_record.then(|| partition.offset(read.offset)).flatten())
     }
 }
 
@@ -197,20 +293,20 @@ impl SourceTask for MirrorSourceTask {
         if let Some(syncs) = &mut self.syncs {
             syncs.catch_up(&mut self.partitions, self.context.now_ms());
         }
+        self.follow_topics()?;
         let polled = briefly(self.consumer.poll()).transpose();
         let polled =
-            polled.map_err(|error| Error::failed(format!("The source cluster cannot be read: {error}")))?;
+            polled.map_err(|error| Error::outage(format!("The source cluster cannot be read: {error}")))?;
         let (mut records, mut lasts) = (Vec::new(), BTreeMap::new());
         for read in polled.into_iter().flatten() {
             let partition = TopicPartition { topic: read.topic.clone(), partition: read.partition };
             let Some(&index) = self.indexes.get(&partition) else { continue };
-            self.unacknowledged.push_back((index, read.offset));
+            self.unacknowledged.push_back((index, Some(read.offset)));
             lasts.insert(index, (records.len(), read.offset));
-            records.push(self.copy(read, self.partitions[index].remote.clone()));
+            records.push(self.copy(read, &self.partitions[index]));
         }
         for (index, (last, offset)) in lasts {
-            let partition = self.partitions[index].source_partition.clone();
-            records[last].source_offset = Some(SourceOffset::new(partition, json!({"offset": offset})));
+            records[last].source_offset = self.partitions[index].offset(offset);
         }
         Ok(records)
     }
@@ -224,11 +320,13 @@ impl SourceTask for MirrorSourceTask {
             self.unacknowledged.drain(..written.len().min(self.unacknowledged.len())).zip(written).peekable();
         let Some(syncs) = &mut self.syncs else { return Ok(()) };
         while let Some(((index, upstream), written)) = copied.next() {
-            let Partition { upstream: partition, progress, .. } = &mut self.partitions[index];
-            let ended = written.and_then(|written| progress.copied(upstream, written.offset, syncs.lag_max));
+            let partition = &mut self.partitions[index];
+            let ended = written.zip(upstream).and_then(|(written, upstream)| {
+                partition.progress.copied(upstream, written.offset, syncs.lag_max)
+            });
             syncs.send(partition, ended);
             if copied.peek().is_none_or(|((next, _), _)| *next != index) {
-                syncs.send(partition, progress.due(syncs.lag_max));
+                syncs.send_due(partition, syncs.lag_max);
             }
         }
         Ok(())
@@ -260,9 +358,15 @@ impl SyncWriter {
         Ok(Self { producer: side.producer(config)?, topic, lag_max, in_flight: VecDeque::new(), due_ms: 0 })
     }
 
-    fn send(&mut self, partition: &TopicPartition, run: Option<Run>) {
+    fn send_due(&mut self, partition: &mut Partition, lag_max: i64) {
+        let run = partition.progress.due(lag_max);
+        self.send(partition, run);
+    }
+
+    fn send(&mut self, partition: &Partition, run: Option<Run>) {
         if let Some(run) = run.filter(|_| self.in_flight.len() < MAX_SYNCS_IN_FLIGHT) {
-            self.in_flight.push_back(self.producer.send(records::offset_sync(&self.topic, partition, run)));
+            let sync = records::offset_sync(&self.topic, &partition.upstream, run);
+            self.in_flight.push_back(self.producer.send(records::with_topic_ids(sync, &partition.topic_ids)));
         }
     }
 
@@ -282,6 +386,6 @@ impl SyncWriter {
                 self.topic
             );
         }
-        partitions.iter_mut().for_each(|partition| self.send(&partition.upstream, partition.progress.due(0)));
+        partitions.iter_mut().for_each(|partition| self.send_due(partition, 0));
     }
 }

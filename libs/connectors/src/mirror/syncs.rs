@@ -53,12 +53,20 @@ impl Runs {
     /// Records that were copied again count at their newest place.
     pub(super) fn add(&mut self, run: Run) {
         self.0.truncate(self.0.partition_point(|known| known.first < run.first));
+        // The offsets of one copy only grow, so the known runs are of an earlier copy.
+        if self.last_downstream().is_some_and(|last| last >= run.last_downstream - (run.last - run.first)) {
+            self.0.clear();
+        }
         if self.0.len() == MAX_RUNS {
             // Groups far behind are translated more coarsely, and so read more again.
             let mut index = 0..;
             self.0.retain(|_| index.next().is_some_and(|index| index % 2 == 0 || index > MAX_RUNS / 2));
         }
         self.0.push(run);
+    }
+
+    pub(super) fn last_downstream(&self) -> Option<i64> {
+        self.0.last().map(|run| run.last_downstream)
     }
 
     /// The offset in the target for a group that reads `upstream` next. It skips no record.

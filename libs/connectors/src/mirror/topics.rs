@@ -232,7 +232,10 @@ impl Flow {
     }
 }
 
-/// Logs a refusal, and tells whether there was none.
+/// Warns of a refusal, and tells whether there was none.
 fn warn(cluster: &Cluster, what: &str, outcome: Result<(), Refusal>) -> bool {
-    outcome.inspect_err(|error| tracing::warn!("mirror: {what}. {}", cluster.said(error))).is_ok()
+    cluster.context.warn(what, None);
+    outcome
+        .inspect_err(|error| cluster.context.warn(what, format!("{what}. {}", cluster.said(error))))
+        .is_ok()
 }

@@ -14,6 +14,7 @@ pub(crate) mod oid {
     pub(crate) const OID: u32 = 26;
     pub(crate) const FLOAT4: u32 = 700;
     pub(crate) const FLOAT8: u32 = 701;
+    pub(crate) const MONEY: u32 = 790;
     pub(crate) const DATE: u32 = 1082;
     pub(crate) const TIME: u32 = 1083;
     pub(crate) const TIMESTAMP: u32 = 1114;
@@ -46,13 +47,21 @@ pub(crate) fn bytea(text: &str) -> Option<Vec<u8>> {
     hex::decode(text.strip_prefix("\\x")?).ok()
 }
 
-/// The elements of an array. Those of several dimensions are given row after row.
+/// An amount of `money` as a plain decimal. Every locale prints exactly `digits` after its point.
+pub(crate) fn money(text: &str, digits: i32) -> String {
+    let sign = text.contains(['-', '(', '−']).then_some('-');
+    format!(
+        "{}E-{digits}",
+        sign.into_iter().chain(text.chars().filter(char::is_ascii_digit)).collect::<String>()
+    )
+}
+
+/// The elements of an array. None if it has several dimensions, or does not begin at 1.
 pub(crate) fn array(text: &str) -> Option<Vec<Option<Cow<'_, str>>>> {
-    // Bounds that do not begin at 1 stand before the braces.
-    let mut rest = &text[text.find('{')?..];
+    let mut rest = text.strip_prefix('{').filter(|rest| !rest.starts_with('{'))?;
     let mut elements = Vec::new();
     loop {
-        rest = rest.trim_start_matches(['{', '}', ',']);
+        rest = rest.trim_start_matches(['}', ',']);
         if rest.is_empty() {
             return Some(elements);
         }

@@ -1,8 +1,9 @@
-//! The bytes of an object: lines of JSON, an Avro container, or the records' own bytes.
+//! The bytes of an object: lines of JSON, an Avro container, Parquet, or the records' own bytes.
 
 use std::io::{self, Write};
 use std::mem;
 
+use ::parquet::basic::Compression as ParquetCodec;
 use flate2::write::{DeflateEncoder, GzEncoder};
 use flate2::{Compression, Crc};
 use md5::{Digest, Md5};
@@ -11,16 +12,23 @@ use ottla_schema::codec::{Codec, Options};
 use ottla_schema::json::Mapping;
 use ottla_schema::{Schema, SchemaAndValue, Value, varint};
 
-use super::{class_key, short_class};
+use super::parts::Part;
+use super::{class_key, parquet, short_class};
 
 /// A block of an Avro container ends at this size, as in Java.
 const AVRO_BLOCK_BYTES: usize = 64_000;
 
+pub(super) fn class(key: &str) -> ConfigKey {
+    class_key(
+        key,
+        "io.confluent.connect.s3.format",
+        &["json.JsonFormat", "avro.AvroFormat", "parquet.ParquetFormat", "bytearray.ByteArrayFormat"],
+    )
+}
+
 pub(super) fn keys() -> [ConfigKey; 10] {
-    let classes = ["json.JsonFormat", "avro.AvroFormat", "bytearray.ByteArrayFormat"];
     [
-        class_key("format.class", "io.confluent.connect.s3.format", &classes)
-            .doc("Lines of JSON, Avro containers, or the values' own bytes."),
+        class("format.class").doc("Lines of JSON, Avro containers, Parquet, or the values' own bytes."),
         ConfigKey::string("s3.compression.type")
             .default("none")
             .one_of(&["none", "gzip"])
@@ -57,15 +65,16 @@ pub(super) fn keys() -> [ConfigKey; 10] {
             .optional()
             .low()
             .doc("What follows each value; by default a newline."),
-        ConfigKey::string("behavior.on.null.values")
-            .default("fail")
-            .one_of(&["fail", "ignore"])
+        ConfigKey::string("parquet.codec")
+            .default("snappy")
+            .one_of(&["none", "uncompressed", "snappy", "gzip", "zstd"])
             .low()
-            .doc("What a record without a value does."),
+            .doc("The compression of Parquet's pages."),
     ]
 }
 
 pub(super) struct Format {
+    pub(super) part: Part,
     pub(super) extension: String,
     kind: Kind,
     gzip: Option<Compression>,
@@ -73,6 +82,7 @@ pub(super) struct Format {
 
 enum Kind {
     Json(Mapping),
+    Parquet(ParquetCodec),
     Bytes {
         separator: String,
     },
@@ -85,22 +95,39 @@ enum Kind {
 }
 
 impl Format {
-    pub(super) fn new(config: &Config) -> Result<Self> {
+    pub(super) fn new(config: &Config, part: Part) -> Result<Self> {
+        let (key, infix) = part.names();
         let level = u32::try_from(config.int("s3.compression.level"))
             .map_or(Compression::default(), Compression::new);
         let gzip = (config.string("s3.compression.type") == "gzip").then_some(level);
-        let (kind, extension) = match short_class(config, "format.class") {
+        let (kind, extension) = match short_class(config, key) {
+            // A null that the converter has left is kept.
             "JsonFormat" => (
                 Kind::Json(
-                    Mapping::default().numeric_decimals(config.string("json.decimal.format") == "NUMERIC"),
+                    Mapping::default()
+                        .replace_null_with_default(false)
+                        .numeric_decimals(config.string("json.decimal.format") == "NUMERIC"),
                 ),
                 ".json",
             ),
-            "AvroFormat" if gzip.is_some() => {
-                return Err(Error::setting("s3.compression.type", "Avro is compressed by avro.codec."));
+            "AvroFormat" | "ParquetFormat" if gzip.is_some() && part == Part::Value => {
+                return Err(Error::setting(
+                    "s3.compression.type",
+                    "Avro is compressed by avro.codec, and Parquet by parquet.codec.",
+                ));
+            }
+            "ParquetFormat" => match config.string("parquet.codec") {
+                "snappy" => (Kind::Parquet(ParquetCodec::SNAPPY), ".snappy.parquet"),
+                "gzip" => (Kind::Parquet(ParquetCodec::GZIP(Default::default())), ".gz.parquet"),
+                "zstd" => (Kind::Parquet(ParquetCodec::ZSTD(Default::default())), ".zstd.parquet"),
+                _ => (Kind::Parquet(ParquetCodec::UNCOMPRESSED), ".parquet"),
+            },
+            "ByteArrayFormat" if part == Part::Headers => {
+                return Err(Error::setting(key, "Headers need a format that has names."));
             }
             "AvroFormat" => {
                 let mut options = Options::default();
+                options.ignore_default_for_nullables = true;
                 options.connect_meta_data = config.boolean("connect.meta.data");
                 options.enhanced_avro = config.boolean("enhanced.avro.schema.support");
                 (
@@ -115,10 +142,16 @@ impl Format {
                 (Kind::Bytes { separator: unescaped(separator) }, config.string("format.bytearray.extension"))
             }
         };
-        Ok(Self { extension: [extension, gzip.map_or("", |_| ".gz")].concat(), kind, gzip })
+        let gzip = gzip.filter(|_| matches!(kind, Kind::Json(_) | Kind::Bytes { .. }));
+        Ok(Self { part, extension: [infix, extension, gzip.map_or("", |_| ".gz")].concat(), kind, gzip })
     }
 
-    /// One record as it stands in an object.
+    /// Whether a record of another schema begins new objects.
+    pub(super) fn has_one_schema(&self) -> bool {
+        self.part == Part::Value || matches!(self.kind, Kind::Avro { .. } | Kind::Parquet(_))
+    }
+
+    /// One record as it stands in an object. For Parquet it is only checked.
     pub(super) fn encode(&mut self, data: &SchemaAndValue, out: &mut Vec<u8>) -> Result<()> {
         match (&mut self.kind, &data.value) {
             (Kind::Json(mapping), value) => {
@@ -129,12 +162,15 @@ impl Format {
                 out.extend_from_slice(bytes);
                 out.extend_from_slice(separator.as_bytes());
             }
+            (Kind::Parquet(_), _) => parquet::check(data)?,
+            (Kind::Bytes { separator }, Value::Null) => out.extend_from_slice(separator.as_bytes()),
             (Kind::Bytes { .. }, value) => {
-                let message = format!(
-                    "The record's value is a {}; ByteArrayFormat needs ByteArrayConverter.",
-                    value.kind()
-                );
-                return Err(Error::record(message).with_key("value.converter"));
+                let message =
+                    format!("The record has a {}; ByteArrayFormat needs ByteArrayConverter.", value.kind());
+                return Err(Error::setting(
+                    if self.part == Part::Key { "key.converter" } else { "value.converter" },
+                    message,
+                ));
             }
             (Kind::Avro { options, last, .. }, value) => {
                 let codec = match last.take().filter(|(schema, _)| *schema == data.schema) {
@@ -149,8 +185,9 @@ impl Format {
 
     /// Begins an object for records of the schema that was last encoded. Its bytes depend only on
     /// its name and its records.
-    pub(super) fn begin(&self, name: &str) -> Content {
-        match (&self.kind, self.gzip) {
+    pub(super) fn begin(&self, name: &str, schema: Option<&Schema>) -> Result<Content> {
+        Ok(match (&self.kind, self.gzip) {
+            (Kind::Parquet(codec), _) => Content::Parquet(parquet::File::new(schema, *codec)?),
             (Kind::Avro { compression, last: Some((_, codec)), .. }, _) => {
                 let (mut out, marker) = (b"Obj\x01\x04".to_vec(), Md5::digest(name).into());
                 for text in ["avro.schema", codec.parsed().canonical(), "avro.codec", compression.as_str()] {
@@ -168,7 +205,7 @@ impl Format {
             }
             (_, Some(level)) => Content::Gzip(GzEncoder::new(Vec::new(), level)),
             (_, None) => Content::Plain(Vec::new()),
-        }
+        })
     }
 }
 
@@ -183,11 +220,13 @@ pub(super) enum Content {
     Plain(Vec<u8>),
     Gzip(GzEncoder<Vec<u8>>),
     Avro(Container),
+    Parquet(parquet::File),
 }
 
 impl Content {
-    pub(super) fn append(&mut self, record: &[u8]) -> io::Result<()> {
-        match self {
+    pub(super) fn append(&mut self, record: &[u8], value: &Value) -> Result<()> {
+        Ok(match self {
+            Self::Parquet(file) => return file.append(value),
             Self::Plain(out) => out.write_all(record),
             Self::Gzip(encoder) => encoder.write_all(record),
             Self::Avro(container) => {
@@ -195,23 +234,29 @@ impl Content {
                 container.count += 1;
                 if container.block.len() >= AVRO_BLOCK_BYTES { container.end_block() } else { Ok(()) }
             }
-        }
+        }?)
     }
 
     /// The bytes that no later record changes.
     pub(super) fn ready(&mut self) -> &mut Vec<u8> {
         match self {
             Self::Plain(out) | Self::Avro(Container { out, .. }) => out,
+            Self::Parquet(file) => file.ready(),
             Self::Gzip(encoder) => encoder.get_mut(),
         }
     }
 
-    pub(super) fn finish(self) -> io::Result<Vec<u8>> {
-        match self {
-            Self::Plain(out) => Ok(out),
-            Self::Gzip(encoder) => encoder.finish(),
-            Self::Avro(mut container) => container.end_block().map(|()| container.out),
-        }
+    pub(super) fn buffered_bytes(&mut self) -> usize {
+        self.ready().len() + if let Self::Parquet(file) = self { file.unready_bytes() } else { 0 }
+    }
+
+    pub(super) fn finish(self) -> Result<Vec<u8>> {
+        Ok(match self {
+            Self::Plain(out) => out,
+            Self::Gzip(encoder) => encoder.finish()?,
+            Self::Avro(mut container) => container.end_block().map(|()| container.out)?,
+            Self::Parquet(file) => file.finish()?,
+        })
     }
 }
 

@@ -1,5 +1,7 @@
 //! The folder of a record below its topic's, and the time that rotation goes by.
 
+use jiff::Timestamp;
+use jiff::tz::Offset;
 use ottla_connect_api::{Config, ConfigKey, Error, Result, SinkRecord};
 use ottla_schema::time_pattern::{Dialect, TimePattern, Zone};
 use ottla_schema::{Schema, Value};
@@ -63,7 +65,14 @@ pub(super) struct Partitioner {
 enum Folders {
     Partition,
     Fields(Vec<String>),
-    Time { duration_ms: i64, pattern: TimePattern },
+    Time { duration_ms: i64, pattern: Vec<Piece> },
+}
+
+/// Joda's weeks are those of ISO 8601, where Java's own begin on Sunday. Each has its width.
+enum Piece {
+    Java(TimePattern),
+    WeekYear(usize),
+    Week(usize),
 }
 
 enum Clock {
@@ -163,7 +172,18 @@ impl Partitioner {
                         Reading { local: local.saturating_mul(1000), offset: None }.instant(&self.zone) / 1000
                     }
                 };
-                pattern.format(start, &self.zone).map_err(Error::record)
+                let week = || {
+                    Timestamp::from_millisecond(local)
+                        .map(|time| Offset::UTC.to_datetime(time).iso_week_date())
+                        .map_err(Error::record)
+                };
+                let text = |piece: &Piece| match *piece {
+                    Piece::Java(ref pattern) => pattern.format(start, &self.zone).map_err(Error::record),
+                    Piece::WeekYear(2) => Ok(format!("{:02}", week()?.year() % 100)),
+                    Piece::WeekYear(width) => Ok(format!("{:0width$}", week()?.year())),
+                    Piece::Week(width) => Ok(format!("{:0width$}", week()?.week())),
+                };
+                pattern.iter().map(text).collect()
             }
         }
     }
@@ -179,16 +199,35 @@ fn by_time(duration_ms: i64, format: &str, config: &Config) -> Result<Folders> {
     if format.is_empty() {
         return Err(Error::setting("path.format", "TimeBasedPartitioner needs the name of a folder."));
     }
-    // The pattern is Joda's, whose Y is the calendar's year and whose x is the week's.
+    // The pattern is Joda's, whose Y is the calendar's year and whose e is the day of the week.
     let letters = |(index, part): (usize, &str)| {
-        if index % 2 == 0 { part.replace('Y', "y").replace('x', "Y") } else { part.to_owned() }
+        if index % 2 == 0 {
+            part.replace('Y', "y").replace('e', "u").replace("ZZ", "XXX")
+        } else {
+            part.to_owned()
+        }
     };
     let parts: Vec<String> = format.split('\'').enumerate().map(letters).collect();
     let has_names = parts.iter().step_by(2).any(|part| part.contains("MMM") || part.contains(['E', 'a']));
     if has_names && !config.string("locale").starts_with("en") {
         return Err(Error::setting("locale", "Ottla has the names of months and days only in English."));
     }
-    let pattern = TimePattern::new(&parts.join("'"), Dialect::SimpleDateFormat);
+    let mut is_quoted = false;
+    let of_week = |letter| {
+        is_quoted ^= letter == '\'';
+        (letter, Some(letter).filter(|letter| !is_quoted && "xw".contains(*letter)))
+    };
+    let letters: Vec<_> = parts.join("'").chars().map(of_week).collect();
+    let piece = |run: &[(char, Option<char>)]| match run[0].1 {
+        Some('x') => Ok(Piece::WeekYear(run.len())),
+        Some(_) => Ok(Piece::Week(run.len())),
+        None => TimePattern::new(
+            &String::from_iter(run.iter().map(|(letter, _)| letter)),
+            Dialect::SimpleDateFormat,
+        )
+        .map(Piece::Java),
+    };
+    let pattern: Result<_, _> = letters.chunk_by(|one, next| one.1 == next.1).map(piece).collect();
     Ok(Folders::Time { duration_ms, pattern: pattern.map_err(|error| Error::setting("path.format", error))? })
 }
 

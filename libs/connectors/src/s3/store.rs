@@ -1,10 +1,15 @@
 //! The bucket: its settings, and uploads to it.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
+use bytes::Bytes;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::path::Path;
-use object_store::{BackoffConfig, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::{
+    Attribute, Attributes, BackoffConfig, GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt, PutMode,
+    PutOptions, RetryConfig,
+};
 use ottla_bucket::{Bucket, Fault, Setting, response_element};
 use ottla_connect_api::{Config, ConfigKey, Context, Error, Result};
 use tokio::runtime::Runtime;
@@ -16,6 +21,8 @@ const REGION: &str = "s3.region";
 const URL: &str = "store.url";
 const KEY_ID: &str = "aws.access.key.id";
 const SECRET: &str = "aws.secret.access.key";
+/// The metadata that names the topic of an object's records.
+const TOPIC_ID: Attribute = Attribute::Metadata(Cow::Borrowed("ottla-topic-id-v1"));
 /// S3's limit for all parts but the last.
 const PART_BYTES_MIN: i64 = 5 << 20;
 
@@ -125,14 +132,40 @@ pub(super) struct Store {
 /// An object on its way. Nothing of it can be seen until it is finished.
 pub(super) struct Upload {
     path: Path,
+    /// The name with the topic's id, for when another topic has the usual one.
+    own_path: Path,
+    topic_id: String,
+    /// Another task may write the same name at the same time.
+    is_contested: bool,
     /// Begun once there is more than one part.
     parts: Option<Box<dyn MultipartUpload>>,
 }
 
 impl Upload {
-    pub(super) fn new(path: Path) -> Self {
-        Self { path, parts: None }
+    pub(super) fn new([path, own_path]: [Path; 2], topic_id: &str, is_contested: bool) -> Self {
+        Self { path, own_path, topic_id: topic_id.to_owned(), is_contested, parts: None }
     }
+
+    pub(super) fn take_own_name(&mut self) {
+        if self.parts.is_none() {
+            self.path = self.own_path.clone();
+        }
+    }
+
+    fn attributes(&self) -> Attributes {
+        Some((TOPIC_ID, self.topic_id.clone())).into_iter().filter(|(_, id)| !id.is_empty()).collect()
+    }
+}
+
+/// The object that has an upload's name now.
+#[derive(PartialEq)]
+enum Existing {
+    None,
+    /// An earlier try with the same records.
+    Own,
+    Foreign,
+    /// The login may only write.
+    Unknown,
 }
 
 impl Store {
@@ -151,25 +184,84 @@ impl Store {
         Ok(store)
     }
 
+    /// Objects of earlier releases and of Confluent's sink name no topic, so their bytes decide.
+    fn existing(&self, upload: &Upload, start: &[u8]) -> Result<Existing> {
+        if upload.path == upload.own_path {
+            return Ok(Existing::Own);
+        }
+        self.call(&upload.path, async {
+            let found = match self
+                .bucket
+                .get_opts(&upload.path, GetOptions { head: true, ..GetOptions::default() })
+                .await
+            {
+                Err(object_store::Error::NotFound { .. }) => return Ok(Existing::None),
+                Err(object_store::Error::PermissionDenied { .. }) => return Ok(Existing::Unknown),
+                found => found?,
+            };
+            let is_own = match (found.attributes.get(&TOPIC_ID), found.meta.size.min(start.len() as u64)) {
+                (Some(id), _) => **id == upload.topic_id,
+                (None, length) => {
+                    length > 0 && start.starts_with(&self.bucket.get_range(&upload.path, 0..length).await?)
+                }
+            };
+            Ok(if is_own { Existing::Own } else { Existing::Foreign })
+        })
+    }
+
     pub(super) fn add_part(&self, upload: &mut Upload, part: Vec<u8>) -> Result<()> {
+        if upload.parts.is_none() {
+            match self.existing(upload, &part)? {
+                Existing::Foreign | Existing::Unknown => upload.take_own_name(),
+                Existing::Own => upload.is_contested = false,
+                Existing::None => {}
+            }
+        }
+        let options = upload.attributes().into();
         self.call(&upload.path, async {
             let parts = match &mut upload.parts {
                 Some(parts) => parts,
-                none => none.insert(self.bucket.put_multipart(&upload.path).await?),
+                none => none.insert(self.bucket.put_multipart_opts(&upload.path, options).await?),
             };
             parts.put_part(part.into()).await
         })
     }
 
-    pub(super) fn finish(&self, mut upload: Upload, rest: Vec<u8>) -> Result<()> {
-        self.call(&upload.path, async {
-            let Some(parts) = &mut upload.parts else {
-                return self.bucket.put(&upload.path, rest.into()).await.map(drop);
-            };
-            if !rest.is_empty() {
-                parts.put_part(rest.into()).await?;
+    /// Returns whether the object has the name with its topic's id.
+    pub(super) fn finish(&self, mut upload: Upload, rest: Vec<u8>) -> Result<bool> {
+        let Some(mut parts) = upload.parts.take() else { return self.put(&upload, &rest.into()) };
+        if !rest.is_empty() {
+            self.call(&upload.path, parts.put_part(rest.into()))?;
+        }
+        if upload.is_contested && self.existing(&upload, &[])? == Existing::Foreign {
+            let _ = self.call(&upload.path, parts.abort());
+            return Err(Error::outage(format!("Another topic has taken the name {}.", upload.path)));
+        }
+        self.call(&upload.path, parts.complete()).map(|_| upload.path == upload.own_path)
+    }
+
+    fn put(&self, upload: &Upload, bytes: &Bytes) -> Result<bool> {
+        let put = |path, mode| {
+            self.bucket.put_opts(
+                path,
+                bytes.clone().into(),
+                PutOptions { mode, ..upload.attributes().into() },
+            )
+        };
+        // Some stores lack conditional writes, so they are used only where a look is not enough.
+        let (path, mode) = match self.existing(upload, bytes)? {
+            Existing::Foreign => (&upload.own_path, PutMode::Overwrite),
+            Existing::Unknown => (&upload.path, PutMode::Create),
+            Existing::None if upload.is_contested => (&upload.path, PutMode::Create),
+            Existing::None | Existing::Own => (&upload.path, PutMode::Overwrite),
+        };
+        self.call(path, async {
+            match put(path, mode).await {
+                Err(object_store::Error::AlreadyExists { .. }) => {
+                    put(&upload.own_path, PutMode::Overwrite).await.map(|_| true)
+                }
+                done => done.map(|_| *path == upload.own_path),
             }
-            parts.complete().await.map(drop)
         })
     }
 
@@ -181,7 +273,7 @@ impl Store {
     }
 
     /// After a failure the task starts anew, and cuts the same objects again.
-    fn call(&self, path: &Path, call: impl Future<Output = object_store::Result<()>>) -> Result<()> {
+    fn call<T>(&self, path: &Path, call: impl Future<Output = object_store::Result<T>>) -> Result<T> {
         let ended = unless_stopped(&self.runtime, &self.context, call);
         ended.ok_or_else(|| Error::failed("The task was stopped during an upload."))?.map_err(|error| {
             let message = format!("Cannot write {path}: {error}");
@@ -189,10 +281,10 @@ impl Store {
                 Some("NoSuchBucket") => BUCKET,
                 Some("SignatureDoesNotMatch") => SECRET,
                 Some("InvalidAccessKeyId" | "AccessDenied") => KEY_ID,
-                Some(_) => return Error::failed(message),
+                Some(_) => return Error::outage(message),
                 None => URL,
             };
-            Error::failed(message).with_key(key)
+            Error::outage(message).with_key(key)
         })
     }
 }

@@ -1,16 +1,19 @@
 //! Decides where the objects of each partition are cut.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::mem;
 
 use object_store::path::Path;
+use ottla_connect_api::host::FILTERED;
 use ottla_connect_api::{
-    Config, ConfigKey, Context, Error, Result, SinkOffsets, SinkRecord, SinkTask, TopicPartition,
+    Config, ConfigKey, Context, Error, ErrorKind, Result, SinkOffsets, SinkRecord, SinkTask, TopicPartition,
 };
-use ottla_schema::{Schema, java};
+use ottla_schema::{Schema, SchemaAndValue, java};
 
 use super::format::{Content, Format};
 use super::partitioner::Partitioner;
+use super::parts::{self, Part};
 use super::store::{Store, Upload};
 
 /// A partition's objects are cut when it has this many open. gzip takes 300 KB for each.
@@ -21,9 +24,10 @@ const BUFFERED_BYTES_MAX: usize = 128 << 20;
 const PARTS_MAX: usize = 9000;
 /// S3's limit.
 const NAME_BYTES_MAX: usize = 1024;
+const ON_NULL: &str = "behavior.on.null.values";
 const DAY_MS: i64 = 86_400_000;
 
-pub(super) fn keys() -> [ConfigKey; 7] {
+pub(super) fn keys() -> [ConfigKey; 9] {
     [
         ConfigKey::int("flush.size")
             .at_least(1)
@@ -37,6 +41,14 @@ pub(super) fn keys() -> [ConfigKey; 7] {
             "They are also closed by the clock, this often from midnight on. A replay may then write a \
              record into a second object.",
         ),
+        ConfigKey::boolean("rotate.file.on.partition.change")
+            .default(true)
+            .low()
+            .doc("With rotate.interval.ms, whether a record for another folder by time closes them too."),
+        ConfigKey::string("schema.compatibility")
+            .default("NONE")
+            .one_of(&["NONE", "BACKWARD", "FORWARD", "FULL"])
+            .doc("With NONE each change of the schema closes them; else only one that they cannot hold."),
         ConfigKey::string("topics.dir").default("topics").high().doc("The folder of all topics."),
         ConfigKey::string("directory.delim").default("/").doc("The text between folders."),
         ConfigKey::string("file.delim")
@@ -52,40 +64,50 @@ pub(super) fn keys() -> [ConfigKey; 7] {
 
 pub(super) struct Settings {
     config: Config,
-    format: Format,
+    /// That of values is the first.
+    formats: Vec<Format>,
     partitioner: Partitioner,
     records_max: usize,
     part_bytes: usize,
     interval_ms: Option<i64>,
     schedule_ms: Option<i64>,
-    ignores_nulls: bool,
 }
 
 impl Settings {
     pub(super) fn new(config: &Config) -> Result<Self> {
+        let parts = [
+            (Part::Value, true),
+            (Part::Key, config.boolean("store.kafka.keys")),
+            (Part::Headers, config.boolean("store.kafka.headers")),
+        ];
+        if config.string(ON_NULL) == "write" && !config.boolean("store.kafka.keys") {
+            return Err(Error::setting("store.kafka.keys", "A tombstone is written as its key."));
+        }
         let positive = |key| Some(config.long(key)).filter(|millis| *millis > 0);
         let settings = Self {
             config: config.clone(),
-            format: Format::new(config)?,
+            formats: parts
+                .into_iter()
+                .filter(|(_, is_stored)| *is_stored)
+                .map(|(part, _)| Format::new(config, part))
+                .collect::<Result<_>>()?,
             partitioner: Partitioner::new(config)?,
             records_max: config.int("flush.size") as usize,
             part_bytes: config.int("s3.part.size") as usize,
             interval_ms: positive("rotate.interval.ms"),
             schedule_ms: positive("rotate.schedule.interval.ms"),
-            ignores_nulls: config.string("behavior.on.null.values") == "ignore",
         };
         settings
-            .path("topic", "folder", 0, 0)
+            .path("topic", "folder", 0, 0, "")
             .map_err(|error| Error::setting("topics.dir", error.message))?;
         Ok(settings)
     }
 
     /// `topics/orders/partition=0/orders+0+0000000000.json`
-    fn path(&self, topic: &str, folder: &str, partition: i32, offset: i64) -> Result<Path> {
+    fn path(&self, topic: &str, folder: &str, partition: i32, offset: i64, extension: &str) -> Result<Path> {
         let [top, slash, plus] =
             ["topics.dir", "directory.delim", "file.delim"].map(|key| self.config.string(key));
-        let (width, extension) =
-            (self.config.int("filename.offset.zero.pad.width") as usize, &self.format.extension);
+        let width = self.config.int("filename.offset.zero.pad.width") as usize;
         let file = format!("{topic}{plus}{partition}{plus}{offset:0width$}{extension}");
         let name = [top, topic, folder, &file]
             .into_iter()
@@ -113,7 +135,8 @@ pub(super) struct Writer {
     batches: BTreeMap<TopicPartition, Batch>,
     /// The offsets that follow the closed objects.
     closed: SinkOffsets,
-    encoded: Vec<u8>,
+    /// By format.
+    encoded: [Vec<u8>; 3],
     context: Context,
 }
 
@@ -124,17 +147,30 @@ struct Batch {
     /// Of the first record, if rotation goes by it.
     first_time: Option<i64>,
     scheduled: Option<i64>,
-    schema: Option<Schema>,
+    topic_id: String,
+    /// By format, once a record has had that part.
+    schemas: [Option<Option<Schema>>; 3],
     records: usize,
     buffered_bytes: usize,
-    /// By topic and folder. A transform may have given the records of a partition several topics.
-    objects: BTreeMap<(String, String), Object>,
+    /// By topic, folder and format. A transform may have given the records of a partition several
+    /// topics.
+    objects: BTreeMap<(String, String), [Option<Object>; 3]>,
 }
 
 struct Object {
     content: Content,
     upload: Upload,
     parts: usize,
+}
+
+/// A record that its formats have encoded.
+struct Prepared<'a> {
+    /// Its topic and its folder.
+    key: (String, String),
+    /// If rotation goes by it.
+    time: Option<i64>,
+    parts: [Option<Cow<'a, SchemaAndValue>>; 3],
+    begins_batch: bool,
 }
 
 impl Writer {
@@ -144,37 +180,97 @@ impl Writer {
             store,
             batches: BTreeMap::new(),
             closed: SinkOffsets::new(),
-            encoded: Vec::new(),
+            encoded: Default::default(),
             context: context.clone(),
         }
     }
 
-    /// Encodes the record, and gives its topic and folder, and its time if rotation goes by that.
-    fn prepare(&mut self, record: &SinkRecord, now_ms: i64) -> Result<((String, String), Option<i64>)> {
-        if record.value.value.is_null() {
-            return Err(Error::record("The record has no value.").with_key("behavior.on.null.values"));
+    /// A record that is refused must cut nothing: a replay may begin after it.
+    fn prepare<'a>(&mut self, record: &'a SinkRecord, now_ms: i64) -> Result<Prepared<'a>> {
+        let (Settings { config, formats, partitioner, interval_ms, .. }, has_value) =
+            (&self.settings, !record.value.value.is_null());
+        if !has_value && config.string(ON_NULL) != "write" {
+            return Err(Error::record("The record has no value.").with_key(ON_NULL));
         }
-        let Settings { format, partitioner, interval_ms, .. } = &mut self.settings;
-        self.encoded.clear();
-        format.encode(&record.value, &mut self.encoded)?;
-        let time = interval_ms.map(|_| partitioner.time(record, now_ms)).transpose()?;
-        Ok(((record.topic.to_string(), partitioner.folder(record, now_ms)?), time))
+        let time = interval_ms
+            .map(|_| partitioner.time(record, now_ms))
+            .filter(|time| has_value || time.is_ok())
+            .transpose()?;
+        let folder = if has_value {
+            partitioner.folder(record, now_ms)?
+        } else {
+            config.string("tombstone.encoded.partition").to_owned()
+        };
+        let key = (record.topic.to_string(), folder);
+        let mut parts = [0, 1, 2].map(|index| formats.get(index)?.part.of(record));
+        let begins_batch = self.batches.get(&record.original_partition).is_none_or(|batch| {
+            let leaves_folder = match batch.objects.get(&key) {
+                Some([values, ..]) => values.is_some() != has_value,
+                None => {
+                    has_value
+                        && time.is_some()
+                        && partitioner.is_by_time()
+                        && config.boolean("rotate.file.on.partition.change")
+                }
+            };
+            leaves_folder || self.is_late(batch, time) || !self.adapt(&mut parts, batch)
+        });
+        for ((format, data), encoded) in self.settings.formats.iter_mut().zip(&parts).zip(&mut self.encoded) {
+            encoded.clear();
+            data.iter().try_for_each(|data| format.encode(data, encoded))?;
+        }
+        Ok(Prepared { key, time, parts, begins_batch })
+    }
+
+    /// Whether the batch's schemas hold these parts, maybe after the value is given the batch's.
+    fn adapt(&self, parts: &mut [Option<Cow<'_, SchemaAndValue>>; 3], batch: &Batch) -> bool {
+        let differs = [0, 1, 2].map(|index| {
+            parts[index].as_ref().zip(batch.schemas[index].as_ref()).is_some_and(|(data, schema)| {
+                data.schema != *schema && self.settings.formats[index].has_one_schema()
+            })
+        });
+        if differs == [true, false, false]
+            && self.settings.config.string("schema.compatibility") != "NONE"
+            && let (Some(data), Some(Some(schema))) = (&mut parts[0], &batch.schemas[0])
+            && let Some(value) =
+                data.schema.as_ref().and_then(|from| parts::project(&data.value, from, schema))
+        {
+            *data = Cow::Owned(SchemaAndValue::new(schema.clone(), value));
+            return true;
+        }
+        differs == [false; 3]
+    }
+
+    fn begin_objects(
+        &self,
+        record: &SinkRecord,
+        Prepared { key: (topic, folder), parts, .. }: &Prepared<'_>,
+    ) -> Result<[Option<Object>; 3]> {
+        let (partition, mut objects) = (&record.original_partition, [None, None, None]);
+        let (id, plus) = (self.context.topic(partition).id, self.settings.config.string("file.delim"));
+        let path = |ending: &str| {
+            self.settings.path(topic, folder, partition.partition, record.original_offset, ending)
+        };
+        for ((format, data), object) in self.settings.formats.iter().zip(parts).zip(&mut objects) {
+            let Some(data) = data else { continue };
+            let paths = [path(&format.extension)?, path(&format!("{plus}{id}{}", format.extension))?];
+            let content = format.begin(paths[0].as_ref(), data.schema.as_ref())?;
+            *object = Some(Object {
+                content,
+                upload: Upload::new(paths, &id, self.settings.config.originals().contains_key("transforms")),
+                parts: 0,
+            });
+        }
+        Ok(objects)
     }
 
     fn write(&mut self, record: &SinkRecord, now_ms: i64) -> Result<()> {
-        let (partition, (key, time)) = (&record.original_partition, self.prepare(record, now_ms)?);
-        let open = self.batches.get(partition);
-        let leaves_period = |batch: &Batch| {
-            time.is_some() && self.settings.partitioner.is_by_time() && !batch.objects.contains_key(&key)
-        };
-        let begins_batch = open.is_none_or(|batch| {
-            batch.schema != record.value.schema || self.is_late(batch, time) || leaves_period(batch)
-        });
-        // A record that is refused must cut nothing: a replay may begin after it.
-        let begins_object = begins_batch || open.is_some_and(|batch| !batch.objects.contains_key(&key));
-        let path = begins_object
-            .then(|| self.settings.path(&key.0, &key.1, partition.partition, record.original_offset))
-            .transpose()?;
+        let (partition, prepared) = (&record.original_partition, self.prepare(record, now_ms)?);
+        let has_objects =
+            !prepared.begins_batch && self.batches[partition].objects.contains_key(&prepared.key);
+        let begun =
+            (!has_objects).then(|| self.begin_objects(record, &prepared).map(Box::new)).transpose()?;
+        let Prepared { key, time, parts, begins_batch } = prepared;
         if begins_batch {
             self.cut(partition)?;
         }
@@ -183,27 +279,31 @@ impl Writer {
             last_offset: record.original_offset,
             first_time: time,
             scheduled: self.settings.next_scheduled(now_ms),
-            schema: record.value.schema.clone(),
+            topic_id: self.context.topic(partition).id,
+            schemas: Default::default(),
             records: 0,
             buffered_bytes: 0,
             objects: BTreeMap::new(),
         });
-        let object = batch.objects.entry(key).or_insert_with(|| {
-            let path = path.unwrap_or_default();
-            Object { content: self.settings.format.begin(path.as_ref()), upload: Upload::new(path), parts: 0 }
-        });
-        let before = object.content.ready().len();
-        object.content.append(&self.encoded)?;
+        batch.first_time = batch.first_time.or(time);
+        let objects = batch.objects.entry(key).or_insert_with(|| *begun.unwrap_or_default());
         let part_bytes = self.settings.part_bytes;
-        while object.content.ready().len() >= part_bytes {
-            // Some stores want all parts but the last to be of one size.
-            let rest = object.content.ready().split_off(part_bytes);
-            self.store.add_part(&mut object.upload, mem::replace(object.content.ready(), rest))?;
-            object.parts += 1;
+        for (index, pair) in objects.iter_mut().zip(parts).enumerate() {
+            let (Some(object), Some(data)) = pair else { continue };
+            batch.schemas[index].get_or_insert_with(|| data.schema.clone());
+            let before = object.content.buffered_bytes();
+            object.content.append(&self.encoded[index], &data.value)?;
+            while object.content.ready().len() >= part_bytes {
+                // Some stores want all parts but the last to be of one size.
+                let rest = object.content.ready().split_off(part_bytes);
+                self.store.add_part(&mut object.upload, mem::replace(object.content.ready(), rest))?;
+                object.parts += 1;
+            }
+            batch.buffered_bytes =
+                (batch.buffered_bytes + object.content.buffered_bytes()).saturating_sub(before);
         }
-        batch.buffered_bytes = (batch.buffered_bytes + object.content.ready().len()).saturating_sub(before);
         (batch.records, batch.last_offset) = (batch.records + 1, record.original_offset);
-        let is_full = object.parts >= PARTS_MAX
+        let is_full = objects.iter().flatten().any(|object| object.parts >= PARTS_MAX)
             || batch.records >= self.settings.records_max
             || batch.objects.len() >= OPEN_OBJECTS_MAX
             || batch.buffered_bytes >= BUFFERED_BYTES_MAX.max(2 * part_bytes);
@@ -218,8 +318,18 @@ impl Writer {
     /// The batch stays until all its objects are written, so no commit passes a failed one.
     fn cut(&mut self, partition: &TopicPartition) -> Result<()> {
         let Some(batch) = self.batches.get_mut(partition) else { return Ok(()) };
-        while let Some((_, object)) = batch.objects.pop_first() {
-            self.store.finish(object.upload, object.content.finish()?)?;
+        while let Some((_, objects)) = batch.objects.pop_first() {
+            // Keys and headers are named as their values are.
+            let mut has_own_name = false;
+            for Object { content, mut upload, .. } in objects.into_iter().flatten() {
+                if has_own_name {
+                    upload.take_own_name();
+                }
+                has_own_name = self.store.finish(upload, content.finish()?)?;
+            }
+            if has_own_name {
+                self.context.count("renamed_objects", 1);
+            }
         }
         self.closed.insert(partition.clone(), batch.last_offset + 1);
         self.batches.remove(partition);
@@ -228,7 +338,7 @@ impl Writer {
     }
 
     fn discard(&self, batch: Batch) {
-        batch.objects.into_values().for_each(|object| self.store.abandon(object.upload));
+        batch.objects.into_values().flatten().flatten().for_each(|object| self.store.abandon(object.upload));
     }
 }
 
@@ -247,11 +357,18 @@ impl SinkTask for Writer {
             .collect();
         due.iter().try_for_each(|partition| self.cut(partition))?;
         for record in records {
-            if self.settings.ignores_nulls && record.value.value.is_null() {
+            let reports_nulls = || {
+                self.settings.config.boolean("report.null.values.to.dlq") && self.context.tolerates_errors()
+            };
+            if record.value.value.is_null()
+                && self.settings.config.string(ON_NULL) == "ignore"
+                && !reports_nulls()
+            {
+                self.context.count(FILTERED, 1);
                 continue;
             }
             match self.write(record, now_ms) {
-                Err(error) if error.is_permanent() => self.context.report(record, error)?,
+                Err(error) if error.kind == ErrorKind::Record => self.context.report(record, error)?,
                 written => written?,
             }
         }
@@ -274,6 +391,14 @@ impl SinkTask for Writer {
 
     fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         for partition in partitions {
+            // No other task can read the records of a topic that was deleted.
+            if self
+                .batches
+                .get(partition)
+                .is_some_and(|batch| batch.topic_id != self.context.topic(partition).id)
+            {
+                self.cut(partition)?;
+            }
             self.closed.remove(partition);
             if let Some(batch) = self.batches.remove(partition) {
                 self.discard(batch);

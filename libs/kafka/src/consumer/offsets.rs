@@ -96,6 +96,21 @@ impl Consumer {
         self.worker.access(|reading, _| reading.consumer.lag(&place(partition))).ok()?
     }
 
+    /// The recreated topics and deleted offsets since the last call; the first call turns this on.
+    /// All records polled so far lie before them, and no more are fetched until the next call.
+    #[doc(hidden)]
+    pub fn take_gaps(&mut self) -> Vec<crate::Gap> {
+        let gaps = self.worker.access(|reading, clock| {
+            reading.consumer.report_gaps();
+            let gaps = reading.consumer.take_gaps();
+            if !gaps.is_empty() {
+                clock.wake_at(Default::default());
+            }
+            gaps
+        });
+        gaps.unwrap_or_default()
+    }
+
     /// The group's committed offsets of those of the partitions that have one. They need not be
     /// assigned. It waits while an open transaction holds offsets of them.
     ///

@@ -13,7 +13,7 @@ use crate::scene::*;
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
 #[test]
-fn a_table_needs_read_on_its_topic_and_a_change_alter_on_the_cluster() {
+fn a_table_needs_read_on_its_topic_and_a_change_write() {
     for kind in chosen() {
         let (files, [port, controller]) = (Folder::create(), free_ports());
         let lines = format!(
@@ -58,7 +58,7 @@ fn a_table_needs_read_on_its_topic_and_a_change_alter_on_the_cluster() {
         }
         assert!(ask(&lake, "list").err.contains("log in with the password or token"));
         assert!(
-            ask(&lake, "remove orders --user reader --password secret").err.contains("Alter on the cluster")
+            ask(&lake, "remove orders --user reader --password secret").err.contains("Write")
         );
         let list = ask(&lake, "list --user reader --password secret").ok();
         assert!(list.contains("kafka.orders") && !list.contains("salaries"), "{list}");

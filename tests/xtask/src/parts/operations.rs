@@ -13,6 +13,26 @@ pub fn gate(given: &Given) -> Outcome {
     run(unittest("env", "clusters parts")?, given.limit)
 }
 
+pub fn copies(given: &Given) -> Outcome {
+    run(unittest("env", "tables databases copies")?, given.limit)
+}
+
+pub fn generated(given: &Given) -> Outcome {
+    [("tables", 600), ("copies", 60)].into_iter().try_for_each(|(module, seconds)| {
+        run(
+            unittest(&format!("env OTTLA_TEST_SEED={} OTTLA_TEST_SECONDS={seconds}", given.seed), module)?,
+            given.limit,
+        )
+    })
+}
+
+pub fn jars(given: &Given) -> Outcome {
+    super::plugins::java_plugins()?;
+    let mut test = unittest("env", "jars")?;
+    test.env("OTTLA_TOOLS", tools::folder());
+    run(test, given.limit)
+}
+
 pub fn upgrades(given: &Given) -> Outcome {
     let mut test = unittest("env", "upgrades")?;
     test.env("OTTLA_RELEASED", released::binary(given)?);

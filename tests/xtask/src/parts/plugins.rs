@@ -28,7 +28,7 @@ pub fn deep(given: &Given) -> Outcome {
 }
 
 /// Kafka's JARs, and Debezium's for MariaDB.
-fn java_plugins() -> Outcome {
+pub fn java_plugins() -> Outcome {
     tools::kafka()?;
     tools::jars("debezium-mariadb-3.7.1", "tests/peers/debezium-mariadb.xml")
 }

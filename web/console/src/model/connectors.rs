@@ -23,6 +23,8 @@ pub(crate) struct Job {
     pub(crate) state: String,
     pub(crate) worker: String,
     pub(crate) trace: String,
+    /// Its warnings, and then its counters.
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Connector {
@@ -41,6 +43,11 @@ impl Connector {
             state: plain(&job["state"]),
             worker: plain(&job["worker_id"]),
             trace: plain(&job["trace"]),
+            warnings: items(&job["warnings"])
+                .iter()
+                .map(plain)
+                .chain(entries(&job["counters"]).map(|(name, count)| format!("{name}: {}", plain(count))))
+                .collect(),
         };
         Self {
             name: name.to_owned(),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ottla_schema::Field;
 
 use super::is_envelope;
+use crate::transforms::KEEP_TRUNCATES;
 use crate::transforms::fields::{Defaults, SchemaCache, checked, colon_parts, field, named, structure};
 use crate::transforms::replace_field::Selection;
 use crate::{
@@ -52,12 +53,39 @@ enum Mode {
     Drop,
     Tombstone,
     Rewrite,
-    RewriteWithTombstone,
     DeleteToTombstone,
+}
+
+/// The mode for deletes, and whether tombstones pass. Debezium 2 had a key for each.
+fn mode(config: &Config) -> Result<(Mode, bool)> {
+    let old = ConfigDef::new()
+        .define(
+            ConfigKey::string("delete.handling.mode").default("drop").one_of(&["drop", "rewrite", "none"]),
+        )
+        .define(ConfigKey::boolean("drop.tombstones").default(true));
+    let is_set = |key: &str| config.originals().contains_key(key);
+    let (mut name, mut keeps_tombstones) =
+        (config.string(MODE), config.string(MODE) == "rewrite-with-tombstone");
+    let old = (!is_set(MODE)).then(|| old.parse(config.originals())).transpose()?;
+    // `drop.tombstones=true` alone changes nothing, as in Debezium 3.
+    if let Some(old) =
+        old.as_ref().filter(|old| is_set("delete.handling.mode") || !old.boolean("drop.tombstones"))
+    {
+        (name, keeps_tombstones) = (old.string("delete.handling.mode"), !old.boolean("drop.tombstones"));
+    }
+    let mode = match name {
+        "drop" => Mode::Drop,
+        "tombstone" | "none" => Mode::Tombstone,
+        "delete-to-tombstone" => Mode::DeleteToTombstone,
+        _ => Mode::Rewrite,
+    };
+    Ok((mode, keeps_tombstones))
 }
 
 pub(super) struct ExtractNewRecordState {
     mode: Mode,
+    keeps_tombstones: bool,
+    keeps_truncates: bool,
     route_by: Option<String>,
     fields: Vec<Reference>,
     headers: Vec<Reference>,
@@ -71,25 +99,15 @@ pub(super) struct ExtractNewRecordState {
 
 impl ExtractNewRecordState {
     pub(super) fn new(config: &Config) -> Result<Self> {
-        // Debezium 3 ignores the old keys, and deletes would silently come out in another way.
-        for (old, like_default) in [("drop.tombstones", "true"), ("delete.handling.mode", "none")] {
-            let contradicts = config.originals().get(old).is_some_and(|value| value.trim() != like_default);
-            if contradicts && !config.originals().contains_key(MODE) {
-                return Err(Error::setting(old, format!("Since Debezium 3, {MODE} has replaced {old}.")));
-            }
-        }
+        let (mode, keeps_tombstones) = mode(config)?;
         let references = |key: &str| {
             let prefix = config.string(&format!("{key}.prefix"));
             config.list(key).iter().map(|item| Reference::new(prefix, item)).collect()
         };
         Ok(Self {
-            mode: match config.string(MODE) {
-                "drop" => Mode::Drop,
-                "tombstone" => Mode::Tombstone,
-                "rewrite" => Mode::Rewrite,
-                "rewrite-with-tombstone" => Mode::RewriteWithTombstone,
-                _ => Mode::DeleteToTombstone,
-            },
+            mode,
+            keeps_tombstones,
+            keeps_truncates: config.originals().contains_key(KEEP_TRUNCATES),
             route_by: config.optional("route.by.field").map(str::to_owned),
             fields: references("add.fields"),
             headers: references("add.headers"),
@@ -101,10 +119,6 @@ impl ExtractNewRecordState {
         })
     }
 
-    fn rewrites(&self) -> bool {
-        matches!(self.mode, Mode::Rewrite | Mode::RewriteWithTombstone)
-    }
-
     /// The row with `__deleted` and the added fields.
     fn row(
         &mut self,
@@ -113,7 +127,7 @@ impl ExtractNewRecordState {
         row: SchemaAndValue,
         is_delete: bool,
     ) -> Result<SchemaAndValue> {
-        let (rewrites, schema) = (self.rewrites(), row.schema.as_ref().unwrap_or(envelope));
+        let (rewrites, schema) = (self.mode == Mode::Rewrite, row.schema.as_ref().unwrap_or(envelope));
         let mut values = Defaults(self.defaults.0 && rewrites).fields(schema, row.value, PURPOSE)?;
         values.extend(rewrites.then(|| is_delete.to_string().into()));
         let added: Vec<_> =
@@ -173,11 +187,14 @@ impl Transform for ExtractNewRecordState {
                 data: SchemaAndValue::new(Schema::string(), "d"),
             };
             record.headers.extend(of_operation.map(header));
-            return Ok((self.mode == Mode::RewriteWithTombstone).then_some(record));
+            return Ok(self.keeps_tombstones.then_some(record));
         }
         let Some(envelope) = record.value.schema.clone().filter(|_| is_envelope(&record.value)) else {
             return Ok(Some(record));
         };
+        if self.keeps_truncates && record.value.get("op").and_then(Value::as_str) == Some("t") {
+            return Ok(Some(record));
+        }
         let mut values =
             Defaults(false).fields(&envelope, std::mem::take(&mut record.value).value, PURPOSE)?;
         for reference in &self.headers {

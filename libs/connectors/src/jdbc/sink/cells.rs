@@ -1,43 +1,131 @@
 //! Connect's values as parameters.
 
 use ottla_connect_api::Error;
+use ottla_schema::json::Mapping;
 use ottla_schema::time_pattern::Zone;
-use ottla_schema::{Schema, Value, decimal, java};
+use ottla_schema::{Logical, Schema, Value, decimal, java};
 
-use super::layout::{Column, refusal};
-use crate::calendar::{self, Reading};
+use super::layout::Column;
+use super::structs::INFERRED;
+use crate::calendar::{self, DAY, Reading};
 use crate::capture::VARIABLE_SCALE_DECIMAL;
-use crate::jdbc::driver::Cell;
+use crate::jdbc::driver::{Cell, Kind};
 use crate::jdbc::{Database, Dialect};
 
-/// None if the database has no type for the value.
+/// None if the column cannot hold the value.
 pub(super) fn of<'a>(value: &'a Value, column: &Column, database: &Database) -> Option<Cell<'a>> {
-    let temporal = column.is_temporal.then(|| debezium_temporal(value, &column.schema, database)).flatten();
-    temporal.or_else(|| match value {
-        Value::Array(elements) if database.dialect == Dialect::Postgres => array(elements, column, database),
-        _ => scalar(value, &column.schema, database),
-    })
+    let Column { schema, target, .. } = column;
+    match value {
+        Value::Array(elements) if target.kind == Kind::Vector || target.type_name.ends_with("[]") => {
+            array(elements, column, database)
+        }
+        Value::Array(_) | Value::Map(_) | Value::Struct(_)
+            if schema.name() != Some(VARIABLE_SCALE_DECIMAL) =>
+        {
+            let mapping = Mapping::default().numeric_decimals(true).replace_null_with_default(false);
+            let json = mapping.encode(Some(schema).filter(|it| it.name() != Some(INFERRED)), value).ok()?;
+            Some(Cell::Text(String::from_utf8(json).ok()?.into()))
+        }
+        _ => element(value, schema, target.kind, database),
+    }
+}
+
+fn element<'a>(value: &'a Value, schema: &Schema, kind: Kind, database: &Database) -> Option<Cell<'a>> {
+    let zone = if is_instant(schema, kind) { &Zone::UTC } else { &database.zone };
+    if let Some(cell) =
+        kind.is_temporal().then(|| debezium_temporal(value, schema, database.dialect, zone)).flatten()
+    {
+        return Some(cell);
+    }
+    match (scalar(value, schema, database.dialect, zone)?, kind, value) {
+        // The server would read 120000 as 12:00:00.
+        (Cell::Integer(_) | Cell::Float(_), ..)
+            if kind.is_temporal() && database.dialect != Dialect::Sqlite =>
+        {
+            None
+        }
+        (Cell::Text(text), Kind::Exact(0), Value::Decimal(_) | Value::Struct(_)) if text.contains('.') => {
+            Some(Cell::Text(text.trim_end_matches('0').trim_end_matches('.').to_owned().into()))
+        }
+        (_, Kind::Bits, Value::Boolean(flag)) => Some(Cell::Integer((*flag).into())),
+        // Debezium has the lowest byte first.
+        (Cell::Bytes(bytes), Kind::Bits, _) if schema.name() == Some("io.debezium.data.Bits") => {
+            if database.dialect == Dialect::MySql {
+                return Some(Cell::Bytes(bytes.iter().rev().copied().collect()));
+            }
+            let bit = |index: u16| {
+                if bytes.get(usize::from(index / 8)).is_some_and(|byte| byte >> (index % 8) & 1 == 1) {
+                    '1'
+                } else {
+                    '0'
+                }
+            };
+            Some(Cell::Text((0..schema.parameter("length")?.parse().ok()?).rev().map(bit).collect()))
+        }
+        (cell, ..) => Some(cell),
+    }
+}
+
+/// Whether values are sent in UTC, for the statement to move them into the session's zone.
+pub(super) fn is_instant(schema: &Schema, kind: Kind) -> bool {
+    matches!(kind, Kind::Instant(_))
+        && (schema.logical() == Some(Logical::Timestamp)
+            || schema.name() == Some("io.debezium.time.ZonedTimestamp"))
+}
+
+/// Whether the column keeps less than the value has. No database calls that an error.
+pub(super) fn is_rounded(value: &Value, cell: &Cell<'_>, column: &Column) -> bool {
+    let fraction = |text: &str| {
+        text.split_once('.').map_or(0, |(_, rest)| {
+            rest.split(|letter: char| !letter.is_ascii_digit())
+                .next()
+                .unwrap_or(rest)
+                .trim_end_matches('0')
+                .len()
+        })
+    };
+    let unit = || match column.schema.name().and_then(|name| name.strip_prefix("io.debezium.time.")) {
+        Some("NanoTime" | "NanoTimestamp") => 9,
+        Some("MicroTime" | "MicroTimestamp") => 6,
+        _ => 0_u32,
+    };
+    match (column.target.kind, cell) {
+        (Kind::Exact(_) | Kind::Money(_), Cell::Integer(_)) | (_, Cell::Null) => false,
+        (Kind::Money(_), _) if value.as_str().is_some() => false,
+        (Kind::Exact(scale) | Kind::Money(scale), _) => {
+            cell.text().is_some_and(|text| text.split(',').any(|it| fraction(it) as i64 > scale.max(0)))
+        }
+        (Kind::Float32, _) => cell.text().and_then(|text| text.parse().ok()).is_some_and(|wide: f64| {
+            wide.is_finite()
+                && f64::from(wide as f32) != wide
+                && (wide as f32).to_string().parse() != Ok(wide)
+        }),
+        (Kind::Date, Cell::Text(text)) => {
+            Reading::of_timestamp(text).is_some_and(|time| time.local % DAY != 0)
+        }
+        (Kind::Clock(digits) | Kind::Instant(digits), _) => match value.as_i64() {
+            Some(number) if unit() > digits => {
+                number % 10_i64.pow(unit() - digits) != 0 && ![i64::MIN, i64::MAX].contains(&number)
+            }
+            _ => cell.text().is_some_and(|text| fraction(&text) > digits as usize),
+        },
+        _ => false,
+    }
 }
 
 pub(super) fn unsupported(column: &Column) -> Error {
     let (name, kind) = (java::quoted(&column.name), column.schema.type_name());
-    match (column.schema.name(), column.schema.kind().is_primitive()) {
-        (_, true) => Error::record(format!("The database cannot hold this value of the field {name}.")),
-        (Some(schema), _) if schema.ends_with(".Value") && column.name == "before" => refusal(
-            "transforms",
-            "The record is a change event. io.debezium.transforms.ExtractNewRecordState makes a row of it.",
-        ),
-        _ => refusal(
-            "fields.whitelist",
-            format!("The field {name} is a {kind}, for which the database has no type."),
-        ),
-    }
+    Error::record(format!(
+        "The database cannot hold this value of the field {name}: a {kind}, as {}.",
+        column.target.type_name
+    ))
 }
 
-fn scalar<'a>(value: &'a Value, schema: &Schema, database: &Database) -> Option<Cell<'a>> {
-    let dialect = database.dialect;
-    let float =
-        |number: f64| (dialect == Dialect::Postgres || !number.is_nan()).then_some(Cell::Float(number));
+fn scalar<'a>(value: &'a Value, schema: &Schema, dialect: Dialect, zone: &Zone) -> Option<Cell<'a>> {
+    let float = |number: f64| {
+        (dialect == Dialect::Postgres || number.is_finite() || dialect == Dialect::Sqlite && !number.is_nan())
+            .then_some(Cell::Float(number))
+    };
     Some(match value {
         Value::Null => Cell::Null,
         Value::Boolean(flag) if dialect == Dialect::Postgres => {
@@ -55,7 +143,7 @@ fn scalar<'a>(value: &'a Value, schema: &Schema, database: &Database) -> Option<
         Value::Decimal(number) => Cell::Text(java::plain_decimal(number).into()),
         Value::Date(days) => dialect.date(*days),
         Value::Time(millis) => dialect.time(i64::from(*millis) * 1000),
-        Value::Timestamp(millis) => dialect.timestamp(millis.saturating_mul(1000), &database.zone),
+        Value::Timestamp(millis) => dialect.timestamp(millis.saturating_mul(1000), zone),
         Value::Struct(parts) if schema.name() == Some(VARIABLE_SCALE_DECIMAL) => {
             let number = decimal::from_bytes(parts.get(1)?.as_bytes()?, parts.first()?.as_i64()?).ok()?;
             Cell::Text(java::plain_decimal(&number).into())
@@ -65,8 +153,7 @@ fn scalar<'a>(value: &'a Value, schema: &Schema, database: &Database) -> Option<
 }
 
 /// Debezium's dates and times are plain numbers and strings to Connect.
-fn debezium_temporal(value: &Value, schema: &Schema, database: &Database) -> Option<Cell<'static>> {
-    let dialect = database.dialect;
+fn debezium_temporal(value: &Value, schema: &Schema, dialect: Dialect, zone: &Zone) -> Option<Cell<'static>> {
     // These count what the source's clock showed, so no zone is to move them.
     let local = |micros| dialect.timestamp(micros, &Zone::UTC);
     Some(match schema.name()?.strip_prefix("io.debezium.time.")? {
@@ -76,6 +163,7 @@ fn debezium_temporal(value: &Value, schema: &Schema, database: &Database) -> Opt
         "NanoTime" => dialect.time(value.as_i64()? / 1000),
         "Timestamp" => local(value.as_i64()?.saturating_mul(1000)),
         "MicroTimestamp" => local(value.as_i64()?),
+        "NanoTimestamp" if [i64::MIN, i64::MAX].contains(&value.as_i64()?) => local(value.as_i64()?),
         "NanoTimestamp" => local(value.as_i64()?.div_euclid(1000)),
         // PostgreSQL would take the bare number for seconds.
         "MicroDuration" => {
@@ -87,7 +175,7 @@ fn debezium_temporal(value: &Value, schema: &Schema, database: &Database) -> Opt
             )
         }
         "ZonedTimestamp" => {
-            dialect.timestamp(Reading::of_timestamp(value.as_str()?)?.instant(&Zone::UTC), &database.zone)
+            dialect.timestamp(Reading::of_timestamp(value.as_str()?)?.instant(&Zone::UTC), zone)
         }
         _ => return None,
     })
@@ -95,15 +183,16 @@ fn debezium_temporal(value: &Value, schema: &Schema, database: &Database) -> Opt
 
 /// The text of one of PostgreSQL's arrays.
 fn array(elements: &[Value], column: &Column, database: &Database) -> Option<Cell<'static>> {
-    let schema = column.schema.value_schema()?;
-    let text = |element| {
-        let temporal = column.is_temporal.then(|| debezium_temporal(element, schema, database)).flatten();
-        Some(match temporal.or_else(|| scalar(element, schema, database))? {
+    let (schema, kind) = (column.schema.value_schema().unwrap_or(&column.schema), column.target.kind);
+    let text = |value| {
+        Some(match element(value, schema, kind, database)? {
+            cell if kind == Kind::Vector => cell.text()?.into_owned(),
             Cell::Null => "NULL".to_owned(),
             Cell::Bytes(bytes) => format!("\"\\\\x{}\"", hex::encode(bytes)),
             cell => format!("\"{}\"", cell.text()?.replace('\\', "\\\\").replace('"', "\\\"")),
         })
     };
     let texts = elements.iter().map(text).collect::<Option<Vec<_>>>()?;
-    Some(Cell::Text(format!("{{{}}}", texts.join(",")).into()))
+    let [open, close] = if kind == Kind::Vector { ["[", "]"] } else { ["{", "}"] };
+    Some(Cell::Text([open, &texts.join(","), close].concat().into()))
 }

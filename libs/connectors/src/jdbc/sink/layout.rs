@@ -2,15 +2,17 @@
 
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash, Hasher};
 use std::rc::Rc;
 
 use ottla_connect_api::{Config, Error, Result, SinkRecord};
 use ottla_schema::{Schema, Type, Value};
 
 use super::cells;
+use super::structs::INFERRED;
+use crate::capture::Placeholder;
 use crate::jdbc::dialect::{Dialect, TableId};
-use crate::jdbc::driver::Cell;
+use crate::jdbc::driver::{Cell, Kind, TableColumn};
 use crate::jdbc::{Database, require};
 
 const KAFKA_KEY: [&str; 3] = ["__connect_topic", "__connect_partition", "__connect_offset"];
@@ -24,7 +26,9 @@ pub(super) struct Settings {
     key_mode: KeyMode,
     key_fields: Vec<String>,
     value_fields: Vec<String>,
-    replaces_nulls: bool,
+    /// `None` unless the key is set.
+    replaces_nulls: Option<bool>,
+    placeholder: Placeholder,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,6 +37,7 @@ pub(super) enum Operation {
     Upsert,
     Update,
     Delete,
+    Truncate,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,12 +49,12 @@ enum KeyMode {
 }
 
 /// A part of a record that goes to a column.
+#[derive(Clone)]
 pub(super) struct Column {
     pub(super) name: String,
     pub(super) schema: Schema,
     pub(super) is_key: bool,
-    /// The table's column holds dates or times.
-    pub(super) is_temporal: bool,
+    pub(super) target: TableColumn,
     source: Source,
 }
 
@@ -102,12 +107,17 @@ impl Settings {
             key_mode,
             key_fields,
             value_fields: config.list("fields.whitelist").to_vec(),
-            replaces_nulls: config.boolean("replace.null.with.default"),
+            replaces_nulls: config
+                .originals()
+                .contains_key("replace.null.with.default")
+                .then(|| config.boolean("replace.null.with.default")),
+            placeholder: Placeholder::new(config.string("unavailable.value.placeholder")),
         })
     }
 
     pub(super) fn operation(&self, record: &SinkRecord) -> Result<Operation> {
         match (record.value.value.is_null(), self.deletes) {
+            (false, _) if super::truncates::is_truncate(record) => Ok(Operation::Truncate),
             (false, _) => Ok(self.operation),
             (true, true) => Ok(Operation::Delete),
             (true, false) => {
@@ -116,20 +126,60 @@ impl Settings {
         }
     }
 
+    /// The fields that have Debezium's placeholder, and so leave their columns as they are.
+    pub(super) fn unchanged_fields(&self, record: &SinkRecord) -> Vec<usize> {
+        let (Value::Struct(values), Operation::Upsert | Operation::Update) =
+            (&record.value.value, self.operation)
+        else {
+            return Vec::new();
+        };
+        let is_written = |index: &usize| {
+            self.value_fields.is_empty()
+                || record
+                    .value
+                    .schema
+                    .iter()
+                    .filter_map(|it| it.fields().get(*index))
+                    .any(|field| self.value_fields.iter().any(|name| name == field.name()))
+        };
+        (0..values.len())
+            .filter(|index| self.key_mode != KeyMode::Kafka && self.placeholder.matches(&values[*index]))
+            .filter(is_written)
+            .collect()
+    }
+
     /// The columns of the key, in its order, and then the others.
-    pub(super) fn columns(&self, record: &SinkRecord, operation: Operation) -> Result<Vec<Column>> {
+    pub(super) fn columns(
+        &self,
+        record: &SinkRecord,
+        operation: Operation,
+        unchanged: &[usize],
+    ) -> Result<Vec<Column>> {
+        if operation == Operation::Truncate {
+            return Ok(Vec::new());
+        }
         let mut columns = self.key_columns(record)?;
         if operation != Operation::Delete {
             let is_wanted = |column: &Column| {
-                (self.value_fields.is_empty() || self.value_fields.contains(&column.name))
+                !matches!(column.source, Source::ValueField(index) if unchanged.contains(&index))
+                    && (self.value_fields.is_empty() || self.value_fields.contains(&column.name))
                     && columns.iter().all(|key| key.name != column.name)
             };
             let values: Vec<_> =
                 fields(value_schema(record)?, Source::ValueField).filter(is_wanted).collect();
             columns.extend(values);
         }
+        let has = |name| columns.iter().any(|column| column.name == name);
+        if ["before", "after", "source", "op"].into_iter().all(has) && self.value_fields.is_empty() {
+            return Err(Error::setting(
+                "transforms",
+                "The record is a change event. io.debezium.transforms.ExtractNewRecordState makes a row of it.",
+            ));
+        }
         match columns.is_empty() {
-            true => Err(refusal("fields.whitelist", "The record has no field to write.")),
+            true => {
+                Err(misfit(value_schema(record)?, "fields.whitelist", "The record has no field to write."))
+            }
             false => Ok(columns),
         }
     }
@@ -161,7 +211,7 @@ impl Settings {
                 vec![Column::new(name, schema.clone(), Source::Key)]
             }
             (KeyMode::RecordKey, Some(_), _) => {
-                return Err(refusal(
+                return Err(Error::setting(
                     "pk.fields",
                     "The record's key is no struct, so pk.fields must name one column.",
                 ));
@@ -179,16 +229,21 @@ impl Settings {
         }
         let find = |name: &String| {
             let found = fields(schema, source).find(|column| column.name == *name);
-            found.ok_or_else(|| refusal("pk.fields", format!("The record's {part} has no field {name}.")))
+            found.ok_or_else(|| {
+                misfit(schema, "pk.fields", format!("The record's {part} has no field {name}."))
+            })
         };
         self.key_fields.iter().map(find).collect()
     }
 }
 
 fn value_schema(record: &SinkRecord) -> Result<&Schema> {
-    let advice = "A row is made of a struct: use Avro, Protobuf, or JSON with schemas.enable=true.";
+    let advice = "A row is made of a struct: use Avro, Protobuf, or objects of JSON.";
     match &record.value.schema {
         Some(schema) if schema.kind() == Type::Struct => Ok(schema),
+        Some(_) if record.value.value.as_bytes().is_some() => {
+            Err(Error::setting("value.converter", format!("The record's value is bytes. {advice}")))
+        }
         Some(schema) => {
             Err(refusal("value.converter", format!("The record's value is a {}. {advice}", schema.kind())))
         }
@@ -208,13 +263,30 @@ fn no_key() -> Error {
 }
 
 /// The error of a record that another value of `key` would let pass.
-pub(super) fn refusal(key: &str, message: impl std::fmt::Display) -> Error {
+fn refusal(key: &str, message: impl std::fmt::Display) -> Error {
     Error::record(message).with_key(key)
 }
 
+/// A setting that does not fit a schema fits none of its records, so skipping would lose them all.
+fn misfit(schema: &Schema, key: &str, message: impl std::fmt::Display) -> Error {
+    if schema.name() == Some(INFERRED) { refusal(key, message) } else { Error::setting(key, message) }
+}
+
 impl Column {
+    fn placeholder(&self, dialect: Dialect, number: usize) -> String {
+        let place = dialect.placeholder(number);
+        match self.target.kind {
+            // As text, an amount would be read by the server's locale.
+            Kind::Money(_) if self.schema.kind() != Type::String => place + "::numeric::money",
+            kind if cells::is_instant(&self.schema, kind) => {
+                format!("CONVERT_TZ({place}, '+00:00', @@session.time_zone)")
+            }
+            _ => place,
+        }
+    }
+
     fn new(name: &str, schema: Schema, source: Source) -> Self {
-        Self { name: name.to_owned(), schema, is_key: false, is_temporal: false, source }
+        Self { name: name.to_owned(), schema, is_key: false, target: TableColumn::default(), source }
     }
 }
 
@@ -223,8 +295,12 @@ pub(super) struct Layout {
     pub(super) table: TableId,
     pub(super) operation: Operation,
     /// In the order of the parameters: the key is last, where an update needs it.
-    columns: Vec<Column>,
+    pub(super) columns: Vec<Column>,
+    /// The table's columns when this was made.
+    pub(super) existing: Vec<TableColumn>,
     replaces_nulls: bool,
+    /// A table that follows its records is to be a copy of them.
+    refuses_rounding: bool,
     /// By their number of rows.
     statements: RefCell<HashMap<usize, Rc<str>>>,
 }
@@ -235,20 +311,33 @@ impl Layout {
         table: TableId,
         operation: Operation,
         mut columns: Vec<Column>,
+        existing: Vec<TableColumn>,
+        record: &SinkRecord,
         settings: &Settings,
     ) -> Self {
         columns.sort_by_key(|column| column.is_key);
+        // In a captured row a null is a value, and the default is that of the source's column.
+        let is_captured =
+            record.value.schema.as_ref().and_then(Schema::name).is_some_and(|name| name.ends_with(".Value"));
         Self {
             dialect,
             table,
             operation,
             columns,
-            replaces_nulls: settings.replaces_nulls,
+            existing,
+            refuses_rounding: settings.creates || settings.evolves,
+            replaces_nulls: settings.replaces_nulls.unwrap_or(!is_captured),
             statements: RefCell::default(),
         }
     }
 
-    pub(super) fn cells<'a>(&self, record: &'a SinkRecord, database: &Database) -> Result<Vec<Cell<'a>>> {
+    /// `rounded` gets the name of each column that keeps less than its value has.
+    pub(super) fn cells<'a>(
+        &self,
+        record: &'a SinkRecord,
+        database: &Database,
+        rounded: &mut Vec<String>,
+    ) -> Result<Vec<Cell<'a>>> {
         let field = |value: &'a Value, index| match value {
             Value::Struct(values) => {
                 values.get(index).ok_or_else(|| Error::record("A struct does not fit its schema."))
@@ -265,12 +354,25 @@ impl Layout {
                 Source::KeyField(index) => field(&record.key.value, index)?,
                 Source::ValueField(index) => field(&record.value.value, index)?,
             };
-            let cell = match column.schema.default_value().filter(|_| self.replaces_nulls && value.is_null())
+            let cell = match column
+                .schema
+                .default_value()
+                .filter(|_| value.is_null() && (self.replaces_nulls || !column.schema.is_optional()))
             {
                 Some(default) => cells::of(default, column, database).map(Cell::into_owned),
                 None => cells::of(value, column, database),
             };
-            cell.ok_or_else(|| cells::unsupported(column))
+            let cell = cell.ok_or_else(|| cells::unsupported(column))?;
+            if cells::is_rounded(value, &cell, column) {
+                let name = format!("{}.{} ({})", self.table, column.name, column.target.type_name);
+                if self.refuses_rounding || column.is_key || column.target.kind == Kind::Exact(0) {
+                    return Err(Error::record(format!(
+                        "The column {name} would round a value. Widen it with ALTER TABLE."
+                    )));
+                }
+                rounded.push(name);
+            }
+            Ok(cell)
         };
         self.columns.iter().map(cell).collect()
     }
@@ -290,20 +392,31 @@ impl Layout {
     pub(super) fn takes_many_rows(&self) -> bool {
         match self.operation {
             Operation::Insert | Operation::Upsert => true,
-            Operation::Update => false,
+            Operation::Update | Operation::Truncate => false,
             Operation::Delete => self.columns.len() == 1,
         }
     }
 
     pub(super) fn statement(&self, rows: usize) -> Rc<str> {
-        self.statements.borrow_mut().entry(rows).or_insert_with(|| self.sql(rows).into()).clone()
+        // A prepared statement keeps the types that it has inferred, so an altered table needs
+        // another.
+        let sql = || {
+            format!(
+                "{} -- {:x}",
+                self.sql(rows),
+                BuildHasherDefault::<DefaultHasher>::new().hash_one(&self.existing)
+            )
+            .into()
+        };
+        self.statements.borrow_mut().entry(rows).or_insert_with(sql).clone()
     }
 
     fn sql(&self, rows: usize) -> String {
         let (dialect, table) = (self.dialect, self.dialect.table(&self.table));
         let names: Vec<String> = self.columns.iter().map(|column| dialect.quote(&column.name)).collect();
         let (values, keys) = names.split_at(self.columns.partition_point(|column| !column.is_key));
-        let mut places = (1..).map(|number| dialect.placeholder(number));
+        let mut places =
+            self.columns.iter().cycle().zip(1..).map(|(column, number)| column.placeholder(dialect, number));
         let mut equal = |names: &[String], separator| {
             names
                 .iter()
@@ -316,6 +429,7 @@ impl Layout {
             Operation::Update => {
                 format!("UPDATE {table} SET {} WHERE {}", equal(values, ", "), equal(keys, " AND "))
             }
+            Operation::Truncate => format!("DELETE FROM {table}"),
             Operation::Delete if rows == 1 => format!("DELETE FROM {table} WHERE {}", equal(keys, " AND ")),
             Operation::Delete => {
                 format!(

@@ -4,15 +4,16 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ottla_connect_api::{Error, Result, SinkRecord};
+use ottla_connect_api::{Error, ErrorKind, Result, SinkRecord};
 use ottla_schema::{Schema, java};
 
 use super::cells;
-use super::layout::{Column, Layout, Operation, Settings, refusal};
+use super::layout::{Column, Layout, Operation, Settings};
+use super::structs::JSON_NULL;
 use crate::database::Cause;
 use crate::jdbc::Database;
 use crate::jdbc::dialect::{Dialect, TableId};
-use crate::jdbc::driver::{Cell, Driver, TableColumn, find_column};
+use crate::jdbc::driver::{Cell, Driver, Kind, TableColumn, find_column};
 
 /// The layouts that a task remembers.
 const LAYOUTS_MAX: usize = 1000;
@@ -20,8 +21,8 @@ const LAYOUTS_MAX: usize = 1000;
 pub(super) struct Tables {
     database: Database,
     settings: Settings,
-    /// By topic, schema of the key, and schema of the value unless that is null.
-    layouts: HashMap<(Arc<str>, Option<Schema>, Option<Option<Schema>>), Rc<Layout>>,
+    /// By topic, schema of the key, schema of the value unless that is null, and unchanged fields.
+    layouts: HashMap<(Arc<str>, Option<Schema>, Option<Option<Schema>>, Vec<usize>), Rc<Layout>>,
 }
 
 impl Tables {
@@ -37,26 +38,62 @@ impl Tables {
         self.layouts.clear();
     }
 
+    /// Whether one of these layouts' tables was altered. All layouts are then forgotten.
+    pub(super) fn has_changed<'a>(
+        &mut self,
+        driver: &mut dyn Driver,
+        layouts: impl Iterator<Item = &'a Rc<Layout>>,
+    ) -> crate::database::Result<bool> {
+        let mut checked: Vec<&Rc<Layout>> = Vec::new();
+        for layout in layouts {
+            if checked.iter().any(|it| Rc::ptr_eq(it, layout)) {
+                continue;
+            }
+            let is_known =
+                checked.iter().any(|it| it.table == layout.table && it.existing == layout.existing);
+            if !is_known && driver.columns(self.database.dialect, &layout.table)? != layout.existing {
+                self.forget();
+                return Ok(true);
+            }
+            checked.push(layout);
+        }
+        Ok(false)
+    }
+
     /// None if the record can change nothing.
     pub(super) fn layout(
         &mut self,
         driver: &mut dyn Driver,
         record: &SinkRecord,
     ) -> Result<Option<Rc<Layout>>> {
-        let operation = self.settings.operation(record)?;
+        let unchanged = self.settings.unchanged_fields(record);
+        // An insert would need a value for each column.
+        let operation =
+            if unchanged.is_empty() { self.settings.operation(record)? } else { Operation::Update };
         let value_schema = (operation != Operation::Delete).then(|| record.value.schema.clone());
-        let key = (record.topic.clone(), record.key.schema.clone(), value_schema);
-        if let Some(layout) = self.layouts.get(&key) {
+        let key = (record.topic.clone(), record.key.schema.clone(), value_schema, unchanged);
+        if let Some(layout) = self.layouts.get(&key).filter(|layout| layout.operation == operation) {
             return Ok(Some(layout.clone()));
         }
         let (table, mut columns) =
-            (self.table(driver, &record.topic)?, self.settings.columns(record, operation)?);
+            (self.table(driver, &record.topic)?, self.settings.columns(record, operation, &key.3)?);
         for column in &mut columns {
             column.name = self.name(&column.name)?;
         }
         let mut existing = driver.columns(self.database.dialect, &table)?;
-        let deletes_nothing = operation == Operation::Delete && existing.is_empty() && self.settings.creates;
-        if deletes_nothing || operation == Operation::Update && columns.iter().all(|column| column.is_key) {
+        columns.retain(|column| match find_column(&existing, &column.name) {
+            _ if column.is_key => true,
+            Some(found) => !found.is_generated,
+            None => column.schema.name() != Some(JSON_NULL),
+        });
+        if columns.is_empty() && operation != Operation::Truncate {
+            return Err(Error::record("The record has no value for any column."));
+        }
+        let finds_no_row = (matches!(operation, Operation::Delete | Operation::Truncate)
+            || !key.3.is_empty())
+            && existing.is_empty()
+            && self.settings.creates;
+        if finds_no_row || operation == Operation::Update && columns.iter().all(|column| column.is_key) {
             return Ok(None);
         }
         if existing.is_empty() {
@@ -73,12 +110,20 @@ impl Tables {
             let found = find_column(&existing, &column.name);
             let found =
                 found.ok_or_else(|| Error::retriable(format!("The table {table} is being changed.")))?;
-            (column.name, column.is_temporal) = (found.name.clone(), found.is_temporal);
+            (column.name, column.target) = (found.name.clone(), found.clone());
         }
         if self.layouts.len() == LAYOUTS_MAX {
             self.forget();
         }
-        let layout = Rc::new(Layout::new(self.database.dialect, table, operation, columns, &self.settings));
+        let layout = Rc::new(Layout::new(
+            self.database.dialect,
+            table,
+            operation,
+            columns,
+            existing,
+            record,
+            &self.settings,
+        ));
         self.layouts.insert(key, layout.clone());
         Ok(Some(layout))
     }
@@ -138,7 +183,7 @@ impl Tables {
 
     fn create(&self, table: &TableId, columns: &[Column], record: &SinkRecord) -> Result<String> {
         if !self.settings.creates {
-            return Err(refusal("auto.create", format!("The table {table} does not exist.")));
+            return Err(Error::setting("auto.create", format!("The table {table} does not exist.")));
         }
         let dialect = self.database.dialect;
         // A column of the key keeps the place that its field has in the value.
@@ -160,25 +205,31 @@ impl Tables {
     fn add(&self, table: &TableId, column: &Column) -> Result<String> {
         let missing = format!("The table {table} has no column {}", java::quoted(&column.name));
         if !self.settings.evolves {
-            return Err(refusal("auto.evolve", missing));
+            return Err(Error::setting("auto.evolve", missing));
         }
         if column.is_key || !column.schema.is_optional() && column.schema.default_value().is_none() {
-            return Err(Error::record(format!(
-                "{missing}. Only an optional field, or one with a default, can be added."
-            )));
+            let message = format!(
+                "{missing}. Only an optional field, or one with a default, can be added. Add it with ALTER TABLE."
+            );
+            return Err(Error::new(ErrorKind::Setting, message));
         }
         Ok(format!("ALTER TABLE {} ADD {}", self.database.dialect.table(table), self.definition(column)?))
     }
 
     fn definition(&self, column: &Column) -> Result<String> {
         let dialect = self.database.dialect;
-        let kind =
-            dialect.column_type(&column.schema, column.is_key).ok_or_else(|| cells::unsupported(column))?;
+        let kind = dialect.column_type(&column.schema, column.is_key, self.database.has_logical_types);
+        let (mut column, type_name) = (column.clone(), kind.to_ascii_lowercase());
+        column.target =
+            TableColumn { kind: Kind::of(&type_name, dialect), type_name, ..TableColumn::default() };
+        let column = &column;
         let constraint =
             match column.schema.default_value().and_then(|it| cells::of(it, column, &self.database)) {
                 Some(Cell::Text(text)) if text.contains('\0') => return Err(cells::unsupported(column)),
                 // MySQL's TEXT and BLOB take a default only as an expression.
-                Some(default) if dialect == Dialect::MySql && (kind == "TEXT" || kind == "LONGBLOB") => {
+                Some(default)
+                    if dialect == Dialect::MySql && ["TEXT", "LONGBLOB", "JSON"].contains(&&*kind) =>
+                {
                     format!("DEFAULT ({})", dialect.literal(&default))
                 }
                 Some(default) => format!("DEFAULT {}", dialect.literal(&default)),

@@ -7,7 +7,7 @@ use ottla_schema::{Schema, Value, decimal};
 
 use crate::calendar::{self, DAY, Reading, SECOND};
 use crate::jdbc::driver::{Cell, SqlType};
-use crate::postgres::text::{infinite_days, infinite_millis};
+use crate::postgres::text::{infinite_days, infinite_millis, money};
 
 pub(super) const GRANULARITIES: [&str; 7] = [
     "connect_logical",
@@ -27,6 +27,7 @@ pub(super) struct Mapping {
     numeric: Numeric,
     timestamp: Granularity,
     zone: Zone,
+    has_logical_types: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,12 +64,16 @@ impl Mapping {
             "iso_datetime_string" => Granularity::Iso(digits),
             _ => Granularity::Logical,
         };
-        Self { numeric, timestamp, zone }
+        Self { numeric, timestamp, zone, has_logical_types: config.boolean("ottla.logical.types") }
     }
 
     /// The type that a column is read as, after `numeric.mapping`.
     pub(super) fn mapped(&self, kind: SqlType) -> SqlType {
-        let SqlType::Numeric(size) = kind else { return kind };
+        let size = match kind {
+            SqlType::Numeric(size) => size,
+            SqlType::Money(_) if !self.has_logical_types => return SqlType::Text,
+            _ => return kind,
+        };
         let (precision, scale) = size.unwrap_or((i32::MAX, UNKNOWN_SCALE));
         let is_integer = if self.numeric == Numeric::PrecisionOnly { scale == 0 } else { scale <= 0 };
         match (self.numeric, precision.saturating_sub(scale.min(0))) {
@@ -90,7 +95,7 @@ impl Mapping {
             (SqlType::Int32, _) => Schema::int32(),
             (SqlType::Int64, _) | (SqlType::Timestamp, Granularity::Long(_)) => Schema::int64(),
             (SqlType::Float32, _) => Schema::float32(),
-            (SqlType::Float64, _) => Schema::float64(),
+            (SqlType::Float64 | SqlType::Money(_), _) => Schema::float64(),
             (SqlType::Numeric(None), _) => Schema::decimal(UNKNOWN_SCALE),
             (SqlType::Numeric(Some((precision, scale))) | SqlType::Decimal(precision, scale), _) => {
                 Schema::decimal(scale).with_parameter(Schema::PRECISION, precision.to_string())
@@ -122,6 +127,12 @@ impl Mapping {
             (SqlType::Float32, _) => Value::Float32(cell.text()?.parse().ok()?),
             (SqlType::Float64, Cell::Float(number)) => Value::Float64(*number),
             (SqlType::Float64, _) => Value::Float64(cell.text()?.parse().ok()?),
+            (SqlType::Money(digits), _) => {
+                let exact = money(&cell.text()?, digits);
+                Value::Float64(exact.parse().ok().filter(|near: &f64| {
+                    decimal::parse(&near.to_string()).ok() == decimal::parse(&exact).ok()
+                })?)
+            }
             (SqlType::Numeric(None), _) => scaled(UNKNOWN_SCALE)?.into(),
             (SqlType::Numeric(Some((_, scale))) | SqlType::Decimal(_, scale), _) => scaled(scale)?.into(),
             (SqlType::Text, _) => (*cell.text()?).into(),

@@ -10,8 +10,8 @@ use ottla_schema::{Schema, SchemaAndValue, Value, java};
 
 use super::columns::{self, Mapping};
 use super::tables::current_database;
-use crate::calendar::SECOND;
-use crate::database::POLL_BYTES_MAX;
+use crate::calendar::{SECOND, offset_at};
+use crate::database::{POLL_BYTES_MAX, Patterns};
 use crate::jdbc::dialect::{Dialect, TableId};
 use crate::jdbc::driver::{Cell, Driver, ResultColumn, SqlType, TableColumn, find_column};
 use crate::jdbc::{Database, require};
@@ -30,6 +30,10 @@ pub(super) struct Settings {
     /// None unless the mode has one; empty if the table is to say which it is.
     incrementing: Option<String>,
     timestamps: Vec<String>,
+    /// The columns of the tables that match, in place of those two.
+    incrementing_by_table: Vec<(Patterns, Vec<String>)>,
+    timestamps_by_table: Vec<(Patterns, Vec<String>)>,
+    has_timestamp: bool,
     initial_ms: Option<i64>,
     delay_ms: i64,
     refuses_nullable: bool,
@@ -42,7 +46,9 @@ impl Settings {
         let incrementing = mode.ends_with("incrementing").then(|| database.name(config.string(INCREMENTING)));
         let timestamps = if mode.starts_with("timestamp") { config.list(TIMESTAMP) } else { &[] };
         require(
-            !mode.starts_with("timestamp") || !timestamps.is_empty(),
+            !mode.starts_with("timestamp")
+                || !timestamps.is_empty()
+                || !config.list("timestamp.columns.mapping").is_empty(),
             TIMESTAMP,
             "This mode needs a timestamp column.",
         )?;
@@ -65,6 +71,9 @@ impl Settings {
             topic_prefix: topic_prefix.to_owned(),
             incrementing,
             timestamps: timestamps.iter().map(|name| database.name(name)).collect(),
+            incrementing_by_table: by_table(config, "incrementing.column.mapping")?,
+            timestamps_by_table: by_table(config, "timestamp.columns.mapping")?,
+            has_timestamp: mode.starts_with("timestamp"),
             initial_ms: config.has("timestamp.initial").then(|| config.long("timestamp.initial")),
             delay_ms: config.long("timestamp.delay.interval.ms"),
             refuses_nullable: config.boolean("validate.non.null"),
@@ -72,6 +81,30 @@ impl Settings {
             database,
         })
     }
+}
+
+fn by_table(config: &Config, key: &str) -> Result<Vec<(Patterns, Vec<String>)>> {
+    let entry = |entry: &String| {
+        let (tables, columns) =
+            entry.rsplit_once(':').ok_or_else(|| Error::setting(key, format!("{entry} has no colon.")))?;
+        Ok((
+            Patterns::new(key, tables)?,
+            columns.split('|').map(|name| name.trim_matches([' ', '[', ']']).to_owned()).collect(),
+        ))
+    };
+    config.list(key).iter().map(entry).collect()
+}
+
+/// MySQL prints a `TIMESTAMP` in the session's zone, and does not say which that is.
+pub(super) fn compare_zones(database: &Database, driver: &mut dyn Driver, context: &Context) -> Result<()> {
+    if database.dialect == Dialect::MySql {
+        let own = (offset_at(&database.zone, context.now_ms() * 1000) / SECOND).to_string();
+        let differs = driver.texts("SELECT TIMESTAMPDIFF(SECOND, UTC_TIMESTAMP(), NOW())", &[])? != [[own]];
+        let warning =
+            "The server's time zone is not db.timezone, so the values of TIMESTAMP columns are moved.";
+        context.warn("db.timezone", differs.then(|| warning.to_owned()));
+    }
+    Ok(())
 }
 
 /// The place of a row in the order of reading.
@@ -149,7 +182,7 @@ impl Reader {
         let stored = partitions.iter().find_map(|partition| Some((partition, context.offset(partition)?)));
         let (partition, offset) = stored.unwrap_or((&partitions[0], Fields::new()));
         let mut position = Position::of(&offset);
-        if position.timestamp.is_none() && !settings.timestamps.is_empty() {
+        if position.timestamp.is_none() && settings.has_timestamp {
             position.timestamp = match settings.initial_ms {
                 Some(-1) => Some(now(&settings.database, driver)?),
                 initial => initial.map(|millis| millis.saturating_mul(1000)),
@@ -170,7 +203,6 @@ impl Reader {
         &mut self,
         settings: &Settings,
         driver: &mut dyn Driver,
-        context: &Context,
         polls: &SyncSender<Vec<SourceRecord>>,
     ) -> Result<()> {
         let described =
@@ -188,7 +220,6 @@ impl Reader {
             order,
             described,
             polls,
-            context,
             shape: None,
             records: Vec::new(),
             bytes: 0,
@@ -255,12 +286,26 @@ impl Reader {
             (None, ..) => None,
         });
         conditions.extend(order.incrementing.as_ref().map(|id| format!("{id} IS NOT NULL")));
-        let (order, conditions) = (expressions.join(", "), conditions.join(" AND "));
+        let (sorting, mut conditions, mut suffix) =
+            (expressions.join(", "), conditions.join(" AND "), settings.suffix.as_str());
+        if order.incrementing.is_none() && !suffix.is_empty() {
+            // The next query reads only later timestamps, so a LIMIT must not end among the rows of
+            // one.
+            let sql = format!(
+                "SELECT max(u.latest) FROM (SELECT {sorting} AS latest FROM {from} t WHERE {conditions} \
+                 ORDER BY {sorting} {suffix}\n) u"
+            );
+            let mut last = Cell::Null;
+            driver.query(&sql, &parameters, &mut |_, cells| {
+                last = cells.first().cloned().map_or(Cell::Null, Cell::into_owned);
+                ControlFlow::Continue(())
+            })?;
+            parameters.push(last);
+            conditions += &format!(" AND {sorting} <= {}", dialect.placeholder(parameters.len()));
+            suffix = "";
+        }
         Ok((
-            format!(
-                "SELECT t.*, {order} FROM {from} t WHERE {conditions} ORDER BY {order} {}",
-                settings.suffix
-            ),
+            format!("SELECT t.*, {sorting} FROM {from} t WHERE {conditions} ORDER BY {sorting} {suffix}"),
             parameters,
         ))
     }
@@ -282,7 +327,16 @@ struct Order {
 impl Order {
     fn new(settings: &Settings, table: Option<(&TableId, &[TableColumn])>) -> Result<Self> {
         let dialect: Dialect = settings.database.dialect;
-        let expression = |key, names: &[String]| {
+        let expression = |key, names: &[String], by_table: &[(Patterns, Vec<String>)]| {
+            let matches = |it: &Patterns| {
+                table.is_some_and(|(table, _)| {
+                    it.matches(&table.to_string())
+                        || it.matches(&format!(".{table}"))
+                        || it.matches(&table.name)
+                })
+            };
+            let names = by_table.iter().find(|(tables, _)| matches(tables)).map_or(names, |(_, names)| names);
+            require(!names.is_empty(), key, "A table has no timestamp column.")?;
             let names = match table {
                 Some((table, columns)) => checked(key, names, table, columns, settings.refuses_nullable)?,
                 None => names.to_vec(),
@@ -294,10 +348,12 @@ impl Order {
                 format!("COALESCE({})", names.join(", "))
             })
         };
-        let timestamp =
-            (!settings.timestamps.is_empty()).then(|| expression(TIMESTAMP, &settings.timestamps));
-        let incrementing =
-            settings.incrementing.as_ref().map(|name| expression(INCREMENTING, std::slice::from_ref(name)));
+        let timestamp = settings
+            .has_timestamp
+            .then(|| expression(TIMESTAMP, &settings.timestamps, &settings.timestamps_by_table));
+        let incrementing = settings.incrementing.as_ref().map(|name| {
+            expression(INCREMENTING, std::slice::from_ref(name), &settings.incrementing_by_table)
+        });
         Ok(Self {
             timestamp: timestamp.transpose()?.map(|it| dialect.comparable(&it)),
             incrementing: incrementing.transpose()?,
@@ -341,7 +397,7 @@ struct Scan<'a> {
     order: Order,
     described: Vec<TableColumn>,
     polls: &'a SyncSender<Vec<SourceRecord>>,
-    context: &'a Context,
+
     /// The schema, and the type of each field. They are known with the first row.
     shape: Option<(Schema, Vec<SqlType>)>,
     records: Vec<SourceRecord>,
@@ -364,17 +420,12 @@ impl Scan<'_> {
         if self.shape.is_none() {
             self.shape = Some(self.shape_of(&columns[..own.len().min(columns.len())])?);
         }
-        match self.shape.as_ref().map(|(schema, kinds)| self.value(schema, kinds, own)).transpose() {
-            Ok(value) => {
-                let record = |value| SourceRecord::new(Record::new(self.reader.topic.clone(), value), None);
-                self.records.extend(value.map(record));
-                self.bytes += own.iter().map(Cell::bytes).sum::<usize>();
-            }
-            Err(error) if self.context.tolerates_errors() => {
-                tracing::warn!("a row for {} is skipped: {error}", self.reader.topic);
-            }
-            Err(error) => return Err(error),
-        }
+        let record = |value| SourceRecord::new(Record::new(self.reader.topic.clone(), value), None);
+        let row = self.shape.as_ref().map(|(schema, kinds)| self.value(schema, kinds, own));
+        self.records.extend(
+            row.map(|row| row.map_or_else(|error| record(as_texts(columns, own)).failed(error), record)),
+        );
+        self.bytes += own.iter().map(Cell::bytes).sum::<usize>();
         Ok(())
     }
 
@@ -418,9 +469,8 @@ impl Scan<'_> {
         let values = schema.fields().iter().zip(kinds).zip(cells).map(|((field, kind), cell)| {
             self.settings.mapping.value(*kind, cell).ok_or_else(|| {
                 let (name, text) = (field.name(), java::quoted(&cell.text().unwrap_or_default()));
-                let (kind, advice) =
-                    (field.schema().type_name(), "With errors.tolerance=all such rows are skipped.");
-                Error::record(format!("The column {name} holds {text}, which is no {kind}. {advice}"))
+                let kind = field.schema().type_name();
+                Error::record(format!("The column {name} holds {text}, which is no {kind}."))
             })
         });
         Ok(SchemaAndValue::new(schema.clone(), Value::Struct(values.collect::<Result<_>>()?)))
@@ -438,6 +488,17 @@ impl Scan<'_> {
         (self.reader.position, self.bytes) = (position, 0);
         Ok(())
     }
+}
+
+/// A row for the dead letter queue.
+fn as_texts(columns: &[ResultColumn], cells: &[Cell<'_>]) -> SchemaAndValue {
+    let value = |cell: &Cell<'_>| match (cell.text(), cell) {
+        (None, Cell::Bytes(bytes)) => bytes.to_vec().into(),
+        (text, _) => text.as_deref().into(),
+    };
+    SchemaAndValue::schemaless(Value::Map(
+        columns.iter().zip(cells).map(|(column, cell)| (column.name.as_str().into(), value(cell))).collect(),
+    ))
 }
 
 #[cfg(test)]

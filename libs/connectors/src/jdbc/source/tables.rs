@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_connect_api::{Config, Error, Result};
+use ottla_connect_api::{Config, Context, Error, Result};
 
 use crate::database::Patterns;
 use crate::jdbc::dialect::{Dialect, TableId};
@@ -43,12 +43,17 @@ impl Selection {
         })
     }
 
-    pub(super) fn tables(&self, database: &Database, driver: &mut dyn Driver) -> Result<Vec<TableId>> {
+    pub(super) fn tables(
+        &self,
+        database: &Database,
+        driver: &mut dyn Driver,
+        context: &Context,
+    ) -> Result<Vec<TableId>> {
         let (dialect, current) = (database.dialect, current_database(database.dialect, driver)?);
         let pattern = if dialect == Dialect::MySql { &self.catalogs } else { &self.schemas };
         let rows =
             driver.texts(dialect.tables_query(), &[Cell::Text(pattern.as_deref().unwrap_or("%").into())])?;
-        let mut tables = BTreeMap::new();
+        let (mut tables, mut missing) = (BTreeMap::new(), self.whitelist.clone());
         for [schema, name, kind] in rows {
             // MySQL lists all databases. One counts only if the URL or a setting names it.
             let is_near =
@@ -62,17 +67,18 @@ impl Selection {
             {
                 continue;
             }
+            missing.retain(|name| !names.contains(name));
             if let Some(other) = tables.insert(table.name.clone(), table.clone()) {
                 let message =
                     format!("The tables {other} and {table} would share a topic. Choose one of them.");
                 return Err(Error::setting("table.whitelist", message));
             }
         }
-        if tables.is_empty() {
-            tracing::warn!(
-                "the JDBC source finds no table to read, and looks again every table.poll.interval.ms"
-            );
-        }
+        let warning = match &missing[..] {
+            [] => tables.is_empty().then(|| "There is no table to read yet.".to_owned()),
+            names => Some(format!("These tables of table.whitelist were not found: {}.", names.join(", "))),
+        };
+        context.warn("tables", warning);
         Ok(tables.into_values().collect())
     }
 

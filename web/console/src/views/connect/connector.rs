@@ -84,7 +84,15 @@ fn failures(connector: &Connector) -> Html {
         let cause = if job.trace.starts_with(job.cause()) { "" } else { job.cause() };
         all([headline(Tone::Bad, t!("{name} 실패", "{name} has failed"), cause), block(&job.trace)])
     };
-    shown.into_iter().map(failure).collect()
+    let warning = |job: &Job| {
+        let name = job_name(job);
+        all([
+            headline(Tone::Warn, t!("{name} 경고", "{name} has warnings"), ""),
+            block(&job.warnings.join("\n")),
+        ])
+    };
+    let warned = connector.jobs.iter().filter(|job| !job.warnings.is_empty()).take(TRACES_MAX);
+    shown.into_iter().map(failure).chain(warned.map(warning)).collect()
 }
 
 fn summary(connector: &Connector, topics: &[String]) -> Html {

@@ -1,0 +1,109 @@
+//! Follows the name of a log through rotations, also those that happen while the task is stopped.
+
+use std::io;
+
+use encoding_rs::Encoding;
+
+use super::lines::{Lines, Mark};
+use crate::Context;
+
+pub(super) struct Follower {
+    /// `None` for standard input.
+    pub(super) path: Option<String>,
+    pub(super) file: Option<OpenFile>,
+    /// Where to go on while no file is open.
+    pub(super) mark: Mark,
+    pub(super) encoding: &'static Encoding,
+    pub(super) context: Context,
+}
+
+pub(super) struct OpenFile {
+    pub(super) lines: Lines,
+    /// All of it was read, and the writer has moved on to another file.
+    pub(super) is_complete: bool,
+    identity: Option<u64>,
+}
+
+impl Follower {
+    /// To be called when no whole line is buffered. Returns whether there may be one now.
+    pub(super) fn fill(&mut self) -> io::Result<bool> {
+        let Some(path) = self.path.clone() else { return self.fill_from_input() };
+        let Some(mut file) = self.file.take() else {
+            self.file = self.find_mark(&path)?;
+            return Ok(self.file.is_some());
+        };
+        self.mark = Some(file.lines.mark()).filter(|mark| mark.position > 0).unwrap_or_default();
+        if file.is_complete {
+            self.mark = Mark::default();
+            self.file = self
+                .later_files(&path, &file)
+                .iter()
+                .flatten()
+                .find_map(|path| self.open(path, Mark::default()).transpose())
+                .transpose()?;
+            return Ok(true);
+        }
+        let has = |mark| self.open(&path, mark).is_ok_and(|file| file.is_some());
+        let has_name = self.context.files().identity(&path) == file.identity;
+        let is_replaced = !has_name && has(Mark::default());
+        let (end, has_more) = (file.lines.end(), file.lines.fill()?);
+        file.is_complete = is_replaced && !has_more;
+        // The check follows the read, so bytes of a rewritten file never join those of the old one.
+        let is_truncated = has_name && !has(end);
+        // An editor saves the same lines, and maybe more, as a new file.
+        let is_saved_anew = file.is_complete && has(self.mark) && self.later_files(&path, &file).is_none();
+        let has_news = has_more || file.is_complete;
+        self.file = (!is_truncated && !is_saved_anew).then_some(file);
+        Ok(has_news)
+    }
+
+    fn fill_from_input(&mut self) -> io::Result<bool> {
+        let file = match &mut self.file {
+            Some(file) => file,
+            none => {
+                let lines = Lines::new(self.context.files().standard_input()?, self.encoding);
+                none.insert(OpenFile { lines, is_complete: false, identity: None })
+            }
+        };
+        file.lines.fill()
+    }
+
+    fn find_mark(&mut self, path: &str) -> io::Result<Option<OpenFile>> {
+        let named = self.open(path, self.mark);
+        if matches!(named, Ok(Some(_))) || self.mark.position == 0 {
+            return named;
+        }
+        let rotated =
+            self.context.files().rotated(path).into_iter().filter(|_| self.mark.fingerprint.is_some());
+        if let Some(file) = rotated.rev().find_map(|path| self.open(&path, self.mark).ok()?) {
+            return Ok(Some(file));
+        }
+        named?;
+        let position = std::mem::take(&mut self.mark).position;
+        self.context.count("replaced_files", 1);
+        self.context.warn(
+            "file",
+            format!(
+                "{path} was truncated or replaced, and is read from its start. If the old file \
+                 had lines after byte {position}, they are missing."
+            ),
+        );
+        self.open(path, self.mark)
+    }
+
+    /// The rotated files that follow this one; `None` if it is not among them.
+    fn later_files(&self, path: &str, file: &OpenFile) -> Option<Vec<String>> {
+        let (files, mut rotated) = (self.context.files(), self.context.files().rotated(path));
+        let index = rotated.iter().position(|path| files.identity(path) == file.identity)?;
+        Some(rotated.split_off(index + 1))
+    }
+
+    fn open(&self, path: &str, mark: Mark) -> io::Result<Option<OpenFile>> {
+        let (files, identity) = (self.context.files(), self.context.files().identity(path));
+        Ok(Lines::open(files, path, mark, self.encoding)?.map(|lines| OpenFile {
+            lines,
+            is_complete: false,
+            identity,
+        }))
+    }
+}

@@ -1,0 +1,63 @@
+//! The counters and warnings of a job, while it is on this worker.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+use ottla_connect_api::host::FILTERED;
+use ottla_schema::java::string_hash;
+
+use super::Scope;
+
+/// A status has to fit into a record. Further warnings are only logged.
+const WARNINGS_MAX: usize = 32;
+const WARNING_BYTES_MAX: usize = 2_000;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Counters {
+    pub(crate) records: u64,
+    pub(crate) skipped: u64,
+    pub(crate) retries: u64,
+    pub(crate) commits: u64,
+    pub(crate) failures: u64,
+    /// The other outcomes of records, and the counters of plugins.
+    pub(crate) named: BTreeMap<&'static str, u64>,
+    pub(crate) slot_lag_bytes: Option<u64>,
+    /// By subject.
+    pub(crate) warnings: BTreeMap<String, String>,
+    /// A hash of the offsets that were last saved.
+    pub(crate) progress: u64,
+}
+
+impl Counters {
+    pub(super) fn add(&mut self, name: &'static str, increment: u64) {
+        *self.named.entry(name).or_default() += increment;
+    }
+
+    pub(super) fn set_progress(&mut self, offsets: &impl Debug) {
+        self.progress = string_hash(&format!("{offsets:?}")) as u64;
+    }
+
+    /// Those of the status, which stays as Java's is while all records arrive.
+    pub(crate) fn irregular(&self) -> BTreeMap<String, u64> {
+        let all = self.named.iter().chain([(&"skipped", &self.skipped)]);
+        all.filter(|(name, count)| **name != FILTERED && **count > 0)
+            .map(|(name, count)| ((*name).to_owned(), *count))
+            .collect()
+    }
+}
+
+impl Scope<'_> {
+    /// `None` withdraws the warning on this subject.
+    pub(super) fn warn(&mut self, subject: &str, text: Option<&str>) {
+        let warnings = &mut self.counters.warnings;
+        let before = warnings.remove(subject);
+        let Some(mut text) = text.map(|text| self.secrets.remove_from(text)) else { return };
+        text.truncate(text.floor_char_boundary(WARNING_BYTES_MAX));
+        if before.as_ref() != Some(&text) {
+            tracing::warn!("{}: {text}", self.job.title());
+        }
+        if warnings.len() < WARNINGS_MAX {
+            warnings.insert(subject.to_owned(), text);
+        }
+    }
+}

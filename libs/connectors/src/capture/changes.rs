@@ -1,0 +1,135 @@
+//! The changes for which the log alone does not say enough, so that the database is asked.
+
+use std::time::Duration;
+
+use ottla_connect_api::Result;
+
+use super::catalogue::{self, CapturedTable};
+use super::events::Events;
+use super::incremental::Incremental;
+use super::offset::Position;
+use super::pgoutput::{Datum, Relation, RelationColumn};
+use super::settings::Settings;
+use super::table::Table;
+use crate::postgres::{Connection, Row};
+
+/// The waits for a commit to become visible. It may itself wait for this stream, as a standby.
+const VISIBILITY_WAITS_MS: [u64; 5] = [1, 10, 100, 1_000, 5_000];
+
+/// The parts of the task that a step of the stream uses.
+pub(super) struct Reading<'a> {
+    pub(super) catalogue: &'a mut Connection,
+    pub(super) settings: &'a Settings,
+    pub(super) events: &'a mut Events,
+    pub(super) position: &'a mut Position,
+    pub(super) incremental: &'a mut Incremental,
+}
+
+impl Reading<'_> {
+    /// Whether the event of this operation takes the place of a row of an incremental snapshot.
+    pub(super) fn replaces_row(&mut self, operation: &str, table: &Table, tuple: &[Datum<'_>]) -> bool {
+        !self.events.skips(operation) && self.incremental.replace(table, tuple)
+    }
+
+    /// The log lacks the large values that an update has not changed. A placeholder does for them
+    /// only if the readers have an earlier row under this key.
+    pub(super) fn update<'a>(
+        &mut self,
+        table: &Table,
+        old: Option<&[Datum<'a>]>,
+        mut new: Vec<Datum<'a>>,
+    ) -> Result<()> {
+        for (new, old) in new.iter_mut().zip(old.unwrap_or_default()) {
+            if let (Datum::Unchanged, Datum::Text(_)) = (*new, old) {
+                *new = *old;
+            }
+        }
+        if let Some(old) = old.filter(|_| self.settings.config.boolean("skip.messages.without.change"))
+            && table.value(old) == table.value(&new)
+        {
+            // There may be no event to take the place of a chunk's row.
+            return self.events.update(table, Some(old), &new);
+        }
+        old.into_iter().for_each(|old| _ = self.replaces_row("u", table, old));
+        let is_first = self.replaces_row("u", table, &new) || old.is_some();
+        let row = if new.contains(&Datum::Unchanged) && (is_first || table.needs_values(&new)) {
+            self.read_unchanged(table, &new)?
+        } else {
+            None
+        };
+        let mut texts = row.as_ref().map(Row::texts).transpose()?.into_iter().flatten();
+        let whole = new.into_iter().map(|datum| match datum {
+            Datum::Unchanged => texts.next().flatten().map_or(datum, Datum::Text),
+            _ => datum,
+        });
+        self.events.update(table, old, &Vec::from_iter(whole))
+    }
+
+    fn read_unchanged(&mut self, table: &Table, tuple: &[Datum<'_>]) -> Result<Option<Row>> {
+        for wait_ms in VISIBILITY_WAITS_MS {
+            if catalogue::are_visible(self.catalogue, &[self.events.source.xid.unwrap_or_default() as u32])? {
+                break;
+            }
+            std::thread::sleep(Duration::from_millis(wait_ms));
+        }
+        table.read_unchanged(tuple, self.catalogue)
+    }
+
+    /// `all` are the tables of the statement. No event can say that only some partitions are empty.
+    pub(super) fn truncate(&mut self, table: &Table, all: &[u32]) -> Result<()> {
+        self.incremental.discard();
+        let root = self.captured_lineage(table.oid)?.filter(|root| root.oid != table.oid);
+        let leaves =
+            root.map(|root| catalogue::leaves(self.catalogue, root.oid)).transpose()?.unwrap_or_default();
+        let (context, name) = (&self.settings.context, table.relation.full_name());
+        let cause = if self.events.skips("t") {
+            "skipped.operations has t"
+        } else if leaves.iter().any(|leaf| !all.contains(&leaf.oid)) {
+            "it has emptied only some partitions"
+        } else {
+            if leaves.iter().all(|leaf| leaf.oid <= table.oid) {
+                self.events.truncate(table);
+            }
+            return Ok(());
+        };
+        context.count("skipped_truncates", 1);
+        context.warn(
+            &format!("TRUNCATE {name}"),
+            format!("A TRUNCATE of {name} has no event, since {cause}. Copies keep its rows."),
+        );
+        Ok(())
+    }
+
+    /// The nearest captured one of a table and those that it is a partition of.
+    pub(super) fn captured_lineage(&mut self, oid: u32) -> Result<Option<CapturedTable>> {
+        Ok(catalogue::lineage(self.catalogue, oid)?
+            .into_iter()
+            .find(|table| self.settings.captures(&table.schema, &table.name)))
+    }
+
+    /// `ALTER TABLE` can change every row without an event.
+    pub(super) fn warn_of_alteration(&mut self, before: &Table, now: &Relation) -> Result<()> {
+        let (current, old, name) =
+            (catalogue::columns(self.catalogue, before.oid)?, &before.relation, now.full_name());
+        let may_be_renamed = old.columns.iter().any(|column| now.place(&column.name).is_none());
+        let has_new_values =
+            |column: &&RelationColumn| match old.place(&column.name).map(|place| &old.columns[place]) {
+                Some(old) => (old.type_oid, old.modifier) != (column.type_oid, column.modifier),
+                None => {
+                    may_be_renamed
+                        || current.iter().any(|it| {
+                            it.column.name == column.name && (it.is_required || !it.default.is_empty())
+                        })
+                }
+            };
+        if let Some(column) = now.columns.iter().find(has_new_values) {
+            let text = format!(
+                "{name}.{} was added or altered, and existing rows get no event for that. An incremental \
+                 snapshot brings copies up to date.",
+                column.name
+            );
+            self.settings.context.warn(&format!("ALTER {name}"), text);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,309 @@
+//! Incremental snapshots: a table is read in chunks by its key, while the stream goes on.
+//!
+//! A chunk is held until the stream has reached the log's end as of its query. A row that changes
+//! in between is dropped from it, so no event is followed by an older state of its row. Nothing is
+//! written to the database.
+
+use std::collections::{HashMap, VecDeque};
+
+use ottla_connect_api::{Error, ErrorKind, Result};
+use postgres_protocol::escape::escape_identifier;
+use serde::{Deserialize, Serialize};
+
+use super::catalogue;
+use super::events::{Events, Source, now_nanos};
+use super::pgoutput::{Datum, Relation};
+use super::publication::{self, Publication, Selection};
+use super::settings::Settings;
+use super::signals::{Data, Signal};
+use super::table::Table;
+use crate::database::{POLL_BYTES_MAX, Patterns};
+use crate::postgres::{Connection, Row};
+
+/// The field of the offset that has the [`Progress`] as JSON.
+pub(super) const OFFSET_FIELD: &str = "ottla_incremental_snapshot_v1";
+/// More than a server has sessions, each of which may wait in its commit.
+const RECENT_MAX: usize = 16_384;
+const SUBJECT: &str = "incremental snapshot";
+
+#[derive(Default)]
+pub(super) struct Incremental {
+    pub(super) progress: Progress,
+    chunk: Option<Chunk>,
+    /// The last transactions of the stream, which a chunk's query has to see.
+    recent: VecDeque<u32>,
+}
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Progress {
+    scans: VecDeque<Scan>,
+    is_paused: bool,
+    /// In the topic of signals.
+    pub(super) next_signal: Option<i64>,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Scan {
+    oid: u32,
+    table: String,
+    filter: String,
+    surrogate_key: String,
+    /// The key of the last row that was read, by column.
+    after: Vec<(String, String)>,
+}
+
+struct Chunk {
+    table: Table,
+    key: Vec<String>,
+    /// A row has the table's columns.
+    rows: Vec<Option<Row>>,
+    indexes: HashMap<Vec<String>, usize>,
+    /// The key of its last row, unless the table ends there.
+    last: Option<Vec<String>>,
+    due_lsn: u64,
+}
+
+impl Incremental {
+    pub(super) fn new(progress: Progress) -> Self {
+        Self { progress, ..Self::default() }
+    }
+
+    /// A bad signal is only warned of: the stream would bring it again after a failure.
+    pub(super) fn signal(
+        &mut self,
+        signal: Option<Signal>,
+        connection: &mut Connection,
+        settings: &Settings,
+    ) -> Result<()> {
+        let malformed =
+            || Error::failed("Its data is not as in {\"data-collections\": [\"public.orders\"]}.");
+        let outcome = signal.ok_or_else(malformed).and_then(|Signal { kind, data }| {
+            match kind.as_str() {
+                "execute-snapshot" => self.add(&data, connection, settings)?,
+                "stop-snapshot" => {
+                    let tables = patterns(&data.data_collections.join(","))?;
+                    self.progress.scans.retain(|scan| !tables.is_empty() && !tables.matches(&scan.table));
+                    self.discard();
+                }
+                "pause-snapshot" | "resume-snapshot" => self.progress.is_paused = kind == "pause-snapshot",
+                "log" | "snapshot-window-open" | "snapshot-window-close" => {}
+                _ => return Err(Error::failed("Its type is unknown.")),
+            }
+            Ok(())
+        });
+        match outcome {
+            Err(error) if error.kind != ErrorKind::Retriable => {
+                settings.context.warn("signal", format!("A signal was ignored. {error}"))
+            }
+            other => other?,
+        }
+        self.show(settings);
+        Ok(())
+    }
+
+    fn add(&mut self, data: &Data, connection: &mut Connection, settings: &Settings) -> Result<()> {
+        // The table may be newer than the task.
+        publication::prepare(connection, settings)?;
+        let tables = catalogue::captured_tables(connection, settings)?;
+        for name in &data.data_collections {
+            let pattern = patterns(name)?;
+            let found: Vec<_> = tables.iter().filter(|table| pattern.matches(&table.full_name())).collect();
+            settings.context.warn(
+                name,
+                found.is_empty().then(|| format!("A signal names {name}, which is no captured table.")),
+            );
+            for (oid, table) in found.into_iter().map(|table| (table.oid, table.full_name())) {
+                let condition = data
+                    .additional_conditions
+                    .iter()
+                    .find(|it| patterns(&it.data_collection).is_ok_and(|it| it.matches(&table)));
+                let filter = condition.map_or(&data.additional_condition, |it| &it.filter).trim().to_owned();
+                let scan =
+                    Scan { oid, table, filter, surrogate_key: data.surrogate_key.clone(), after: Vec::new() };
+                if !self.progress.scans.contains(&scan) {
+                    self.progress.scans.push_back(scan);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn show(&self, settings: &Settings) {
+        let tables = Vec::from_iter(self.progress.scans.iter().map(|scan| scan.table.as_str())).join(", ");
+        settings.context.warn(
+            SUBJECT,
+            (!tables.is_empty())
+                .then(|| format!("The incremental snapshot of {tables} is not complete yet.")),
+        );
+    }
+
+    pub(super) fn note_transaction(&mut self, xid: u32) {
+        if self.recent.len() == RECENT_MAX {
+            self.recent.pop_front();
+        }
+        self.recent.push_back(xid);
+    }
+
+    /// The chunk will be read again.
+    pub(super) fn discard(&mut self) {
+        self.chunk = None;
+    }
+
+    /// A change that is written takes the place of its row in the chunk. Returns whether it had
+    /// one.
+    pub(super) fn replace(&mut self, table: &Table, tuple: &[Datum<'_>]) -> bool {
+        let Some(chunk) = self.chunk.as_mut().filter(|chunk| chunk.table.topic == table.topic) else {
+            return false;
+        };
+        let Some(key) = key_of(&chunk.key, &table.relation, tuple) else {
+            self.discard();
+            return false;
+        };
+        chunk.indexes.remove(&key).and_then(|index| chunk.rows[index].take()).is_some()
+    }
+
+    /// To be called between transactions. Gives the size of the rows that it has read, if any.
+    pub(super) fn step(
+        &mut self,
+        received: u64,
+        connection: &mut Connection,
+        settings: &Settings,
+        events: &mut Events,
+    ) -> Result<Option<usize>> {
+        let Some(scan) = self.progress.scans.front_mut().filter(|_| !self.progress.is_paused) else {
+            return Ok(None);
+        };
+        if let Some(Chunk { table, key, rows, last, .. }) =
+            self.chunk.take_if(|chunk| chunk.due_lsn <= received)
+        {
+            events.source = Source { time: now_nanos() / 1000, lsn: received, ..Source::default() };
+            for row in rows.iter().flatten() {
+                let tuple = tuple(row)?;
+                events.read(&table, table.key(&tuple)?, table.value(&tuple)?, "incremental");
+            }
+            match last {
+                Some(last) => scan.after = key.into_iter().zip(last).collect(),
+                None => _ = self.progress.scans.pop_front(),
+            }
+            self.show(settings);
+            return Ok(Some(rows.iter().flatten().map(Row::bytes).sum()));
+        }
+        if self.chunk.is_some() || !catalogue::are_visible(connection, self.recent.make_contiguous())? {
+            return Ok(None);
+        }
+        // The filter comes from a table that others may write to.
+        connection.command("BEGIN READ ONLY")?;
+        let chunk = scan.read(connection, settings);
+        connection.command("ROLLBACK")?;
+        match chunk {
+            Err(error) if error.kind != ErrorKind::Retriable => {
+                tracing::warn!("the incremental snapshot of {} has failed: {error}", scan.table);
+                // The database's own errors may quote a row.
+                let cause = if error.kind == ErrorKind::Setting {
+                    &error.message
+                } else {
+                    "The log has the database's error."
+                };
+                settings.context.warn(
+                    &scan.table,
+                    format!("The incremental snapshot of {} was given up. {cause}", scan.table),
+                );
+                self.progress.scans.pop_front();
+                self.show(settings);
+            }
+            chunk => self.chunk = Some(chunk?),
+        }
+        Ok(Some(0))
+    }
+}
+
+impl Scan {
+    fn read(&self, connection: &mut Connection, settings: &Settings) -> Result<Chunk> {
+        let refusal = |message| Error::new(ErrorKind::Setting, message);
+        let captured = catalogue::lineage(connection, self.oid)?
+            .into_iter()
+            .next()
+            .filter(|it| settings.captures(&it.schema, &it.name));
+        let captured = captured.ok_or_else(|| refusal("The table is no longer captured."))?;
+        // The lock keeps the columns as they are.
+        connection.command(&format!("SELECT FROM {} LIMIT 0", captured.quoted()))?;
+        let Selection { table, mut from } = Publication::find(connection, settings)?
+            .unwrap_or_default()
+            .select(&captured, connection, settings)?;
+        let mut key = catalogue::key(connection, self.oid)?;
+        if key.is_empty() {
+            key.push(self.surrogate_key.clone());
+        }
+        let columns = catalogue::columns(connection, self.oid)?;
+        let no_key = || refusal("It needs a primary key, or a surrogate-key that is unique and NOT NULL.");
+        if !key.iter().all(|name| columns.iter().any(|it| it.column.name == *name && it.is_required)) {
+            return Err(no_key());
+        }
+        let order = Vec::from_iter(key.iter().map(|name| escape_identifier(name))).join(", ");
+        // A table that has got another key is read from its start.
+        let goes_on = self.after.iter().map(|(name, _)| name).eq(&key);
+        let after: Vec<&str> = self.after.iter().filter(|_| goes_on).map(|(_, text)| text.as_str()).collect();
+        if goes_on {
+            from += &format!(
+                " AND ({order}) > ({})",
+                Vec::from_iter((1..=after.len()).map(|place| format!("${place}"))).join(", ")
+            );
+        }
+        if !self.filter.is_empty() {
+            from += &format!(" AND ({}\n)", self.filter);
+        }
+        let is_needed =
+            |name: &String| key.contains(name) || table.needed_columns().any(|needed| needed == name);
+        let names = table
+            .relation
+            .columns
+            .iter()
+            .map(|it| if is_needed(&it.name) { escape_identifier(&it.name) } else { "NULL".to_owned() });
+        let rows_max = settings.config.int("incremental.snapshot.chunk.size") as usize;
+        connection.start_with_texts(
+            &format!(
+                "SELECT {} {from} ORDER BY {order} LIMIT {}",
+                Vec::from_iter(names).join(", "),
+                rows_max + 1
+            ),
+            &after,
+        )?;
+        let mut chunk =
+            Chunk { table, key, rows: Vec::new(), indexes: HashMap::new(), last: None, due_lsn: 0 };
+        if !chunk.fill(connection, rows_max)? {
+            return Err(no_key());
+        }
+        Ok(Chunk { due_lsn: catalogue::log_end(connection)?, ..chunk })
+    }
+}
+
+impl Chunk {
+    /// Returns whether each row of the query has a key of its own.
+    fn fill(&mut self, connection: &mut Connection, rows_max: usize) -> Result<bool> {
+        let (mut bytes, mut last, mut is_unique) = (0, None, true);
+        while let Some(row) = connection.next_row()? {
+            let key = key_of(&self.key, &self.table.relation, &tuple(&row)?);
+            is_unique &= key.is_some() && key != last;
+            if self.rows.len() == rows_max || bytes > 16 * POLL_BYTES_MAX {
+                self.last.clone_from(&last);
+                continue;
+            }
+            self.indexes.extend(key.clone().zip(Some(self.rows.len())));
+            (bytes, last) = (bytes + row.bytes(), key);
+            self.rows.push(Some(row));
+        }
+        Ok(is_unique)
+    }
+}
+
+fn tuple(row: &Row) -> Result<Vec<Datum<'_>>> {
+    Ok(row.texts()?.into_iter().map(|text| text.map_or(Datum::Null, Datum::Text)).collect())
+}
+
+fn key_of(key: &[String], relation: &Relation, tuple: &[Datum<'_>]) -> Option<Vec<String>> {
+    key.iter().map(|name| Some(tuple.get(relation.place(name)?)?.text()?.to_owned())).collect()
+}
+
+fn patterns(list: &str) -> Result<Patterns> {
+    Patterns::new("data-collections", &list.replace('"', ""))
+}

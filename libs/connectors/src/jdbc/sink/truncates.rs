@@ -1,0 +1,40 @@
+//! Decides whether Debezium's event of a TRUNCATE may empty a table.
+
+use ottla_connect_api::{Config, Context, Error, Result, SinkRecord};
+use ottla_schema::{Schema, SchemaAndValue, Value};
+
+pub(super) const ENABLED: &str = "truncate.enabled";
+
+pub(super) fn is_truncate(record: &SinkRecord) -> bool {
+    record.value.schema.as_ref().and_then(Schema::name).is_some_and(|name| name.ends_with(".Envelope"))
+        && record.value.get("op").and_then(Value::as_str) == Some("t")
+}
+
+/// A sink that deletes rows is a copy, and must not miss a TRUNCATE unless it is told to.
+pub(super) fn are_wanted(config: &Config) -> bool {
+    config.boolean(if config.has(ENABLED) { ENABLED } else { "delete.enabled" })
+}
+
+pub(super) fn check(record: &SinkRecord, config: &Config, context: &Context) -> Result<()> {
+    let topic = &record.original_partition.topic;
+    let source =
+        record.value.schema.as_ref().and_then(|schema| Some(schema.field("source")?.schema().clone()));
+    let source = SchemaAndValue::new(source, record.value.get("source").cloned().unwrap_or_default());
+    let is_of_table = |topic: &str| topic.rsplit('.').next() == source.get("table").and_then(Value::as_str);
+    let has_one_topic = config.originals().get("topics").is_some_and(|topics| topics.trim() == &**topic);
+    let has_own_table =
+        has_one_topic || record.topic == *topic && config.string("table.name.format").contains("${topic}");
+    let problem = if !config.boolean(ENABLED) {
+        "With true it empties the table here too"
+    } else if !has_own_table || !is_of_table(topic) {
+        "The table may also hold the rows of other tables, so empty it by hand"
+    } else if context.topic(&record.original_partition).partitions > 1 {
+        "It has no order among the records of other partitions, so copy the table again"
+    } else {
+        return Ok(());
+    };
+    Err(Error::setting(
+        ENABLED,
+        format!("The topic {topic} has a TRUNCATE. {problem}; with false it is skipped."),
+    ))
+}

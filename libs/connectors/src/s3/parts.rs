@@ -1,0 +1,115 @@
+//! The parts of a record that have objects of their own, and values of older schemas.
+
+use std::borrow::Cow;
+
+use ottla_connect_api::{ConfigKey, Header, SinkRecord};
+use ottla_schema::{Field, Schema, SchemaAndValue, Value, java};
+
+use super::format::class;
+
+pub(super) fn keys() -> [ConfigKey; 7] {
+    let avro = "io.confluent.connect.s3.format.avro.AvroFormat";
+    [
+        ConfigKey::boolean("store.kafka.keys")
+            .default(false)
+            .doc("Whether each object has one beside it with the keys, named NAME.keys.EXTENSION."),
+        class("keys.format.class").default(avro).doc("The format of keys."),
+        ConfigKey::boolean("store.kafka.headers").default(false).doc("The same for the headers."),
+        class("headers.format.class").default(avro).doc("The format of headers."),
+        ConfigKey::string("behavior.on.null.values")
+            .default("fail")
+            .one_of(&["fail", "ignore", "write"])
+            .doc("What a record without a value does. write needs store.kafka.keys."),
+        ConfigKey::string("tombstone.encoded.partition")
+            .default("tombstone")
+            .low()
+            .doc("The folder for the keys and headers of such records."),
+        ConfigKey::boolean("report.null.values.to.dlq")
+            .default(false)
+            .low()
+            .doc("Whether an ignored record is a dead letter, with errors.tolerance=all."),
+    ]
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Part {
+    Value,
+    Key,
+    Headers,
+}
+
+impl Part {
+    /// The key of its format, and the text before the extension of its objects.
+    pub(super) fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Value => ("format.class", ""),
+            Self::Key => ("keys.format.class", ".keys"),
+            Self::Headers => ("headers.format.class", ".headers"),
+        }
+    }
+
+    /// `None` for the value of a tombstone.
+    pub(super) fn of(self, record: &SinkRecord) -> Option<Cow<'_, SchemaAndValue>> {
+        match self {
+            Self::Value => (!record.value.value.is_null()).then_some(Cow::Borrowed(&record.value)),
+            Self::Key => Some(Cow::Borrowed(&record.key)),
+            Self::Headers => Some(Cow::Owned(headers(&record.headers))),
+        }
+    }
+}
+
+/// Pairs of texts, as Confluent's sink has them. A value that is no UTF-8 is in a third field.
+fn headers(headers: &[Header]) -> SchemaAndValue {
+    let entry = |Header { key, data }: &Header| {
+        let key = key.as_str().into();
+        match &data.value {
+            Value::Null => [key, Value::Null, Value::Null],
+            Value::Bytes(bytes) => match str::from_utf8(bytes) {
+                Ok(text) => [key, text.into(), Value::Null],
+                Err(_) => [key, Value::Null, data.value.clone()],
+            },
+            value => [key, java::to_string(data.schema.as_ref(), value).into(), Value::Null],
+        }
+    };
+    let entries: Vec<_> = headers.iter().map(entry).collect();
+    let width = if entries.iter().all(|[.., bytes]| bytes.is_null()) { 2 } else { 3 };
+    let fields = [
+        ("key", Schema::string()),
+        ("value", Schema::string().optional()),
+        ("bytes", Schema::bytes().optional()),
+    ];
+    let entries = entries.iter().map(|entry| Value::Struct(entry[..width].to_vec())).collect();
+    SchemaAndValue::new(
+        Schema::array(Schema::structure(fields.into_iter().take(width))),
+        Value::Array(entries),
+    )
+}
+
+/// The value in another version of its schema, unless that would drop or change a field.
+pub(super) fn project(value: &Value, from: &Schema, to: &Schema) -> Option<Value> {
+    if from.kind() != to.kind() || from.name() != to.name() || from.scale() != to.scale() {
+        return None;
+    }
+    match value {
+        Value::Null => to.is_optional().then_some(Value::Null),
+        Value::Struct(values) if from.fields().iter().all(|field| to.field(field.name()).is_some()) => {
+            let field = |wanted: &Field| match from.field(wanted.name()) {
+                Some(field) => project(values.get(field.index())?, field.schema(), wanted.schema()),
+                None => wanted
+                    .schema()
+                    .default_value()
+                    .cloned()
+                    .or(wanted.schema().is_optional().then_some(Value::Null)),
+            };
+            to.fields().iter().map(field).collect::<Option<_>>().map(Value::Struct)
+        }
+        Value::Array(items) => items
+            .iter()
+            .map(|item| project(item, from.value_schema()?, to.value_schema()?))
+            .collect::<Option<_>>()
+            .map(Value::Array),
+        Value::Struct(_) => None,
+        Value::Map(_) => (from == to).then(|| value.clone()),
+        _ => (from.parameters() == to.parameters()).then(|| value.clone()),
+    }
+}

@@ -1,0 +1,224 @@
+"""Objects, mirrors and topics of lines have every record of their source."""
+
+import datetime
+import decimal
+import io
+import itertools
+import json
+import random
+import shutil
+import signal
+from collections.abc import Callable
+
+import pyarrow.parquet
+from confluent_kafka import Consumer, TopicPartition
+from harness import PATIENCE_S, Node, until
+from pipelines import NAMES, TEXT, Bucket, Pipelines, Worker, broker, seeds, send, struct, texts
+
+FORMATS = "io.confluent.connect.s3.format."
+NUMBERS = map(str, itertools.count())
+
+
+def mirror(kind: str, source: Node, target: Node, topics: str) -> dict[str, object]:
+    repeated = ["refresh.topics", "refresh.groups", "emit.checkpoints", "sync.group.offsets"]
+    return {
+        "connector.class": f"Mirror{kind}Connector",
+        "topics": topics,
+        "source.cluster.alias": "old",
+        "source.cluster.bootstrap.servers": source.broker,
+        "target.cluster.bootstrap.servers": target.broker,
+        "key.converter": "ByteArrayConverter",
+        "value.converter": "ByteArrayConverter",
+        "sync.group.offsets.enabled": True,
+        **{f"{name}.interval.seconds": 1 for name in repeated},
+    }
+
+
+class Copies(Pipelines):
+    bucket: Bucket
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        super().setUpClass()
+        cls.bucket = Bucket(cls.place)
+
+    def disturb(
+        self, draw: random.Random, node: Node, topics: list[str], find: Callable[[str], list[str]], name: str
+    ) -> None:
+        """Each partition gets records in pairs, and a new topic gets more than the old one had."""
+        sent = list[str]()
+        for count, step in enumerate(
+            ["", *draw.sample(["kill", "grow", "recreate", "stop, recreate"], 4)], 1
+        ):
+            topic = draw.choice(topics)
+            if "recreate" in step:
+                self.becomes(sorted(sent), find, name)
+            if step in ("kill", "stop, recreate"):
+                self.worker.stop(signal.SIGKILL if step == "kill" else signal.SIGTERM)
+            if "recreate" in step:
+                node.tool(f"topics --delete --topic {topic}")
+            if step == "grow":
+                node.tool(f"topics --alter --topic {topic} --partitions 2")
+            for each in topics:
+                node.tool(f"topics --create --if-not-exists --topic {each}")
+                send(
+                    node,
+                    each,
+                    values := list(itertools.islice(NUMBERS, 2**count)),
+                    partition=int(step == "grow" and each == topic),
+                )
+                sent += values
+            if self.worker.process.poll() is not None:
+                self.worker.start()
+        self.becomes(sorted(sent), find, name)
+        self.worker.clear()
+
+    def test_objects_have_each_record_once(self) -> None:
+        route = {
+            "transforms": "r",
+            "transforms.r.type": "org.apache.kafka.connect.transforms.RegexRouter",
+            "transforms.r.regex": ".*",
+            "transforms.r.replacement": "all",
+        }
+        for draw, name in zip(seeds(1), NAMES, strict=False):
+            self.worker.put(
+                name, {**self.bucket.sink(name), **route, "topics": f"{name}a,{name}b", "flush.size": 2}
+            )
+            self.disturb(draw, self.node, [name + "a", name + "b"], self.bucket.lines, name)
+
+    def test_a_mirror_has_each_record(self) -> None:
+        source = broker(self.place, 2)
+        for draw, name in zip(seeds(1), NAMES, strict=False):
+            self.worker.put(name, mirror("Source", source, self.node, name))
+            self.disturb(
+                draw, source, [name], lambda topic: sorted(set(texts(self.node, topic))), f"old.{name}"
+            )
+
+    def test_a_log_is_followed_through_rotations(self) -> None:
+        for draw, name in zip(seeds(2), NAMES, strict=False):
+            log, lines = self.place.path / f"{name}.log", list[str]()
+            self.worker.put(
+                name, {**TEXT, "connector.class": "FileStreamSource", "file": log.name, "topic": name}
+            )
+            for age, step in enumerate(["", *draw.choices(["rename", "copy", "kill"], k=12)]):
+                if step == "rename":
+                    log.rename(f"{log}.{99 - age}")
+                elif step == "copy":
+                    shutil.copy(log, f"{log}.{99 - age}")
+                    log.write_text("")
+                elif step == "kill":
+                    self.worker.stop(signal.SIGKILL)
+                lines += (more := [f"줄 {next(NUMBERS)}" for _ in range(draw.randint(1, 99))])
+                with log.open("a") as file:
+                    file.write("\n".join([*more, ""]))
+                if age == 0:
+                    self.becomes([{"position": log.stat().st_size}], self.worker.offsets, name)
+                if age % 3 == 0:
+                    if self.worker.process.poll() is not None:
+                        self.worker.start()
+                    self.becomes(lines, lambda topic: list(dict.fromkeys(texts(self.node, topic))), name)
+            self.worker.clear()
+
+    def test_a_file_is_not_garbled(self) -> None:
+        (file := self.place.path / "korean").write_bytes("one\n둘\n".encode("cp949"))
+        config = {**TEXT, "connector.class": "FileStreamSource", "file": "korean", "topic": "korean"}
+        self.worker.shows(self.worker.put("korean", config), "FAILED", "byte 4", "ottla.encoding")
+        self.worker.put("korean", {**config, "ottla.encoding": "CP949"})
+        until("the line is read", lambda: texts(self.node, "korean") == ["one", "둘"])
+        file.write_text("three\nfour\n")
+        self.worker.shows("korean", "was truncated")
+        self.becomes(["one", "둘", "three", "four"], texts, self.node, "korean")
+
+    def test_the_syncs_of_a_rehearsal_move_no_group(self) -> None:
+        send(self.node, "moved", map(str, range(1000)))
+        self.node.tool("consumer-groups --group g --topic moved --reset-offsets --to-offset 700 --execute")
+        (self.place.path / "cut").write_text(
+            json.dumps({"partitions": [{"topic": "moved", "partition": 0, "offset": 600}]})
+        )
+        for number, wanted in [(3, 700), (4, 100)]:
+            worker = Worker(target := broker(self.place, number)).start()
+            for kind in ("Checkpoint", "Source"):
+                worker.put(kind, mirror(kind, self.node, target, "moved"))
+            group = Consumer({"bootstrap.servers": target.broker, "group.id": "g", "log_level": 0})
+            self.becomes(
+                wanted, lambda it: it.committed([TopicPartition("old.moved", 0)], PATIENCE_S)[0].offset, group
+            )
+            group.close()
+            worker.stop()
+            self.node.tool("delete-records --offset-json-file cut")
+
+    def test_a_backup_has_keys_headers_and_tombstones(self) -> None:
+        logical = "org.apache.kafka.connect.data."
+        price = ({"type": "bytes", "name": logical + "Decimal", "parameters": {"scale": "2"}}, "BOI=")
+        days = (
+            {
+                "type": "map",
+                "keys": {"type": "string"},
+                "values": {"type": "array", "items": {"type": "int32", "name": logical + "Date"}},
+                "optional": True,
+            },
+            {"a": [1]},
+        )
+        send(
+            self.node,
+            "backup",
+            [struct(price=price, days=days), None, struct(price=price)],
+            key="k",
+            headers=[("h", "007"), ("b", b"\xff")],
+        )
+        stored = {
+            "store.kafka.keys": True,
+            "store.kafka.headers": True,
+            "behavior.on.null.values": "write",
+            "headers.format.class": FORMATS + "json.JsonFormat",
+        }
+        self.worker.put(
+            "backup",
+            {
+                **self.bucket.sink("backup"),
+                **stored,
+                "value.converter.schemas.enable": True,
+                "format.class": FORMATS + "parquet.ParquetFormat",
+                "flush.size": 3,
+                "schema.compatibility": "BACKWARD",
+            },
+        )
+        first, tombstone = "partition=0/backup+0+0000000000.", "tombstone/backup+0+0000000001."
+        names = [name + ending for name in (first, tombstone) for ending in ("headers.json", "keys.avro")]
+        self.becomes(
+            sorted([*names, first + "snappy.parquet"]), lambda: sorted(self.bucket.objects("backup"))
+        )
+        objects = self.bucket.objects("backup")
+        rows = pyarrow.parquet.ParquetFile(io.BytesIO(objects[first + "snappy.parquet"])).read().to_pydict()
+        self.assertEqual(
+            rows,
+            {"price": [decimal.Decimal("12.50")] * 2, "days": [[("a", [datetime.date(1970, 1, 2)])], None]},
+        )
+        self.assertEqual(
+            [it["value"] or it["bytes"] for it in json.loads(objects[tombstone + "headers.json"])],
+            ["007", "/w=="],
+        )
+
+    def test_folders_follow_jodas_patterns(self) -> None:
+        send(self.node, "joda", [json.dumps({"at": f"2024-12-30T0{hour}:30:00+0900"}) for hour in "8989"])
+        folders = {
+            "partitioner.class": "io.confluent.connect.storage.partitioner.TimeBasedPartitioner",
+            "partition.duration.ms": 3_600_000,
+            "path.format": "xxxx/'w'ww/HH",
+            "timezone": "UTC",
+            "timestamp.extractor": "RecordField",
+            "timestamp.field": "at",
+        }
+        self.worker.put(
+            "joda",
+            {
+                **self.bucket.sink("joda"),
+                **folders,
+                "flush.size": 4,
+                "rotate.interval.ms": 10**9,
+                "rotate.file.on.partition.change": False,
+            },
+        )
+        self.becomes(
+            ["2024/w52/23", "2025/w01/00"], lambda: [name[:11] for name in self.bucket.objects("joda")]
+        )

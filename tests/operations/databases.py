@@ -1,0 +1,231 @@
+"""The database connectors copy exactly, or say in their status why they cannot."""
+
+import json
+from typing import Any
+
+from harness import has, until
+from pipelines import COPY, PLAIN_JSON, Config, Database, Pipelines, Postgres, read, send, struct, texts
+
+ONE_ROW = "CREATE TABLE a (id int PRIMARY KEY, v text); INSERT INTO a VALUES (1, 'x');"
+
+
+class Databases(Pipelines):
+    server: Postgres
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        super().setUpClass()
+        cls.server = Postgres(cls.place)
+        cls.addClassCleanup(cls.server.stop)
+
+    def payloads(self, topic: str) -> list[Any]:
+        return [json.loads(text)["payload"] for text in texts(self.node, topic)]
+
+    def rows(self, source: Database) -> list[object]:
+        return [event["after"] for event in self.payloads(f"{source.name}.public.a")]
+
+    def sink(self, target: Database, config: Config, *values: str) -> str:
+        send(self.node, target.name, values)
+        return self.worker.put(
+            target.name, {**target.jdbc("Sink"), "topics": target.name, "table.name.format": "t", **config}
+        )
+
+    def while_stopped(self, source: Database, *statements: str) -> None:
+        until("an offset is saved", lambda: self.worker.offsets(source.name))
+        self.worker.call("PUT", f"/connectors/{source.name}/stop")
+        self.becomes(False, source.is_streamed)
+        for statement in statements:
+            source.sql(statement)
+        self.worker.call("PUT", f"/connectors/{source.name}/resume")
+
+    def test_a_fault_of_the_table_is_not_tolerated(self) -> None:
+        for table, cause in [
+            ("other ()", "auto.create"),
+            ("t (v int)", "auto.evolve"),
+            ("t (id int, v int NOT NULL)", "not-null"),
+        ]:
+            name = self.sink(
+                self.server.database(f"CREATE TABLE {table}"),
+                {"errors.tolerance": "all"},
+                struct(id=("int32", 1)),
+            )
+            self.worker.shows(name, "FAILED", cause)
+            self.assertEqual(self.worker.offsets(name), [])
+
+    def test_a_column_changes_no_value_silently(self) -> None:
+        target = self.server.database("CREATE TABLE t (n int, at time, r real)")
+        decimal = {
+            "type": "bytes",
+            "name": "org.apache.kafka.connect.data.Decimal",
+            "parameters": {"scale": "2"},
+        }
+        values = [
+            struct(n=(decimal, "AfQ=")),
+            struct(at=("int32", 120000)),
+            struct(r=("double", 123456789.125)),
+        ]
+        self.worker.shows(
+            self.sink(target, {"errors.tolerance": "all"}, *values),
+            '"rounded_values":1,"skipped":1',
+            "t.r (real)",
+        )
+        self.assertEqual(target.rows("t"), ["(,,1.2345679e+08)", "(5,,)"])
+
+    def test_json_without_a_schema_becomes_rows(self) -> None:
+        target, rows = (
+            self.server.database(),
+            [{"n": 10, "tags": None}, {"n": 10.5, "tags": {"a": [1, "둘"]}}],
+        )
+        self.sink(target, {**PLAIN_JSON, "auto.create": True, "auto.evolve": True}, *map(json.dumps, rows))
+        self.becomes(2, lambda: len(target.rows("t")))
+        self.assertEqual(target.sql("SELECT jsonb_agg(t ORDER BY n) FROM t"), [(rows,)])
+
+    def test_a_truncate_stops_a_copy_that_may_not_follow_it(self) -> None:
+        source, target = self.server.database(ONE_ROW), self.server.database()
+        self.capture(source, {"skipped.operations": "none"})
+        self.worker.put(
+            "copy",
+            {
+                **target.jdbc("Sink"),
+                **COPY,
+                "topics": f"{source.name}.public.a",
+                "table.name.format": "a",
+                "auto.create": True,
+            },
+        )
+        self.becomes(["(1,x)"], target.rows, "a")
+        source.sql("TRUNCATE a")
+        self.worker.shows("copy", "stays FAILED", "truncate.enabled")
+
+    def test_connectors_share_a_publication(self) -> None:
+        source = self.server.database(f"{ONE_ROW} CREATE TABLE b (id int)")
+        filtered = {"publication.autocreate.mode": "filtered"}
+        self.capture(source, {**filtered, "table.include.list": "public.a"})
+        self.worker.put(
+            "b", {**source.capture(), **filtered, "table.whitelist": "public.b,public.typo", "slot.name": "b"}
+        )
+        self.worker.shows("b", "public.typo", "REPLICA IDENTITY FULL")
+        source.sql("INSERT INTO a VALUES (2)")
+        self.becomes([{"id": 1, "v": "x"}, {"id": 2, "v": None}], self.rows, source)
+        has(
+            self.worker.call("GET", "/metrics").text, 'kafka_connect_source_task_slot_lag_bytes{connector="b"'
+        )
+
+    def test_a_snapshot_has_what_the_publication_has(self) -> None:
+        source = self.server.database(f"{ONE_ROW} INSERT INTO a VALUES (2, 'secret'); CREATE TABLE b ()")
+        source.sql("CREATE PUBLICATION dbz_publication FOR TABLE a (id) WHERE (id > 1)")
+        self.worker.shows(self.capture(source, {}), "No change reaches", "public.b")
+        self.becomes([{"id": 2}], self.rows, source)
+
+    def test_row_security_fails_a_snapshot(self) -> None:
+        source = self.server.database(
+            f"{ONE_ROW} CREATE USER reader REPLICATION; GRANT SELECT ON a TO reader"
+        )
+        source.sql(
+            "ALTER TABLE a ENABLE ROW LEVEL SECURITY; CREATE PUBLICATION dbz_publication FOR ALL TABLES"
+        )
+        self.worker.shows(
+            self.worker.put("secured", {**source.capture(), "database.user": "reader"}), "FAILED", "BYPASSRLS"
+        )
+
+    def test_a_key_that_the_log_lacks_is_refused(self) -> None:
+        source = self.server.database("CREATE TABLE a (id int PRIMARY KEY, v text NOT NULL UNIQUE)")
+        source.sql("ALTER TABLE a REPLICA IDENTITY USING INDEX a_v_key")
+        has(self.worker.refusal(source.capture()), "ALTER TABLE public.a REPLICA IDENTITY FULL")
+
+    def test_later_constraints_invent_no_value(self) -> None:
+        self.capture(source := self.server.database(ONE_ROW), {})
+        self.while_stopped(
+            source,
+            "UPDATE a SET v = NULL; DELETE FROM a",
+            "ALTER TABLE a DROP CONSTRAINT a_pkey, ADD PRIMARY KEY (id, v)",
+        )
+        self.becomes([{"id": 1, "v": "x"}, {"id": 1, "v": None}, None], self.rows, source)
+        self.assertEqual(
+            json.loads(read(self.node, f"{source.name}.public.a")[-1].key())["payload"], {"id": 1}
+        )
+
+    def test_a_slot_ahead_of_the_offset_fails_the_task(self) -> None:
+        name = self.capture(source := self.server.database(ONE_ROW), {})
+        self.while_stopped(
+            source,
+            "INSERT INTO a VALUES (2)",
+            f"SELECT pg_replication_slot_advance('{name}', pg_current_wal_lsn())",
+        )
+        self.worker.shows(name, "stays FAILED", "no longer has the changes")
+
+    def test_a_paused_task_lets_go_of_its_stream(self) -> None:
+        name = self.capture(source := self.server.database(ONE_ROW), {})
+        self.worker.call("PUT", f"/connectors/{name}/pause")
+        self.becomes(False, source.is_streamed)
+        source.sql("DELETE FROM a")
+        self.worker.call("PUT", f"/connectors/{name}/resume")
+        self.becomes([{"id": 1, "v": "x"}, None], self.rows, source)
+
+    def test_a_signal_comes_from_a_topic(self) -> None:
+        source = self.server.database(f"{ONE_ROW} INSERT INTO a VALUES (2, 'y')")
+        data = {
+            "data-collections": ["public.a"],
+            "additional-conditions": [{"data-collection": "public.a", "filter": "v = 'y'"}],
+        }
+        send(
+            self.node,
+            f"{source.name}-signal",
+            ["{", json.dumps({"type": "execute-snapshot", "data": data})],
+            key=source.name,
+        )
+        self.worker.shows(
+            self.capture(source, {"snapshot.mode": "never", "signal.enabled.channels": "kafka"}),
+            "A signal was ignored",
+        )
+        self.becomes([{"id": 2, "v": "y"}], self.rows, source)
+
+    def test_a_poll_accounts_for_every_row(self) -> None:
+        source = self.server.database("CREATE TABLE a (m money, n numeric(3), at timestamp NOT NULL)")
+        source.sql("INSERT INTO a SELECT 12.5, g, '2024-01-01' FROM generate_series(1, 25) g")
+        source.sql("INSERT INTO a VALUES (1, 'NaN', '2024-01-02')")
+        config = {
+            **source.jdbc("Source"),
+            "mode": "timestamp",
+            "timestamp.columns.mapping": ".*a:[at]",
+            "topic.prefix": "polled-",
+            "query.suffix": "LIMIT 10",
+        }
+        self.worker.put(
+            "poll",
+            {
+                **config,
+                "errors.tolerance": "all",
+                "errors.deadletterqueue.topic.name": "dead",
+                "errors.deadletterqueue.topic.replication.factor": 1,
+            },
+        )
+        self.becomes([12.5] * 25, lambda: [row["m"] for row in self.payloads("polled-a")])
+        self.becomes(["NaN"], lambda: [json.loads(text)["n"] for text in texts(self.node, "dead")])
+        self.worker.shows(
+            self.worker.put("typo", {**config, "table.whitelist": "ordres"}), "FAILED", "ordres"
+        )
+
+    def test_older_keys_keep_their_meaning(self) -> None:
+        source = self.server.database(ONE_ROW)
+        steps = {
+            "a.type": "io.debezium.transforms.ByLogicalTableRouter",
+            "a.topic.regex": "old.*",
+            "a.topic.replacement": "all",
+            "b.type": "io.debezium.transforms.ExtractNewRecordState",
+            "b.drop.tombstones": False,
+            "c.type": "org.apache.kafka.connect.transforms.ReplaceField$Value",
+            "c.blacklist": "v",
+        }
+        config = {
+            **source.capture(),
+            "database.server.name": "old",
+            "transforms": "a,b,c",
+            **{f"transforms.{key}": value for key, value in steps.items()},
+        }
+        del config["topic.prefix"]
+        self.worker.put("old", config)
+        self.becomes([{"id": 1}], self.payloads, "all")
+        source.sql("DELETE FROM a")
+        self.becomes([None], lambda: [record.value() for record in read(self.node, "all")[1:]])
+        has(read(self.node, "all")[1].key().decode(), '"__dbz__physicalTableIdentifier":"old.public.a"')
