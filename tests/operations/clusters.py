@@ -26,7 +26,8 @@ class Clusters(unittest.TestCase):
         has(c.format(alone, code=1), "would begin a second one")
         has(self.place.run(OTTLA, "format", "--config", c.file, code=1), "give their --cluster-id")
         has(c.format(), "joins the controllers")
-        self.assertIn(3, c.start().ready().partitions("t")[0].isrs)
+        c.start().ready()
+        until("every broker shows it in sync", lambda: 3 in c.partitions("t")[0].isrs)
 
     def test_edited_voters_are_refused_and_the_advised_way_grows_the_quorum(self) -> None:
         a, b, c = (Node(self.place, number) for number in (1, 2, 3))
