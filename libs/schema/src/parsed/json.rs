@@ -4,6 +4,7 @@ mod compare;
 mod documents;
 mod load;
 mod matching;
+mod patterns;
 mod rules;
 #[cfg(test)]
 mod tests;
@@ -58,7 +59,7 @@ impl JsonSchema {
             .get_or_init(|| Validator::new(&self.documents))
             .as_ref()
             .map_err(Clone::clone)?
-            .validate(value)
+            .validate(&self.documents, value)
     }
 
     pub(super) fn normalized(&self) -> String {

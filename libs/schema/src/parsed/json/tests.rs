@@ -155,3 +155,36 @@ fn changes_get_confluents_verdicts() {
         assert_eq!(rules(&old, &new, JsonPolicy::Lenient), if is_always { expected } else { "" }, "{new}");
     }
 }
+
+#[test]
+fn patterns_are_those_of_ecma_262() {
+    // The keywords, a value that fits, and one that does not.
+    let cases = [
+        (r"'pattern':'^(?!\\s*$).+'", "' a'", r"' \u3000'"),
+        (r"'pattern':'^(?<x>.)\\1\\k<x>$'", "'aaa'", r"'aaa\n'"),
+        (r"'pattern':'(?<=a)b','allOf':[{'minLength':3}]", "1", "'ab'"),
+        (r"'pattern':'^(?!.)[^][[&&]{x}\\p{Letter}\\p{Lu}\\u{41}\\b'", r"'\n[{x}éÉAé'", "'a'"),
+        (r"'pattern':'^[\\w-.]+[^\\s-]$'", "'a-.b'", "'a-'"),
+        ("'oneOf':[{'pattern':'(?=a)'},{'pattern':'(?=b)'},{'pattern':'(?=c)'}]", "'c'", "'bc'"),
+        ("'propertyNames':{'not':{'pattern':'^(?!a)'}}", "{'a':1}", "{'b':1}"),
+        ("'patternProperties':{'^(?!x-)':{}},'additionalProperties':false", "{'a.':1,'':1}", "{'x-':1}"),
+        (
+            "'patternProperties':{'(?=a)':{'const':1}},'items':{'$ref':'#/patternProperties/(?=a)'}",
+            "[1]",
+            "{'a':2}",
+        ),
+        (r"'not':{'pattern':'^(a|a?)+\\1(?=b)'}", "'a'", &format!("'{}'", "a".repeat(50))),
+    ];
+    let fits = |draft: &str, keywords: &str, value: &str| {
+        let schema = parse(&format!("{{'$schema':'http://json-schema.org/{draft}/schema',{keywords}}}"), &[]);
+        schema.unwrap().json().unwrap().validate(&Json::parse(&value.replace('\'', "\"")).unwrap())
+    };
+    for draft in ["draft-07", "draft/2020-12"] {
+        for (keywords, good, bad) in cases {
+            assert_eq!(fits(draft, keywords, good), Ok(()), "{keywords}");
+            assert!(fits(draft, keywords, bad).is_err(), "{keywords}");
+        }
+        assert_eq!(fits(draft, "'format':'regex'", "'(?!a)'"), Ok(()));
+        assert_eq!(fits(draft, "'format':'regex'", "'('").is_err(), draft == "draft-07");
+    }
+}

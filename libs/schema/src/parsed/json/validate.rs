@@ -2,28 +2,62 @@
 //!
 //! boon gets documents whose every `$ref` is resolved already, and no way to load any other.
 
+use std::sync::{Arc, Mutex, PoisonError};
+
 use boon::{Compiler, SchemaIndex, Schemas, SchemeUrlLoader};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::documents::{Documents, Draft, Holds, REFERENCE_KEYWORDS};
+use super::patterns::{self, NameLists, Patterns};
 use crate::json::Json;
 use crate::parsed::SchemaError;
 
 const ESCAPED_IN_FRAGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'~');
 
 pub(super) struct Validator {
-    schemas: Schemas,
-    root: SchemaIndex,
+    patterns: Patterns,
+    /// Compiled again when a value has other [`NameLists`] than the one before it.
+    latest: Mutex<Arc<Compiled>>,
 }
 
 impl Validator {
     pub(super) fn new(documents: &Documents) -> Result<Self, SchemaError> {
+        let with = |patterns: Patterns| {
+            let compiled = Compiled::new(documents, &patterns, patterns.name_lists(&Value::Null)?)?;
+            Ok(Self { patterns, latest: Mutex::new(Arc::new(compiled)) })
+        };
+        with(Patterns::default()).or_else(|_| with(Patterns::of(documents)))
+    }
+
+    pub(super) fn validate(&self, documents: &Documents, value: &Json) -> Result<(), SchemaError> {
+        let value = value.to_serde();
+        let name_lists = self.patterns.name_lists(&value)?;
+        let latest = || self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut compiled = Arc::clone(&latest());
+        if compiled.name_lists != name_lists {
+            compiled = Arc::new(Compiled::new(documents, &self.patterns, name_lists)?);
+            *latest() = Arc::clone(&compiled);
+        }
+        self.patterns.during(|| compiled.validate(&value))?
+    }
+}
+
+struct Compiled {
+    schemas: Schemas,
+    root: SchemaIndex,
+    name_lists: NameLists,
+}
+
+impl Compiled {
+    fn new(documents: &Documents, patterns: &Patterns, name_lists: NameLists) -> Result<Self, SchemaError> {
         let unusable = |error| SchemaError::new("", format!("the schema cannot validate values: {error:#}"));
         let mut compiler = Compiler::new();
         compiler.use_loader(Box::new(SchemeUrlLoader::new()));
+        patterns::register_formats(&mut compiler);
         for (index, document) in documents.all.iter().enumerate() {
-            let mut tree = resolved(&document.tree, Holds::Schema, document.draft, documents);
+            let rewriter = Rewriter { documents, draft: document.draft, patterns, name_lists: &name_lists };
+            let mut tree = rewriter.resolved(&document.tree, Holds::Schema);
             if let Value::Object(keywords) = &mut tree {
                 keywords.insert("$schema".to_owned(), meta_schema(document.draft).into());
             }
@@ -31,12 +65,11 @@ impl Validator {
         }
         let mut schemas = Schemas::new();
         let root = compiler.compile(&address(0), &mut schemas).map_err(unusable)?;
-        Ok(Self { schemas, root })
+        Ok(Self { schemas, root, name_lists })
     }
 
-    pub(super) fn validate(&self, value: &Json) -> Result<(), SchemaError> {
-        let value = value.to_serde();
-        let Err(error) = self.schemas.validate(&value, self.root) else { return Ok(()) };
+    fn validate(&self, value: &Value) -> Result<(), SchemaError> {
+        let Err(error) = self.schemas.validate(value, self.root) else { return Ok(()) };
         let mut cause = &error;
         while let Some(inner) = cause.causes.first() {
             cause = inner;
@@ -59,31 +92,73 @@ fn meta_schema(draft: Draft) -> &'static str {
     }
 }
 
-fn resolved(json: &Json, holds: Holds, draft: Draft, documents: &Documents) -> Value {
-    match json {
-        Json::Array(elements) => {
-            elements.iter().map(|element| resolved(element, holds, draft, documents)).collect()
+/// Makes the document that boon gets.
+struct Rewriter<'a> {
+    documents: &'a Documents,
+    draft: Draft,
+    patterns: &'a Patterns,
+    name_lists: &'a NameLists,
+}
+
+impl Rewriter<'_> {
+    fn resolved(&self, json: &Json, holds: Holds) -> Value {
+        let Self { documents, draft, .. } = *self;
+        match json {
+            Json::Array(elements) => elements.iter().map(|element| self.resolved(element, holds)).collect(),
+            Json::Object(fields) if holds != Holds::Data => {
+                let is_address = |key: &str| {
+                    REFERENCE_KEYWORDS.contains(&key) || ["$schema", draft.id_keyword()].contains(&key)
+                };
+                let kept = fields.iter().filter(|(key, value)| {
+                    holds != Holds::Schema || value.as_str().is_none() || !is_address(key)
+                });
+                let kept = kept.map(|(key, value)| (key.clone(), self.resolved(value, holds.below(key))));
+                let reference = documents.target(json).and_then(Result::ok).map(|(place, _)| {
+                    let pointer = self.through_name_lists(&place.pointer(documents));
+                    let target = format!(
+                        "{}#{}",
+                        address(place.document),
+                        utf8_percent_encode(&pointer, ESCAPED_IN_FRAGMENT)
+                    );
+                    ("$ref".to_owned(), target.into())
+                });
+                let mut fields = kept.chain(reference).collect();
+                if holds == Holds::Schema {
+                    self.replace_patterns(&mut fields);
+                }
+                Value::Object(fields)
+            }
+            _ => json.to_serde(),
         }
-        Json::Object(fields) if holds != Holds::Data => {
-            let is_address = |key: &str| {
-                REFERENCE_KEYWORDS.contains(&key) || ["$schema", draft.id_keyword()].contains(&key)
-            };
-            let kept = fields.iter().filter(|(key, value)| {
-                holds != Holds::Schema || value.as_str().is_none() || !is_address(key)
-            });
-            let kept =
-                kept.map(|(key, value)| (key.clone(), resolved(value, holds.below(key), draft, documents)));
-            let reference = documents.target(json).and_then(Result::ok).map(|(place, _)| {
-                let pointer = place.pointer(documents);
-                let target = format!(
-                    "{}#{}",
-                    address(place.document),
-                    utf8_percent_encode(&pointer, ESCAPED_IN_FRAGMENT)
-                );
-                ("$ref".to_owned(), target.into())
-            });
-            kept.chain(reference).collect()
+    }
+
+    fn replace_patterns(&self, keywords: &mut Map<String, Value>) {
+        match keywords.get("format").and_then(Value::as_str) {
+            // Formats are asserted for the sake of patterns, but in these drafts they only annotate.
+            Some(_) if self.draft >= Draft::V2019 => _ = keywords.remove("format"),
+            Some("regex") => keywords["format"] = patterns::REGEX_FORMAT.into(),
+            _ => {}
         }
-        _ => json.to_serde(),
+        if let Some(formats) = keywords.get("pattern").and_then(|it| self.patterns.as_formats(it.as_str()?))
+            && let Value::Array(all) = keywords.entry("allOf").or_insert(Value::Array(Vec::new()))
+        {
+            all.extend(formats);
+            keywords.remove("pattern");
+        }
+        if let Some(Value::Object(by_pattern)) = keywords.get_mut("patternProperties") {
+            let listed = |(key, schema)| (self.name_lists.get(&key).cloned().unwrap_or(key), schema);
+            *by_pattern = std::mem::take(by_pattern).into_iter().map(listed).collect();
+        }
+    }
+
+    fn through_name_lists(&self, pointer: &str) -> String {
+        let mut parent = "";
+        let steps = pointer.split('/').map(|step| match std::mem::replace(&mut parent, step) {
+            "patternProperties" => {
+                self.name_lists.get(&step.replace("~1", "/").replace("~0", "~")).map_or(step, String::as_str)
+            }
+            _ => step,
+        });
+        steps.collect::<Vec<_>>().join("/")
     }
 }

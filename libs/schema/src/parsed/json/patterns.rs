@@ -1,0 +1,202 @@
+//! The patterns of ECMA-262 that boon's engine lacks, such as look-around and back references.
+//!
+//! boon has no hook for patterns. So such a `pattern` becomes a custom format, and such a key of
+//! `patternProperties` becomes a list of the names in the value that it matches.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::error::Error;
+use std::sync::Arc;
+
+use boon::{Compiler, Format, Schemas};
+use indexmap::IndexMap;
+use ottla_pattern::JavaPattern;
+use serde_json::{Value, json};
+
+use super::documents::{Documents, Holds};
+use crate::json::Json;
+use crate::parsed::SchemaError;
+
+/// Takes the place of the format `regex`, which boon does not let anybody replace.
+pub(super) const REGEX_FORMAT: &str = "regular expression";
+/// A format is a function without state, so these two spell the index of a pattern for the third.
+const BIT_FORMATS: [&str; 2] = ["pattern index 0", "pattern index 1"];
+const MATCH_FORMAT: &str = "for its pattern";
+const SPACE: &str = r"\t-\r\p{Zs}\u2028\u2029\ufeff";
+
+#[derive(Default)]
+pub(super) struct Patterns {
+    of_strings: Arc<IndexMap<String, JavaPattern>>,
+    of_names: IndexMap<String, JavaPattern>,
+}
+
+/// By a key of `patternProperties`, the pattern that boon gets in its place.
+pub(super) type NameLists = IndexMap<String, String>;
+
+/// The state of the formats during one validation.
+#[derive(Default)]
+struct Matching {
+    patterns: Arc<IndexMap<String, JavaPattern>>,
+    index: usize,
+    /// A search that was given up must fail the value also below a `not`.
+    failure: Option<SchemaError>,
+}
+
+thread_local!(static MATCHING: RefCell<Matching> = RefCell::default());
+
+impl Patterns {
+    /// A pattern that neither engine takes is left to boon, whose error names its place.
+    pub(super) fn of(documents: &Documents) -> Self {
+        let (mut of_strings, mut of_names) = (BTreeSet::new(), BTreeSet::new());
+        let mut nodes: Vec<_> = documents.all.iter().map(|it| (&*it.tree, Holds::Schema)).collect();
+        while let Some((node, holds)) = nodes.pop() {
+            match node {
+                Json::Array(elements) => nodes.extend(elements.iter().map(|element| (element, holds))),
+                Json::Object(fields) if holds != Holds::Data => {
+                    of_strings.extend(node["pattern"].as_str());
+                    if let Json::Object(by_pattern) = &node["patternProperties"] {
+                        of_names.extend(by_pattern.keys().map(String::as_str));
+                    }
+                    nodes.extend(fields.iter().map(|(key, value)| (value, holds.below(key))));
+                }
+                _ => {}
+            }
+        }
+        let compiled = |texts: BTreeSet<&str>| -> IndexMap<_, _> {
+            let lacking = texts.into_iter().filter(|text| !boon_takes(text));
+            lacking
+                .filter_map(|text| Some((text.to_owned(), JavaPattern::new(&to_java(text)).ok()?)))
+                .collect()
+        };
+        Self { of_strings: Arc::new(compiled(of_strings)), of_names: compiled(of_names) }
+    }
+
+    /// The members of an `allOf` that stand for a `pattern`, if boon lacks it.
+    pub(super) fn as_formats(&self, pattern: &str) -> Option<Vec<Value>> {
+        let bits = format!("{:b}", self.of_strings.get_index_of(pattern)?);
+        let formats = bits.chars().map(|bit| BIT_FORMATS[usize::from(bit == '1')]).chain([MATCH_FORMAT]);
+        Some(formats.map(|format| json!({"format": format})).collect())
+    }
+
+    pub(super) fn name_lists(&self, value: &Value) -> Result<NameLists, SchemaError> {
+        let mut names = BTreeSet::new();
+        let mut values = Vec::from_iter((!self.of_names.is_empty()).then_some(value));
+        while let Some(value) = values.pop() {
+            values.extend(value.as_array().into_iter().flatten());
+            for (name, value) in value.as_object().into_iter().flatten() {
+                names.insert(name);
+                values.push(value);
+            }
+        }
+        let lists = self.of_names.iter().enumerate().map(|(index, (text, pattern))| {
+            // The first alternative matches nothing, and keeps two equal lists apart.
+            let mut list = format!("^(?:{index}^");
+            for name in &names {
+                if is_found(text, pattern, name)? {
+                    list.push('|');
+                    list.extend(name.escape_unicode());
+                }
+            }
+            Ok((text.clone(), list + ")$"))
+        });
+        lists.collect()
+    }
+
+    /// Runs a validation whose formats use these patterns.
+    pub(super) fn during<T>(&self, validate: impl FnOnce() -> T) -> Result<T, SchemaError> {
+        MATCHING.set(Matching { patterns: Arc::clone(&self.of_strings), index: 0, failure: None });
+        let verdict = validate();
+        MATCHING.take().failure.map_or(Ok(verdict), Err)
+    }
+}
+
+pub(super) fn register_formats(compiler: &mut Compiler) {
+    compiler.enable_format_assertions();
+    compiler.register_format(Format { name: BIT_FORMATS[0], func: push_bit::<0> });
+    compiler.register_format(Format { name: BIT_FORMATS[1], func: push_bit::<1> });
+    compiler.register_format(Format { name: MATCH_FORMAT, func: check_match });
+    compiler.register_format(Format { name: REGEX_FORMAT, func: check_regex });
+}
+
+fn push_bit<const BIT: usize>(_: &Value) -> Result<(), Box<dyn Error>> {
+    MATCHING.with_borrow_mut(|matching| matching.index = (matching.index << 1) | BIT);
+    Ok(())
+}
+
+fn check_match(value: &Value) -> Result<(), Box<dyn Error>> {
+    MATCHING.with_borrow_mut(|Matching { patterns, index, failure }| {
+        let pattern = patterns.get_index(std::mem::take(index)).filter(|_| failure.is_none());
+        let Some(((text, pattern), string)) = pattern.zip(value.as_str()) else { return Ok(()) };
+        match is_found(text, pattern, string) {
+            Ok(true) => {}
+            Ok(false) => return Err(text.as_str().into()),
+            Err(error) => *failure = Some(error),
+        }
+        Ok(())
+    })
+}
+
+fn check_regex(value: &Value) -> Result<(), Box<dyn Error>> {
+    if let Some(text) = value.as_str().filter(|text| !boon_takes(text)) {
+        JavaPattern::new(&to_java(text))?;
+    }
+    Ok(())
+}
+
+fn is_found(text: &str, pattern: &JavaPattern, string: &str) -> Result<bool, SchemaError> {
+    let found = pattern.find_all(string).map_err(|error| SchemaError::new("", format!("{error}: {text}")))?;
+    Ok(!found.is_empty())
+}
+
+fn boon_takes(pattern: &str) -> bool {
+    const ADDRESS: &str = "schema:///pattern";
+    let mut compiler = Compiler::new();
+    compiler.add_resource(ADDRESS, json!({"pattern": pattern})).is_ok()
+        && compiler.compile(ADDRESS, &mut Schemas::new()).is_ok()
+}
+
+/// Spells out the parts of a pattern that mean something else in Java.
+fn to_java(pattern: &str) -> String {
+    let (mut java, mut letters, mut is_in_class) = (String::new(), pattern.chars(), false);
+    while let Some(letter) = letters.next() {
+        let rest = letters.as_str();
+        match (letter, is_in_class) {
+            ('\\', _) => java += &escape_to_java(&mut letters, is_in_class),
+            ('[', false) if rest.starts_with(']') || rest.starts_with("^]") => {
+                java += if rest.starts_with(']') { r"[^\s\S]" } else { r"[\s\S]" };
+                letters.find(|letter| *letter == ']');
+            }
+            ('[', false) | (']', true) => {
+                is_in_class = !is_in_class;
+                java.push(letter);
+            }
+            ('[' | '&', true) => java.extend(['\\', letter]),
+            ('{', false) if !rest.starts_with(|next: char| next.is_ascii_digit()) => java += r"\{",
+            ('$', false) => java += r"\z",
+            ('.', false) => java += r"[^\n\r\u2028\u2029]",
+            _ => java.push(letter),
+        }
+    }
+    java
+}
+
+fn escape_to_java(letters: &mut std::str::Chars<'_>, is_in_class: bool) -> String {
+    match letters.next() {
+        Some(kind @ ('u' | 'p' | 'P')) if letters.as_str().starts_with('{') => {
+            let name: String = letters.skip(1).take_while(|letter| *letter != '}').collect();
+            match kind {
+                'u' => format!(r"\x{{{name}}}"),
+                _ => format!(r"\{kind}{{{}{name}}}", if name.contains('=') { "" } else { "Is" }),
+            }
+        }
+        Some('s') => format!("[{SPACE}]"),
+        Some('S') => format!("[^{SPACE}]"),
+        Some('b') if is_in_class => r"\x08".into(),
+        Some('b') => r"(?:(?<=\w)(?!\w)|(?<!\w)(?=\w))".into(),
+        Some('B') => r"(?:(?<=\w)(?=\w)|(?<!\w)(?!\w))".into(),
+        Some('v') => r"\x0b".into(),
+        Some('0') => r"\00".into(),
+        Some('c') => format!(r"\c{}", letters.next().unwrap_or_default().to_ascii_uppercase()),
+        other => std::iter::once('\\').chain(other).collect(),
+    }
+}
