@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use self::avro::AvroSchema;
 use self::json::JsonSchema;
 use self::protobuf::ProtobufSchema;
+pub(crate) use self::protobuf::has_presence;
 use crate::compatibility::{Comparison, Direction, Incompatibility, JsonPolicy};
 use crate::json::{Json, JsonError, Number};
 
@@ -166,7 +167,7 @@ impl ParsedSchema {
     pub fn formatted(&self, form: &str) -> Option<String> {
         match (&self.0.body, form.to_ascii_lowercase().as_str()) {
             (Body::Avro(schema), "resolved") => schema.resolved(),
-            (Body::Protobuf(schema), "serialized") => Some(schema.serialized()),
+            (Body::Protobuf(schema), "serialized") => schema.serialized(),
             (Body::Protobuf(schema), "ignore_extensions") => schema.without_extensions(),
             _ => None,
         }

@@ -12,25 +12,31 @@ mod maps;
 mod normalize;
 mod options;
 mod print;
+mod similar_names;
 #[cfg(test)]
 mod tests;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use prost_reflect::FileDescriptor;
+use prost_reflect::prost::Message;
 use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::{DynamicMessage, FileDescriptor, ReflectMessage};
 
 pub(super) use self::compare::compare;
 use self::print::Form;
+pub(crate) use self::similar_names::has_presence;
 use super::{Origin, ParsedSchema, SchemaError};
 
 /// Confluent's name for a file that is nobody's import.
 const FILE_NAME: &str = "default";
+const NO_EDITIONS: &str = "editions are not supported: use syntax = \"proto3\" or \"proto2\"";
 
 pub(super) struct ProtobufSchema {
     /// As it was written, with the places of its declarations.
     written: FileDescriptorProto,
     pub(super) linked: FileDescriptor,
+    /// If so, `linked` has no custom options.
+    has_undeclared_options: bool,
     name: Option<String>,
 }
 
@@ -47,14 +53,14 @@ pub(super) fn parse(
     maps::fold_entries(&mut written.message_type);
     // Printing checks the depth of options, which linking would follow without a limit.
     let canonical = print::print(&written, Form::Canonical)?;
-    let linked = link::link(&written, references, origin)?;
+    let (linked, has_undeclared_options) = link::link(&written, references, origin)?;
     if let Some(source) = &mut written.source_code_info {
         source.location.retain(|location| print::needs_location(&location.path));
         source.location.shrink_to_fit();
     }
     let name = linked.messages().next().map(|message| message.full_name().to_owned());
     let name = name.or_else(|| Some(linked.enums().next()?.full_name().to_owned()));
-    Ok((ProtobufSchema { written, linked, name }, canonical))
+    Ok((ProtobufSchema { written, linked, has_undeclared_options, name }, canonical))
 }
 
 fn parse_text(text: &str) -> Result<FileDescriptorProto, SchemaError> {
@@ -67,9 +73,7 @@ fn parse_text(text: &str) -> Result<FileDescriptorProto, SchemaError> {
             .and_then(|(line, column)| text.lines().nth(line.checked_sub(1)?)?.get(column.checked_sub(1)?..));
         let place = place.map(|(line, column)| format!("line {line}, column {column}")).unwrap_or_default();
         match rest.and_then(|rest| rest.split([' ', '\t', '=']).next()) {
-            Some("edition") => {
-                SchemaError::new(place, "editions are not supported: use syntax = \"proto3\" or \"proto2\"")
-            }
+            Some("edition") => SchemaError::new(place, NO_EDITIONS),
             _ => SchemaError::new(place, error.to_string()),
         }
     })
@@ -91,7 +95,16 @@ impl ProtobufSchema {
     }
 
     pub(super) fn normalized(&self) -> Option<String> {
-        let file = normalize::normalize(&self.written, self.linked.file_descriptor_proto());
+        // Linked options have types, and so one spelling for each name and each value.
+        let file = match self.has_undeclared_options {
+            true => self.written.clone(),
+            false => FileDescriptorProto {
+                dependency: self.written.dependency.clone(),
+                public_dependency: self.written.public_dependency.clone(),
+                ..descriptor::with_written_options(self.descriptor()?).ok()?
+            },
+        };
+        let file = normalize::normalize(file, self.linked.file_descriptor_proto());
         print::print(&file, Form::Normalized).ok()
     }
 
@@ -99,7 +112,17 @@ impl ProtobufSchema {
         print::print(&self.written, Form::WithoutExtensions).ok()
     }
 
-    pub(super) fn serialized(&self) -> String {
-        BASE64_STANDARD.encode(self.linked.encode_to_vec())
+    pub(super) fn serialized(&self) -> Option<String> {
+        Some(BASE64_STANDARD.encode(self.descriptor()?.encode_to_vec()))
+    }
+
+    /// The file as protoc would compile it.
+    fn descriptor(&self) -> Option<DynamicMessage> {
+        let built_in = self.written.descriptor();
+        let of_files =
+            self.linked.parent_pool().get_message_by_name(built_in.full_name()).unwrap_or(built_in);
+        let mut file = DynamicMessage::decode(of_files, &*self.linked.encode_to_vec()).ok()?;
+        similar_names::restore(&mut file, &self.written);
+        Some(file)
     }
 }

@@ -215,8 +215,9 @@ fn entry_of(field: &FieldDescriptor) -> Option<MessageDescriptor> {
 
 /// The label that stands in the text.
 fn label_of(field: &FieldDescriptor) -> Option<&'static str> {
-    let is_plain =
-        field.parent_file().syntax() == Syntax::Proto3 && !field.field_descriptor_proto().proto3_optional();
+    let is_plain = super::similar_names::is_marked(field)
+        || field.parent_file().syntax() == Syntax::Proto3
+            && !field.field_descriptor_proto().proto3_optional();
     match field.cardinality() {
         Cardinality::Repeated => Some("repeated"),
         Cardinality::Required => Some("required"),

@@ -1,11 +1,13 @@
 //! Turns an encoded descriptor, as the clients for Python, Node and .NET send it, into text.
 
+use std::collections::BTreeMap;
+
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::uninterpreted_option::NamePart;
 use prost_reflect::prost_types::{
     DescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
 };
-use prost_reflect::{DynamicMessage, Kind, Value};
+use prost_reflect::{DynamicMessage, Kind, ReflectMessage, Value};
 
 use super::link::Linker;
 use super::print::{Form, print};
@@ -28,7 +30,19 @@ pub(super) fn to_text(bytes: &[u8], references: &[(String, ParsedSchema)]) -> Re
     let of_files = linker.pool.get_message_by_name("google.protobuf.FileDescriptorProto");
     let of_files = of_files.ok_or_else(|| broken(&"a reference hides descriptor.proto"))?;
     let file = DynamicMessage::decode(of_files, bytes).map_err(|error| broken(&error))?;
-    let mut file = options::rewrite(file, &mut |options, written| {
+    let mut file = with_written_options(file)?;
+    if file.syntax() == "editions" {
+        return Err(SchemaError::new("the descriptor", super::NO_EDITIONS));
+    }
+    file.source_code_info = None;
+    file.package.take_if(|package| package.is_empty());
+    drop_usual_json_names(&mut file.extension, &mut file.message_type);
+    print(&file, Form::Canonical)
+}
+
+/// Turns the options of a descriptor into those of a text.
+pub(super) fn with_written_options(file: DynamicMessage) -> Result<FileDescriptorProto, SchemaError> {
+    options::rewrite(file, &mut |options, written| {
         for (field, value) in options.fields() {
             write_option(written, field.name(), false, &field.kind(), value);
         }
@@ -36,11 +50,7 @@ pub(super) fn to_text(bytes: &[u8], references: &[(String, ParsedSchema)]) -> Re
             write_option(written, extension.full_name(), true, &extension.kind(), value);
         }
         options.clear();
-    })?;
-    file.source_code_info = None;
-    file.package.take_if(|package| package.is_empty());
-    drop_usual_json_names(&mut file.extension, &mut file.message_type);
-    print(&file, Form::Canonical)
+    })
 }
 
 fn write_option(
@@ -67,7 +77,7 @@ fn write_option(
         Value::F64(value) => option.double_value = Some(*value),
         Value::String(value) => option.string_value = Some(value.clone().into_bytes()),
         Value::Bytes(value) => option.string_value = Some(value.to_vec()),
-        Value::Message(value) => option.aggregate_value = Some(value.to_text_format()),
+        Value::Message(value) => option.aggregate_value = Some(text_format(value)),
         Value::EnumNumber(number) => match kind.as_enum().and_then(|kind| kind.get_value(*number)) {
             Some(value) => option.identifier_value = Some(value.name().to_owned()),
             None => return,
@@ -76,8 +86,41 @@ fn write_option(
     written.push(option);
 }
 
+/// As the library's text format, in which the order of a map's entries differs from run to run.
+fn text_format(message: &DynamicMessage) -> String {
+    let braced = |inner: &DynamicMessage| format!("{{{}}}", text_format(inner));
+    let (mut texts, mut plain) = (Vec::new(), DynamicMessage::new(message.descriptor()));
+    for (field, value) in message.fields() {
+        let list = |texts: Vec<String>| format!("[{}]", texts.join(","));
+        let text = match (value, field.kind().as_message().filter(|_| !field.is_group())) {
+            (Value::Message(inner), Some(_)) => braced(inner),
+            (Value::List(all), Some(_)) => {
+                list(all.iter().filter_map(Value::as_message).map(braced).collect())
+            }
+            (Value::Map(map), Some(of_entries)) => {
+                let entries = BTreeMap::from_iter(map).into_iter().map(|(key, value)| {
+                    let mut entry = DynamicMessage::new(of_entries.clone());
+                    entry.set_field_by_number(1, key.clone().into());
+                    entry.set_field_by_number(2, value.clone());
+                    braced(&entry)
+                });
+                list(entries.collect())
+            }
+            _ => {
+                plain.set_field(&field, value.clone());
+                continue;
+            }
+        };
+        texts.extend([plain.to_text_format(), format!("{}:{text}", field.name())]);
+        plain.clear();
+    }
+    message.extensions().for_each(|(extension, value)| plain.set_extension(&extension, value.clone()));
+    texts.push(plain.to_text_format());
+    texts.join(" ")
+}
+
 /// protoc gives every field a JSON name, though its author wrote none.
-fn drop_usual_json_names(fields: &mut [FieldDescriptorProto], messages: &mut [DescriptorProto]) {
+pub(super) fn drop_usual_json_names(fields: &mut [FieldDescriptorProto], messages: &mut [DescriptorProto]) {
     for field in fields {
         let usual = super::camel_case(field.name());
         field.json_name.take_if(|name| *name == usual);

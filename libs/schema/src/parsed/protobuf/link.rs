@@ -6,7 +6,7 @@ use std::mem;
 use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::{DescriptorPool, FileDescriptor, ReflectMessage};
 
-use super::{built_in, checks, options};
+use super::{built_in, checks, options, similar_names};
 use crate::parsed::{Body, Origin, ParsedSchema, SchemaError};
 
 /// The longest chain of files that import one another.
@@ -15,16 +15,17 @@ const MAX_IMPORT_DEPTH: usize = 100;
 /// The name of the schema's own file in the pool, unless a reference has it.
 const OWN_NAMES: [&str; 2] = [super::FILE_NAME, "default.proto/"];
 
+/// Also tells whether the custom options were left out, since one of them is not declared.
 pub(super) fn link(
     written: &FileDescriptorProto,
     references: &[(String, ParsedSchema)],
     origin: Origin,
-) -> Result<FileDescriptor, SchemaError> {
+) -> Result<(FileDescriptor, bool), SchemaError> {
     checks::before_linking(written)?;
     let name = OWN_NAMES[usize::from(references.iter().any(|(name, _)| name == OWN_NAMES[0]))];
-    let file = Linker::new(references).add(name, written, origin)?;
+    let (file, has_undeclared_options) = Linker::new(references).add(name, written, origin)?;
     checks::map_keys(&file)?;
-    Ok(file)
+    Ok((file, has_undeclared_options))
 }
 
 pub(super) struct Linker<'a> {
@@ -67,13 +68,15 @@ impl<'a> Linker<'a> {
         name: &str,
         written: &FileDescriptorProto,
         origin: Origin,
-    ) -> Result<FileDescriptor, SchemaError> {
+    ) -> Result<(FileDescriptor, bool), SchemaError> {
         // Linking takes time for each pair of an option and a place, so places stay out.
         let mut file =
             FileDescriptorProto { name: Some(name.to_owned()), source_code_info: None, ..written.clone() };
         self.importing.push(name.to_owned());
         self.import_all(&mut file, written, origin)?;
         self.importing.pop();
+        similar_names::make_linkable(&mut file);
+        let mut has_undeclared_options = false;
         // Confluent takes options that nothing declares, and its own without their import.
         if self.pool.add_file_descriptor_proto(file.clone()).is_err() {
             let mut with_meta = file.clone();
@@ -82,12 +85,14 @@ impl<'a> Linker<'a> {
                 || !self.import(built_in::META)?
                 || self.pool.add_file_descriptor_proto(with_meta).is_err()
             {
+                has_undeclared_options = true;
                 self.pool.add_file_descriptor_proto(without_custom_options(&file)?).map_err(|error| {
                     SchemaError::new(place(written, error.path().unwrap_or_default()), error.to_string())
                 })?;
             }
         }
-        self.pool.get_file_by_name(name).ok_or_else(|| SchemaError::new("", "the file could not be linked"))
+        let linked = self.pool.get_file_by_name(name).map(|file| (file, has_undeclared_options));
+        linked.ok_or_else(|| SchemaError::new("", "the file could not be linked"))
     }
 
     /// Leaves each import in `file` once, and only if it was found.

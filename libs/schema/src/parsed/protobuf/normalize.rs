@@ -2,13 +2,17 @@
 //!
 //! Messages keep their order, since records name them by their index.
 
+use prost_reflect::prost_types::field_descriptor_proto::Type;
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
 };
 
+use super::descriptor::drop_usual_json_names;
+
 /// `linked` has the declarations of `written` in the same order.
-pub(super) fn normalize(written: &FileDescriptorProto, linked: &FileDescriptorProto) -> FileDescriptorProto {
-    let mut file = FileDescriptorProto { source_code_info: None, ..written.clone() };
+pub(super) fn normalize(written: FileDescriptorProto, linked: &FileDescriptorProto) -> FileDescriptorProto {
+    let mut file = FileDescriptorProto { source_code_info: None, ..written };
+    drop_usual_json_names(&mut file.extension, &mut file.message_type);
     messages(&mut file.message_type, &linked.message_type);
     enums(&mut file.enum_type);
     fields(&mut file.extension, &linked.extension);
@@ -41,6 +45,10 @@ fn fields(all: &mut [FieldDescriptorProto], linked: &[FieldDescriptorProto]) {
     for (field, linked) in all.iter_mut().zip(linked) {
         field.type_name.clone_from(&linked.type_name);
         field.extendee.clone_from(&linked.extendee);
+        // protoc rounds the default of a float.
+        if let (Type::Float, Ok(default)) = (field.r#type(), field.default_value().parse::<f32>()) {
+            field.default_value = Some(default.to_string().to_lowercase());
+        }
     }
     all.sort_by(|a, b| (&a.extendee, a.number).cmp(&(&b.extendee, b.number)));
 }

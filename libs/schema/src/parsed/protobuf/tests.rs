@@ -141,6 +141,7 @@ fn a_refusal_names_its_place() {
         ),
         (format!("option (a){} = 1;", ".b".repeat(50_000)), "option (a).b.b"),
         ("message A { reserved 1 to 9, 9; }".to_owned(), "A: the number 9 is reserved twice"),
+        ("YghlZGl0aW9ucw==".to_owned(), "the descriptor: editions are not supported"),
         ("AAAA".to_owned(), "the schema is neither"),
     ];
     for (text, start) in cases {
@@ -204,4 +205,50 @@ fn a_change_in_an_imported_message_is_told_with_a_fix() {
          'string' in the new schema and 'int64' in the old schema. Keep 'int64', or reserve the number 1 and give \
          the field a new one\"}"
     );
+}
+
+#[test]
+fn fields_may_have_similar_names() {
+    let proto3 =
+        |more| format!("syntax = 'proto3'; message A {{ repeated int32 n = 3; int32 username = 1; {more} }}");
+    let similar = proto(&proto3("int32 user_name = 2; optional int32 o = 4;"));
+    assert_eq!(similar.incompatibilities(&proto(&proto3("")), JsonPolicy::Strict), []);
+    let message = similar.protobuf().unwrap().messages().next().unwrap();
+    assert!(message.fields().filter(super::has_presence).map(|field| field.number()).eq([4]));
+    for schema in [similar, proto("message A { optional int32 a_b = 1; optional int32 aB = 2; }")] {
+        assert_eq!(proto(&schema.formatted("serialized").unwrap()).canonical(), schema.canonical());
+    }
+    proto(&proto3("optional int32 id = 4; optional int32 _id = 5;"));
+    proto(&proto3("option deprecated_legacy_json_field_conflicts = true; int32 a = 4 [json_name = 'n'];"));
+    assert!(refusal(&proto3("int32 a_b = 4; int32 aB = 5;")).contains("JSON name"));
+    refusal(&proto3("int32 user_name = 2; enum E { ONE = 1; }"));
+}
+
+#[test]
+fn the_spellings_of_an_option_have_one_normal_form() {
+    let rules = proto(
+        "package p; import 'google/protobuf/descriptor.proto';
+        message R { optional double gt = 1; optional int32 n = 2; optional bool b = 3; map<int32, R> m = 4; }
+        extend google.protobuf.FieldOptions { optional R r = 5000; optional float f = 5001; }",
+    );
+    let parse = |text: &str| ParsedSchema::parse(Format::Protobuf, text, &[("r.proto", &rules)]).unwrap();
+    let with = |options| {
+        parse(&format!("package p; import 'r.proto'; message A {{ optional float a_b = 1 [{options}]; }}"))
+    };
+    let cases = [
+        ("json_name = 'aB', (f) = 0", "(p.f) = 0.0"),
+        ("(r).gt = 0, (r).n = 16, (r).b = true", "(.p.r) = { b: t n: 0x10 gt: 0e0 }"),
+        (
+            "(r) = { m: [{key: 1}, {key: 2}, {key: 3}, {key: 4}] }",
+            "(r) = { m: [{key: 4}, {key: 3}, {key: 2}, {key: 1}] }",
+        ),
+        ("default = 3.14159265358979", "default = 3.14159274"),
+    ];
+    for (one, other) in cases {
+        let normal = with(one).normalized();
+        assert_eq!(parse(&with(other).formatted("serialized").unwrap()).normalized(), normal);
+        assert_eq!(parse(&normal).normalized(), normal);
+    }
+    assert!(with("(f) = 0").normalized().contains("(p.f) = 0.0"));
+    assert!(with("(undeclared) = 1").normalized().contains("(undeclared) = 1"));
 }

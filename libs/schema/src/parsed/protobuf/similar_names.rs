@@ -1,0 +1,110 @@
+//! Fields with similar names, which protoc takes and the linker refuses.
+//!
+//! The linker gets a changed file, and clients get the file as it was written.
+
+use std::collections::{HashMap, HashSet};
+
+use prost_reflect::prost_types::{
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
+};
+use prost_reflect::{DynamicMessage, FieldDescriptor, Value};
+
+use super::camel_case;
+
+/// The linker takes `username` beside `user_name` only in proto2, so such a file is linked as that.
+/// Its fields without `optional` are marked with an explicit `proto3_optional = false`.
+pub(super) fn make_linkable(file: &mut FileDescriptorProto) {
+    if file.syntax() != "proto3" {
+        return each_message(&mut file.message_type, &mut separate_json_names);
+    }
+    let begin_at_zero = |enums: &[EnumDescriptorProto]| {
+        enums.iter().filter_map(|one| one.value.first()).all(|first| first.number() == 0)
+    };
+    // The linker's only other rule for proto3 must not be lost.
+    let (mut has_similar, mut is_valid) = (false, begin_at_zero(&file.enum_type));
+    each_message(&mut file.message_type, &mut |message| {
+        separate_oneof_names(message);
+        let options = message.options.iter().flat_map(|options| &options.uninterpreted_option);
+        let mut enabled = options.filter(|it| it.identifier_value() == "true").flat_map(|it| &it.name);
+        if enabled.any(|part| part.name_part == "deprecated_legacy_json_field_conflicts") {
+            separate_json_names(message);
+        }
+        let names = message.field.iter().map(|field| field.name().replace('_', "").to_ascii_lowercase());
+        has_similar |= names.collect::<HashSet<_>>().len() < message.field.len();
+        is_valid &= begin_at_zero(&message.enum_type);
+    });
+    if has_similar && is_valid {
+        file.syntax = None;
+        each_message(&mut file.message_type, &mut |message| {
+            message.field.iter_mut().for_each(|field| field.proto3_optional = Some(field.proto3_optional()));
+        });
+    }
+}
+
+/// Whether an absent field differs from one with its default. Unlike the linker's
+/// `supports_presence`, this is also right for a proto3 file that was linked as proto2.
+pub(crate) fn has_presence(field: &FieldDescriptor) -> bool {
+    field.supports_presence()
+        && (!is_marked(field) || field.containing_oneof().is_some() || field.kind().as_message().is_some())
+}
+
+pub(super) fn is_marked(field: &FieldDescriptor) -> bool {
+    field.field_descriptor_proto().proto3_optional == Some(false)
+}
+
+/// Undoes [`make_linkable`] in the descriptor of the linked file.
+pub(super) fn restore(file: &mut DynamicMessage, written: &FileDescriptorProto) {
+    if let Some(syntax) = &written.syntax {
+        _ = file.try_set_field_by_name("syntax", Value::String(syntax.clone()));
+    }
+    let mut messages: Vec<_> = declarations(file, "message_type").zip(&written.message_type).collect();
+    while let Some((message, written)) = messages.pop() {
+        for (field, written) in declarations(message, "field").zip(&written.field) {
+            _ = field.try_set_field_by_name("json_name", Value::String(json_name(written)));
+            if !written.proto3_optional() {
+                field.clear_field_by_name("proto3_optional");
+            }
+        }
+        messages.extend(declarations(message, "nested_type").zip(&written.nested_type));
+    }
+}
+
+/// In proto2, `a_b` may stand beside `aB`. JSON then has them under their own names.
+fn separate_json_names(message: &mut DescriptorProto) {
+    let mut counts: HashMap<String, usize> = HashMap::new();
+    message.field.iter().for_each(|field| *counts.entry(json_name(field)).or_default() += 1);
+    for field in message.field.iter_mut().filter(|field| counts[&json_name(field)] > 1) {
+        field.json_name.clone_from(&field.name);
+    }
+}
+
+/// `optional id` declares a oneof `_id`. If a field has that name, protoc puts an X before it.
+fn separate_oneof_names(message: &mut DescriptorProto) {
+    let mut taken: HashSet<_> = message.field.iter().map(|field| field.name().to_owned()).collect();
+    for field in message.field.iter().filter(|field| field.proto3_optional()) {
+        let Some(oneof) = message.oneof_decl.get_mut(field.oneof_index() as usize) else { continue };
+        let mut names = ["", "X", "XX"].into_iter().map(|prefix| format!("{prefix}{}", oneof.name()));
+        if let Some(free) = names.find(|name| taken.insert(name.clone())) {
+            oneof.name = Some(free);
+        }
+    }
+}
+
+fn json_name(field: &FieldDescriptorProto) -> String {
+    field.json_name.clone().unwrap_or_else(|| camel_case(field.name()))
+}
+
+fn each_message(messages: &mut [DescriptorProto], visit: &mut impl FnMut(&mut DescriptorProto)) {
+    for message in messages {
+        visit(message);
+        each_message(&mut message.nested_type, visit);
+    }
+}
+
+fn declarations<'a>(
+    parent: &'a mut DynamicMessage,
+    name: &str,
+) -> impl Iterator<Item = &'a mut DynamicMessage> {
+    let list = parent.get_field_by_name_mut(name).and_then(Value::as_list_mut);
+    list.into_iter().flatten().filter_map(Value::as_message_mut)
+}
