@@ -3,21 +3,39 @@
 use std::io;
 
 use prost_reflect::prost::Message;
-use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
+use prost_reflect::prost_types::Any;
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage, SerializeOptions,
+    Value,
+};
 use serde_json::ser::Formatter;
 
 use super::parse;
 use crate::budget::Budget;
 use crate::codec::check_depth;
 use crate::json::Json;
+use crate::parsed::has_presence;
 use crate::{DataError, java};
+
+/// Appended to the URL of an `Any` of an unknown type, so that the library prints its bytes. It
+/// begins with a noncharacter, and is not printed.
+const AS_BYTES: &str = "\u{ffff}/google.protobuf.BytesValue";
 
 /// As Confluent's consumer prints it: on one line, and with the fields that have their defaults.
 pub(in crate::codec) fn to_json(message: &MessageDescriptor, payload: &[u8]) -> Result<String, DataError> {
     let format = Bounded { depth: 0, budget: Budget::new(payload.len()) };
     let mut serializer = serde_json::Serializer::with_formatter(Vec::new(), format);
     let options = SerializeOptions::new().skip_default_fields(false);
-    parse(message, payload)?.serialize_with_options(&mut serializer, &options).map_err(DataError::new)?;
+    let mut parsed = parse(message, payload)?;
+    let mut preparation =
+        Preparation { pool: message.parent_pool().clone(), budget: Budget::new(payload.len()) };
+    preparation.message(&mut parsed, 0)?;
+    if let Some(extended) =
+        preparation.pool.get_message_by_name(message.full_name()).filter(|it| it != message)
+    {
+        parsed = parse(&extended, &parsed.encode_to_vec())?;
+    }
+    parsed.serialize_with_options(&mut serializer, &options).map_err(DataError::new)?;
     String::from_utf8(serializer.into_inner()).map_err(DataError::new)
 }
 
@@ -29,6 +47,66 @@ pub(in crate::codec) fn from_json(
     let invalid = |error| DataError::new(format_args!("the JSON is not a {}: {error}", message.full_name()));
     let parsed = DynamicMessage::deserialize(message.clone(), json.to_serde()).map_err(invalid)?;
     parsed.encode(out).map_err(DataError::new)
+}
+
+/// Makes a message printable: the library fails at an `Any` whose type is not in the pool.
+struct Preparation {
+    pool: DescriptorPool,
+    budget: Budget,
+}
+
+impl Preparation {
+    fn message(&mut self, message: &mut DynamicMessage, depth: usize) -> Result<(), DataError> {
+        let descriptor = message.descriptor();
+        if descriptor.full_name() == "google.protobuf.Any" {
+            return self.any(message, depth);
+        }
+        // The library would leave out the defaults of a proto3 file that was linked as proto2.
+        for field in descriptor.fields().filter(|field| field.supports_presence() && !has_presence(field)) {
+            self.budget.spend(1)?;
+            message.get_field_mut(&field);
+        }
+        message.fields_mut().try_for_each(|(_, value)| self.value(value, depth))?;
+        message.extensions_mut().try_for_each(|(_, value)| self.value(value, depth))
+    }
+
+    fn value(&mut self, value: &mut Value, depth: usize) -> Result<(), DataError> {
+        match value {
+            Value::Message(message) => self.message(message, depth + 1),
+            Value::List(list) => list.iter_mut().try_for_each(|value| self.value(value, depth)),
+            Value::Map(map) => map.values_mut().try_for_each(|value| self.value(value, depth)),
+            _ => Ok(()),
+        }
+    }
+
+    fn any(&mut self, message: &mut DynamicMessage, depth: usize) -> Result<(), DataError> {
+        check_depth(depth)?;
+        let mut any: Any = message.transcode_to().map_err(DataError::new)?;
+        message.clear();
+        if let Some(known) = self.load_type(&any.type_url) {
+            let mut content = parse(&known, &std::mem::take(&mut any.value))?;
+            self.message(&mut content, depth + 1)?;
+            any.value = content.encode_to_vec();
+        } else {
+            self.load_type(AS_BYTES);
+            any = Any { type_url: any.type_url + AS_BYTES, value: any.value.encode_to_vec() };
+        }
+        message.transcode_from(&any).map_err(DataError::new)
+    }
+
+    /// The types of `google/protobuf/*` need no import.
+    fn load_type(&mut self, url: &str) -> Option<MessageDescriptor> {
+        let (_, name) = url.rsplit_once('/')?;
+        if self.pool.get_message_by_name(name).is_none() {
+            self.import(&DescriptorPool::global().get_message_by_name(name)?.parent_file())?;
+        }
+        self.pool.get_message_by_name(name)
+    }
+
+    fn import(&mut self, file: &FileDescriptor) -> Option<()> {
+        file.dependencies().try_for_each(|file| self.import(&file))?;
+        self.pool.add_file_descriptor_proto(file.file_descriptor_proto().clone()).ok()
+    }
 }
 
 /// Java's numbers, and the bounds that the library lacks: it decodes each `Any` inside an `Any`
@@ -52,7 +130,7 @@ impl Formatter for Bounded {
 
     fn write_string_fragment<W: ?Sized + io::Write>(&mut self, out: &mut W, text: &str) -> io::Result<()> {
         self.budget.spend_text(text).map_err(io::Error::other)?;
-        out.write_all(text.as_bytes())
+        out.write_all(text.strip_suffix(AS_BYTES).unwrap_or(text).as_bytes())
     }
 
     fn write_f32<W: ?Sized + io::Write>(&mut self, out: &mut W, value: f32) -> io::Result<()> {
@@ -61,5 +139,47 @@ impl Formatter for Bounded {
 
     fn write_f64<W: ?Sized + io::Write>(&mut self, out: &mut W, value: f64) -> io::Result<()> {
         out.write_all(java::double(value).as_bytes())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Format, ParsedSchema};
+
+    fn printed(fields: &str, payload: &[u8]) -> String {
+        let text = format!("syntax = 'proto3'; import 'google/protobuf/any.proto'; message M {{ {fields} }}");
+        let schema = ParsedSchema::parse(Format::Protobuf, &text, &[]).unwrap();
+        to_json(&schema.protobuf().unwrap().messages().next().unwrap(), payload).unwrap()
+    }
+
+    #[test]
+    fn an_any_is_printed_though_its_type_is_not_imported() {
+        let holding = |url: &str, value: &[u8]| {
+            Any { type_url: url.into(), value: value.into() }.encode_to_vec().encode_to_vec()
+        };
+        let cases = [
+            (holding("x/google.protobuf.Duration", &[8, 3]), r#""x/google.protobuf.Duration","value":"3s""#),
+            (holding("no URL", &[8, 3]), r#""no URL","value":"CAM=""#),
+            (
+                holding("x/M", &holding("x/Other", &[8, 3])),
+                r#""x/M","a":[{"@type":"x/Other","value":"CAM="}]"#,
+            ),
+            (vec![10, 0], r#""","value":"""#),
+        ];
+        for (payload, expected) in cases {
+            assert_eq!(
+                printed("repeated google.protobuf.Any a = 1;", &payload),
+                format!(r#"{{"a":[{{"@type":{expected}}}]}}"#)
+            );
+        }
+    }
+
+    #[test]
+    fn fields_with_similar_names_are_printed_with_their_defaults() {
+        assert_eq!(
+            printed("int32 ab = 1; int32 a_b = 2; optional int32 c = 3;", &[8, 3]),
+            r#"{"ab":3,"aB":0}"#
+        );
     }
 }
