@@ -3,6 +3,7 @@
 mod deletions;
 mod ids;
 mod registrations;
+mod reserved_fields;
 mod settings;
 mod subjects;
 #[cfg(test)]

@@ -17,7 +17,7 @@ pub(crate) struct Config {
     pub(crate) compatibility_group: Option<String>,
     pub(crate) alias: Option<String>,
     pub(crate) normalize: bool,
-    pub(crate) validate_fields: bool,
+    pub(crate) validate_fields: Option<bool>,
     pub(crate) validate_new_schemas: Option<bool>,
     pub(crate) default_metadata: Option<Box<Metadata>>,
     pub(crate) override_metadata: Option<Box<Metadata>>,

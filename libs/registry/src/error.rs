@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+/// The topic's `max.message.bytes` that the largest schema needs. JSON's escapes may double a text.
+pub(crate) const MESSAGE_BYTES_MAX: usize = 2 * ottla_schema::parsed::MAX_SCHEMA_BYTES + (1 << 20);
+
 /// The first three digits are the HTTP status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Code {
@@ -74,7 +77,13 @@ impl From<ottla_state_topic::Error> for Error {
     fn from(error: ottla_state_topic::Error) -> Self {
         let code = match error {
             ottla_state_topic::Error::TimedOut => Code::Timeout,
-            ottla_state_topic::Error::TooLarge => Code::SchemaTooLarge,
+            ottla_state_topic::Error::TooLarge => {
+                let message = format!(
+                    "The schema is larger than the registry's topic takes: run kafka-configs --alter --topic \
+                     _schemas (or your kafkastore.topic) --add-config max.message.bytes={MESSAGE_BYTES_MAX}"
+                );
+                return Self::new(Code::SchemaTooLarge, message);
+            }
             _ => Code::Store,
         };
         Self::new(code, format!("The registry cannot use its topic: {error}."))

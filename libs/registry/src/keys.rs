@@ -41,6 +41,8 @@ keys! {
     LEVEL = "schema.compatibility.level", Choice("backward", LEVELS);
     /// The older name of `schema.compatibility.level`.
     OLD_LEVEL = "avro.compatibility.level", Choice(LEVEL.kind.0, LEVELS);
+    /// Whether the fields in `confluent:reserved` are checked, unless `validateFields` is set.
+    VALIDATE_FIELDS = "schema.validate.fields", Flag(false);
     /// Whether `/mode` may be changed.
     MODE_MUTABILITY = "mode.mutability", Flag(true);
     /// The name of the registry in `/v1/metadata/id`.
@@ -61,7 +63,6 @@ const NOT_BUILT: &[NotBuilt] = &[
     NotBuilt::new("resource.extension.class", NO_JAVA),
     NotBuilt::new("schema.registry.resource.extension.class", NO_JAVA),
     NotBuilt::new("schema.providers", "the formats are Avro, Protobuf and JSON Schema"),
-    NotBuilt::new("schema.validate.fields", "the check of reserved fields is not built"),
 ];
 
 pub(crate) const TABLE: Table = Table {

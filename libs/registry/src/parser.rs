@@ -53,7 +53,8 @@ impl<'a> Parser<'a> {
         }
         let formatted = match format.trim() {
             "" => None,
-            format => self.parse(subject, content, false)?.formatted(format),
+            // Another registry may have stored a text that this one cannot parse.
+            format => self.parse(subject, content, false).ok().and_then(|parsed| parsed.formatted(format)),
         };
         Ok(formatted.unwrap_or_else(|| content.text.to_string()))
     }

@@ -4,6 +4,7 @@ use ottla_auth::Keys;
 use ottla_part::options;
 use ottla_state_topic::Config;
 
+use crate::error::MESSAGE_BYTES_MAX;
 use crate::keys as key;
 use crate::store::Defaults;
 
@@ -50,6 +51,7 @@ impl Settings {
 fn topic(keys: &Keys, client: &Keys) -> Result<Config, String> {
     let mut topic = Config::from_keys(client, key::TOPIC.get(keys), &[("cleanup.policy", "compact")])?;
     topic.is_checked = !key::SKIP_VALIDATION.get(keys)?;
+    topic.message_bytes_max = Some(MESSAGE_BYTES_MAX);
     topic.replication_factor = key::REPLICATION_FACTOR.get(keys)? as i16;
     topic.timeout_ms = key::TIMEOUT.get(keys)?.max(TIMEOUT_MS_MIN);
     Ok(topic)
@@ -60,6 +62,7 @@ fn defaults(keys: &Keys) -> Result<Defaults, String> {
     Ok(Defaults {
         compatibility: level.get(keys, |level| level.parse().ok())?,
         is_mode_mutable: key::MODE_MUTABILITY.get(keys)?,
+        validates_fields: key::VALIDATE_FIELDS.get(keys)?,
         group_id: key::GROUP_ID.get(keys).to_owned(),
     })
 }
@@ -77,10 +80,11 @@ mod tests {
     #[test]
     fn a_file_of_confluents_registry_is_read() {
         let lines = "listeners=http://0.0.0.0:8081\r\nkafkastore.bootstrap.servers=PLAINTEXT://a:1,b:2\r\n\
-            kafkastore.topic=other\r\ndebug=false\r\navro.compatibility.level=full\r\n";
+            kafkastore.topic=other\r\ndebug=false\r\navro.compatibility.level=full\r\nschema.validate.fields=true";
         let settings = read(lines).unwrap();
         assert_eq!((&*settings.topic.topic, settings.topic.session.bootstrap.len()), ("other", 2));
         assert_eq!(settings.defaults.compatibility.name(), "FULL");
+        assert!(settings.defaults.validates_fields);
     }
 
     #[test]

@@ -28,6 +28,8 @@ pub struct Defaults {
     pub is_mode_mutable: bool,
     /// `schema.registry.group.id`
     pub group_id: String,
+    /// `schema.validate.fields`
+    pub validates_fields: bool,
 }
 
 impl Default for Defaults {
@@ -35,6 +37,7 @@ impl Default for Defaults {
         Self {
             compatibility: Compatibility::Backward,
             is_mode_mutable: true,
+            validates_fields: false,
             group_id: "schema-registry".into(),
         }
     }

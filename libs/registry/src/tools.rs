@@ -146,6 +146,10 @@ impl Side {
         let (source, definition) = definition(format, keys, &*registry, side)?;
         let wrong = |error: &dyn std::fmt::Display| format!("{source}: {error}");
         let parsed = registry.parse(&definition).map_err(|error| wrong(&error))?;
+        // Comments are not kept, so they may be in any encoding.
+        if keys.get(&key("schema.id")).is_none() && ottla_auth::text::has_stand_ins(parsed.canonical()) {
+            return Err(wrong(&"the schema has bytes that are not UTF-8: save it as UTF-8"));
+        }
         if parsed.format() != format {
             return Err(wrong(&format!(
                 "the schema is of type {}, and this tool writes {format}",
@@ -400,6 +404,30 @@ mod tests {
         assert!(
             written(&registry, Format::Protobuf, &properties, "32768", "{}").unwrap_err().contains("16 bits")
         );
+    }
+
+    #[test]
+    fn a_schema_file_has_to_be_unicode_outside_its_comments() {
+        let with_file = |format, bytes: &[u8]| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, bytes).unwrap();
+            written(
+                &Arc::default(),
+                format,
+                &[("value.schema.file", file.path().to_str().unwrap())],
+                "",
+                "{}",
+            )
+        };
+        let cases: [(_, &[u8]); 3] = [
+            (Format::Avro, b"{\"type\":\"int\",\"note\":\"caf\xe9\"}"),
+            (Format::Json, b"{\"title\":\"caf\xe9\"}"),
+            (Format::Protobuf, b"message A { optional string a = 1 [default = 'caf\xe9']; }"),
+        ];
+        for (format, bytes) in cases {
+            assert!(with_file(format, bytes).unwrap_err().ends_with("save it as UTF-8"));
+        }
+        with_file(Format::Protobuf, b"// caf\xe9\nmessage A {}").unwrap();
     }
 
     #[test]

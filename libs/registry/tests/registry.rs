@@ -23,6 +23,11 @@ fn schema(name: &str) -> Value {
     json!({"schema": format!(r#"{{"type":"record","name":"{name}","fields":[]}}"#)})
 }
 
+/// Almost 4 MiB, and twice that in a record.
+fn large_schema() -> Value {
+    json!({"schema": json!({"type": "string", "note": "\"".repeat((2 << 20) - 100)}).to_string()})
+}
+
 fn register(registry: &Part, subject: &str, body: &Value) -> Value {
     // The transaction log of a new cluster may take longer than one request waits.
     eventually("the schema is registered", || {
@@ -53,8 +58,6 @@ fn instances_share_their_schemas_and_outlive_the_brokers() {
         }
         let refused = second.call("POST", "/subjects/s0/versions", &schema("Other").to_string());
         assert_eq!((refused.status, &refused.json()["error_code"]), (409, &json!(40901)));
-        let large = json!({"schema": format!(r#"{{"type":"string","note":"{}"}}"#, "x".repeat(3 << 20))});
-        assert_eq!(second.call("POST", "/subjects/large/versions", &large.to_string()).status, 422);
         assert!(first.stop());
         first.restart();
 
@@ -64,6 +67,7 @@ fn instances_share_their_schemas_and_outlive_the_brokers() {
         peer.restart();
         assert_eq!(register(&first, "s3", &schema("R3")), 4);
         assert!(first.call("GET", "/metrics", "").text.contains("\nottla_registry_versions 4\n"));
+        assert_eq!(register(&first, "large", &large_schema()), 5);
     }
 }
 
@@ -119,6 +123,8 @@ fn a_topic_of_confluents_is_served_with_its_ids() {
             (json!({"compatibilityLevel": "FULL"}), json!({"mode": "READONLY"}))
         );
         assert_eq!(register(&registry, "new", &schema("R")), 63);
+        let refused = registry.call("POST", "/subjects/large/versions", &large_schema().to_string());
+        assert!(refused.status == 422 && refused.text.contains("max.message.bytes=9437184"), "{refused:?}");
         assert!(
             registry.call("GET", "/metrics", "").text.contains("\nottla_registry_skipped_records_total 1\n")
         );

@@ -72,6 +72,8 @@ pub struct Config {
     pub settings: Vec<(Str, Str)>,
     /// A topic that has other values of these settings is refused.
     pub is_checked: bool,
+    /// The `max.message.bytes` of a new topic, if the cluster allows it. It is never checked.
+    pub message_bytes_max: Option<usize>,
     /// The replicas of a new topic, or as many as there are brokers.
     pub replication_factor: i16,
     /// The topic is neither created, checked nor written. If it is missing: [`Error::Missing`].
@@ -89,6 +91,7 @@ impl Config {
             transactional_id: format!("ottla-{topic}").as_str().into(),
             settings: settings.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect(),
             is_checked: true,
+            message_bytes_max: None,
             replication_factor: 3,
             is_read_only: false,
             timeout_ms: 30_000,

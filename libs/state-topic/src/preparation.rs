@@ -40,6 +40,8 @@ pub(crate) struct Preparation {
     call: Call,
     /// This instance has created the topic, so its settings are right.
     has_created: bool,
+    /// Hosted clusters have an upper limit for `max.message.bytes`.
+    is_size_refused: bool,
 }
 
 /// The surroundings of one tick.
@@ -112,9 +114,12 @@ impl Preparation {
         let Config { topic: name, settings, replication_factor: wanted, .. } = tick.config;
         let brokers = tick.admin.session().cluster().brokers.len();
         let replication_factor = i16::try_from(brokers).map_or(*wanted, |brokers| brokers.min(*wanted));
+        let size = tick.config.message_bytes_max.filter(|_| !self.is_size_refused);
+        let size = size.map(|bytes| ("max.message.bytes".into(), bytes.to_string().as_str().into()));
         let request = || {
             let configs = settings
                 .iter()
+                .chain(&size)
                 .map(|(name, value)| CreatableTopicConfig { name: name.clone(), value: Some(value.clone()) });
             let topic = CreatableTopic {
                 name: name.clone(),
@@ -130,6 +135,10 @@ impl Preparation {
         match ErrorCode::of(topic.error_code) {
             ErrorCode::None => self.has_created = true,
             ErrorCode::TopicAlreadyExists => return Ok(Some(Step::Describe)),
+            ErrorCode::PolicyViolation | ErrorCode::InvalidConfig if size.is_some() => {
+                self.is_size_refused = true;
+                return Ok(Some(Step::Create));
+            }
             // A broker has left since the last Metadata response.
             ErrorCode::InvalidReplicationFactor if replication_factor > 1 => {
                 tick.admin.session_mut().refresh_soon(tick.now);

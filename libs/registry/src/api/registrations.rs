@@ -8,7 +8,7 @@ use ottla_state_topic::Record;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Answer, Call, Shown, answer, answer_after};
+use super::{Answer, Call, Shown, answer, answer_after, reserved_fields};
 use crate::config::{Config, Mode};
 use crate::content::{Content, Metadata, digest, or_default};
 use crate::error::{Code, Error};
@@ -43,7 +43,8 @@ pub(super) struct Submitted {
 /// A submitted schema in the form in which it would be stored.
 struct Candidate {
     content: Content,
-    parsed: ParsedSchema,
+    /// A text that cannot be parsed is still found, if another registry has stored it.
+    parsed: Result<ParsedSchema, Error>,
     /// Its other spellings count as the same schema.
     is_normalized: bool,
 }
@@ -110,6 +111,7 @@ impl<'a> Call<'a> {
                 return self.answer_registration(Vec::new(), subject, known);
             }
         }
+        candidate.parsed.clone()?;
         self.check_mode(subject, mode, &submitted)?;
         let number = self.new_version(subject, &submitted, is_import)?;
         if !is_import {
@@ -150,6 +152,8 @@ impl<'a> Call<'a> {
             });
             if let Some(version) = found {
                 return answer(&self.show(name, version)?);
+            } else if name == subject {
+                candidate.parsed?;
             }
         }
         Err(self.lacking(subject, with_deleted, Code::SchemaNotFound, "Schema not found".into()))
@@ -172,9 +176,15 @@ impl<'a> Call<'a> {
         let (config, is_verbose) = (self.store.config_in_scope(subject), self.request.flag("verbose"));
         let content = self.request.body::<Submitted>()?.content(None);
         let is_checked = config.validate_new_schemas != Some(false);
-        let messages = match content.and_then(|content| self.candidate(subject, &config, content, is_checked))
-        {
-            Ok(candidate) => self.incompatibilities(subject, &config, &candidate, earlier)?,
+        let candidate = content.and_then(|content| self.candidate(subject, &config, content, is_checked));
+        let messages = match candidate.and_then(|it| it.parsed.clone().map(|_| it)) {
+            Ok(mut candidate) => {
+                // A registration would inherit the reserved fields.
+                if self.validates_fields(&config) {
+                    inherit(&mut candidate.content, &config, self.store.latest(subject));
+                }
+                self.incompatibilities(subject, &config, &candidate, earlier)?
+            }
             Err(error) if is_verbose => vec![error.message],
             Err(error) => return Err(error),
         };
@@ -197,10 +207,12 @@ impl<'a> Call<'a> {
                 self.store.latest(&subject::within(subject::context_of(subject), &reference.subject));
             reference.version = latest.ok_or_else(|| missing(reference))?.number;
         }
-        let parsed = Parser::new(self.store).parse(subject, &content, is_new)?;
+        let parsed = Parser::new(self.store).parse(subject, &content, is_new);
         let is_wanted = self.request.flag("normalize") || config.normalize;
         let is_normalized = is_wanted && self.store.mode_in_scope(subject) != Mode::Import;
-        content.text = if is_normalized { parsed.normalized().into() } else { parsed.canonical().into() };
+        if let Ok(parsed) = &parsed {
+            content.text = if is_normalized { parsed.normalized().into() } else { parsed.canonical().into() };
+        }
         Ok(Candidate { content, parsed, is_normalized })
     }
 
@@ -235,8 +247,9 @@ impl<'a> Call<'a> {
         if let Some(same) = versions.clone().rfind(|it| it.content.text == given.text && has_references(it)) {
             return Some(same);
         }
-        let (mut parser, canonical) = (Parser::new(self.store), digest(candidate.parsed.canonical()));
-        let normal = candidate.is_normalized.then(|| digest(&candidate.parsed.normalized()));
+        let parsed = candidate.parsed.as_ref().ok()?;
+        let (mut parser, canonical) = (Parser::new(self.store), digest(parsed.canonical()));
+        let normal = candidate.is_normalized.then(|| digest(&parsed.normalized()));
         versions.rfind(|version| {
             parser.forms(subject, &version.content).is_some_and(|forms| match has_references(version) {
                 true => forms.canonical == canonical || Some(forms.normal) == normal,
@@ -280,6 +293,10 @@ impl<'a> Call<'a> {
         }
     }
 
+    fn validates_fields(self, config: &Config) -> bool {
+        config.validate_fields.unwrap_or(self.store.defaults.validates_fields)
+    }
+
     fn incompatibilities(
         self,
         subject: &str,
@@ -287,6 +304,15 @@ impl<'a> Call<'a> {
         candidate: &Candidate,
         mut earlier: Vec<&Version>,
     ) -> Result<Vec<String>, Error> {
+        let (parsed, validates_fields) = (candidate.parsed.clone()?, self.validates_fields(config));
+        let mut messages = match validates_fields {
+            true => reserved_fields::violations(
+                &candidate.content,
+                &parsed,
+                earlier.last().map(|it| &*it.content),
+            ),
+            false => Vec::new(),
+        };
         if let Some(group) = &config.compatibility_group {
             let group_of = |content: &Content| content.metadata.as_ref()?.properties.get(group).cloned();
             earlier.retain(|version| group_of(&version.content) == group_of(&candidate.content));
@@ -306,9 +332,9 @@ impl<'a> Call<'a> {
             Ok((version.number, parsed?))
         });
         let earlier = earlier.collect::<Result<Vec<_>, Error>>()?;
-        let mut messages = level.check(&candidate.parsed, &earlier, config.policy().unwrap_or_default());
+        messages.extend(level.check(&parsed, &earlier, config.policy().unwrap_or_default()));
         if !messages.is_empty() {
-            messages.push(format!("{{validateFields: 'false', compatibility: '{level}'}}"));
+            messages.push(format!("{{validateFields: '{validates_fields}', compatibility: '{level}'}}"));
         }
         Ok(messages)
     }

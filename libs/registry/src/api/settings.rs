@@ -149,8 +149,6 @@ fn check(config: &Config) -> Result<(), Error> {
     if config.policy().is_none() {
         let message = "Invalid compatibility policy. Valid values are STRICT and LENIENT";
         return Err(Error::new(Code::InvalidCompatibility, message));
-    } else if config.validate_fields {
-        return Err(Error::not_built("the check of reserved fields (validateFields)"));
     } else if let Some(alias) = config.alias.as_ref().filter(|it| !it.is_empty() && !subject::is_valid(it)) {
         return Err(Error::invalid_subject(alias));
     }

@@ -372,3 +372,41 @@ fn mutated_conversations_do_not_panic() {
         crate::fuzz::ENTRIES[0].1(&bytes);
     }
 }
+
+#[test]
+fn a_stored_schema_that_cannot_be_parsed_is_served_and_found() {
+    let body = json!({"schemaType": "PROTOBUF", "schema": "edition = \"2023\";"});
+    let key = r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#;
+    let mut registry = Registry::of_topic(&[&format!("{key} {}", with(body.clone(), json!({"id": 7})))]);
+    assert_eq!(registry.ok("GET /schemas/ids/7?format=serialized")["schema"], body["schema"]);
+    assert_eq!(registry.call("POST /subjects/s", body.clone()).unwrap()["id"], 7);
+    assert_eq!(registry.register("s", body.clone()), [7, 1]);
+    assert_eq!(registry.refusal("POST /subjects/other/versions", body), 42201);
+}
+
+#[test]
+fn reserved_fields_stay_reserved_and_unused() {
+    let reserving =
+        |body, names| with(body, json!({"metadata": {"properties": {"confluent:reserved": names}}}));
+    let mut registry = Registry::default();
+    registry.register("unchecked", reserving(record("x"), "x"));
+    registry.call("PUT /config", json!({"compatibility": "NONE", "validateFields": true})).unwrap();
+    registry.register("s", reserving(record("x"), "y, z"));
+    let cases = [
+        (record("xz"), "conflicts with the reserved field z"),
+        (json!({"schemaType": "JSON", "schema": r#"{"properties":{"y":{}}}"#}), "reserved field y."),
+        (
+            json!({"schemaType": "PROTOBUF", "schema": "message M { optional bool y = 1; }"}),
+            "reserved field y.",
+        ),
+        (reserving(record("x"), "y"), "reserved field z removed"),
+    ];
+    for (body, expected) in cases {
+        let refusal = registry.call("POST /subjects/s/versions", body).unwrap_err();
+        assert!(refusal.status() == 409 && refusal.message.contains(expected), "{refusal:?}");
+    }
+    assert_eq!(
+        registry.call("POST /compatibility/subjects/s/versions", record("xw")).unwrap()["is_compatible"],
+        true
+    );
+}

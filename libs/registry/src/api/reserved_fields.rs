@@ -1,0 +1,44 @@
+//! `validateFields`: the names that a version's metadata reserves stay reserved, and unused.
+
+use std::collections::BTreeSet;
+
+use ottla_schema::ParsedSchema;
+use ottla_schema::parsed::avro::Kind;
+
+use crate::content::Content;
+
+const RESERVED_PROPERTY: &str = "confluent:reserved";
+
+/// In the sentences of Confluent's registry.
+pub(super) fn violations(new: &Content, parsed: &ParsedSchema, previous: Option<&Content>) -> Vec<String> {
+    let (names, earlier) = (reserved(new), previous.map(reserved).unwrap_or_default());
+    let removed = earlier.difference(&names).map(|name| {
+        format!(
+            "The new schema has reserved field {name} removed from its metadata which is present in the old \
+             schema's metadata."
+        )
+    });
+    let used = top_level_fields(parsed).into_iter().filter(|name| names.contains(name.as_str()));
+    let used =
+        used.map(|name| format!("The new schema has field that conflicts with the reserved field {name}."));
+    removed.chain(used).collect()
+}
+
+fn reserved(content: &Content) -> BTreeSet<&str> {
+    let list = content.metadata.iter().filter_map(|metadata| metadata.properties.get(RESERVED_PROPERTY));
+    list.flat_map(|list| list.split(',')).map(str::trim).filter(|name| !name.is_empty()).collect()
+}
+
+fn top_level_fields(schema: &ParsedSchema) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    if let Some(Kind::Record { fields, .. }) = schema.avro().map(|avro| &avro[avro.root()].kind) {
+        names.extend(fields.iter().map(|field| field.name.clone()));
+    }
+    if let Some(properties) = schema.json().and_then(|json| json.tree()["properties"].as_object()) {
+        names.extend(properties.keys().cloned());
+    }
+    for message in schema.protobuf().iter().flat_map(|file| file.messages()) {
+        names.extend(message.fields().map(|field| field.name().to_owned()));
+    }
+    names
+}
