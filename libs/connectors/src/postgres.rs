@@ -203,7 +203,7 @@ impl Connection {
                     self.keeps_statements &= failure.insert(server_error(&error)).code != NO_SUCH_STATEMENT;
                 }
                 Ok(Message::CommandComplete(done)) => {
-                    self.missed_updates += u64::from(done.tag()? == "UPDATE 0")
+                    self.missed_updates += u64::from(done.tag()? == "UPDATE 0");
                 }
                 Ok(Message::ReadyForQuery(_)) => return failure.map_or(Ok(None), Err),
                 Ok(_) => {}

@@ -102,7 +102,6 @@ impl Consumer {
                     topic: topic.clone(),
                     topic_id: self.topic_id(place).unwrap_or_default(),
                     partitions: vec![entry],
-                    ..FetchTopic::default()
                 }),
             }
         }

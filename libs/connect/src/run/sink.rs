@@ -195,7 +195,7 @@ impl Sink {
             scope.warn(&partition.topic, Some(&gap.to_string()));
             match gap.cause {
                 GapCause::Skipped(offsets) => {
-                    scope.counters.add("lost_offsets", offsets.end.abs_diff(offsets.start))
+                    scope.counters.add("lost_offsets", offsets.end.abs_diff(offsets.start));
                 }
                 GapCause::Recreated(_) => {
                     self.flushed.iter_mut().for_each(|(_, offsets)| _ = offsets.remove(&partition));

@@ -93,7 +93,7 @@ impl Incremental {
         });
         match outcome {
             Err(error) if error.kind != ErrorKind::Retriable => {
-                settings.context.warn("signal", format!("A signal was ignored. {error}"))
+                settings.context.warn("signal", format!("A signal was ignored. {error}"));
             }
             other => other?,
         }

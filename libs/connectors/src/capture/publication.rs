@@ -244,7 +244,7 @@ pub(super) fn compare(connection: &mut Connection, settings: &Settings) -> Resul
     let warn = |problem: &str, names: Vec<String>| {
         settings
             .context
-            .warn(problem, (!names.is_empty()).then(|| format!("{problem}: {}.", names.join(", "))))
+            .warn(problem, (!names.is_empty()).then(|| format!("{problem}: {}.", names.join(", "))));
     };
     let (tables, mut unpublished) = (wanted_tables(connection, settings)?, Vec::new());
     for table in &tables {

@@ -244,7 +244,7 @@ impl MirrorSourceTask {
             self.context.warn(&gap.partition.0, gap.to_string());
             match gap.cause {
                 GapCause::Skipped(offsets) => {
-                    self.context.count("lost_offsets", offsets.end.abs_diff(offsets.start))
+                    self.context.count("lost_offsets", offsets.end.abs_diff(offsets.start));
                 }
                 GapCause::Recreated(id) => self.begin_anew(index).topic_ids[0] = id.to_string(),
             }
