@@ -80,7 +80,8 @@ class Clusters(unittest.TestCase):
         c.start()
         until("it serves", lambda: "has not caught up" in c.get("/ready").text)
         a.tool("configs --alter --broker 3 --delete-config follower.replication.throttled.rate")
-        self.assertIn(3, c.ready().partitions("t")[0].isrs)
+        c.ready()
+        until("every broker shows it in sync", lambda: 3 in c.partitions("t")[0].isrs)
         until("the leader has counted it", lambda: "isrexpands_total 1\n" in a.get("/metrics").text)
         has(a.get("/metrics").text, "isrshrinks_total 1\n")
 

@@ -8,7 +8,8 @@ from typing import Any
 from confluent_kafka import Consumer, Producer, TopicPartition
 from copies import mirror
 from harness import OTTLA, PATIENCE_S, folder, has, three, until, voters
-from pipelines import COPY, TEXT, Bucket, Pipelines, Postgres, broker, send, texts
+from pipelines import COPY, TEXT, Bucket, Pipelines, Postgres, broker, send, struct, texts
+from readers import Readers, column
 
 
 class Upgrades(unittest.TestCase):
@@ -100,3 +101,26 @@ class Parts(Pipelines):
             self.assertEqual(len(texts(self.node, f"{source.name}.public.a")), len(wanted))
             self.becomes(wanted, bucket.lines, "lines")
             self.becomes(wanted, texts, self.node, "old.t")
+
+
+class Tables(Readers):
+    def test_tables_go_on_with_their_columns(self) -> None:
+        field = {"name": "made", "type": {"type": "long", "logicalType": "timestamp-micros"}}
+        records: dict[str, str | bytes] = {
+            "avro": self.avro("avro-value", [field], {"made": 7}),
+            "envelope": struct(day=({"type": "int32", "name": "io.debezium.time.Date"}, 20455)),
+            "raw": "text",
+        }
+        columns = list[object]()
+        for binary in (os.environ["OTTLA_RELEASED"], OTTLA):
+            self.lake.stop().binary = binary
+            self.lake.start()
+            for topic, record in records.items():
+                rows = [it | {"_kafka": None} for it in self.lake.land(topic, record, key='{"id":1}')]
+                self.assertEqual(rows, rows[:1] * (len(columns) + 1))
+            columns.append([self.lake.status(topic)["columns"] for topic in records])
+        self.assertEqual(columns[0], columns[1])
+        self.lake.add("avro", "--logical-types=true")
+        self.assertEqual(
+            column(self.lake.land("avro", records["avro"]), "made__timestamptz")[2].microsecond, 7
+        )

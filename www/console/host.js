@@ -154,7 +154,7 @@ export class Exchange {
    */
   constructor(method, path, accept, body) {
     // With `ottla-notices`, SQL's streams also report skipped records and their progress.
-    const headers = { accept, ...(method !== "GET" && { "content-type": "application/json", "ottla-notices": "true" }) };
+    const headers = { accept, ...(method !== "GET" && { "content-type": "application/json", "ottla-notices": "columns" }) };
     this.#response = fetch(absolute(path), { method, headers, body, cache: "no-store", signal: this.#aborter.signal });
   }
 

@@ -3,10 +3,11 @@
 mod builtin;
 mod rest;
 
+use std::collections::HashMap;
 use std::fmt;
 
 use async_trait::async_trait;
-use iceberg::spec::{Schema, TableMetadata, TableMetadataBuildResult};
+use iceberg::spec::{Schema, SnapshotReference, TableMetadata, TableMetadataBuildResult};
 
 pub(crate) use self::builtin::Builtin;
 pub(crate) use self::rest::Rest;
@@ -28,13 +29,23 @@ pub(crate) struct Version {
     pub(crate) metadata: TableMetadata,
     /// The URL of the metadata's file.
     pub(crate) location: String,
-    /// The snapshots that have a tag or a branch.
-    pub(crate) referenced: Vec<i64>,
+    /// The tags and branches, if other engines can make any.
+    pub(crate) references: HashMap<String, SnapshotReference>,
 }
 
 #[async_trait]
 pub(crate) trait Catalog: fmt::Debug + Send + Sync {
     async fn load(&self, name: &TableName) -> Result<Option<Version>>;
+
+    /// Whether other engines may change its tables.
+    fn is_shared(&self) -> bool {
+        false
+    }
+
+    /// Takes over a table that lies in a folder, or fails unless that `is_allowed`.
+    async fn adopt(&self, _name: &TableName, _folder: &str, _is_allowed: bool) -> Result<Option<Version>> {
+        Ok(None)
+    }
 
     /// Makes a table without partitions in a folder. One that exists is a conflict.
     async fn create(&self, name: &TableName, schema: Schema, folder: String) -> Result<Version>;

@@ -12,12 +12,14 @@ use ottla_part::options;
 use serde_json::{Value as Json, json};
 
 use crate::endpoint::Endpoint;
-use crate::keys::{COMMIT, ERRORS, MODE, PARTITION_BY};
+use crate::keys::{ADOPT, COLUMNS, COMMIT, ERRORS, KEEP, LOGICAL_TYPES, MODE, PARTITION_BY, ROW_RETENTION};
 use crate::settings::{Given, is_topic_name};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-const HEADINGS: [&str; 9] =
-    ["TOPIC", "TABLE", "STATE", "MODE", "ROWS", "ERRORS", "FILES", "LAG", "LAST ERROR"];
+const ENVELOPE_ADVICE: &str = "\nIts records have Connect's envelope. A new table with --mode connect has the \
+    payload's fields as columns, and one with --keep latest a row for each key.";
+const HEADINGS: [&str; 11] =
+    ["TOPIC", "TABLE", "STATE", "MODE", "ROWS", "ERRORS", "FILES", "LAG", "LOST", "REST", "LAST ERROR"];
 
 #[derive(Parser)]
 struct Add {
@@ -33,6 +35,16 @@ struct Add {
     partition_by: Option<String>,
     #[arg(long)]
     errors: Option<String>,
+    #[arg(long)]
+    keep: Option<String>,
+    #[arg(long)]
+    columns: Option<String>,
+    #[arg(long, allow_negative_numbers = true)]
+    retention_ms: Option<String>,
+    #[arg(long)]
+    logical_types: Option<String>,
+    #[arg(long)]
+    adopt: bool,
     #[arg(long)]
     no_wait: bool,
 }
@@ -88,8 +100,18 @@ pub(crate) fn run(arguments: &[String]) -> Option<Result<(), String>> {
 }
 
 fn add(options: Add) -> Result<String, String> {
-    let Add { connection, topic, mode, commit_ms, partition_by, errors, no_wait } = options;
-    let given = [(MODE, mode), (COMMIT, commit_ms), (PARTITION_BY, partition_by), (ERRORS, errors)];
+    let Add { connection, topic, mode, commit_ms, partition_by, errors, no_wait, .. } = options;
+    let given = [
+        (MODE, mode),
+        (COMMIT, commit_ms),
+        (PARTITION_BY, partition_by),
+        (ERRORS, errors),
+        (KEEP, options.keep),
+        (COLUMNS, options.columns),
+        (ROW_RETENTION, options.retention_ms),
+        (LOGICAL_TYPES, options.logical_types),
+        (ADOPT, options.adopt.then(|| "true".into())),
+    ];
     let settings = given.into_iter().filter_map(|(key, value)| Some((key.name.to_owned(), value?)));
     wait(Client::new(connection)?.add(&topic, &settings.collect(), !no_wait))
 }
@@ -146,7 +168,11 @@ impl Client {
         };
         let engines = [("DuckDB", "duckdb"), ("PyIceberg", "pyiceberg"), ("Spark", "spark")];
         let lines = engines.map(|(engine, key)| format!("\n{engine}:\n  {}", text(&table["attach"][key])));
-        Ok(format!("{outcome}\n{}", lines.concat()))
+        let has =
+            |name| table["columns"].as_array().into_iter().flatten().any(|column| column["name"] == name);
+        let advice =
+            if table["mode"] == "json" && has("schema") && has("payload") { ENVELOPE_ADVICE } else { "" };
+        Ok(format!("{outcome}{advice}\n{}", lines.concat()))
     }
 
     async fn list(&self, as_json: bool) -> Result<String, String> {
@@ -168,7 +194,8 @@ impl Client {
 /// Only the last column can have letters of another width than 1.
 fn listing(tables: &[Json]) -> String {
     let row = |table: &Json| {
-        let keys = ["topic", "table", "state", "mode", "rows", "error_rows", "files", "lag"];
+        let keys =
+            ["topic", "table", "state", "mode", "rows", "error_rows", "files", "lag", "lost", "rest_rows"];
         let mut cells = keys.map(|key| text(&table[key])).to_vec();
         if table["state"] == "catching_up" {
             cells[2] = format!("catching up, {}", percent(table));

@@ -1,12 +1,13 @@
 //! Rows on their way into a table, column by column, in a schema that grows with them.
 //!
-//! A value that has no column, or does not fit its own, goes to `_rest`: JSON in the shape of the
-//! record, with only those values. So a row loses nothing of its record.
+//! A value that does not fit its column gets a further one. One that can have none goes to `_rest`:
+//! JSON in the shape of the record, with only those values. So a row loses nothing of its record.
 
 mod column;
 mod fields;
 mod json;
 mod kafka;
+mod scalar;
 #[cfg(test)]
 mod tests;
 mod typed;
@@ -20,13 +21,18 @@ use ottla_kafka::ConsumerRecord;
 use ottla_schema::Value;
 
 use self::column::{Column, Data};
+pub(crate) use self::fields::is_column_of;
 use self::fields::{Fields, Growth};
 pub(crate) use self::json::Object;
-pub(crate) use self::kafka::{KAFKA, TIMESTAMP, timestamps};
+pub(crate) use self::kafka::{KAFKA, TIMESTAMP, places};
 pub(crate) use self::typed::size_in_columns;
 use crate::error::{Error, Result};
 
-const REST: &str = "_rest";
+pub(crate) const REST: &str = "_rest";
+/// The decoded key.
+const KEY: &str = "_kafka_key";
+/// The bytes by which two keys are the same, whatever schemas they were written with.
+pub(crate) const ID: &str = "_kafka_id";
 /// The column of a raw record, and of a value that is no struct.
 pub(crate) const VALUE: &str = "value";
 /// A batch is full with so many rows and structs in lists, or so many bytes of records.
@@ -36,8 +42,12 @@ const BATCH_BYTES_MAX: usize = 2 << 20;
 #[derive(Debug)]
 pub(crate) struct Columns {
     fields: Fields,
+    /// The columns of the key.
+    keys: Fields,
     kafka: Column,
     rest: Option<Column>,
+    /// Of the row that is being set.
+    unplaced: Option<String>,
     growth: Growth,
     rows: usize,
     bytes: usize,
@@ -54,12 +64,19 @@ pub(crate) fn first_schema(fields: &[(&str, PrimitiveType)]) -> Result<Schema> {
 }
 
 impl Columns {
-    pub(crate) fn of_table(table: &TableMetadata) -> Result<Self> {
-        Self::new(Arc::clone(table.current_schema()), table.last_column_id())
+    pub(crate) fn of_table(table: &TableMetadata, has_logical_types: bool) -> Result<Self> {
+        let mut columns = Self::new(Arc::clone(table.current_schema()), table.last_column_id())?;
+        columns.growth.has_logical_types = has_logical_types;
+        Ok(columns)
+    }
+
+    pub(crate) fn empty() -> Result<Self> {
+        let schema = Arc::new(first_schema(&[])?);
+        Self::new(Arc::clone(&schema), schema.highest_field_id())
     }
 
     /// `last_id` is the highest that a column of the table has ever had.
-    pub(crate) fn new(schema: SchemaRef, last_id: i32) -> Result<Self> {
+    fn new(schema: SchemaRef, last_id: i32) -> Result<Self> {
         let own = |name| schema.as_struct().field_by_name(name).map(|field| Column::new(field));
         let kafka = own(KAFKA).filter(kafka::is_whole).ok_or_else(|| {
             Error::Table(format!(
@@ -72,9 +89,20 @@ impl Columns {
         }
         let others =
             schema.as_struct().fields().iter().filter(|field| ![KAFKA, REST].contains(&&*field.name));
-        let fields = Fields::new(others);
+        let (keys, fields): (Vec<_>, Vec<_>) = others.partition(|field| field.name.starts_with(KAFKA));
+        let (keys, fields) = (Fields::new(keys), Fields::new(fields));
         let count = fields.columns.iter().map(|column| fields::count(&column.field)).sum();
-        Ok(Self { fields, kafka, rest, growth: Growth::new(last_id, count), rows: 0, bytes: 0, schema })
+        Ok(Self {
+            fields,
+            keys,
+            kafka,
+            rest,
+            unplaced: None,
+            growth: Growth::new(last_id, count),
+            rows: 0,
+            bytes: 0,
+            schema,
+        })
     }
 
     pub(crate) fn rows(&self) -> usize {
@@ -94,6 +122,57 @@ impl Columns {
         self.rest.get_or_insert_with(|| {
             Column::new(&self.growth.numbered(&NestedField::optional(0, REST, PrimitiveType::String.into())))
         })
+    }
+
+    /// Adds the columns of a table's settings, before any row.
+    pub(crate) fn declare_all(&mut self, columns: &[(String, Type)]) -> Result<SchemaRef> {
+        for (name, kind) in columns {
+            let index = self
+                .fields
+                .find(name, 0)
+                .or_else(|| self.fields.add(name, kind.clone(), 0, &mut self.growth));
+            let index = index
+                .ok_or_else(|| Error::Stopped(format!("{name} is reserved, or too like another column")))?;
+            let own = &self.fields.columns[index].field.field_type;
+            // A later schema may have widened it.
+            if !typed::holds(own, kind) {
+                return Err(Error::Stopped(format!(
+                    "the column {name} has the type {}, and keeps it",
+                    type_text(own)
+                )));
+            }
+        }
+        Ok(self.take_batch()?.0)
+    }
+
+    /// Gives the row its decoded key. `_kafka` has the bytes, so nothing goes to `_rest`.
+    pub(crate) fn set_key(&mut self, schema: &ottla_schema::Schema, value: &Value) {
+        self.keys.declare_field(KEY, schema, 1, &mut self.growth);
+        self.keys.set(self.rows, [(KEY, schema, value)].into_iter(), 1, &mut self.growth);
+        self.bytes += size_in_columns(value);
+    }
+
+    pub(crate) fn set_json_key(&mut self, key: Object<'_>) {
+        let row = format!("{{\"{KEY}\":{}}}", key.text());
+        _ = self.keys.read(
+            self.rows,
+            &mut ottla_schema::json::Reader::new(row.as_bytes()),
+            1,
+            &mut self.growth,
+        );
+    }
+
+    /// `None` only adds the column.
+    pub(crate) fn set_id(&mut self, id: Option<&[u8]>) -> Result {
+        let index = self
+            .keys
+            .find(ID, 0)
+            .or_else(|| self.keys.add(ID, PrimitiveType::Binary.into(), 1, &mut self.growth));
+        let column = &mut self.keys.columns
+            [index.ok_or_else(|| Error::Table(format!("there is no room for {ID}")))?];
+        column.pad(self.rows);
+        id.into_iter().for_each(|id| column.push_bytes(Some(id)));
+        Ok(())
     }
 
     /// Adds and widens columns for the values of a schema.
@@ -129,29 +208,41 @@ impl Columns {
         }
     }
 
-    fn set_rest(&mut self, rest: Option<String>) {
-        if let Some(rest) = rest {
-            let row = self.rows;
+    /// Adds the members of an object to the row's `_rest`.
+    pub(crate) fn set_rest(&mut self, rest: Option<String>) {
+        self.unplaced = match (self.unplaced.take(), rest) {
+            (Some(first), Some(second)) => Some(format!("{},{}", &first[..first.len() - 1], &second[1..])),
+            (first, second) => first.or(second),
+        };
+    }
+
+    /// Ends the row with the record's place, key and headers. Columns that were not set are null.
+    /// Returns whether the row has a `_rest`.
+    pub(crate) fn end_row(&mut self, topic_id: &str, record: &ConsumerRecord) -> bool {
+        let (row, rest) = (self.rows, self.unplaced.take());
+        if let Some(rest) = &rest {
             self.bytes += rest.len();
             let column = self.rest();
             column.pad(row);
             column.push_bytes(Some(rest.as_bytes()));
         }
-    }
-
-    /// Ends the row with the record's place, key and headers. Columns that were not set are null.
-    pub(crate) fn end_row(&mut self, topic_id: &str, record: &ConsumerRecord) {
         self.bytes += kafka::push(&mut self.kafka, topic_id, record);
         self.rows += 1;
+        rest.is_some()
     }
 
     /// The rows so far, and their schema. The same `Arc` says that the schema has not grown.
     pub(crate) fn take_batch(&mut self) -> Result<(SchemaRef, RecordBatch)> {
         let mut columns: Vec<_> = self.fields.columns.iter_mut().chain([&mut self.kafka]).collect();
-        columns.extend(&mut self.rest);
+        columns.extend(self.keys.columns.iter_mut().chain(&mut self.rest));
         if self.growth.end_batch() {
             let fields = columns.iter().map(|column| column.current_field().into());
-            self.schema = Arc::new(Schema::builder().with_fields(fields).build()?);
+            self.schema = Arc::new(
+                Schema::builder()
+                    .with_fields(fields)
+                    .with_identifier_field_ids(self.schema.identifier_field_ids())
+                    .build()?,
+            );
         }
         let schema = Arc::new(schema_to_arrow_schema(&self.schema)?);
         // Another engine may have given the columns an order of its own.

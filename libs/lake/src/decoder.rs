@@ -1,30 +1,47 @@
 //! A record's value by the table's mode, and the choice of that mode.
 
+mod changes;
+mod keys;
+
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use iceberg::spec::PrimitiveType;
 use ottla_kafka::ConsumerRecord;
-use ottla_schema::codec::Codec;
-use ottla_schema::json::Mapping;
-use ottla_schema::registry::{self, Deserializer, ErrorKind, Opened, Registry};
-use ottla_schema::{Format, wire};
+use ottla_schema::json::Json;
+use ottla_schema::registry::{self, Registry};
+use ottla_schema::topic::{self, Decoded, Names, Origin, Reader, without_meanings};
+use ottla_schema::{Schema, Value};
 
+use self::changes::Change;
+use self::keys::Keys;
 use crate::columns::{Columns, Object, VALUE, size_in_columns};
 use crate::error::{Error, Result};
-use crate::settings::Mode;
+use crate::settings::{Mode, TableSettings};
+use crate::table::Update;
 
 /// The values by which `auto` judges a topic.
 const SAMPLE_MAX: usize = 100;
 /// A larger value goes to the table of errors, unless the mode is `raw`.
 const VALUE_BYTES_MAX: usize = 64 << 20;
+const SCHEMAS_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct Decoder {
     topic: String,
     pub(crate) mode: Option<Mode>,
-    deserializer: Option<Deserializer>,
-    /// The schema whose columns were declared last.
-    declared: Option<Arc<Codec>>,
+    settings: TableSettings,
+    has_registry: bool,
+    reader: Reader,
+    versions: Versions,
+    keys: Keys,
+}
+
+/// The schemas of records, each with the one that has the table's names.
+#[derive(Debug, Default)]
+struct Versions {
+    names: Names,
+    aligned: Vec<(Schema, Schema)>,
 }
 
 /// The reason why a record has no row.
@@ -36,24 +53,49 @@ pub(crate) enum Refusal {
     Failed(Error),
 }
 
+enum Row<'a> {
+    Json(Object<'a>),
+    Decoded(Decoded<'a>),
+}
+
 impl Decoder {
+    /// `names` are those of the values' fields and of the keys'.
     pub(crate) fn new(
         topic: &str,
         mode: Option<Mode>,
+        settings: &TableSettings,
         registry: Option<Arc<dyn Registry>>,
-        is_restricted: bool,
+        [names, key_names]: [Names; 2],
     ) -> Self {
-        let mut settings = registry::Settings::default();
-        settings.options.ignore_default_for_nullables = true;
-        settings.options.use_optional_for_nonrequired = true;
-        let deserializer =
-            registry.map(|registry| Deserializer::new(registry, settings).only_of_topics(is_restricted));
-        Self { topic: topic.to_owned(), mode, deserializer, declared: None }
+        let reader = |is_key, is_restricted| {
+            let mut own = registry::Settings::default();
+            (own.is_key, own.options.use_optional_for_nonrequired) = (is_key, true);
+            Reader::new(topic, registry.clone(), own, is_restricted)
+        };
+        Self {
+            topic: topic.to_owned(),
+            mode: mode.or(settings.mode),
+            settings: settings.clone(),
+            has_registry: registry.is_some(),
+            reader: reader(false, settings.is_restricted),
+            versions: Versions { names, aligned: Vec::new() },
+            keys: Keys::new([settings.is_restricted, true].map(|it| reader(true, it)), key_names),
+        }
+    }
+
+    /// `None` as long as no record has had a schema.
+    pub(crate) fn names(&self) -> Option<[&Names; 2]> {
+        let both = [&self.versions, &self.keys.versions];
+        both.iter().any(|it| !it.aligned.is_empty()).then(|| both.map(|it| &it.names))
     }
 
     /// Whether the next call may ask the registry, which blocks.
     pub(crate) fn may_block(&self) -> bool {
-        self.deserializer.is_some() && matches!(self.mode, None | Some(Mode::Registry))
+        self.has_registry
+    }
+
+    fn has_logical_types(&self) -> bool {
+        self.settings.has_logical_types != Some(false)
     }
 
     /// Without a mode yet, takes the one that at least half of the first values fit.
@@ -61,26 +103,35 @@ impl Decoder {
         if self.mode.is_some() {
             return Ok(());
         }
-        let (mut count, mut registered, mut objects) = (0, 0, 0);
+        let (mut count, mut registered, mut envelopes, mut objects, mut framed) = (0, 0, 0, 0, 0);
         let values = records.iter().filter_map(|record| Some((record, record.value.as_deref()?)));
         for (record, value) in values.take(SAMPLE_MAX) {
             count += 1;
             objects += usize::from(Object::new(value).is_ok());
-            match self.deserializer.as_ref().map(|_| self.open(record, value)) {
-                Some(Ok(opened)) => registered += usize::from(opened.read().is_ok()),
-                Some(Err(Refusal::Failed(error))) => return Err(error),
+            framed += usize::from(topic::schema_id(value, &record.headers, false).is_some());
+            match self.reader.read(value, &record.headers) {
+                Some(Ok(Decoded { origin: Origin::Envelope(_), .. })) => {
+                    envelopes += usize::from(self.settings.opens_envelopes || self.settings.keeps_latest)
+                }
+                Some(Ok(_)) => registered += 1,
+                Some(Err(topic::Error::Registry(cause))) => return Err(Error::Table(cause)),
                 _ => {}
             }
         }
-        let fitting = [(Mode::Registry, registered), (Mode::Json, objects), (Mode::Raw, count)];
+        let fitting = [
+            (Mode::Registry, registered),
+            (Mode::Connect, envelopes),
+            (Mode::Json, objects),
+            (Mode::Raw, count),
+        ];
         self.mode =
             fitting.into_iter().find(|(_, fits)| count > 0 && fits * 2 >= count).map(|(mode, _)| mode);
         if let Some(mode) = self.mode {
-            let is_framed =
-                records.iter().filter_map(|it| it.value.as_deref()).all(|it| wire::split(it).is_ok());
-            let lacks_registry = is_framed && self.deserializer.is_none();
-            let advice =
-                if lacks_registry { "; its records may name schemas: see schema.registry.url" } else { "" };
+            let advice = if framed == count && !self.has_registry {
+                "; its records may name schemas: see schema.registry.url"
+            } else {
+                ""
+            };
             tracing::info!("{}: the table's mode is {}{advice}", self.topic, mode.name());
         }
         Ok(())
@@ -88,57 +139,164 @@ impl Decoder {
 
     /// Sets the columns of the record's row. After a refusal no column has changed.
     pub(crate) fn decode(&mut self, record: &ConsumerRecord, columns: &mut Columns) -> Result<(), Refusal> {
-        let (Some(value), Some(mode)) = (record.value.as_deref(), self.mode) else { return Ok(()) };
-        match mode {
-            Mode::Raw => columns.set_bytes(VALUE, PrimitiveType::Binary, value).map_err(Refusal::Failed),
-            _ if value.len() > VALUE_BYTES_MAX => Err(too_large()),
-            Mode::Json => Object::new(value).map(|object| columns.set_json(object)).map_err(Refusal::Bad),
-            Mode::Registry => self.decode_registered(self.open(record, value)?, columns),
-        }
+        let row = self.read(record)?;
+        let has_schemas =
+            matches!(self.mode, Some(Mode::Registry | Mode::Connect)) || matches!(row, Some(Row::Decoded(_)));
+        let is_wanted = self.has_logical_types() && self.mode != Some(Mode::Raw);
+        let key = record.key.as_deref().filter(|key| is_wanted && (has_schemas || key.starts_with(b"{")));
+        let key = key.map(|key| self.keys.read(key, &record.headers)).transpose()?;
+        self.set(record, row, columns)?;
+        key.iter().for_each(|key| key.set(columns));
+        Ok(())
     }
 
-    fn open<'a>(&self, record: &ConsumerRecord, value: &'a [u8]) -> Result<Opened<'a>, Refusal> {
-        let missing =
-            || Error::Table("the table's mode is registry, and the lake has no schema.registry.url".into());
-        let deserializer = self.deserializer.as_ref().ok_or_else(|| Refusal::Failed(missing()))?;
-        let header = record.headers.iter().rfind(|(key, _)| key == wire::header_name(false));
-        let opened = deserializer.open(&self.topic, value, header.and_then(|(_, id)| id.as_deref()));
-        opened.map_err(|error| match error.kind {
-            ErrorKind::Data | ErrorKind::NotFound | ErrorKind::Refused => bad(error),
-            _ => Refusal::Failed(error.into()),
-        })
-    }
-
-    fn decode_registered(&mut self, opened: Opened<'_>, columns: &mut Columns) -> Result<(), Refusal> {
-        let Opened { codec, payload, .. } = opened;
-        let value = codec.decode(payload).map_err(bad)?;
-        if size_in_columns(&value) > VALUE_BYTES_MAX {
-            return Err(too_large());
-        }
-        let is_json = codec.parsed().format() == Format::Json;
-        if let Ok(schema) = codec.schema() {
-            if !self.declared.as_ref().is_some_and(|declared| Arc::ptr_eq(declared, &codec)) {
-                columns.declare(schema, is_json);
-                self.declared = Some(Arc::clone(&codec));
-            }
-            if !is_json {
-                columns.set_value(schema, &value);
-                return Ok(());
-            }
-        }
-        // JSON may have properties that its schema does not name, and a type that contains itself
-        // has no columns to declare.
-        let json = match is_json {
-            true => payload.to_vec(),
-            false => Mapping::default().numeric_decimals(true).encode(None, &value).map_err(bad)?,
+    /// The same for `keep=latest`, where a deletion sets no row. `None` deletes all rows.
+    pub(crate) fn decode_update(
+        &mut self,
+        record: &ConsumerRecord,
+        columns: &mut Columns,
+    ) -> Result<Option<Update>, Refusal> {
+        let mut row = self.read(record)?;
+        let change = row.as_mut().map(changes::open).transpose()?;
+        let unchanged = match change {
+            Some(Change::Truncate) => return Ok(None),
+            Some(Change::Delete) => None,
+            Some(Change::Upsert { unchanged }) => Some(unchanged),
+            None => record.value.as_ref().map(|_| Vec::new()),
         };
-        let wrapped = || [format!("{{\"{VALUE}\":").as_bytes(), &json, b"}"].concat();
-        match Object::new(&json) {
-            Ok(object) => columns.set_json(object),
-            Err(_) => columns.set_json(Object::new(&wrapped()).map_err(Refusal::Bad)?),
+        let key = record.key.as_deref().map(|key| self.keys.read(key, &record.headers)).transpose()?;
+        let key = key
+            .filter(|key| !key.is_null())
+            .ok_or_else(|| bad("the record has no key, which keep=latest needs"))?;
+        let mut update = Update {
+            id: key.id(),
+            partition: record.partition,
+            timestamp: record.timestamp,
+            ..Update::default()
+        };
+        if let Some(unchanged) = unchanged {
+            self.set(record, row, columns)?;
+            key.set(columns);
+            columns.set_id(Some(&update.id)).map_err(Refusal::Failed)?;
+            update.former_id = key.former_id(&record.headers);
+            (update.row, update.unchanged) = (Some(columns.rows() as u32), unchanged);
+        }
+        Ok(Some(update))
+    }
+
+    /// A mode that the first records have chosen also takes the other formats.
+    fn read<'a>(&self, record: &'a ConsumerRecord) -> Result<Option<Row<'a>>, Refusal> {
+        let (Some(value), Some(mode)) = (record.value.as_deref(), self.mode) else { return Ok(None) };
+        let takes_any = mode == Mode::Connect || self.settings.mode.is_none() && self.has_logical_types();
+        let is_json = || takes_any && value.trim_ascii_start().starts_with(b"{");
+        let is_framed = topic::schema_id(value, &record.headers, false).is_some();
+        let decoded = match mode {
+            Mode::Raw if value.len() > VALUE_BYTES_MAX || !is_json() || Object::new(value).is_err() => {
+                return Ok(None);
+            }
+            _ if value.len() > VALUE_BYTES_MAX => return Err(too_large()),
+            Mode::Registry if is_framed || !is_json() => {
+                let missing = || {
+                    Error::Table(
+                        "the table's mode is registry, and the lake has no schema.registry.url".into(),
+                    )
+                };
+                Some(
+                    self.reader
+                        .registered(value, &record.headers)
+                        .ok_or_else(|| Refusal::Failed(missing()))?,
+                )
+            }
+            _ if takes_any || !is_framed && (self.has_logical_types() || self.settings.keeps_latest) => {
+                self.reader.read(value, &record.headers)
+            }
+            _ => None,
+        };
+        match decoded.transpose()? {
+            Some(decoded) if size_in_columns(&decoded.value) > VALUE_BYTES_MAX => Err(too_large()),
+            Some(decoded) => Ok(Some(Row::Decoded(decoded))),
+            None => Ok(Some(Row::Json(Object::new(value).map_err(Refusal::Bad)?))),
+        }
+    }
+
+    fn set(
+        &mut self,
+        record: &ConsumerRecord,
+        row: Option<Row<'_>>,
+        columns: &mut Columns,
+    ) -> Result<(), Refusal> {
+        if let (Some(Mode::Raw), Some(value)) = (self.mode, &record.value) {
+            columns.set_bytes(VALUE, PrimitiveType::Binary, value).map_err(Refusal::Failed)?;
+        }
+        match row {
+            Some(Row::Json(object)) => columns.set_json(object),
+            Some(Row::Decoded(decoded)) => self.set_decoded(decoded, columns)?,
+            None => {}
         }
         Ok(())
     }
+
+    fn set_decoded(&mut self, decoded: Decoded<'_>, columns: &mut Columns) -> Result<(), Refusal> {
+        let has_logical_types = self.has_logical_types();
+        // JSON may have properties that its schema does not name.
+        let is_json = decoded.json.is_some()
+            && (decoded.is_plain_json() || decoded.origin == Origin::JsonSchema && !has_logical_types);
+        let Decoded { origin, schema, mut value, json, has_unread } = decoded;
+        let json = json.unwrap_or_default();
+        let envelope = match origin {
+            Origin::Envelope(text) if self.mode == Some(Mode::Json) && !self.settings.keeps_latest => {
+                Some(text)
+            }
+            _ => None,
+        };
+        if let Some(text) = envelope {
+            columns.set_json(Object::new(&wrapped("schema", text)).map_err(Refusal::Bad)?);
+            value = Value::Struct(vec![value]);
+        }
+        if let Some(schema) = schema {
+            let schema = if envelope.is_some() { Schema::structure([("payload", schema)]) } else { schema };
+            let schema = self.versions.align(&schema, has_logical_types, |new| columns.declare(new, is_json));
+            if !is_json {
+                columns.set_value(&schema, &value);
+                columns.set_rest(has_unread.then(|| {
+                    Json::object([("payload", Json::parse(&json).unwrap_or_default())]).to_string()
+                }));
+                return Ok(());
+            }
+        }
+        let json =
+            if json.trim_ascii_start().starts_with(b"{") { json } else { Cow::Owned(wrapped(VALUE, &json)) };
+        Object::new(&json).map(|object| columns.set_json(object)).map_err(Refusal::Bad)
+    }
+}
+
+impl Versions {
+    fn align(&mut self, schema: &Schema, has_logical_types: bool, declare: impl FnOnce(&Schema)) -> Schema {
+        if let Some((_, aligned)) = self.aligned.iter().rfind(|(known, _)| known == schema) {
+            return aligned.clone();
+        }
+        let aligned =
+            self.names.align(&if has_logical_types { schema.clone() } else { without_meanings(schema) });
+        declare(&aligned);
+        if self.aligned.len() == SCHEMAS_MAX {
+            self.aligned.clear();
+        }
+        self.aligned.push((schema.clone(), aligned.clone()));
+        aligned
+    }
+}
+
+impl From<topic::Error> for Refusal {
+    fn from(error: topic::Error) -> Self {
+        match error {
+            topic::Error::Record(reason) => bad(reason),
+            topic::Error::Registry(cause) => Self::Failed(Error::Table(cause)),
+        }
+    }
+}
+
+fn wrapped(name: &str, json: &[u8]) -> Vec<u8> {
+    [b"{\"", name.as_bytes(), b"\":", json, b"}"].concat()
 }
 
 fn bad(reason: impl std::fmt::Display) -> Refusal {

@@ -32,8 +32,8 @@ pub(crate) enum Error {
     Kafka(#[from] ottla_kafka::Error),
     #[error("the lake's own topic: {0}")]
     State(#[from] ottla_state_topic::Error),
-    #[error("{0}")]
-    Registry(#[from] ottla_schema::registry::Error),
+    #[error("the index of keys in state.dir: {0}")]
+    Index(#[from] fjall::Error),
 }
 
 /// S3's own code and sentence, if it has answered, without the XML around them.

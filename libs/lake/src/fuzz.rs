@@ -1,21 +1,19 @@
 //! The readers of this crate, as functions of any bytes.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use ottla_kafka::ConsumerRecord;
 
-use crate::columns::{Columns, Object, first_schema};
+use crate::columns::{Columns, Object};
+use crate::settings::{Given, TableSettings};
 
 /// By names that are unique in the workspace. An entry panics where something is wrong.
-pub const ENTRIES: &[(&str, fn(&[u8]))] = &[("lake_json", json), ("lake_signature", crate::server::fuzz)];
+pub const ENTRIES: &[(&str, fn(&[u8]))] =
+    &[("lake_json", json), ("lake_layout", layout), ("lake_signature", crate::server::fuzz)];
 
 /// Each line is a record, and an empty one ends a batch. Every batch has to be one that Iceberg
 /// and Arrow take.
 fn json(bytes: &[u8]) {
-    let schema = first_schema(&[]).expect("a new table has a schema");
-    let last_id = schema.highest_field_id();
-    let mut columns = Columns::new(Arc::new(schema), last_id).expect("the table is the lake's");
+    let mut columns = Columns::empty().expect("a new table has a schema");
     for line in bytes.split(|byte| *byte == b'\n').chain([&[][..]]) {
         if let Ok(object) = Object::new(line) {
             columns.set_json(object);
@@ -39,4 +37,12 @@ pub(crate) fn record(offset: i64, value: &[u8]) -> ConsumerRecord {
         headers: Vec::new(),
         leader_epoch: 0,
     }
+}
+
+fn layout(bytes: &[u8]) {
+    let text = String::from_utf8_lossy(bytes);
+    let (columns, partitions) = text.split_once('\n').unwrap_or((&text, "none"));
+    let given =
+        [("columns", columns), ("partition.by", partitions)].map(|(key, value)| (key.into(), value.into()));
+    _ = TableSettings::new(&Given::new(), &given.into()).and_then(|settings| settings.check_columns(&[]));
 }

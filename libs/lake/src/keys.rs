@@ -16,14 +16,30 @@ keys! {
     /// that begins with `_`.
     TOPICS = "topics", List("none");
     /// How the values of records become a table's columns. `add --mode` sets it for one table.
-    MODE = "mode", Choice("auto", "auto, raw, json or registry");
+    MODE = "mode", Choice("auto", "auto, raw, json, registry, connect or auto-connect");
+    /// Whether a new table has a row for each record, or for each key. `add --keep` sets it for one
+    /// table.
+    KEEP = "keep", Choice("all", "all or latest");
+    /// Columns that a table has before any record. `add --columns` sets them for one table.
+    COLUMNS = "columns", Choice("none", "none, or a list such as price decimal(10,2), at timestamptz");
+    /// The age of its record at which a row is deleted. `add --retention-ms` sets it for one table.
+    ROW_RETENTION = "retention.ms", Choice("-1", "-1, or a number from 1000");
+    /// Whether times, decimals and keys get their true types. With `auto` a table that began
+    /// without them goes on so. `add --logical-types` sets it for one table.
+    LOGICAL_TYPES = "logical.types", Choice("auto", "auto, true or false");
+    /// Whether the built-in catalog takes over a table that another cluster has left in the
+    /// warehouse. `add --adopt` sets it for one table.
+    ADOPT = "adopt", Choice("false", "true or false");
+    /// The directory for the indexes of `keep=latest`, which are rebuilt at each start.
+    STATE_DIR = "state.dir", OptionalText(".state in a local warehouse, else data-lake-state");
     /// The time between a table's commits. A writer also commits when it has caught up, and when it
     /// stops. `add --commit-ms` sets it for one table.
     COMMIT = "commit.ms", Choice("60000", "a number from 100 to 86400000");
     /// A table's partitions, in UTC. A change holds for later files. `add --partition-by` sets it
     /// for one table.
     PARTITION_BY = "partition.by",
-        Choice("day(_kafka.timestamp)", "none, or hour, day, month or year of (_kafka.timestamp)");
+        Choice("day(_kafka.timestamp)",
+            "none, or hour, day, month or year of (COLUMN), bucket(N, COLUMN) or COLUMN, with commas between");
     /// Whether a bad record goes to the table `kafka_errors.TOPIC`, or stops the writer.
     /// `add --errors` sets it for one table.
     ERRORS = "errors", Choice("table", "table or stop");
@@ -33,7 +49,7 @@ keys! {
     WAREHOUSE = "warehouse", Text("data-lake");
     /// The URL of the S3 service. Readers get it from the catalog.
     S3_ENDPOINT = "s3.endpoint", OptionalText("Amazon's");
-    /// The bucket's region. Readers get it from the catalog.
+    /// The bucket's region, else that of `AWS_REGION`. Readers get it from the catalog.
     S3_REGION = "s3.region", Text("us-east-1");
     /// Whether the bucket is named in the path, not in the host. Readers get it from the catalog.
     S3_PATH_STYLE = "s3.path-style-access", OptionalFlag("true with s3.endpoint");
@@ -83,7 +99,8 @@ keys! {
 }
 
 /// The keys that each table may set for itself.
-pub(crate) const TABLE_KEYS: [Key<Choice>; 4] = [MODE, COMMIT, PARTITION_BY, ERRORS];
+pub(crate) const TABLE_KEYS: [Key<Choice>; 9] =
+    [KEEP, COLUMNS, ROW_RETENTION, LOGICAL_TYPES, ADOPT, MODE, COMMIT, PARTITION_BY, ERRORS];
 
 pub(crate) const TABLE: Table = Table {
     name: "lake",

@@ -13,11 +13,11 @@ use tokio::sync::Semaphore;
 
 use crate::catalog::{Builtin, Catalog, ERRORS, RECORDS, Rest, TableName};
 use crate::error::{Error, Result};
-use crate::keys::CATALOG;
+use crate::keys::{CATALOG, KEEP, STATE_DIR};
 use crate::settings::{Given, Mode, Settings, TableSettings, is_topic_name};
 use crate::state::{Entry, Phase, Status, Stored as _, TABLES_MAX, Tables};
 use crate::table::{Home, delete_files};
-use crate::warehouse::Warehouse;
+use crate::warehouse::{Place, Warehouse};
 
 /// The writers of one instance that read a backlog at one time.
 const BACKLOGS_MAX: usize = 4;
@@ -81,8 +81,12 @@ impl Lake {
             Some(catalog) => Arc::new(catalog),
             None => Arc::new(Builtin { state: Arc::clone(&state), warehouse: warehouse.clone() }),
         };
+        let state_dir = match (STATE_DIR.get(keys), &warehouse.place) {
+            (None, Place::Directory(directory)) => directory.join(".state"),
+            (given, _) => given.unwrap_or("data-lake-state").into(),
+        };
         Ok(Self {
-            home: Home { catalog, warehouse, retention: settings.retention },
+            home: Home { catalog, warehouse, state_dir, retention: settings.retention },
             settings,
             state,
             catalog_url,
@@ -130,7 +134,8 @@ impl Lake {
             return Err(Refusal::Invalid(format!("{topic:.249} is not a name that a topic can have")));
         }
         let wanted = TableSettings::new(&Given::new(), given);
-        let wanted = wanted.map_err(|(key, why)| Refusal::Invalid(format!("{key:.100}: {why}")))?;
+        let invalid = |(key, why): (String, String)| Refusal::Invalid(format!("{key:.100}: {why}"));
+        let wanted = wanted.map_err(invalid)?;
         if wanted.mode == Some(Mode::Registry) && self.settings.registry.is_none() {
             return Err(Refusal::Invalid(
                 "mode: registry needs schema.registry.url in the lake's file".into(),
@@ -147,16 +152,25 @@ impl Lake {
             let known = tables.entries.get(topic);
             let status = Status { state: Phase::Starting, last_error: None, ..tables.status(topic) };
             check_room(&tables, topic)?;
-            if let Some(mode) =
-                status.mode.as_deref().filter(|it| wanted.mode.is_some_and(|to| to.name() != *it))
+            let mode = status.mode.as_deref().filter(|it| wanted.mode.is_some_and(|to| to.name() != *it));
+            let changes_keep = given.contains_key(KEEP.name)
+                && status.committed_ms.is_some()
+                && wanted.keeps_latest != status.keeps_latest;
+            if let Some(fixed) = mode
+                .map(|mode| format!("the mode {mode}"))
+                .or(changes_keep.then(|| "its value of keep".into()))
             {
                 return Err(Refusal::Taken(format!(
-                    "the table of {topic} has the mode {mode}; another one needs a new table. `remove --purge` deletes this one, also the rows that the topic no longer has"
+                    "the table of {topic} has {fixed}; another one needs a new table. \
+                     `remove --purge` deletes this one, also the rows that the topic no longer has"
                 )));
             }
             let is_restricted = !is_administrator && known.is_none_or(|known| known.is_restricted);
             let mut entry = Entry { is_removed: false, is_restricted, ..known.cloned().unwrap_or_default() };
             entry.settings.extend(given.iter().map(|(key, value)| (key.clone(), value.trim().to_owned())));
+            TableSettings::new(&self.settings.defaults, &entry.settings)
+                .and_then(|all| all.check_columns(&status.columns))
+                .map_err(invalid)?;
             Ok((vec![entry.record(topic), status.record(topic)], known.is_none()))
         };
         self.state.write(decide).await

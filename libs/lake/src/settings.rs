@@ -1,10 +1,12 @@
 //! The lake's file, and the settings of one table.
 
+pub(crate) mod layout;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use iceberg::spec::Transform;
+use iceberg::spec::{Transform, Type};
 use ottla_auth::Keys;
 use ottla_auth::spelling::nearest;
 use ottla_part::common::BOOTSTRAP_SERVERS;
@@ -12,12 +14,15 @@ use ottla_part::options;
 use ottla_pattern::JavaPattern;
 use ottla_schema::registry::HttpRegistry;
 
+use crate::columns::{Columns, TIMESTAMP, type_text};
 use crate::endpoint::is_https;
 use crate::keys::{self as key, TABLE_KEYS};
+use crate::state::ColumnText;
 
 pub(crate) const HELP: &str = "\
 ottla lake [FILE] [--override KEY=VALUE]...
 ottla lake add TOPIC [--mode M] [--commit-ms N] [--partition-by P] [--errors E] [--no-wait]
+    [--keep all|latest] [--columns LIST] [--retention-ms N] [--logical-types B] [--adopt]
 ottla lake list [--json]
 ottla lake remove TOPIC [--purge]
 
@@ -47,13 +52,20 @@ pub(crate) struct Settings {
     pub(crate) advertised_url: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct TableSettings {
     /// `None` leaves it to the first records.
     pub(crate) mode: Option<Mode>,
     pub(crate) commit: Duration,
-    /// Of the records' timestamps.
-    pub(crate) partition: Option<Transform>,
+    /// The first records may also choose [`Mode::Connect`].
+    pub(crate) opens_envelopes: bool,
+    pub(crate) keeps_latest: bool,
+    pub(crate) columns: Vec<(String, Type)>,
+    pub(crate) partitions: Vec<(String, Transform)>,
+    pub(crate) retention_ms: Option<i64>,
+    /// `None` leaves it to the table.
+    pub(crate) has_logical_types: Option<bool>,
+    pub(crate) adopts: bool,
     pub(crate) stops_at_errors: bool,
     /// See [`Entry::is_restricted`](crate::state::Entry::is_restricted).
     pub(crate) is_restricted: bool,
@@ -65,6 +77,7 @@ pub(crate) enum Mode {
     Raw,
     Json,
     Registry,
+    Connect,
 }
 
 impl Settings {
@@ -81,6 +94,7 @@ impl Settings {
         let defaults = Given::from(TABLE_KEYS.map(|key| (key.name.into(), key.text(&keys).into())));
         let table =
             TableSettings::new(&defaults, &Given::new()).map_err(|(key, why)| keys.blame(&key, why))?;
+        table.check_columns(&[]).map_err(|(key, why)| keys.blame(&key, why))?;
         let registry = key::REGISTRY_URL.get(&keys).map(|_| HttpRegistry::from_keys(&keys).map(Arc::new));
         let registry = registry.transpose().map_err(|error| key::REGISTRY_URL.blame(&keys, error))?;
         if table.mode == Some(Mode::Registry) && registry.is_none() {
@@ -149,17 +163,41 @@ pub(crate) fn is_topic_name(name: &str) -> bool {
 impl TableSettings {
     /// The error is the key at fault, and why.
     pub(crate) fn new(defaults: &Given, own: &Given) -> Result<Self, (String, String)> {
-        let mut settings = Self {
-            mode: None,
-            commit: Duration::ZERO,
-            partition: None,
-            stops_at_errors: false,
-            is_restricted: false,
-        };
+        let mut settings = Self::default();
         for (key, value) in defaults.iter().chain(own) {
-            settings.set(key, &value.trim().to_ascii_lowercase()).map_err(|why| (key.clone(), why))?;
+            settings.set(key, value.trim()).map_err(|why| (key.clone(), why))?;
+        }
+        // Each update would move its row to another day.
+        if settings.keeps_latest && !own.contains_key(key::PARTITION_BY.name) {
+            settings.partitions.retain(|(column, _)| column != TIMESTAMP);
         }
         Ok(settings)
+    }
+
+    /// Whether the declared columns and the partitions go with the columns that a table has.
+    pub(crate) fn check_columns(&self, existing: &[ColumnText]) -> Result<(), (String, String)> {
+        let parsed =
+            |it: &ColumnText| Some((it.name.clone(), layout::columns(&format!("_ {}", it.kind))?.pop()?.1));
+        let all: Vec<_> = existing
+            .iter()
+            .filter(|it| !it.name.starts_with('_'))
+            .filter_map(parsed)
+            .chain(self.columns.clone())
+            .collect();
+        let declared = Columns::empty().and_then(|mut columns| columns.declare_all(&all));
+        let schema = declared.map_err(|why| (key::COLUMNS.name.to_owned(), why.to_string()))?;
+        for (name, transform) in &self.partitions {
+            let why = match schema.field_by_name(name).map(|field| &*field.field_type) {
+                None => format!(
+                    "{}. There is no column {name}: declare it by columns",
+                    key::PARTITION_BY.expectation()
+                ),
+                Some(kind) if transform.result_type(kind).is_ok() && type_text(kind) != "binary" => continue,
+                Some(kind) => format!("{name} is of the type {}, which has no {transform}", type_text(kind)),
+            };
+            return Err((key::PARTITION_BY.name.to_owned(), why));
+        }
+        Ok(())
     }
 
     fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
@@ -170,22 +208,28 @@ impl TableSettings {
         self.parse(name, value).ok_or_else(|| key.expectation())
     }
 
-    fn parse(&mut self, name: &str, value: &str) -> Option<()> {
-        if name == key::MODE.name {
-            self.mode = if value == "auto" { None } else { Some(Mode::named(value)?) };
-        } else if name == key::COMMIT.name {
-            self.commit = Duration::from_millis(value.parse().ok().filter(|ms| COMMIT_MS.contains(ms))?);
-        } else if name == key::PARTITION_BY.name {
-            self.partition = match value.strip_suffix("(_kafka.timestamp)").unwrap_or(value) {
-                "none" => None,
-                "hour" => Some(Transform::Hour),
-                "day" => Some(Transform::Day),
-                "month" => Some(Transform::Month),
-                "year" => Some(Transform::Year),
-                _ => return None,
-            };
-        } else {
-            self.stops_at_errors = ["table", "stop"].contains(&value).then_some(value == "stop")?;
+    fn parse(&mut self, name: &str, text: &str) -> Option<()> {
+        let value = &*text.to_ascii_lowercase();
+        let second = |words: [&str; 2]| words.contains(&value).then_some(value == words[1]);
+        match name {
+            "mode" => {
+                (self.mode, self.opens_envelopes) = match second(["auto", "auto-connect"]) {
+                    Some(opens) => (None, opens),
+                    None => (Some(Mode::named(value)?), false),
+                }
+            }
+            "commit.ms" => {
+                self.commit = Duration::from_millis(value.parse().ok().filter(|ms| COMMIT_MS.contains(ms))?)
+            }
+            "partition.by" => self.partitions = layout::partitions(text)?,
+            "columns" => self.columns = layout::columns(text)?,
+            "keep" => self.keeps_latest = second(["all", "latest"])?,
+            "retention.ms" if value == "-1" => self.retention_ms = None,
+            "retention.ms" => self.retention_ms = Some(value.parse().ok().filter(|ms| *ms >= 1_000)?),
+            "logical.types" if value == "auto" => self.has_logical_types = None,
+            "logical.types" => self.has_logical_types = Some(value.parse().ok()?),
+            "adopt" => self.adopts = value.parse().ok()?,
+            _ => self.stops_at_errors = second(["table", "stop"])?,
         }
         Some(())
     }
@@ -197,11 +241,12 @@ impl Mode {
             Self::Raw => "raw",
             Self::Json => "json",
             Self::Registry => "registry",
+            Self::Connect => "connect",
         }
     }
 
     pub(crate) fn named(name: &str) -> Option<Self> {
-        [Self::Raw, Self::Json, Self::Registry].into_iter().find(|mode| mode.name() == name)
+        [Self::Raw, Self::Json, Self::Registry, Self::Connect].into_iter().find(|mode| mode.name() == name)
     }
 }
 
@@ -218,7 +263,9 @@ mod tests {
     #[test]
     fn a_wrong_value_is_named_with_its_line() {
         let faults = [
-            ("\nmode=avro", ":2: mode: it is auto, raw, json or registry"),
+            ("\nmode=avro", ":2: mode: it is auto, raw, json, registry"),
+            ("columns=_rest int", ":1: columns: "),
+            ("columns=a int\npartition.by=day(a)", "a is of the type int, which has no day"),
             ("mode=registry", ":1: mode: registry needs schema.registry.url"),
             ("commit.ms=0", ":1: commit.ms: it is a number from 100"),
             ("partition.by=bucket(4, id)", ":1: partition.by: it is none, or hour"),
@@ -237,7 +284,7 @@ mod tests {
         let defaults = read("\u{feff}mode=JSON\r\ncommit.ms=500\r\n").unwrap().defaults;
         let own = Given::from([("commit.ms".into(), "200".into()), ("partition.by".into(), "none".into())]);
         let table = TableSettings::new(&defaults, &own).unwrap();
-        assert_eq!((table.mode, table.commit.as_millis(), table.partition), (Some(Mode::Json), 200, None));
+        assert_eq!((table.mode, table.commit.as_millis(), table.partitions), (Some(Mode::Json), 200, vec![]));
         let misspelt = TableSettings::new(&defaults, &Given::from([("comit.ms".into(), "1".into())]));
         assert!(misspelt.unwrap_err().1.ends_with("is commit.ms meant?"));
     }

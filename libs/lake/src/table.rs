@@ -3,27 +3,31 @@
 mod data_files;
 mod expiry;
 pub(crate) mod file_name;
+mod latest;
 mod manifests;
 mod merge;
+mod partitions;
+mod reading;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use iceberg::spec::{
-    DataFile, FormatVersion, MAIN_BRANCH, ManifestContentType, ManifestFile, Operation, Schema, SchemaRef,
-    Snapshot, SnapshotSummaryCollector, Summary, TableMetadata, TableMetadataBuilder, Transform,
-    UnboundPartitionSpec,
+    DataContentType, DataFile, FormatVersion, MAIN_BRANCH, ManifestContentType, ManifestFile, Operation,
+    Schema, SchemaRef, Snapshot, SnapshotRef, SnapshotSummaryCollector, Summary, TableMetadata,
+    TableMetadataBuilder,
 };
 use ottla_link::process::{now_ms, rng};
 
 pub(crate) use self::data_files::DataFiles;
 pub(crate) use self::expiry::delete_files;
 use self::file_name::FileName;
+pub(crate) use self::latest::{Latest, Update};
 use crate::catalog::{Catalog, TableName, Version};
-use crate::columns::{KAFKA, TIMESTAMP};
+
 use crate::error::{Error, Result};
 use crate::warehouse::Warehouse;
 
@@ -37,6 +41,7 @@ pub(crate) struct Home {
     pub(crate) catalog: Arc<dyn Catalog>,
     pub(crate) warehouse: Warehouse,
     pub(crate) retention: Duration,
+    pub(crate) state_dir: std::path::PathBuf,
 }
 
 #[derive(Debug)]
@@ -46,6 +51,7 @@ pub(crate) struct Table {
     version: Version,
     /// Of the current snapshot.
     manifests: Vec<ManifestFile>,
+    pub(crate) row_retention_ms: Option<i64>,
     upkeep: Upkeep,
 }
 
@@ -55,26 +61,33 @@ struct Upkeep {
     files_since_merge: usize,
     /// In ms of the wall clock.
     next_sweep: i64,
+    /// The least timestamp of a row.
+    oldest_us: i64,
 }
 
 /// The content of a snapshot.
 #[derive(Debug, Default)]
 struct Change {
-    added: Vec<DataFile>,
-    /// The URLs of files whose rows are in the added ones, by the URL of their manifest.
-    replaced: HashMap<String, HashSet<String>>,
+    /// With the ids of their partition specs.
+    added: Vec<(i32, DataFile)>,
+    /// By their URLs.
+    removed: HashMap<String, ManifestContentType>,
+    changes_rows: bool,
     schema: Option<SchemaRef>,
     properties: HashMap<String, String>,
 }
 
 impl Table {
     /// Loads the table, or makes it with this schema.
-    pub(crate) async fn open(home: &Home, name: TableName, schema: Schema) -> Result<Self> {
+    pub(crate) async fn open(home: &Home, name: TableName, schema: Schema, adopts: bool) -> Result<Self> {
         let version = match home.catalog.load(&name).await? {
             Some(version) => version,
             None => {
                 let folder = format!("{}/{}/{}", home.warehouse.url, name.namespace, name.name);
-                home.catalog.create(&name, schema, folder).await?
+                match home.catalog.adopt(&name, &folder, adopts).await? {
+                    Some(version) => version,
+                    None => home.catalog.create(&name, schema, folder).await?,
+                }
             }
         };
         let format = version.metadata.format_version();
@@ -85,8 +98,8 @@ impl Table {
             Some(snapshot) => manifests::of_snapshot(&home.warehouse, snapshot).await?,
             None => Vec::new(),
         };
-        let upkeep = Upkeep { files_since_merge: 0, next_sweep: 0 };
-        Ok(Self { name, home: home.clone(), version, manifests, upkeep })
+        let upkeep = Upkeep { files_since_merge: 0, next_sweep: 0, oldest_us: i64::MAX };
+        Ok(Self { name, home: home.clone(), version, manifests, row_retention_ms: None, upkeep })
     }
 
     pub(crate) fn metadata(&self) -> &TableMetadata {
@@ -104,19 +117,47 @@ impl Table {
         summary.and_then(|summary| summary.get(key)?.parse().ok()).unwrap_or(0)
     }
 
-    /// Makes later files be partitioned by this transform of the records' timestamps.
-    pub(crate) async fn partition_by(&mut self, transform: Option<Transform>) -> Result {
-        let source = self.metadata().current_schema().field_id_by_name(TIMESTAMP);
-        let wanted = source.zip(transform);
-        let fields = self.metadata().default_partition_spec().fields().iter();
-        if fields.map(|field| (field.source_id, field.transform)).eq(wanted) {
+    /// A snapshot and those before it.
+    fn ancestors(&self, id: Option<i64>) -> impl Iterator<Item = &SnapshotRef> {
+        let find = |id: Option<i64>| self.metadata().snapshot_by_id(id?);
+        std::iter::successors(find(id), move |snapshot| find(snapshot.parent_snapshot_id()))
+    }
+
+    /// The lake's properties as of the current snapshot. A rollback does not undo the table's own.
+    pub(crate) fn own_properties(&self) -> &HashMap<String, String> {
+        let mut summaries = self
+            .ancestors(self.metadata().current_snapshot_id())
+            .map(|it| &it.summary().additional_properties);
+        summaries
+            .find(|it| it.keys().any(|key| key.starts_with(OWN_PROPERTIES)))
+            .unwrap_or(self.metadata().properties())
+    }
+
+    pub(crate) async fn set_schema(&mut self, schema: &Schema) -> Result {
+        if schema.as_struct() == self.metadata().current_schema().as_struct() {
             return Ok(());
         }
-        let mut spec = UnboundPartitionSpec::builder();
-        if let Some((source, transform)) = wanted {
-            spec = spec.add_partition_field(source, format!("{KAFKA}_{transform}"), transform)?;
+        self.commit(self.builder().add_current_schema(schema.clone())?).await
+    }
+
+    /// Takes the tags and properties that an owner has set. Any other change is a conflict.
+    async fn refresh(&mut self) -> Result {
+        if self.home.catalog.is_shared() {
+            let state = |it: &TableMetadata| {
+                (
+                    it.uuid(),
+                    it.current_snapshot_id(),
+                    it.current_schema_id(),
+                    it.last_column_id(),
+                    it.default_partition_spec_id(),
+                    it.last_sequence_number(),
+                )
+            };
+            let loaded = self.home.catalog.load(&self.name).await?;
+            self.version =
+                loaded.filter(|it| state(&it.metadata) == state(self.metadata())).ok_or(Error::Conflict)?;
         }
-        self.commit(self.builder().add_default_partition_spec(spec.build())?).await
+        Ok(())
     }
 
     /// Commits files, their schema and properties in one snapshot.
@@ -124,18 +165,42 @@ impl Table {
         &mut self,
         files: &mut DataFiles,
         properties: HashMap<String, String>,
+        latest: Option<&mut Latest>,
+    ) -> Result {
+        self.commit_files(Change { properties, changes_rows: true, ..Change::default() }, files, latest).await
+    }
+
+    async fn commit_files(
+        &mut self,
+        mut change: Change,
+        files: &mut DataFiles,
+        latest: Option<&mut Latest>,
     ) -> Result {
         let (schema, added) = files.finish(self).await?;
-        self.upkeep.files_since_merge += added.len();
-        self.commit_snapshot(Change { added, schema, properties, ..Change::default() }).await
+        self.upkeep.oldest_us = added
+            .iter()
+            .map(|file| self.time_bound(file.lower_bounds()))
+            .fold(self.upkeep.oldest_us, i64::min);
+        change.added =
+            added.into_iter().map(|file| (self.metadata().default_partition_spec_id(), file)).collect();
+        if let Some(latest) = latest {
+            latest.write_deletes(self, &mut change).await?;
+        }
+        self.upkeep.files_since_merge += change.added.len();
+        self.refresh().await?;
+        self.commit_snapshot(Change { schema, ..change }).await
     }
 
     /// Merges files, expires snapshots and deletes files, as far as that is due. No file of the
     /// next commit may be begun: its name has the number of that commit.
-    pub(crate) async fn maintain(&mut self) -> Result {
+    pub(crate) async fn maintain(&mut self, latest: Option<&mut Latest>) -> Result {
+        self.refresh().await?;
         let is_sweep_due = now_ms() >= self.upkeep.next_sweep;
-        if is_sweep_due || self.upkeep.files_since_merge >= merge::FILES_MIN {
-            let has_merged = self.merge().await?;
+        if is_sweep_due
+            || self.upkeep.files_since_merge >= merge::FILES_MIN
+            || self.has_expired(self.upkeep.oldest_us)
+        {
+            let has_merged = self.merge(latest).await?;
             // One round is bounded, so there may be more to do.
             self.upkeep.files_since_merge = if has_merged { merge::FILES_MIN } else { 0 };
         }
@@ -156,7 +221,13 @@ impl Table {
         let schema = Arc::clone(builder.clone().build()?.metadata.current_schema());
         let id = (rng().next_u64() >> 1).cast_signed();
         let mut counts = SnapshotSummaryCollector::default();
-        let operation = if change.replaced.is_empty() { Operation::Append } else { Operation::Replace };
+        let is_data = |(_, file): &(i32, DataFile)| file.content_type() == DataContentType::Data;
+        let operation = match change.added.iter().any(is_data) {
+            _ if !change.changes_rows => Operation::Replace,
+            _ if change.removed.is_empty() && change.added.iter().all(is_data) => Operation::Append,
+            true => Operation::Overwrite,
+            false => Operation::Delete,
+        };
         let properties = std::mem::take(&mut change.properties);
         let manifests = manifests::write(self, (id, &schema), change, &mut counts).await?;
         let (list, manifests) = manifests::write_list(self, id, manifests).await?;
@@ -181,14 +252,18 @@ impl Table {
         manifests: &[ManifestFile],
         properties: HashMap<String, String>,
     ) -> Summary {
-        let count = |key| summary.get(key).and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
-        let bytes = self.summary_count(TOTAL_BYTES) + count("added-files-size");
-        let (bytes, (rows, files)) = (bytes.saturating_sub(count("removed-files-size")), totals(manifests));
-        let of_others = ["total-delete-files", "total-position-deletes", "total-equality-deletes"];
-        let totals = [("total-records", rows), ("total-data-files", files), (TOTAL_BYTES, bytes)];
-        let totals = totals.into_iter().chain(of_others.map(|key| (key, self.summary_count(key))));
-        summary.extend(totals.map(|(key, total)| (key.to_owned(), total.to_string())));
-        let own = self.metadata().properties().clone().into_iter().chain(properties);
+        let count = |key: &str| summary.get(key).and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
+        let totals_of_changes =
+            ["files-size", "delete-files", "position-deletes", "equality-deletes"].map(|name| {
+                let [total, added, removed] =
+                    ["total", "added", "removed"].map(|word| format!("{word}-{name}"));
+                (total.clone(), (self.summary_count(&total) + count(&added)).saturating_sub(count(&removed)))
+            });
+        let (rows, files) = totals(manifests);
+        let totals = [("total-records".to_owned(), rows), ("total-data-files".to_owned(), files)];
+        summary
+            .extend(totals.into_iter().chain(totals_of_changes).map(|(key, total)| (key, total.to_string())));
+        let own = self.own_properties().clone().into_iter().chain(properties);
         summary.extend(own.filter(|(key, _)| key.starts_with(OWN_PROPERTIES)));
         Summary { operation, additional_properties: summary }
     }

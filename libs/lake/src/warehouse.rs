@@ -80,9 +80,11 @@ impl Warehouse {
         if name.is_empty() || prefix.starts_with('/') || Path::parse(prefix).is_err() {
             return Err(WAREHOUSE.blame(keys, "it is s3://BUCKET/PREFIX"));
         }
+        let variables = ["AWS_REGION", "AWS_DEFAULT_REGION"].into_iter().flat_map(std::env::var);
+        let region = variables.filter(|_| !S3_REGION.is_set(keys)).find(|region| !region.is_empty());
         let bucket = Bucket {
             name,
-            region: S3_REGION.get(keys),
+            region: region.as_deref().unwrap_or(S3_REGION.get(keys)),
             endpoint: S3_ENDPOINT.get(keys),
             is_path_style: S3_PATH_STYLE.get(keys)?.unwrap_or(S3_ENDPOINT.is_set(keys)),
             key_id: S3_KEY_ID.get(keys),
@@ -121,6 +123,12 @@ impl Warehouse {
 
     pub(crate) async fn put(&self, url: &str, bytes: Bytes) -> Result {
         Ok(self.store.put(&self.path(url)?, bytes.into()).await.map(drop)?)
+    }
+
+    /// The names of the files in a folder.
+    pub(crate) async fn list(&self, folder: &str) -> Result<Vec<String>> {
+        let files = self.store.list(Some(&self.path(folder)?));
+        Ok(files.map_ok(|file| file.location.filename().unwrap_or_default().to_owned()).try_collect().await?)
     }
 
     /// A file that is gone already is no error.

@@ -110,9 +110,9 @@ impl Writer {
         let settings = TableSettings { is_restricted: self.entry.is_restricted, ..settings };
         let mut run = tokio::select! {
             _ = stop.changed() => return Ok(End::Asked),
-            run = self.start(&lake, settings) => run?,
+            run = self.start(&lake, settings.clone()) => run?,
         };
-        let now = Instant::now();
+        let (now, id, mut has_read) = (Instant::now(), run.tables.progress.topic_id.clone(), false);
         let (mut commit_at, mut check_at, mut look_at) = (now + settings.commit, now, now);
         loop {
             let wake_at = commit_at.min(if run.ends.is_some() { look_at } else { check_at });
@@ -120,11 +120,18 @@ impl Writer {
                 biased;
                 _ = stop.changed() => return self.commit(&mut run).await.map(|()| End::Asked),
                 records = run.consumer.poll() => match records {
+                    // The consumer stays with the topic that it has found first.
+                    Ok(_) if !std::mem::replace(&mut has_read, true) && self.check_topic(&id).await?.is_none() => {
+                        return Ok(End::TopicChanged);
+                    }
                     Ok(records) => run.tables.write(&records).await?,
                     Err(error) => Err(error.into()),
                 },
                 () = sleep_until(wake_at) => Ok(()),
             };
+            if !run.consumer.take_gaps().is_empty() {
+                return self.end_topic(&mut run).await;
+            }
             if let Err(error) = read {
                 self.commit_tables(&mut run).await?;
                 return Err(error);
@@ -144,8 +151,8 @@ impl Writer {
                 (run.turn, commit_at) = (None, Instant::now() + settings.commit);
             }
             if Instant::now() >= check_at {
-                if self.check_topic(&run.tables.progress.topic_id).await? != run.partitions.len() {
-                    return self.commit(&mut run).await.map(|()| End::TopicChanged);
+                if self.check_topic(&id).await.ok().flatten() != Some(run.partitions.len()) {
+                    return self.end_topic(&mut run).await;
                 }
                 check_at = Instant::now() + TOPIC_CHECK_INTERVAL;
             }
@@ -169,6 +176,7 @@ impl Writer {
         }
         let group = lake.settings.group_of(&self.topic);
         let mut consumer = Consumer::new(&config.set("group.id", &group))?;
+        consumer.take_gaps();
         let partitions: Vec<_> =
             (0..).take(ends.len()).map(|it| TopicPartition::new(&*self.topic, it)).collect();
         let offsets = tables.progress.offsets.iter().map(|offset| Offset::At(*offset));
@@ -196,7 +204,7 @@ impl Writer {
         if !run.tables.has_news() {
             return Ok(());
         }
-        self.check_topic(&run.tables.progress.topic_id).await?;
+
         failpoint("table", &self.topic);
         run.tables.commit().await?;
         run.tables.describe(&mut self.status);
@@ -209,13 +217,23 @@ impl Writer {
         Ok(())
     }
 
-    /// Counts the topic's partitions; a deleted topic has none. Records are fetched by the topic's
-    /// name, so they are the table's only if that name has had the same id all along.
-    async fn check_topic(&self, id: &str) -> Result<usize> {
+    /// Commits what was read. The backlog of a topic that is gone counts as lost.
+    async fn end_topic(&mut self, run: &mut Run<'_>) -> Result<End> {
+        if matches!(self.check_topic(&run.tables.progress.topic_id).await, Ok(None | Some(0))) {
+            let progress = &mut run.tables.progress;
+            let unread =
+                run.ends.iter().flatten().zip(&progress.offsets).map(|(end, next)| (end - next).max(0));
+            progress.lost += unread.sum::<i64>().unsigned_abs();
+            run.partitions.clear();
+        }
+        self.commit(run).await.map(|()| End::TopicChanged)
+    }
+
+    /// Counts the topic's partitions; a deleted topic has none. `None` if another has its name.
+    async fn check_topic(&self, id: &str) -> Result<Option<usize>> {
         match self.lake.admin.describe_topic(&self.topic).await {
-            Ok(topic) if topic.id.to_string() == id => Ok(topic.partitions.len()),
-            Ok(_) => Err(Error::Table("the topic was replaced: the new one is appended".into())),
-            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(0),
+            Ok(topic) => Ok((topic.id.to_string() == id).then_some(topic.partitions.len())),
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(Some(0)),
             Err(error) => Err(error.into()),
         }
     }

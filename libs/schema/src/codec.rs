@@ -19,6 +19,9 @@ use crate::budget::{Budget, MAX_VALUE_DEPTH};
 use crate::json::Json;
 use crate::parsed::avro::AvroSchema;
 use crate::parsed::json::JsonSchema;
+pub(crate) use crate::topic::is_unsigned;
+use crate::topic::meaning::JSON_TEXT;
+use crate::topic::{self, Decoded, Origin};
 use crate::{DataError, Format, ParsedSchema, Schema, SchemaError, Value};
 
 /// Reads and writes the payloads of one schema.
@@ -154,6 +157,31 @@ impl Codec {
         }
     }
 
+    /// Reads a payload, with [`Options::exact`].
+    #[doc(hidden)]
+    pub fn read<'a>(&self, payload: &'a [u8]) -> Result<Decoded<'a>, DataError> {
+        let schema = self
+            .schema()
+            .ok()
+            .filter(|it| self.parsed.json().is_none() || it.name() != Some(JSON_TEXT))
+            .cloned();
+        let (origin, (value, has_unread)) = match (self.target()?, &schema) {
+            (Target::Json(_), Some(schema)) => {
+                (Origin::JsonSchema, crate::json::Mapping::of_json_schema().decode_exactly(schema, payload)?)
+            }
+            (Target::Json(_), None) => {
+                (Origin::JsonSchema, Json::parse(payload).map(|_| (Value::Null, false))?)
+            }
+            (Target::Avro(_), _) => (Origin::Avro, (self.decode(payload)?, false)),
+            (Target::Protobuf(_), _) => (Origin::Protobuf, (self.decode(payload)?, false)),
+        };
+        let json = match origin {
+            Origin::JsonSchema => Some(payload.into()),
+            _ => schema.is_none().then(|| topic::to_json(None, &value).into_bytes().into()),
+        };
+        Ok(Decoded { origin, schema, value, json, has_unread })
+    }
+
     /// Reads a payload of another version of the schema. Fields that this one lacks are dropped,
     /// and those that the writer's lacks get their defaults.
     pub fn decode_from(&self, writer: &Self, payload: &[u8]) -> Result<Value, DataError> {
@@ -242,9 +270,9 @@ impl Codec {
     }
 }
 
-/// Whether the bits of an `INT64` are those of Protobuf's `uint64` or `fixed64`.
-pub(crate) fn is_unsigned(schema: &Schema) -> bool {
-    matches!(schema.parameter(protobuf::SCALAR_TYPE), Some("uint64" | "fixed64"))
+/// The schema of a field that has no type in Connect.
+fn json_text() -> Schema {
+    Schema::string().with_name(JSON_TEXT)
 }
 
 /// Whether a struct stands for one of Avro's unions.
@@ -267,20 +295,38 @@ struct Translation<Id> {
     budget: Budget,
     /// The types that the current one lies in.
     open: Vec<Id>,
+    /// The position there of a type that was found to contain itself.
+    repeated: Option<usize>,
 }
 
 impl<Id: PartialEq> Translation<Id> {
     fn new() -> Self {
-        Self { budget: Budget::of_schema(), open: Vec::new() }
+        Self { budget: Budget::of_schema(), open: Vec::new(), repeated: None }
     }
 
     fn enter(&mut self, id: Id, name: &str) -> Result<(), DataError> {
-        if self.open.contains(&id) {
+        self.repeated = self.open.iter().position(|open| *open == id);
+        if self.repeated.is_some() {
             return Err(DataError::new(format_args!("the type {name} contains itself")));
         }
         check_depth(self.open.len())?;
         self.open.push(id);
         Ok(())
+    }
+
+    /// JSON text in place of a type at `depth` that contains itself. The outermost type keeps its
+    /// fields.
+    fn or_json(
+        &mut self,
+        translated: Result<Schema, DataError>,
+        depth: usize,
+        options: Options,
+    ) -> Result<Schema, DataError> {
+        if options.is_exact && self.repeated.take_if(|at| *at == depth || *at == 0).is_some() {
+            self.open.truncate(depth);
+            return Ok(json_text());
+        }
+        translated
     }
 
     fn leave(&mut self, schema: Schema) -> Result<Schema, DataError> {

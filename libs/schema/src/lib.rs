@@ -23,6 +23,8 @@ pub mod parsed;
 pub mod registry;
 mod schema;
 pub mod time_pattern;
+#[doc(hidden)]
+pub mod topic;
 mod value;
 #[doc(hidden)]
 pub mod varint;

@@ -246,6 +246,14 @@ impl Schema {
         schema.with_parameters(other.parameters().iter().cloned())
     }
 
+    /// The same, with the names and schemas that `map` gives for its fields, or for its elements.
+    pub(crate) fn with_inner(self, mut map: impl FnMut(&str, &Schema) -> (Arc<str>, Schema)) -> Self {
+        self.change(|inner| {
+            inner.fields.iter_mut().for_each(|it| (it.name, it.schema) = map(&it.name, &it.schema));
+            inner.value.iter_mut().for_each(|it| *it = map("", it).1);
+        })
+    }
+
     fn change(mut self, change: impl FnOnce(&mut Inner)) -> Self {
         change(Arc::make_mut(&mut self.0));
         self

@@ -25,6 +25,8 @@ pub(crate) struct Context {
     pub(crate) registry: Option<Arc<dyn Registry>>,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) memory_bytes_max: usize,
+    /// `ottla.sql.logical.types`
+    pub(crate) has_logical_types: bool,
     /// `ottla sql` has none.
     pub(crate) access: Option<Access>,
 }
@@ -143,6 +145,14 @@ impl Context {
         if let (Some(access), Code::Forbidden) = (&self.access, error.code) {
             access.caller.audit_refusal(&parsed.summary(), &error.message);
         }
+    }
+
+    /// With the session's choices for undeclared topics.
+    pub(crate) fn in_session(&self, session: &Session) -> Result<Self> {
+        Ok(Self {
+            has_logical_types: self.settings(session)?.get("ottla.sql.logical.types") != Some("false"),
+            ..self.clone()
+        })
     }
 
     /// The session's properties on top of the server's.

@@ -87,6 +87,9 @@ keys! {
     FAILS_TO_WRITE = "ksql.fail.on.production.error", Flag(false);
     /// Whether a record with an invalid timestamp fails its query, instead of being skipped.
     FAILS_AT_TIMESTAMP = "ksql.timestamp.throw.on.invalid", Flag(false);
+    /// Whether the times and decimals of undeclared topics have their true types, instead of the
+    /// numbers and bytes that hold them.
+    LOGICAL_TYPES = "ottla.sql.logical.types", Flag(true);
     /// The most values that `COLLECT_LIST` keeps.
     LIST_LIMIT = "ksql.functions.collect_list.limit", OptionalNumber("no limit", 0..=i64::MAX);
     /// The most values that `COLLECT_SET` keeps.

@@ -2,6 +2,7 @@
 
 pub(crate) mod bounded;
 mod information;
+mod inputs;
 mod print;
 mod push;
 pub(crate) mod sources;
@@ -40,8 +41,11 @@ pub(crate) async fn close(context: &Context, id: &str) -> Result<bool> {
 }
 
 async fn start_by_kind(context: &Context, session: &Session, parsed: &Parsed) -> Result<Rows> {
+    let context = &context.in_session(session)?;
     match &parsed.statement {
-        Statement::Query(query) if query.emit.is_none() => bounded::start(context, query).await,
+        Statement::Query(query) if query.emit.is_none() => {
+            bounded::start(context, query, Some(parsed.clone())).await
+        }
         Statement::Query(query) => push::start(context, session, query, &parsed.text).await,
         Statement::Print { topic, from_beginning, interval, limit } => {
             let options =

@@ -32,6 +32,8 @@ const KSQL_JSON: &str = "application/vnd.ksql.v1+json";
 const JSON: &str = "application/json";
 /// Asks for hints, progress and tombstones as objects between the rows, as `ksql` does.
 pub(crate) const NOTICES: HeaderName = HeaderName::from_static("ottla-notices");
+/// The value of [`NOTICES`] by which a client takes new columns before the first row.
+pub(crate) const WITH_COLUMNS: &str = "columns";
 /// The line of its script at which a request's text begins, for the places of errors.
 pub(crate) const FIRST_LINE: HeaderName = HeaderName::from_static("ottla-first-line");
 /// For the command that a request names by its `commandSequenceNumber`.

@@ -25,6 +25,8 @@ pub(crate) enum Kind {
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum Item<V = Value> {
+    /// The final columns, where the first were a guess. Only progress comes before.
+    Columns(Vec<(String, Type)>),
     Rows(Vec<Row<V>>),
     Lines(Vec<String>),
     /// A hint, or a report of records that were skipped.
@@ -49,6 +51,8 @@ pub(crate) struct Rows {
     pub(crate) id: String,
     pub(crate) kind: Kind,
     pub(crate) columns: Vec<(String, Type)>,
+    /// [`Item::Columns`] will follow.
+    pub(crate) is_guess: bool,
     items: mpsc::Receiver<Result<Item>>,
 }
 
@@ -63,7 +67,19 @@ impl Rows {
         columns: Vec<(String, Type)>,
         work: impl FnOnce(Output) -> Work,
     ) -> Self {
-        Self { id, kind, columns, items: Output::spawn(work) }
+        Self { id, kind, columns, is_guess: false, items: Output::spawn(work) }
+    }
+
+    /// Waits for the final columns.
+    pub(crate) async fn settled(mut self) -> Result<Self> {
+        while self.is_guess
+            && let Some(item) = self.items.recv().await
+        {
+            if let Item::Columns(columns) = item? {
+                (self.columns, self.is_guess) = (columns, false);
+            }
+        }
+        Ok(self)
     }
 }
 

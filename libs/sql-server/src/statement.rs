@@ -22,7 +22,7 @@ pub(crate) async fn execute(context: &Context, session: &mut Session, parsed: &P
     let entities = match session.apply(&parsed.statement).map_err(|error| parsed.blame(error))? {
         Some(entities) => entities,
         None => {
-            let entity = contain_future(entity(context, session, parsed)).await?;
+            let entity = contain_future(entity(&context.in_session(session)?, session, parsed)).await?;
             let entity = entity.inspect_err(|error| context.audit_refusal(parsed, error));
             Vec::from_iter(entity.map_err(|error| parsed.blame(error))?)
         }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use self::groups::Groups;
-pub use self::infer::{Sample, infer};
+pub use self::infer::{Sample, infer, infer_from};
 pub use self::input::Input;
 use self::input::Reader;
 use self::join::Join;
@@ -29,10 +29,11 @@ use self::memory::Memory;
 pub use self::memory::MemoryPool;
 use self::output::Output;
 pub use self::seek::Scan;
+use crate::catalog::Source;
 use crate::expression::{Context, Expression};
 use crate::format::RawRecord;
 use crate::select::Explosion;
-use crate::syntax::Query;
+use crate::syntax::{Query, quoted};
 use crate::{Error, Result, Type, Value};
 
 /// The surroundings of one run of a query.
@@ -205,6 +206,28 @@ impl Plan {
     /// Whether `LIMIT` is reached, so that no further record can change the result.
     pub fn is_satisfied(&self) -> bool {
         self.rest.output.is_full()
+    }
+
+    /// The undeclared topics by the positions of their inputs, with columns for all records so far.
+    #[doc(hidden)]
+    pub fn guesses(&self) -> impl Iterator<Item = (usize, Source)> {
+        let observed = self
+            .scans
+            .iter()
+            .zip(&self.readers)
+            .filter_map(|(scan, it)| Some((scan.input, it.observed.as_deref()?)));
+        observed.map(|(input, observed)| (input, observed.clone().into_source()))
+    }
+
+    /// A sentence for each field of the query that is text since its values are of several kinds.
+    #[doc(hidden)]
+    pub fn mixed_fields(&self, query: &Query) -> Vec<String> {
+        let names =
+            self.readers.iter().filter_map(|reader| reader.observed.as_deref()).flat_map(|it| it.mixed());
+        names
+            .filter(|name| query.names(name))
+            .map(|name| format!("{} has values of several kinds, so it is compared as text.", quoted(name)))
+            .collect()
     }
 
     /// The faults so far.

@@ -1,15 +1,21 @@
 //! The formats of keys and values: which columns they can hold, and their readers and writers.
 
+mod conversion;
 mod delimited;
 mod kafka;
+mod observed;
 mod reader;
 #[cfg_attr(not(feature = "formats"), path = "format/unregistered.rs")]
 pub(crate) mod registered;
+mod shape;
+mod structured;
 mod writer;
 
+use ottla_schema::topic::Origin;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::delimited::fuzz_delimited;
+pub(crate) use self::observed::Observed;
 pub(crate) use self::reader::RowTime;
 pub use self::reader::{RawRecord, ReadError, Reading, RowReader};
 pub use self::registered::Registry;
@@ -105,6 +111,17 @@ impl Format {
     pub fn named(name: &str) -> Result<Self> {
         let found = Self::ALL.into_iter().find(|format| format.name().eq_ignore_ascii_case(name));
         found.ok_or_else(|| Error::unknown("format", &name.to_uppercase(), Self::ALL.map(Self::name)))
+    }
+
+    /// The format of a record that has a schema.
+    #[doc(hidden)]
+    pub fn of(origin: Origin<'_>) -> Self {
+        match origin {
+            Origin::Envelope(_) => Self::Json,
+            Origin::Avro => Self::Avro,
+            Origin::Protobuf => Self::Protobuf,
+            Origin::JsonSchema => Self::JsonSr,
+        }
     }
 
     /// Whether its schemas are in the registry.

@@ -26,13 +26,23 @@ impl Guesser {
         lines: &mut Vec<String>,
         mut registered: impl FnMut(&[u8]) -> Option<Guess>,
     ) {
+        self.add_by_part(record, lines, |bytes, _| registered(bytes));
+    }
+
+    /// The same, and `decode` is told whether it gets a key.
+    pub fn add_by_part(
+        &mut self,
+        record: &ConsumerRecord,
+        lines: &mut Vec<String>,
+        mut decode: impl FnMut(&[u8], bool) -> Option<Guess>,
+    ) {
         let mut texts = [String::from("<null>"), String::from("<null>")];
         for (index, (label, bytes)) in
             [("Key", &record.key), ("Value", &record.value)].into_iter().enumerate()
         {
             let mut format = self.formats[index].clone().unwrap_or_else(|| NO_DATA.into());
             if let Some(bytes) = bytes {
-                (format, texts[index]) = guess(bytes, index == 0, &mut registered);
+                (format, texts[index]) = guess(bytes, index == 0, |bytes| decode(bytes, index == 0));
             }
             if self.formats[index].as_ref() != Some(&format) {
                 lines.push(format!("{label} format: {format}"));

@@ -8,6 +8,8 @@ use std::fmt::Write as _;
 use std::io::{self, Write};
 use std::str::FromStr;
 
+use ottla_schema::json::Json;
+use ottla_schema::topic::is_envelope_row;
 use unicode_width::UnicodeWidthStr as _;
 
 use crate::{Type, Value, values};
@@ -96,11 +98,22 @@ pub struct Printer<W> {
     widths: Vec<usize>,
     held: Vec<Vec<Cell>>,
     held_bytes: usize,
+    /// A table shows so many fields in place of Connect's envelope.
+    payload_fields: Option<usize>,
 }
 
 impl<W: Write> Printer<W> {
     pub fn start(out: W, format: Format, medium: Medium, names: Vec<String>) -> io::Result<Self> {
-        let mut printer = Self { out, format, medium, names, widths: vec![], held: vec![], held_bytes: 0 };
+        let mut printer = Self {
+            out,
+            format,
+            medium,
+            names,
+            widths: vec![],
+            held: vec![],
+            held_bytes: 0,
+            payload_fields: None,
+        };
         match format {
             Format::Csv => {
                 if medium == Medium::NewFile {
@@ -120,6 +133,7 @@ impl<W: Write> Printer<W> {
             Format::Csv => self.csv(&cells),
             Format::Json => self.json(&cells),
             Format::Table => {
+                self.open_envelope(&mut cells);
                 for cell in &mut cells {
                     if let Cell::Text(text) | Cell::Json(text) = cell
                         && let Cow::Owned(escaped) = shown(text)
@@ -131,6 +145,25 @@ impl<W: Write> Printer<W> {
                 self.held.push(cells);
                 if self.held_bytes > HELD_BYTES_MAX { self.flush() } else { Ok(()) }
             }
+        }
+    }
+
+    fn open_envelope(&mut self, cells: &mut Vec<Cell>) {
+        let json = |cell: &Cell| Json::parse(cell.text()).unwrap_or_default();
+        let [.., schema, payload] = &cells[..] else { return };
+        if let ([.., a, b], true) = (&self.names[..], self.held.is_empty() && self.widths.is_empty())
+            && is_envelope_row([a, b], [&json(schema), &json(payload)])
+            && let Json::Object(fields) = json(payload)
+        {
+            self.names.splice(self.names.len() - 2.., fields.keys().map(|name| shown(name).into_owned()));
+            self.payload_fields = Some(fields.len());
+        }
+        if let Some(count) = self.payload_fields {
+            let fields = match json(payload) {
+                Json::Object(fields) => fields.values().map(|it| Cell::of_json(&it.to_string())).collect(),
+                _ => vec![Cell::Null; count],
+            };
+            cells.splice(cells.len() - 2.., fields);
         }
     }
 

@@ -8,12 +8,16 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bigdecimal::{BigDecimal, ToPrimitive};
 use ottla_schema::json::Writer;
+use ottla_schema::topic::{Exact, instant};
 use ottla_schema::{decimal, java};
 
 pub(crate) use self::time::DAY_MS;
 pub use self::time::{date_text, parse_date, parse_time, parse_timestamp, time_text, timestamp_text};
 use crate::types::MAX_PRECISION;
 use crate::{Type, Value};
+
+/// In nanoseconds since 1970.
+const FOUR_DIGIT_YEARS: std::ops::Range<i128> = -62_167_219_200_000_000_000..253_402_300_800_000_000_000;
 
 /// As ksqlDB's prompt shows a value: `[1, 2]`, `{A=1, B=null}`, bytes in base64.
 pub fn text(value: &Value, ty: &Type) -> String {
@@ -142,6 +146,21 @@ pub fn order(left: &Value, right: &Value) -> Ordering {
             first.unwrap_or_else(|| a.len().cmp(&b.len()))
         }
         _ => left.is_null().cmp(&right.is_null()),
+    }
+}
+
+/// As [`order`], but texts of ISO times are in the order of their instants.
+pub(crate) fn standard_order(left: &Value, right: &Value) -> Ordering {
+    let (Value::String(a), Value::String(b)) = (left, right) else { return order(left, right) };
+    // Beside other text an instant counts as its text in UTC, which keeps the order total.
+    let key = |ns: Option<i128>, own: &Value| {
+        ns.map_or_else(|| own.clone(), |ns| Exact::Timestamp { ns, is_local: true }.into_plain())
+    };
+    let in_calendar = |text| instant(text).filter(|ns| FOUR_DIGIT_YEARS.contains(ns));
+    match (in_calendar(a), in_calendar(b)) {
+        (Some(a), Some(b)) => a.cmp(&b),
+        (None, None) => a.cmp(b),
+        (a, b) => order(&key(a, left), &key(b, right)),
     }
 }
 

@@ -59,6 +59,13 @@ pub const GATE: &[Phase] = &[
         operations::gate,
     ),
     in_python("parts-copies", 150, "copies by Connect equal their sources", OF_COPIES, operations::copies),
+    in_python(
+        "parts-values",
+        120,
+        "a value is the same in SQL and in the lake",
+        OF_COPIES,
+        operations::values,
+    ),
 ];
 
 pub const DEEP: &[Phase] = &[
@@ -117,6 +124,7 @@ pub const DEEP: &[Phase] = &[
         OF_COPIES,
         operations::generated,
     ),
+    in_python("engines", 600, "current rows in DuckDB, Spark and ClickHouse", OF_COPIES, operations::engines),
     in_python(
         "jars",
         300,

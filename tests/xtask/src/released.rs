@@ -54,7 +54,8 @@ pub fn binary(given: &Given) -> Outcome<PathBuf> {
 fn unpack(place: &Path, given: &Given) -> Outcome<PathBuf> {
     let sources = place.join("sources");
     fs::create_dir(&sources)?;
-    let mut unpack = command(["sh", "-c", r#"git archive "$0" | tar -x -C "$1""#, RELEASE]);
+    let mut unpack =
+        command(["sh", "-c", r#"git -C "${OTTLA_HISTORY:-.}" archive "$0" | tar -x -C "$1""#, RELEASE]);
     unpack.arg(&sources);
     run(unpack, given.limit).map_err(|failure| failure.advise("run `git fetch --unshallow`"))?;
     Ok(sources)

@@ -13,7 +13,7 @@ use ottla_state_topic::SharedState;
 use super::{Catalog, TableName, Version};
 use crate::error::{Error, Result};
 use crate::state::{Location, Stored as _, Tables};
-use crate::table::file_name::{FileName, HINT};
+use crate::table::file_name::{FileName, HINT, METADATA};
 use crate::warehouse::Warehouse;
 
 /// Every file of metadata repeats all snapshots, so only a few earlier ones are kept.
@@ -37,8 +37,8 @@ impl Builtin {
         base: Option<&Version>,
         metadata: TableMetadata,
     ) -> Result<Version> {
-        let stem = FileName::new(base.map_or(&metadata, |base| &base.metadata));
-        let location = format!("{}/metadata/{stem}.metadata.json", metadata.location());
+        let stem = FileName::of_metadata(&metadata);
+        let location = format!("{}/metadata/{stem}{METADATA}", metadata.location());
         self.warehouse.put(&location, serde_json::to_vec(&metadata)?.into()).await?;
         let decide = || {
             let tables = self.state.read();
@@ -50,11 +50,15 @@ impl Builtin {
             let record = Location { metadata: location.clone() }.record(&name.to_string());
             std::future::ready(if is_unchanged { Ok((vec![record], ())) } else { Err(Error::Conflict) })
         };
-        self.state.write(decide).await?;
+        let swapped = self.state.write(decide).await;
+        if matches!(swapped, Err(Error::Conflict)) {
+            self.warehouse.remove(&location).await?;
+        }
+        swapped?;
         self.warehouse
             .put(&format!("{}/metadata/{HINT}", metadata.location()), stem.to_string().into())
             .await?;
-        Ok(Version { metadata, location, referenced: Vec::new() })
+        Ok(Version { metadata, location, references: HashMap::new() })
     }
 }
 
@@ -64,7 +68,30 @@ impl Catalog for Builtin {
         self.state.catch_up().await?;
         let Some(location) = Self::location(&self.state.read(), name) else { return Ok(None) };
         let metadata = serde_json::from_slice(&self.warehouse.get(&location).await?)?;
-        Ok(Some(Version { metadata, location, referenced: Vec::new() }))
+        Ok(Some(Version { metadata, location, references: HashMap::new() }))
+    }
+
+    async fn adopt(&self, name: &TableName, folder: &str, is_allowed: bool) -> Result<Option<Version>> {
+        let hint = match self.warehouse.get(&format!("{folder}/metadata/{HINT}")).await {
+            Err(Error::MissingFile(_)) => return Ok(None),
+            hint => format!("{}{METADATA}", String::from_utf8_lossy(&hint?).trim()),
+        };
+        if !is_allowed {
+            return Err(Error::Table(format!(
+                "the warehouse has a table {name} of another cluster. Once that writes it no more, \
+             `ottla lake add {} --adopt` goes on with it; or choose another warehouse",
+                name.topic
+            )));
+        }
+        let url = |file: &str| format!("{folder}/metadata/{file}");
+        let hinted: TableMetadata = serde_json::from_slice(&self.warehouse.get(&url(&hint)).await?)?;
+        // A writer may have ended between its commit and the hint.
+        let files = self.warehouse.list(&url("")).await?.into_iter().filter(|file| file.ends_with(METADATA));
+        let last =
+            files.max_by_key(|file| (FileName::of(file, &hinted).map(FileName::number), *file == hint));
+        let location = url(&last.unwrap_or(hint));
+        let metadata: TableMetadata = serde_json::from_slice(&self.warehouse.get(&location).await?)?;
+        self.swap(name, None, metadata.into_builder(Some(location)).build()?.metadata).await.map(Some)
     }
 
     async fn create(&self, name: &TableName, schema: Schema, folder: String) -> Result<Version> {

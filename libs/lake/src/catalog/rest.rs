@@ -114,6 +114,10 @@ impl Rest {
 
 #[async_trait]
 impl Catalog for Rest {
+    fn is_shared(&self) -> bool {
+        true
+    }
+
     async fn load(&self, name: &TableName) -> Result<Option<Version>> {
         let answer = self.call(Method::GET, &path(name), String::new()).await?;
         (answer.status != StatusCode::NOT_FOUND).then(|| version(&answer)).transpose()
@@ -138,6 +142,11 @@ impl Catalog for Rest {
         base: &Version,
         next: TableMetadataBuildResult,
     ) -> Result<Version> {
+        let others = base.references.iter().filter(|(name, _)| *name != MAIN_BRANCH);
+        let others = others.map(|(name, it)| TableRequirement::RefSnapshotIdMatch {
+            r#ref: name.clone(),
+            snapshot_id: Some(it.snapshot_id),
+        });
         let base = &base.metadata;
         let requirements = [
             TableRequirement::UuidMatch { uuid: base.uuid() },
@@ -149,6 +158,7 @@ impl Catalog for Rest {
             TableRequirement::LastAssignedFieldIdMatch { last_assigned_field_id: base.last_column_id() },
             TableRequirement::DefaultSpecIdMatch { default_spec_id: base.default_partition_spec_id() },
         ];
+        let requirements: Vec<_> = requirements.into_iter().chain(others).collect();
         let commit = json!({
             "identifier": {"namespace": [name.namespace], "name": name.name},
             "requirements": requirements,
@@ -201,6 +211,6 @@ fn version(answer: &Answer) -> Result<Version> {
     Ok(Version {
         metadata: serde_json::from_str(metadata.get())?,
         location: metadata_location,
-        referenced: refs.into_values().map(|reference| reference.snapshot_id).collect(),
+        references: refs,
     })
 }

@@ -57,7 +57,9 @@ impl Column {
             Type::Primitive(PrimitiveType::Double) => Data::Double(Vec::new()),
             Type::Primitive(PrimitiveType::Decimal { .. }) => Data::Decimal(Vec::new()),
             Type::Primitive(PrimitiveType::Date) => Data::Date(Vec::new()),
-            Type::Primitive(PrimitiveType::Timestamptz) => Data::Timestamp(Vec::new()),
+            Type::Primitive(PrimitiveType::Timestamptz | PrimitiveType::Timestamp) => {
+                Data::Timestamp(Vec::new())
+            }
             Type::Primitive(PrimitiveType::String) => Data::String(vec![0], Vec::new()),
             Type::Primitive(PrimitiveType::Binary) => Data::Binary(vec![0], Vec::new()),
             Type::Struct(members) => Data::Struct(Fields::new(members.fields())),

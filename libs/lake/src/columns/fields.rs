@@ -10,6 +10,8 @@ use super::column::Column;
 /// Of a table, with the members of structs, lists and maps.
 pub(super) const FIELDS_MAX: usize = 1_000;
 pub(super) const DEPTH_MAX: usize = 16;
+/// Stands between the name of a field and the type of a further column.
+const FURTHER: &str = "__";
 const NAME_BYTES_MAX: usize = 255;
 /// Structs in the lists of a batch, times the table's fields: a struct costs a value in each of its
 /// members, also in those that it lacks.
@@ -41,7 +43,8 @@ pub(super) struct Growth {
     last_id: i32,
     /// Columns with higher ids are in no file yet.
     written_id: i32,
-    count: usize,
+    pub(super) has_logical_types: bool,
+    pub(super) count: usize,
     pub(super) has_changed: bool,
     /// In the lists and maps of this batch.
     pub(super) structs: usize,
@@ -69,6 +72,20 @@ impl Fields {
         }
     }
 
+    /// The column for those values of a field that need another type than its first column has.
+    #[cold]
+    pub(super) fn further(
+        &mut self,
+        name: &str,
+        kind: Type,
+        depth: usize,
+        growth: &mut Growth,
+    ) -> Option<&mut Column> {
+        let name = format!("{name}{FURTHER}{}", suffix(&kind));
+        let index = self.find(&name, 0).or_else(|| self.add(&name, kind, depth, growth))?;
+        Some(&mut self.columns[index])
+    }
+
     /// Adds a column, unless the table is full or a reader could take its name for another's.
     pub(super) fn add(&mut self, name: &str, kind: Type, depth: usize, growth: &mut Growth) -> Option<usize> {
         let field = NestedField::optional(0, name, kind);
@@ -85,6 +102,23 @@ impl Fields {
         self.push(&growth.numbered(&field));
         Some(self.columns.len() - 1)
     }
+}
+
+pub(super) fn suffix(kind: &Type) -> String {
+    match kind {
+        Type::Struct(_) => "struct".to_owned(),
+        Type::List(list) => format!("list_{}", suffix(&list.element_field.field_type)),
+        Type::Map(map) => format!("map_{}", suffix(&map.value_field.field_type)),
+        _ => kind.to_string().replace(['(', ','], "_").replace([' ', ')'], ""),
+    }
+}
+
+/// Whether a column is the first or a further one of a field.
+pub(crate) fn is_column_of(column: &str, field: &str) -> bool {
+    const TYPES: &str =
+        "boolean int long float double decimal date timestamp timestamptz string binary struct list map";
+    let suffix = column.strip_prefix(field).and_then(|rest| rest.strip_prefix(FURTHER)?.split('_').next());
+    column == field || TYPES.split(' ').any(|word| Some(word) == suffix)
 }
 
 pub(super) fn is_name(name: &str) -> bool {
@@ -118,7 +152,7 @@ pub(super) fn list_of(element: Type) -> Type {
 
 impl Growth {
     pub(super) fn new(last_id: i32, count: usize) -> Self {
-        Self { last_id, written_id: last_id, count, has_changed: false, structs: 0 }
+        Self { last_id, written_id: last_id, has_logical_types: true, count, has_changed: false, structs: 0 }
     }
 
     /// The same field with new ids.

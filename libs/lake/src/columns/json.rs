@@ -2,16 +2,25 @@
 //!
 //! Each reading function returns the JSON of the values that found no place.
 
-use iceberg::spec::{PrimitiveType, Type};
+use iceberg::spec::{MapType, PrimitiveType, Type};
 use ottla_schema::json::{JsonError, Reader, Token};
+use ottla_schema::{Value, decimal};
 
 use super::column::{Column, Data, end};
-use super::fields::{DEPTH_MAX, Fields, Growth, add_to_rest, is_name, list_of, struct_of};
+use super::fields::{
+    DEPTH_MAX, FIELDS_MAX, Fields, Growth, add_to_rest, is_name, list_of, struct_of, suffix,
+};
+use super::typed::decimal_for;
 
 /// A double holds every integer up to this one.
 const EXACT_MAX: u64 = 1 << 53;
 /// No printer of doubles needs more.
 const DOUBLE_DIGITS_MAX: usize = 17;
+
+/// A struct with so many members, of which a record has few, is taken for a map.
+const MEMBERS_MAX: usize = 200;
+/// The rest of a table's fields is kept for its outermost columns.
+const NESTED_FIELDS_MAX: usize = FIELDS_MAX - 100;
 
 type Rest = Result<Option<String>, JsonError>;
 
@@ -20,6 +29,10 @@ type Rest = Result<Option<String>, JsonError>;
 pub(crate) struct Object<'a>(&'a str);
 
 impl<'a> Object<'a> {
+    pub(crate) fn text(self) -> &'a str {
+        self.0
+    }
+
     /// The error is a sentence.
     pub(crate) fn new(bytes: &'a [u8]) -> Result<Self, String> {
         let mut reader = Reader::new(bytes);
@@ -44,20 +57,34 @@ impl Fields {
         self.read(row, &mut Reader::new(text.as_bytes()), 0, growth).unwrap_or_else(|_| Some(text.to_owned()))
     }
 
-    fn read(&mut self, row: usize, reader: &mut Reader<'_>, depth: usize, growth: &mut Growth) -> Rest {
-        let (mut rest, mut expected) = (None, 0);
+    pub(super) fn read(
+        &mut self,
+        row: usize,
+        reader: &mut Reader<'_>,
+        depth: usize,
+        growth: &mut Growth,
+    ) -> Rest {
+        let (mut rest, mut expected, mut count) = (None, 0, 0);
         reader.begin_object()?;
         while let Some(name) = reader.next_key()? {
             let token = reader.peek()?;
             let mut index = self.find(&name, expected);
-            if index.is_none() && token != Token::Null {
+            count += 1;
+            if index.is_none()
+                && token != Token::Null
+                && !(depth > 0 && self.is_crowded(growth) && count * 2 < self.columns.len())
+            {
                 index =
                     infer(&mut reader.clone(), depth)?.and_then(|kind| self.add(&name, kind, depth, growth));
             }
             let unplaced = match index {
                 Some(index) => {
                     expected = index + 1;
-                    self.columns[index].read(row, (token, reader), depth, growth)?
+                    let list = (token == Token::Array).then(|| reader.clone());
+                    match self.columns[index].read(row, (token, reader), depth, growth)? {
+                        Some(json) => self.read_further((row, index), (json, list), depth, growth)?,
+                        None => None,
+                    }
                 }
                 None => unplaced(reader)?.filter(|_| token != Token::Null),
             };
@@ -67,9 +94,73 @@ impl Fields {
         }
         Ok(rest)
     }
+
+    fn is_crowded(&self, growth: &Growth) -> bool {
+        self.columns.len() >= MEMBERS_MAX || growth.count >= NESTED_FIELDS_MAX
+    }
+
+    /// Finds a further column for the JSON that one has left. A value of another kind is in the
+    /// rest too, since it is likely a producer's mistake.
+    #[cold]
+    fn read_further(
+        &mut self,
+        (row, index): (usize, usize),
+        (json, list): (String, Option<Reader<'_>>),
+        depth: usize,
+        growth: &mut Growth,
+    ) -> Rest {
+        let (first, mut whole) = (&self.columns[index], json.as_str());
+        let (name, kind) = (first.field.name.clone(), infer(&mut Reader::new(json.as_bytes()), depth)?);
+        let is_number = matches!(
+            first.data,
+            Data::Int(_) | Data::Long(_) | Data::Float(_) | Data::Double(_) | Data::Decimal(_)
+        );
+        let (kind, is_alike) = match (&first.data, kind, list) {
+            (_, kind, _) if first.len() <= row => (kind, is_number && decimal::parse(&json).is_ok()),
+            (Data::Struct(members), Some(Type::Struct(others)), _) if members.is_crowded(growth) => {
+                let values = (*others.fields()[0].field_type).clone();
+                (Some(Type::Map(MapType::optional(0, PrimitiveType::String.into(), 0, values))), true)
+            }
+            (Data::List(..), Some(kind), Some(mut list))
+                if suffix(&first.field.field_type).replace("long", "double") == suffix(&kind)
+                    && suffix(&kind).ends_with("double") =>
+            {
+                whole = str::from_utf8(list.raw()?).unwrap_or_default();
+                (Some(kind), true)
+            }
+            _ => (None, false),
+        };
+        let column = kind.and_then(|kind| self.further(&name, kind, depth, growth));
+        let is_placed = column.is_some_and(|it| it.read_text(row, whole, depth, growth).is_none());
+        Ok(Some(json).filter(|_| !is_placed || !is_alike))
+    }
 }
 
 impl Column {
+    pub(super) fn read_text(
+        &mut self,
+        row: usize,
+        json: &str,
+        depth: usize,
+        growth: &mut Growth,
+    ) -> Option<String> {
+        let mut reader = Reader::new(json.as_bytes());
+        reader
+            .peek()
+            .and_then(|token| self.read(row, (token, &mut reader), depth, growth))
+            .unwrap_or_else(|_| Some(json.to_owned()))
+    }
+
+    /// For the types that JSON lacks.
+    fn read_declared(&mut self, token: Token, reader: &mut Reader<'_>) -> Rest {
+        let mut start = reader.clone();
+        let value = match token {
+            Token::String => Value::from(&*reader.string()?),
+            _ => decimal::parse(reader.number()?).ok().into(),
+        };
+        if self.push_scalar(&value) == Some(true) { Ok(None) } else { unplaced(&mut start) }
+    }
+
     #[inline]
     fn read(
         &mut self,
@@ -101,6 +192,22 @@ impl Column {
             (Data::List(ends, element), Token::Array) => {
                 rest = element.read_list(ends, reader, depth + 1, growth)?;
             }
+            (Data::Map(ends, entry), Token::Object) if matches!(entry[0].data, Data::String(..)) => {
+                let [keys, values] = &mut **entry;
+                reader.begin_object()?;
+                while let Some(key) = reader.next_key()? {
+                    let json = match growth.admits(values) {
+                        true => {
+                            keys.push_bytes(Some(key.as_bytes()));
+                            values.read(keys.len() - 1, (reader.peek()?, reader), depth + 1, growth)?
+                        }
+                        false => unplaced(reader)?,
+                    };
+                    json.iter().for_each(|json| add_to_rest(&mut rest, &key, json));
+                }
+                ends.push(keys.len() as i32);
+            }
+            (_, Token::String | Token::Number) => return self.read_declared(token, reader),
             _ => return unplaced(reader),
         }
         self.nulls.append_non_null();
@@ -184,7 +291,9 @@ fn infer(reader: &mut Reader<'_>, depth: usize) -> Result<Option<Type>, JsonErro
             let text = reader.number()?;
             kind = match text.parse::<i64>() {
                 Ok(_) => Some(PrimitiveType::Long.into()),
-                Err(_) => double(text).map(|_| PrimitiveType::Double.into()),
+                Err(_) => double(text)
+                    .map(|_| PrimitiveType::Double.into())
+                    .or_else(|| decimal_for(&decimal::parse(text).ok()?)),
             };
         }
         Token::Bool => kind = reader.skip().map(|()| Some(PrimitiveType::Boolean.into()))?,

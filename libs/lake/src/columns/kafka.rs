@@ -1,13 +1,14 @@
 //! The column `_kafka`: a record's place in its topic, its time, key and headers.
 
 use arrow_array::cast::AsArray as _;
-use arrow_array::{ArrayRef, RecordBatch};
+use arrow_array::{Int32Array, RecordBatch, TimestampMicrosecondArray};
 use iceberg::spec::{NestedField, PrimitiveType, StructType, Type};
 use ottla_kafka::ConsumerRecord;
 
 use super::column::{Column, Data};
 use super::fields::list_of;
 use super::type_text;
+use crate::error::{Error, Result};
 
 pub(crate) const KAFKA: &str = "_kafka";
 pub(crate) const TIMESTAMP: &str = "_kafka.timestamp";
@@ -76,6 +77,9 @@ pub(super) fn push(column: &mut Column, id: &str, record: &ConsumerRecord) -> us
     bytes
 }
 
-pub(crate) fn timestamps(batch: &RecordBatch) -> Option<&ArrayRef> {
-    batch.column_by_name(KAFKA)?.as_struct_opt()?.column_by_name("timestamp")
+/// The partitions and the timestamps of a batch's records.
+pub(crate) fn places(batch: &RecordBatch) -> Result<(&Int32Array, &TimestampMicrosecondArray)> {
+    let member = |name| batch.column_by_name(KAFKA)?.as_struct_opt()?.column_by_name(name);
+    let both = || Some((member("partition")?.as_primitive_opt()?, member("timestamp")?.as_primitive_opt()?));
+    both().ok_or_else(|| Error::Table(format!("the rows have no {KAFKA}")))
 }

@@ -11,9 +11,11 @@ use crate::fuzz::record;
 use crate::settings::Mode;
 
 fn empty() -> Columns {
-    let schema = first_schema(&[]).unwrap();
-    let last_id = schema.highest_field_id();
-    Columns::new(Arc::new(schema), last_id).unwrap()
+    Columns::empty().unwrap()
+}
+
+fn decoder(mode: Option<Mode>, registry: Arc<MemoryRegistry>) -> Decoder {
+    Decoder::new("orders", mode, &Default::default(), Some(registry), Default::default())
 }
 
 /// A line for each column but `_kafka`: its name, type and values.
@@ -58,8 +60,9 @@ fn a_value_that_fits_no_column_is_in_the_rest_at_its_place() {
         [r#"{"a":1,"s":{"b":"x"},"l":[1]}"#, r#"{"a":"하나","s":{"b":2,"c":[]},"l":[2,"x",3],"a":4,"a":5}"#];
     let expected = [
         "a long = 1 | 4",
-        "s struct<b: string> = {b: x} | {b: -}",
+        "s struct<b: string, b__long: long> = {b: x, b__long: -} | {b: -, b__long: 2}",
         "l list<long> = [1] | [2, -, 3]",
+        "a__string string = - | 하나",
         r#"_rest string = - | {"a":"하나","s":{"b":2,"c":[]},"l":[null,"x",null],"a":5}"#,
     ];
     assert_eq!(json(&mut empty(), &records), expected);
@@ -73,16 +76,15 @@ fn no_digit_of_a_number_is_lost() {
     let expected = [
         "price double = 10.0 | 10.5",
         "id long = 9007199254740993 | -",
-        r#"_rest string = - | {"id":0.5,"big":18446744073709551616}"#,
+        "id__double double = - | 0.5",
+        "big decimal(38, 0) = - | 18446744073709551616",
     ];
     assert_eq!(json(&mut columns, &first), expected);
     let later = ["9007199254740993", "0.1234567890123456789", "1e400", "1e-400"];
     for number in later {
         let lines = json(&mut columns, &[&format!(r#"{{"price":{number},"id":7.00}}"#)]);
-        assert_eq!(
-            lines,
-            ["price double = -", "id long = 7", &format!(r#"_rest string = {{"price":{number}}}"#)]
-        );
+        assert_eq!(lines[..2], ["price double = -", "id long = 7"]);
+        assert_eq!(lines.iter().filter(|line| line.contains(number)).count(), 1, "{lines:?}");
     }
 }
 
@@ -109,7 +111,7 @@ fn empty_structs_do_not_multiply_with_the_members_of_one() {
     let text = format!(r#"{{"l":[{{{}}}{}]}}"#, wide.join(","), ",{}".repeat(100_000));
     let mut columns = empty();
     columns.set_json(Object::new(text.as_bytes()).unwrap());
-    assert!(columns.growth.structs < 10_000 && columns.rest.is_some());
+    assert!(columns.growth.structs < 10_000 && columns.unplaced.is_some());
 }
 
 #[test]
@@ -144,7 +146,7 @@ fn registered(registry: &MemoryRegistry, (format, schema): (Format, &str), json:
 fn decoded(records: &[((Format, &str), &str)]) -> Vec<String> {
     let (registry, mut columns) = (Arc::new(MemoryRegistry::default()), empty());
     let records: Vec<_> = records.iter().map(|(schema, json)| registered(&registry, *schema, json)).collect();
-    let mut decoder = Decoder::new("orders", None, Some(registry), false);
+    let mut decoder = decoder(None, registry);
     decoder.choose_mode(&records).unwrap();
     assert_eq!(decoder.mode, Some(Mode::Registry));
     for record in &records {
@@ -183,7 +185,7 @@ fn a_later_avro_schema_adds_and_widens_columns() {
         "x int = 1 | -",
         "m map<string, long> = - | {키: 2}",
         "later boolean = - | -",
-        r#"_rest string = - | {"x":"둘"}"#,
+        "x__string string = - | 둘",
     ];
     assert_eq!(lines, expected);
 }
@@ -201,13 +203,12 @@ fn nothing_is_dropped_that_a_schema_cannot_declare() {
         ((Format::Avro, r#""string""#), r#""alone""#),
     ]);
     let expected = [
-        "u long = - | - | - | -",
+        "u decimal(20, 0) = 18446744073709551615 | - | - | -",
         "p double = - | 1.0 | - | -",
         "unnamed string = - | x | - | -",
-        "kids list<struct<v: long>> = - | - | [{v: 2}] | -",
-        "v long = - | - | 1 | -",
+        r#"kids list<string> = - | - | [{"kids":[],"v":2}] | -"#,
+        "v int = - | - | 1 | -",
         "value string = - | - | - | alone",
-        r#"_rest string = {"u":18446744073709551615} | - | {"kids":[{"kids":[]}]} | -"#,
     ];
     assert_eq!(lines, expected);
 }
@@ -215,7 +216,7 @@ fn nothing_is_dropped_that_a_schema_cannot_declare() {
 #[test]
 fn the_mode_is_the_one_that_half_of_the_first_values_fit() {
     let chosen = |values: &[&[u8]]| {
-        let mut decoder = Decoder::new("orders", None, Some(Arc::new(MemoryRegistry::default())), false);
+        let mut decoder = decoder(None, Arc::default());
         decoder.choose_mode(&values.iter().map(|value| record(0, value)).collect::<Vec<_>>()).unwrap();
         decoder.mode
     };
@@ -227,7 +228,7 @@ fn the_mode_is_the_one_that_half_of_the_first_values_fit() {
 
 #[test]
 fn a_bad_record_changes_no_column() {
-    let (mut decoder, mut columns) = (Decoder::new("orders", Some(Mode::Json), None, false), empty());
+    let (mut decoder, mut columns) = (decoder(Some(Mode::Json), Arc::default()), empty());
     for value in [&br#"{"a":1,"b":"#[..], b"{\"a\":\"\xff\"}", b"[1]", b"", b"{} {}"] {
         assert!(matches!(decoder.decode(&record(0, value), &mut columns), Err(Refusal::Bad(_))));
     }

@@ -1,19 +1,21 @@
-//! Values of a registry's schemas into columns, which are declared by those schemas.
+//! Values with schemas into columns, which are declared by those schemas.
 
-use iceberg::spec::{MapType, PrimitiveType, Type};
-use ottla_schema::json::{Mapping, Writer};
-use ottla_schema::{Logical, Schema, Type as Kind, Value, decimal};
+use iceberg::spec::{MapType, NestedField, PrimitiveType, Type};
+use ottla_schema::topic::{Exact, Meaning, is_unsigned, to_json, to_text};
+use ottla_schema::{Logical, Schema, Type as Kind, Value};
 
 use super::VALUE;
 use super::column::{Column, Data, end};
-use super::fields::{DEPTH_MAX, Fields, Growth, add_to_rest, is_name, list_of, struct_of};
+use super::fields::{DEPTH_MAX, Fields, Growth, add_to_rest, is_name, list_of, struct_of, suffix};
 
 /// Iceberg's widest decimal.
 const PRECISION_MAX: u32 = 38;
-/// The parameter that tells Protobuf's integers apart.
-const PROTOBUF_TYPE: &str = "io.confluent.connect.protobuf.Type";
-/// JSON has the member of a union in the union's place.
-const JSON_UNION: &str = "io.confluent.connect.json.OneOf";
+/// For decimals of which each has its own.
+const VARIABLE_SCALE: u32 = 18;
+const AVRO_UNION: &str = "io.confluent.connect.avro.Union";
+
+/// `None` if a column cannot take a value; else the JSON of the parts that found no place.
+type Placed = Option<Option<String>>;
 
 /// The way down a schema.
 #[derive(Clone, Copy)]
@@ -21,9 +23,14 @@ struct Level {
     depth: usize,
     /// The values will come as JSON, which has only its own types. The others are inferred.
     is_json: bool,
+    has_logical_types: bool,
 }
 
 impl Level {
+    fn at(depth: usize, growth: &Growth) -> Self {
+        Self { depth, is_json: false, has_logical_types: growth.has_logical_types }
+    }
+
     fn below(self) -> Self {
         Self { depth: self.depth + 1, ..self }
     }
@@ -31,7 +38,7 @@ impl Level {
 
 impl Fields {
     pub(super) fn declare_record(&mut self, schema: &Schema, is_json: bool, growth: &mut Growth) {
-        let level = Level { depth: 0, is_json };
+        let level = Level { is_json, ..Level::at(0, growth) };
         match schema.kind() {
             Kind::Struct => self.declare_members(schema, level, growth),
             _ => self.declare(VALUE, schema, level, growth),
@@ -39,12 +46,16 @@ impl Fields {
     }
 
     fn declare_members(&mut self, schema: &Schema, level: Level, growth: &mut Growth) {
-        if !is_json_union(schema) {
+        if Meaning::of(schema).is_none() {
             schema
                 .fields()
                 .iter()
                 .for_each(|field| self.declare(field.name(), field.schema(), level, growth));
         }
+    }
+
+    pub(super) fn declare_field(&mut self, name: &str, schema: &Schema, depth: usize, growth: &mut Growth) {
+        self.declare(name, schema, Level::at(depth, growth), growth);
     }
 
     fn declare(&mut self, name: &str, schema: &Schema, level: Level, growth: &mut Growth) {
@@ -64,31 +75,75 @@ impl Fields {
         growth: &mut Growth,
     ) -> Option<String> {
         match value {
-            Value::Struct(values) => self.set(row, members(schema, values), growth),
-            _ => self.set(row, [(VALUE, schema, value)].into_iter(), growth),
+            Value::Struct(values) => self.set(row, members(schema, values), 0, growth),
+            _ => self.set(row, [(VALUE, schema, value)].into_iter(), 0, growth),
         }
     }
 
-    fn set<'a>(
+    pub(super) fn set<'a>(
         &mut self,
         row: usize,
         members: impl Iterator<Item = (&'a str, &'a Schema, &'a Value)>,
+        depth: usize,
         growth: &mut Growth,
     ) -> Option<String> {
         let (mut rest, mut expected) = (None, 0);
-        for (name, schema, value) in members {
-            let unplaced = match self.find(name, expected) {
-                Some(index) => {
-                    expected = index + 1;
-                    self.columns[index].set(row, schema, value, growth)
-                }
-                None => (!value.is_null()).then(|| json(schema, value)),
+        for (name, mut schema, mut value) in members {
+            let index = self.find(name, expected).inspect(|index| expected = index + 1);
+            let column = index.map(|index| &mut self.columns[index]);
+            // A type may have become a member of a union.
+            if let Value::Struct(values) = value
+                && schema.name() == Some(AVRO_UNION)
+                && column.as_ref().is_some_and(|it| !it.field.field_type.is_struct())
+                && let Some(member) = self::members(schema, values).find(|(.., it)| !it.is_null())
+            {
+                (_, schema, value) = member;
+            }
+            let placed = if value.is_null() {
+                Some(None)
+            } else {
+                column.and_then(|it| it.set(row, schema, value, depth, growth))
             };
-            if let Some(json) = unplaced {
+            let placed =
+                placed.or_else(|| self.set_further((row, index), (name, schema, value), depth, growth));
+            if let Some(json) = placed.unwrap_or_else(|| Some(to_json(Some(schema), value))) {
                 add_to_rest(&mut rest, name, &json);
             }
         }
         rest
+    }
+
+    /// Tries the type of the schema, then that of the number itself, and then text.
+    #[cold]
+    fn set_further(
+        &mut self,
+        (row, first): (usize, Option<usize>),
+        (name, schema, value): (&str, &Schema, &Value),
+        depth: usize,
+        growth: &mut Growth,
+    ) -> Placed {
+        let (level, meaning) = (Level::at(depth, growth), Meaning::of(schema));
+        let own = match meaning.map_or_else(|| Exact::Other(value.clone()), |it| it.read(schema, value)) {
+            Exact::Other(Value::Decimal(number)) => decimal_for(&number),
+            _ => None,
+        };
+        let tried = first.map(|index| suffix(&self.columns[index].field.field_type));
+        for kind in translate(schema, level).into_iter().chain(own).filter(|kind| Some(suffix(kind)) != tried)
+        {
+            let column = self.further(name, kind, depth, growth)?;
+            column.declare(schema, level, growth);
+            if let Some(placed) = column.set(row, schema, value, depth, growth) {
+                return Some(placed);
+            }
+        }
+        let text = (schema.kind().is_primitive() || meaning.is_some()).then(|| to_text(schema, value))?;
+        self.further(name, PrimitiveType::String.into(), depth, growth)?.set(
+            row,
+            &Schema::string(),
+            &text.into(),
+            depth,
+            growth,
+        )
     }
 }
 
@@ -107,7 +162,7 @@ impl Column {
             (Data::Map(_, entry), Some(inner)) => entry[1].declare(inner, level.below(), growth),
             _ => {
                 growth.has_changed |=
-                    primitive(schema).is_some_and(|wanted| !level.is_json && self.widen(wanted));
+                    primitive(schema, level).is_some_and(|wanted| !level.is_json && self.widen(wanted));
             }
         }
     }
@@ -132,77 +187,67 @@ impl Column {
         true
     }
 
-    /// A list or a map of which a part does not fit goes to the rest as a whole, too.
-    fn set(&mut self, row: usize, schema: &Schema, value: &Value, growth: &mut Growth) -> Option<String> {
+    /// A list or a map of structs, of which a part does not fit, goes to the rest as a whole, too.
+    fn set(
+        &mut self,
+        row: usize,
+        schema: &Schema,
+        value: &Value,
+        depth: usize,
+        growth: &mut Growth,
+    ) -> Placed {
+        if self.len() > row {
+            return None;
+        }
         self.pad(row);
-        let (mut rest, mut fits) = (None, true);
-        match (&mut self.data, value, schema.value_schema()) {
-            (_, Value::Null, _) => return None,
-            (Data::String(..) | Data::Binary(..), Value::String(text), _) => {
-                return self.set_bytes(text.as_bytes());
+        let rest = |is_whole: bool| (!is_whole).then(|| to_json(Some(schema), value));
+        let (mut fits, mut is_whole) = (true, true);
+        let mut count =
+            |placed: Placed| (fits, is_whole) = (fits && placed.is_some(), is_whole && placed == Some(None));
+        match (&mut self.data, value, Meaning::of(schema), schema.value_schema()) {
+            (_, Value::Null, ..) => return Some(None),
+            (Data::Int(_), Value::Time(_), ..) | (Data::String(..), Value::String(_), ..) => {
+                return self.push_scalar(value).map(rest);
             }
-            (Data::Binary(..), Value::Bytes(bytes), _) => return self.set_bytes(bytes),
-            (Data::Struct(fields), Value::Struct(values), _) => {
-                rest = fields.set(row, members(schema, values), growth);
+            (Data::Struct(_) | Data::List(..) | Data::Map(..), _, Some(Meaning::Json), _) => {
+                return Some(self.read_text(row, &to_json(Some(schema), value), depth, growth));
             }
-            (Data::List(ends, element), Value::Array(values), Some(inner)) => {
+            (.., Some(meaning), _) => return self.push_exact(meaning.read(schema, value)).map(rest),
+            (Data::Struct(fields), Value::Struct(values), ..) => {
+                self.nulls.append_non_null();
+                return Some(fields.set(row, members(schema, values), depth + 1, growth));
+            }
+            (Data::List(ends, element), Value::Array(values), _, Some(inner)) => {
                 let mut row = end(ends) as usize;
                 for value in values {
                     let is_admitted = growth.admits(element);
-                    fits &= is_admitted && element.set(row, inner, value, growth).is_none();
+                    count(is_admitted.then(|| element.set(row, inner, value, depth + 1, growth)).flatten());
                     row += usize::from(is_admitted);
                 }
                 ends.push(row as i32);
             }
-            (Data::Map(ends, entry), Value::Map(entries), Some(inner)) => {
+            (Data::Map(ends, entry), Value::Map(entries), _, Some(inner)) => {
                 let ([keys, values], key_schema) = (&mut **entry, schema.key_schema().unwrap_or(inner));
                 for (key, value) in entries {
                     let row = keys.len();
-                    fits &= growth.admits(values) && keys.set(row, key_schema, key, growth).is_none();
-                    fits &= keys.len() > row && values.set(row, inner, value, growth).is_none();
+                    count(
+                        growth
+                            .admits(values)
+                            .then(|| keys.set(row, key_schema, key, depth + 1, growth))
+                            .flatten(),
+                    );
+                    count(
+                        (keys.len() > row)
+                            .then(|| values.set(row, inner, value, depth + 1, growth))
+                            .flatten(),
+                    );
                 }
                 ends.push(keys.len() as i32);
             }
-            _ => {
-                if self.push_scalar(schema, value).is_none() {
-                    return Some(json(schema, value));
-                }
-            }
+            _ => return self.push_scalar(value).map(rest),
         }
-        self.nulls.append_non_null();
-        if fits { rest } else { Some(json(schema, value)) }
-    }
-
-    fn set_bytes(&mut self, bytes: &[u8]) -> Option<String> {
-        self.push_bytes(Some(bytes));
-        None
-    }
-
-    fn push_scalar(&mut self, schema: &Schema, value: &Value) -> Option<()> {
-        match (&mut self.data, value) {
-            (Data::Boolean(values), Value::Boolean(value)) => values.push(*value),
-            (Data::Int(values), Value::Time(ms)) => values.push(*ms),
-            (Data::Int(values), _) => values.push(value.as_i64()?.try_into().ok()?),
-            (Data::Long(values), _) => {
-                values.push(value.as_i64().filter(|it| *it >= 0 || !is_unsigned(schema))?);
-            }
-            (Data::Float(values), Value::Float32(value)) => values.push(*value),
-            (Data::Double(values), Value::Int32(value)) => values.push((*value).into()),
-            (Data::Double(values), _) => values.push(value.as_f64()?),
-            (Data::Date(values), Value::Date(days)) => values.push(*days),
-            (Data::Timestamp(values), Value::Timestamp(ms)) => values.push(ms.checked_mul(1_000)?),
-            (Data::Decimal(values), Value::Decimal(value)) => {
-                let Type::Primitive(PrimitiveType::Decimal { precision, scale }) = *self.field.field_type
-                else {
-                    return None;
-                };
-                let (digits, _) = decimal::rescale(value, scale.into()).ok()?.into_bigint_and_scale();
-                let limit = 10_u128.checked_pow(precision)?;
-                values.push(i128::try_from(digits).ok().filter(|digits| digits.unsigned_abs() < limit)?);
-            }
-            _ => return None,
-        }
-        Some(())
+        self.nulls.append(fits);
+        fits.then(|| rest(is_whole))
     }
 }
 
@@ -211,7 +256,8 @@ fn translate(schema: &Schema, level: Level) -> Option<Type> {
     let inner =
         |schema: Option<&Schema>| translate(schema?, level.below()).filter(|_| level.depth < DEPTH_MAX);
     match schema.kind() {
-        Kind::Struct if is_json_union(schema) => None,
+        _ if level.is_json && Meaning::of(schema) == Some(Meaning::Json) => None,
+        _ if !level.is_json && Meaning::of(schema).is_some() => primitive(schema, level).map(Type::from),
         Kind::Struct => {
             let mut members = schema.fields().iter().filter(|member| is_name(member.name()));
             members.find_map(|member| Some(struct_of(member.name(), inner(Some(member.schema()))?)))
@@ -219,28 +265,41 @@ fn translate(schema: &Schema, level: Level) -> Option<Type> {
         Kind::Array => inner(schema.value_schema()).map(list_of),
         Kind::Map | Kind::Bytes if level.is_json => None,
         Kind::Map => {
-            let key = primitive(schema.key_schema()?)?;
+            let key = primitive(schema.key_schema()?, level)?;
             Some(Type::Map(MapType::optional(0, key.into(), 0, inner(schema.value_schema())?)))
         }
         Kind::Int8 | Kind::Int16 | Kind::Int32 | Kind::Int64 if level.is_json => {
             Some(PrimitiveType::Long.into())
         }
         Kind::Float32 if level.is_json => Some(PrimitiveType::Double.into()),
-        _ => primitive(schema).map(Type::from),
+        _ => primitive(schema, level).map(Type::from),
     }
 }
 
-fn primitive(schema: &Schema) -> Option<PrimitiveType> {
-    Some(match (schema.logical(), schema.kind()) {
-        (Some(Logical::Decimal), _) => {
+fn primitive(schema: &Schema, level: Level) -> Option<PrimitiveType> {
+    Some(match (Meaning::of(schema), schema.kind()) {
+        _ if schema.logical() == Some(Logical::Decimal) => {
             let precision = schema.precision().unwrap_or(PRECISION_MAX).clamp(1, PRECISION_MAX);
-            let scale = u32::try_from(schema.scale()?).ok().filter(|scale| *scale <= precision)?;
-            PrimitiveType::Decimal { precision, scale }
+            match schema.scale()? {
+                ..0 => PrimitiveType::Decimal { precision: PRECISION_MAX, scale: 0 },
+                scale @ ..=38 => {
+                    PrimitiveType::Decimal { precision: precision.max(scale as u32), scale: scale as u32 }
+                }
+                _ => return None,
+            }
         }
-        (Some(Logical::Date), _) => PrimitiveType::Date,
+        (Some(Meaning::Decimal), _) => {
+            PrimitiveType::Decimal { precision: PRECISION_MAX, scale: VARIABLE_SCALE }
+        }
+        (Some(Meaning::Date), _) => PrimitiveType::Date,
         // Spark refuses to read a table that has a column of Iceberg's `time`.
-        (Some(Logical::Time), _) => PrimitiveType::Int,
-        (Some(Logical::Timestamp), _) => PrimitiveType::Timestamptz,
+        (Some(Meaning::Time { .. }), _) if !level.has_logical_types => PrimitiveType::Int,
+        (Some(Meaning::Time { .. } | Meaning::Uuid | Meaning::Json), _) => PrimitiveType::String,
+        (Some(Meaning::Timestamp { is_local: true, .. }), _) => PrimitiveType::Timestamp,
+        (Some(Meaning::Timestamp { .. }), _) => PrimitiveType::Timestamptz,
+        _ if level.has_logical_types && is_unsigned(schema) => {
+            PrimitiveType::Decimal { precision: 20, scale: 0 }
+        }
         (None, Kind::Int8 | Kind::Int16 | Kind::Int32) => PrimitiveType::Int,
         (None, Kind::Int64) => PrimitiveType::Long,
         (None, Kind::Float32) => PrimitiveType::Float,
@@ -252,25 +311,27 @@ fn primitive(schema: &Schema) -> Option<PrimitiveType> {
     })
 }
 
-fn is_json_union(schema: &Schema) -> bool {
-    schema.name() == Some(JSON_UNION)
+/// The widest decimal that has the scale of a number.
+pub(super) fn decimal_for(number: &ottla_schema::BigDecimal) -> Option<Type> {
+    let scale = number.fractional_digit_count();
+    let fits = (number.digits() as i64 - scale.min(0)).max(scale) <= PRECISION_MAX.into();
+    fits.then(|| PrimitiveType::Decimal { precision: PRECISION_MAX, scale: scale.max(0) as u32 }.into())
 }
 
-fn is_unsigned(schema: &Schema) -> bool {
-    matches!(schema.parameter(PROTOBUF_TYPE), Some("uint64" | "fixed64"))
-}
-
-#[cold]
-fn json(schema: &Schema, value: &Value) -> String {
-    if let Value::Int64(bits) = value
-        && is_unsigned(schema)
-    {
-        return bits.cast_unsigned().to_string();
-    }
-    let mut writer = Writer::text();
-    match Mapping::default().numeric_decimals(true).write(&mut writer, Some(schema), value) {
-        Ok(()) => writer.finish(),
-        Err(_) => serde_json::Value::from(format!("{value:?}")).to_string(),
+/// Whether a column has the declared type, or one that this is widened to.
+pub(super) fn holds(own: &Type, declared: &Type) -> bool {
+    match (own, declared) {
+        (Type::List(own), Type::List(declared)) => {
+            holds(&own.element_field.field_type, &declared.element_field.field_type)
+        }
+        (Type::Map(own), Type::Map(declared)) => {
+            holds(&own.value_field.field_type, &declared.value_field.field_type)
+        }
+        (Type::Primitive(wider), _) => {
+            own == declared
+                || Column::new(&NestedField::optional(0, "", declared.clone())).widen(wider.clone())
+        }
+        _ => false,
     }
 }
 

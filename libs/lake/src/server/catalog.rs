@@ -175,7 +175,11 @@ async fn table(
     let config = match &warehouse.place {
         Place::Bucket(properties) => properties.clone(),
         Place::Directory(_) => {
-            let mut config = reader_properties(Some(&service.url_for(&headers)), DEFAULT_REGION, true);
+            // ClickHouse joins the endpoint and a file's path rightly only after a slash.
+            let agent = headers.get(header::USER_AGENT).and_then(|it| it.to_str().ok());
+            let slash = if agent.is_none_or(|it| it.contains("ClickHouse")) { "/" } else { "" };
+            let mut config =
+                reader_properties(Some(&(service.url_for(&headers) + slash)), DEFAULT_REGION, true);
             let (key, secret) = service.keys.file_key(table, now_ms() / 1_000);
             config.extend([("s3.access-key-id", key), ("s3.secret-access-key", secret)]);
             config

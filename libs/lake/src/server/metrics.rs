@@ -9,9 +9,13 @@ use super::tables::lag;
 use crate::lake::Extent;
 use crate::state::{Phase, Status};
 
-const GAUGES: [(&str, &str, fn(&Status, Option<&Extent>) -> Option<u64>); 9] = [
+const GAUGES: [(&str, &str, fn(&Status, Option<&Extent>) -> Option<u64>); 11] = [
     ("rows", "Rows of the table.", |table, _| Some(table.rows)),
     ("error_rows", "Bad records in its table of errors.", |table, _| Some(table.error_rows)),
+    ("rest_rows", "Rows that were written with a _rest.", |table, _| Some(table.rest_rows)),
+    ("incomplete_rows", "Updates whose unchanged values the table never had.", |table, _| {
+        Some(table.incomplete_rows)
+    }),
     ("files", "Data files of the table.", |table, _| Some(table.files)),
     ("bytes", "The size of its data files.", |table, _| Some(table.bytes)),
     ("snapshots", "Snapshots that are readable.", |table, _| Some(table.snapshots as u64)),

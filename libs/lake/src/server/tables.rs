@@ -172,6 +172,8 @@ impl Service {
             "snapshots": status.snapshots,
             "error_rows": status.error_rows,
             "lost": status.lost,
+            "rest_rows": status.rest_rows,
+            "incomplete_rows": status.incomplete_rows,
             "lag": extent.map(|extent| lag(&status, extent)),
             "progress": progress,
             "committed_ms": status.committed_ms,

@@ -1,14 +1,12 @@
 //! The Parquet files of the next commit: one is open for each partition that rows go to.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use arrow_array::cast::AsArray as _;
-use arrow_array::types::Int32Type;
 use arrow_array::{RecordBatch, UInt32Array};
-use arrow_schema::DataType;
-use iceberg::spec::{DataFile, Datum, Literal, PrimitiveLiteral, PrimitiveType, Schema, SchemaRef, Struct};
-use iceberg::transform::create_transform_function;
+
+use iceberg::spec::{DataFile, Datum, PrimitiveLiteral, PrimitiveType, Schema, SchemaRef, Struct};
+
 use iceberg::writer::CurrentFileStatus as _;
 use iceberg::writer::file_writer::{
     FileWriter as _, FileWriterBuilder as _, ParquetWriter, ParquetWriterBuilder,
@@ -18,7 +16,7 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
 
 use super::Table;
-use crate::columns::{KAFKA, VALUE, timestamps};
+use crate::columns::{KAFKA, VALUE};
 use crate::error::{Error, Result};
 
 pub(super) const FILE_BYTES: u64 = 128 << 20;
@@ -43,6 +41,13 @@ pub(crate) struct DataFiles {
     statistics: usize,
 }
 
+/// The rows of a batch that went to one file, where they begin at `start`.
+pub(crate) struct Written {
+    pub(super) url: String,
+    pub(super) start: usize,
+    pub(super) rows: Vec<u32>,
+}
+
 impl DataFiles {
     pub(crate) fn is_empty(&self) -> bool {
         self.open.is_empty() && self.closed.is_empty()
@@ -53,41 +58,47 @@ impl DataFiles {
     }
 
     /// Writes each row to the file of its partition.
-    pub(crate) async fn write(&mut self, table: &Table, (schema, batch): (SchemaRef, RecordBatch)) -> Result {
+    pub(crate) async fn write(
+        &mut self,
+        table: &Table,
+        (schema, batch): (SchemaRef, RecordBatch),
+    ) -> Result<Vec<Written>> {
         if !self.schema.as_ref().is_some_and(|known| Arc::ptr_eq(known, &schema)) {
             self.close_all(table).await?;
             self.schema = Some(Arc::clone(&schema));
         }
-        let Some(field) = table.metadata().default_partition_spec().fields().first() else {
-            return self.write_partition(table, &schema, Struct::empty(), &batch).await;
-        };
-        let times = timestamps(&batch).ok_or_else(|| Error::Table("the rows have no timestamps".into()))?;
-        let values = create_transform_function(&field.transform)?.transform(Arc::clone(times))?;
-        let values = arrow_cast::cast(&values, &DataType::Int32)?;
-        let mut partitions = BTreeMap::<_, Vec<u32>>::new();
-        for (row, value) in (0..).zip(values.as_primitive::<Int32Type>()) {
-            partitions.entry(value).or_default().push(row);
-        }
-        for (value, rows) in partitions {
-            let rows = match rows.len() == batch.num_rows() {
+        let (mut partitions, mut written) = (table.split(&batch)?, Vec::new());
+        // Open files come first, before they are closed for others.
+        partitions.sort_by_cached_key(|(partition, _)| self.open.iter().all(|(open, _)| open != partition));
+        for (partition, rows) in partitions.into_iter().filter(|(_, rows)| !rows.is_empty()) {
+            let part = match rows.len() == batch.num_rows() {
                 true => batch.clone(),
-                false => arrow_select::take::take_record_batch(&batch, &UInt32Array::from(rows))?,
+                false => arrow_select::take::take_record_batch(&batch, &UInt32Array::from(rows.clone()))?,
             };
-            self.write_partition(table, &schema, Struct::from_iter([value.map(Literal::int)]), &rows).await?;
+            let (url, start) = self.write_partition(table, &schema, partition, &part).await?;
+            written.push(Written { url, start, rows });
         }
-        Ok(())
+        Ok(written)
     }
 
-    pub(super) async fn write_partition(
+    /// The size of a file of this commit, which is closed for that.
+    pub(super) async fn size(&mut self, table: &Table, url: &str) -> Result<Option<u64>> {
+        let index = self.open.iter().position(|(_, file)| file.current_file_path() == url);
+        if let Some(index) = index {
+            let file = self.open.remove(index);
+            self.close(table, file).await?;
+        }
+        Ok(self.closed.iter().find(|file| file.file_path() == url).map(DataFile::file_size_in_bytes))
+    }
+
+    /// Gives the file, and the position of the first row in it.
+    async fn write_partition(
         &mut self,
         table: &Table,
         schema: &SchemaRef,
         partition: Struct,
         rows: &RecordBatch,
-    ) -> Result {
-        if rows.num_rows() == 0 {
-            return Ok(());
-        }
+    ) -> Result<(String, usize)> {
         let index = self.open.iter().position(|(open, _)| *open == partition);
         let mut file = match index {
             Some(index) => self.open.remove(index).1,
@@ -100,12 +111,13 @@ impl DataFiles {
                 ParquetWriterBuilder::new(properties(schema), Arc::clone(schema)).build(output).await?
             }
         };
+        let place = (file.current_file_path(), file.current_row_num());
         file.write(rows).await?;
         if file.current_written_size() as u64 >= FILE_BYTES {
-            return self.close(table, (partition, file)).await;
+            return self.close(table, (partition, file)).await.map(|()| place);
         }
         self.open.push((partition, file));
-        Ok(())
+        Ok(place)
     }
 
     /// The files, and the last schema that was written in.
@@ -137,7 +149,7 @@ impl DataFiles {
     }
 }
 
-fn properties(schema: &Schema) -> WriterProperties {
+pub(super) fn properties(schema: &Schema) -> WriterProperties {
     let mut properties = WriterProperties::builder()
         .set_compression(Compression::ZSTD(ZstdLevel::default()))
         .set_max_row_group_bytes(Some(ROW_GROUP_BYTES))

@@ -2,10 +2,10 @@
 
 use std::collections::HashSet;
 
-use iceberg::spec::TableMetadata;
+use iceberg::spec::{MAIN_BRANCH, SnapshotRef, SnapshotRetention, TableMetadata};
 use ottla_link::process::now_ms;
 
-use super::file_name::{FileName, HINT};
+use super::file_name::{FileName, HINT, METADATA};
 use super::{Table, manifests};
 use crate::error::Result;
 use crate::warehouse::Warehouse;
@@ -14,21 +14,58 @@ const SNAPSHOTS_MAX: usize = 1_000;
 const SWEEP_INTERVAL_MS_MAX: i64 = 3_600_000;
 
 impl Table {
-    /// A snapshot is kept for the retention after the next one has replaced it, since a reader may
+    /// By Iceberg's "Snapshot Retention Policy", where the table's owner has set one. Otherwise a
+    /// snapshot is kept for the retention after the next one has replaced it, since a reader may
     /// have begun with it just before.
     pub(super) fn expired_snapshots(&self) -> Vec<i64> {
-        let mut snapshots: Vec<_> = self.metadata().snapshots().collect();
+        let mut snapshots: Vec<_> = self.metadata().snapshots().filter(|_| self.may_collect()).collect();
         snapshots.sort_by_key(|snapshot| snapshot.sequence_number());
+        let age_ms = self.policy("max-snapshot-age-ms");
         // The commit may add one.
-        let surplus = (snapshots.len() + 1).saturating_sub(SNAPSHOTS_MAX);
-        let oldest_ms = now_ms().saturating_sub(self.retention_ms());
+        let surplus = if age_ms.is_some() { 0 } else { (snapshots.len() + 1).saturating_sub(SNAPSHOTS_MAX) };
+        let oldest_ms = now_ms().saturating_sub(age_ms.unwrap_or(self.retention_ms()));
         let pairs = snapshots.windows(2).enumerate();
         let expired =
             pairs.take_while(|(index, pair)| *index < surplus || pair[1].timestamp_ms() < oldest_ms);
-        expired
-            .map(|(_, pair)| pair[0].snapshot_id())
-            .filter(|id| !self.version.referenced.contains(id))
-            .collect()
+        let protected = self.protected_snapshots();
+        expired.map(|(_, pair)| pair[0].snapshot_id()).filter(|id| !protected.contains(id)).collect()
+    }
+
+    fn protected_snapshots(&self) -> HashSet<i64> {
+        let mut protected = HashSet::new();
+        for (name, reference) in &self.version.references {
+            let (count, age_ms, own_age_ms) = match reference.retention {
+                SnapshotRetention::Tag { max_ref_age_ms } => (None, None, max_ref_age_ms),
+                SnapshotRetention::Branch {
+                    min_snapshots_to_keep: count,
+                    max_snapshot_age_ms,
+                    max_ref_age_ms,
+                } => (
+                    count.map(i64::from).or(self.policy("min-snapshots-to-keep")),
+                    max_snapshot_age_ms,
+                    max_ref_age_ms,
+                ),
+            };
+            let age = |snapshot: &SnapshotRef| now_ms() - snapshot.timestamp_ms();
+            let own_age_ms = own_age_ms.or(self.policy("max-ref-age-ms")).filter(|_| name != MAIN_BRANCH);
+            let kept =
+                (0..).zip(self.ancestors(Some(reference.snapshot_id))).take_while(
+                    |(index, it)| match index {
+                        0 => own_age_ms.is_none_or(|ms| age(it) <= ms),
+                        _ => Some(*index) < count || Some(age(it)) <= age_ms,
+                    },
+                );
+            protected.extend(kept.map(|(_, snapshot)| snapshot.snapshot_id()));
+        }
+        protected
+    }
+
+    fn policy(&self, name: &str) -> Option<i64> {
+        self.metadata().properties().get(&format!("history.expire.{name}"))?.parse().ok()
+    }
+
+    fn may_collect(&self) -> bool {
+        self.metadata().properties().get("gc.enabled").is_none_or(|value| value.eq_ignore_ascii_case("true"))
     }
 
     pub(super) async fn sweep(&mut self) -> Result {
@@ -38,8 +75,13 @@ impl Table {
         let (table, oldest_ms) = (self.metadata(), now_ms().saturating_sub(self.retention_ms()));
         let named = self.named_files().await?;
         let is_dead = |name: &str, written_ms| {
-            let name = FileName::of(name, table).filter(|_| written_ms < oldest_ms);
-            name.is_some_and(|name| name.is_decided(table) && !named.contains(&name))
+            let undecided = if name.ends_with(METADATA) {
+                FileName::of_metadata(table).number() + 1
+            } else {
+                table.next_sequence_number()
+            };
+            let name = FileName::of(name, table).filter(|_| written_ms < oldest_ms && self.may_collect());
+            name.is_some_and(|name| name.number() < undecided && !named.contains(&name))
         };
         let deleted = self.home.warehouse.remove_below(table.location(), is_dead).await?;
         tracing::debug!("{}: {deleted} files that no snapshot names are deleted", self.name);

@@ -11,6 +11,7 @@ use ottla_link::process::rng;
 
 /// Names the current metadata for readers without a catalog.
 pub(crate) const HINT: &str = "version-hint.text";
+pub(crate) const METADATA: &str = ".metadata.json";
 const RANDOM_BITS: u32 = 96;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -28,16 +29,22 @@ impl FileName {
         Self { sequence: table.next_sequence_number(), id: table.uuid().as_u128() << RANDOM_BITS | random }
     }
 
+    /// The files of metadata have numbers of their own, since readers by path take the highest.
+    pub(crate) fn of_metadata(table: &TableMetadata) -> Self {
+        let last = table.metadata_log().last().and_then(|it| Self::of(&it.metadata_file, table));
+        Self { sequence: last.map_or(0, |name| name.sequence + 1), ..Self::new(table) }
+    }
+
+    pub(crate) fn number(self) -> i64 {
+        self.sequence
+    }
+
     /// Of a URL or a file's name. `None` if another engine or another table has written the file.
     pub(crate) fn of(url: &str, table: &TableMetadata) -> Option<Self> {
         let (sequence, id) = url.rsplit('/').next()?.split('.').next()?.split_once('-')?;
         let id = u128::from_str_radix(id, 16).ok().filter(|_| id.len() == 32)?;
         let is_own = id >> RANDOM_BITS << RANDOM_BITS == table.uuid().as_u128() << RANDOM_BITS;
         Some(Self { sequence: sequence.parse().ok()?, id }).filter(|_| is_own)
-    }
-
-    pub(crate) fn is_decided(self, table: &TableMetadata) -> bool {
-        self.sequence <= table.last_sequence_number()
     }
 }
 

@@ -1,9 +1,10 @@
 //! The manifests of a snapshot: which of the last one's are kept, and which are written anew.
 
+use std::collections::hash_map::{Entry, HashMap};
 use std::sync::Arc;
 
 use iceberg::spec::{
-    FormatVersion, Manifest, ManifestContentType, ManifestEntry, ManifestFile, ManifestList,
+    DataContentType, DataFile, FormatVersion, Manifest, ManifestEntry, ManifestFile, ManifestList,
     ManifestListWriter, ManifestWriter, ManifestWriterBuilder, SchemaRef, Snapshot, SnapshotSummaryCollector,
     UNASSIGNED_SEQUENCE_NUMBER,
 };
@@ -42,48 +43,49 @@ pub(super) fn live_files(manifest: &ManifestFile) -> usize {
     [manifest.added_files_count, manifest.existing_files_count].into_iter().flatten().sum::<u32>() as usize
 }
 
-/// Whether the lake may write a manifest's entries anew.
-pub(super) fn is_current(table: &Table, manifest: &ManifestFile) -> bool {
-    manifest.content == ManifestContentType::Data
-        && manifest.partition_spec_id == table.metadata().default_partition_spec_id()
-}
-
 /// All manifests of the table after a change.
 pub(super) async fn write(
     table: &Table,
     (snapshot_id, schema): (i64, &SchemaRef),
-    Change { added, replaced, .. }: Change,
+    Change { added, removed, .. }: Change,
     counts: &mut SnapshotSummaryCollector,
 ) -> Result<Vec<ManifestFile>> {
-    let spec = table.metadata().default_partition_spec();
     let entries_max = (STATISTICS_MAX / schema.field_id_to_fields().len()).max(4);
-    let mut output = Output { table, snapshot_id, schema, entries_max, open: None, written: Vec::new() };
-    for file in added {
-        counts.add_file(&file, Arc::clone(schema), Arc::clone(spec));
-        output.next().await?.add_file(file, UNASSIGNED_SEQUENCE_NUMBER)?;
+    let mut output =
+        Output { table, snapshot_id, schema, entries_max, open: HashMap::new(), written: Vec::new() };
+    for (spec, file) in added {
+        counts.add_file(&file, Arc::clone(schema), table.spec(spec)?);
+        output.next(spec, &file).await?.add_file(file, UNASSIGNED_SEQUENCE_NUMBER)?;
     }
-    let is_small =
-        |manifest: &ManifestFile| is_current(table, manifest) && live_files(manifest) < entries_max / 2;
+    let is_small = |it: &ManifestFile| {
+        it.partition_spec_id == table.metadata().default_partition_spec_id()
+            && live_files(it) < entries_max / 2
+    };
     let merges_small = table.manifests.iter().filter(|it| is_small(it)).count() >= SMALL_MANIFESTS_MAX;
     let mut kept = Vec::new();
     for manifest in table.manifests.iter().filter(|it| it.has_added_files() || it.has_existing_files()) {
-        let replaced = replaced.get(&manifest.manifest_path);
-        if replaced.is_none() && !(merges_small && is_small(manifest)) {
+        let (spec, is_merged) = (manifest.partition_spec_id, merges_small && is_small(manifest));
+        let may_change = is_merged || removed.values().any(|content| *content == manifest.content);
+        let entries =
+            if may_change { live_entries(&table.home.warehouse, manifest).await? } else { Vec::new() };
+        if !is_merged && !entries.iter().any(|entry| removed.contains_key(entry.file_path())) {
             kept.push(manifest.clone());
             continue;
         }
-        for entry in live_entries(&table.home.warehouse, manifest).await? {
-            let (writer, file) = (output.next().await?, entry.data_file);
+        for entry in entries {
+            let (writer, file) = (output.next(spec, &entry.data_file).await?, entry.data_file);
             let (added_by, sequence) = (entry.snapshot_id.unwrap_or(0), entry.sequence_number.unwrap_or(0));
-            if replaced.is_some_and(|urls| urls.contains(file.file_path())) {
-                counts.remove_file(&file, Arc::clone(schema), Arc::clone(spec));
+            if removed.contains_key(file.file_path()) {
+                counts.remove_file(&file, Arc::clone(schema), table.spec(spec)?);
                 writer.add_delete_file(file, sequence, entry.file_sequence_number)?;
             } else {
                 writer.add_existing_file(file, added_by, sequence, entry.file_sequence_number)?;
             }
         }
     }
-    output.close().await?;
+    for (writer, _) in output.open.into_values() {
+        output.written.push(writer.write_manifest_file().await?);
+    }
     Ok([output.written, kept].concat())
 }
 
@@ -110,31 +112,32 @@ struct Output<'a> {
     snapshot_id: i64,
     schema: &'a SchemaRef,
     entries_max: usize,
-    open: Option<(ManifestWriter, usize)>,
+    /// By the partitions' spec, and whether they list data.
+    open: HashMap<(i32, bool), (ManifestWriter, usize)>,
     written: Vec<ManifestFile>,
 }
 
 impl Output<'_> {
     /// The writer for one more entry.
-    async fn next(&mut self) -> Result<&mut ManifestWriter> {
-        if self.open.as_ref().is_some_and(|(_, entries)| *entries == self.entries_max) {
-            self.close().await?;
+    async fn next(&mut self, spec: i32, file: &DataFile) -> Result<&mut ManifestWriter> {
+        let key = (spec, file.content_type() == DataContentType::Data);
+        if let Entry::Occupied(open) = self.open.entry(key)
+            && open.get().1 == self.entries_max
+        {
+            self.written.push(open.remove().0.write_manifest_file().await?);
         }
-        let (writer, entries) = self.open.get_or_insert_with(|| {
+        let spec = self.table.spec(spec)?;
+        let (writer, entries) = self.open.entry(key).or_insert_with(|| {
             let output = self.table.home.warehouse.output(self.table.new_url("metadata", "avro"));
-            let spec = self.table.metadata().default_partition_spec().as_ref().clone();
-            let builder =
-                ManifestWriterBuilder::new(output, Some(self.snapshot_id), Arc::clone(self.schema), spec);
-            (builder.build_v2_data(), 0)
+            let builder = ManifestWriterBuilder::new(
+                output,
+                Some(self.snapshot_id),
+                Arc::clone(self.schema),
+                (*spec).clone(),
+            );
+            (if key.1 { builder.build_v2_data() } else { builder.build_v2_deletes() }, 0)
         });
         *entries += 1;
         Ok(writer)
-    }
-
-    async fn close(&mut self) -> Result {
-        if let Some((writer, _)) = self.open.take() {
-            self.written.push(writer.write_manifest_file().await?);
-        }
-        Ok(())
     }
 }

@@ -1,20 +1,21 @@
-//! Small files become larger ones, in a snapshot that changes no row.
+//! Files are written anew: small ones as larger ones, and others without their deleted or expired
+//! rows.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use arrow_array::cast::AsArray as _;
-use arrow_array::{Array as _, ArrayRef, ListArray, MapArray, RecordBatch, StructArray, new_null_array};
-use arrow_schema::{ArrowError, DataType, Field, Fields};
+use arrow_array::BooleanArray;
+use arrow_select::filter::filter_record_batch;
 use futures_util::TryStreamExt as _;
-use iceberg::arrow::{ArrowFileReader, schema_to_arrow_schema};
-use iceberg::io::FileMetadata;
-use iceberg::spec::{ManifestContentType, Struct};
-use parquet::arrow::{PARQUET_FIELD_ID_META_KEY, ParquetRecordBatchStreamBuilder};
+use iceberg::arrow::schema_to_arrow_schema;
+use iceberg::spec::{Datum, ManifestContentType, PrimitiveLiteral};
+use ottla_link::process::now_ms;
 
 use super::data_files::FILE_BYTES;
 use super::file_name::FileName;
-use super::{Change, DataFiles, Table, manifests};
+use super::reading::conformed;
+use super::{Change, DataFiles, Latest, Table, manifests};
+use crate::columns::{TIMESTAMP, places};
 use crate::error::Result;
 
 /// The partition that is being written waits for so many small files.
@@ -25,89 +26,131 @@ const ROUND_FILES_MAX: usize = 500;
 const ROUND_BYTES_MAX: u64 = FILE_BYTES;
 /// The small files that a round chooses among.
 const CANDIDATES_MAX: usize = 100_000;
-const BATCH_ROWS_MAX: u64 = 8_192;
-const BATCH_BYTES: u64 = 2 << 20;
+
+/// A file whose rows expire one by one is written anew so often during a retention.
+const REWRITES_MAX: i64 = 10;
 
 #[derive(Debug)]
-struct SmallFile {
+struct Candidate {
     url: String,
     bytes: u64,
-    /// Its index among the table's.
-    manifest: usize,
     sequence: i64,
+    /// Enough of its rows are deleted or expired.
+    is_due: bool,
 }
 
 impl Table {
-    /// Whether there was anything to merge.
-    pub(super) async fn merge(&mut self) -> Result<bool> {
-        // Rows that another engine has deleted would come back.
-        if self.manifests.iter().any(|manifest| manifest.content == ManifestContentType::Deletes) {
-            return Ok(false);
-        }
+    /// Whether a file has rows that are to expire now.
+    pub(super) fn has_expired(&self, oldest_us: i64) -> bool {
+        self.row_retention_ms.is_some_and(|ms| {
+            oldest_us / 1_000 < now_ms().saturating_sub(ms).saturating_sub(ms / REWRITES_MAX)
+        })
+    }
+
+    /// A bound of a file's timestamps, in microseconds.
+    pub(super) fn time_bound(&self, bounds: &HashMap<i32, Datum>) -> i64 {
+        let bound =
+            self.metadata().current_schema().field_id_by_name(TIMESTAMP).and_then(|id| bounds.get(&id));
+        if let Some(PrimitiveLiteral::Long(us)) = bound.map(Datum::literal) { *us } else { i64::MAX }
+    }
+
+    /// Whether there was anything to do.
+    pub(super) async fn merge(&mut self, mut latest: Option<&mut Latest>) -> Result<bool> {
+        let cutoff_us =
+            self.row_retention_ms.map_or(i64::MIN, |ms| now_ms().saturating_sub(ms).saturating_mul(1_000));
         let (mut change, mut merged) = (Change::default(), DataFiles::default());
         let (mut files_left, mut bytes_left) = (ROUND_FILES_MAX, ROUND_BYTES_MAX);
-        for (partition, mut files) in self.small_files().await? {
+        for mut files in self.candidates(latest.as_deref(), cutoff_us, &mut change).await? {
             let is_written = files.iter().any(|file| file.sequence == self.metadata().last_sequence_number());
             files.sort_by_key(|file| file.bytes);
             let sizes: Vec<u64> = files.iter().take(files_left).map(|file| file.bytes).collect();
-            files.truncate(count_to_merge(&sizes, if is_written { FILES_MIN } else { 2 }, bytes_left));
+            let others =
+                files.split_off(count_to_merge(&sizes, if is_written { FILES_MIN } else { 2 }, bytes_left));
             files.sort_by_key(|file| file.sequence);
-            for file in files {
-                self.copy(&file, &partition, &mut merged).await?;
-                (files_left, bytes_left) = (files_left - 1, bytes_left - file.bytes);
-                let manifest = self.manifests[file.manifest].manifest_path.clone();
-                change.replaced.entry(manifest).or_default().insert(file.url);
+            for file in files.into_iter().chain(others.into_iter().filter(|file| file.is_due)) {
+                if files_left > 0 && bytes_left > 0 {
+                    change.changes_rows |=
+                        self.copy(&file, cutoff_us, latest.as_deref_mut(), &mut merged).await?;
+                    (files_left, bytes_left) = (files_left - 1, bytes_left.saturating_sub(file.bytes));
+                    change.removed.insert(file.url, ManifestContentType::Data);
+                }
             }
             merged.close_all(self).await?;
         }
-        if change.replaced.is_empty() {
+        if change.removed.is_empty() {
             return Ok(false);
         }
-        (_, change.added) = merged.finish(self).await?;
-        self.commit_snapshot(change).await.map(|()| true)
+        self.commit_files(change, &mut merged, latest).await.map(|()| true)
     }
 
-    async fn small_files(&self) -> Result<HashMap<Struct, Vec<SmallFile>>> {
-        let (mut partitions, mut count) = (HashMap::<_, Vec<_>>::new(), 0);
-        let manifests = self.manifests.iter().enumerate().filter(|(_, it)| manifests::is_current(self, it));
-        for (manifest, file) in manifests {
-            for entry in manifests::live_entries(&self.home.warehouse, file).await? {
-                let (url, bytes) = (entry.file_path().to_owned(), entry.file_size_in_bytes());
-                if bytes < SMALL_BYTES
-                    && count < CANDIDATES_MAX
-                    && FileName::of(&url, self.metadata()).is_some()
+    /// By partition. Files that have expired as a whole go into `change`.
+    async fn candidates(
+        &mut self,
+        latest: Option<&Latest>,
+        cutoff_us: i64,
+        change: &mut Change,
+    ) -> Result<Vec<Vec<Candidate>>> {
+        // Rows that another engine has deleted would come back.
+        let may_copy =
+            latest.is_some() || self.manifests.iter().all(|it| it.content == ManifestContentType::Data);
+        let timestamp = self.metadata().current_schema().field_id_by_name(TIMESTAMP).unwrap_or(0);
+        let (mut partitions, mut count, mut oldest_us) = (HashMap::<_, Vec<_>>::new(), 0, i64::MAX);
+        for manifest in self.manifests.iter().filter(|it| it.content == ManifestContentType::Data) {
+            for entry in manifests::live_entries(&self.home.warehouse, manifest).await? {
+                let (url, bytes, file) =
+                    (entry.file_path().to_owned(), entry.file_size_in_bytes(), &entry.data_file);
+                if self.time_bound(file.upper_bounds()) < cutoff_us
+                    && file.null_value_counts().get(&timestamp) == Some(&0)
                 {
-                    let file =
-                        SmallFile { url, bytes, manifest, sequence: entry.sequence_number.unwrap_or(0) };
-                    partitions.entry(entry.data_file.partition().clone()).or_default().push(file);
+                    change.removed.insert(url, ManifestContentType::Data);
+                    change.changes_rows = true;
+                    continue;
+                }
+                let first_us =
+                    self.time_bound(if may_copy { file.lower_bounds() } else { file.upper_bounds() });
+                oldest_us = oldest_us.min(first_us);
+                let is_due =
+                    self.has_expired(first_us) || latest.is_some_and(|it| it.is_mostly_deleted(&url));
+                let is_small = bytes < SMALL_BYTES
+                    && manifest.partition_spec_id == self.metadata().default_partition_spec_id()
+                    && FileName::of(&url, self.metadata()).is_some();
+                if may_copy && (is_due || is_small) && count < CANDIDATES_MAX {
+                    let candidate =
+                        Candidate { url, bytes, sequence: entry.sequence_number.unwrap_or(0), is_due };
+                    partitions.entry(file.partition().clone()).or_default().push(candidate);
                     count += 1;
                 }
             }
         }
-        Ok(partitions)
+        self.upkeep.oldest_us = oldest_us;
+        Ok(partitions.into_values().collect())
     }
 
-    async fn copy(&self, file: &SmallFile, partition: &Struct, merged: &mut DataFiles) -> Result {
+    /// Whether a row has expired.
+    async fn copy(
+        &self,
+        file: &Candidate,
+        cutoff_us: i64,
+        mut latest: Option<&mut Latest>,
+        merged: &mut DataFiles,
+    ) -> Result<bool> {
         let schema = self.metadata().current_schema();
         let target = Arc::new(schema_to_arrow_schema(schema)?);
-        let reader =
-            ArrowFileReader::new(FileMetadata { size: file.bytes }, self.home.warehouse.ranges(&file.url)?);
-        let builder = ParquetRecordBatchStreamBuilder::new(reader).await?;
-        let rows = builder.metadata().row_groups().iter().map(|group| {
-            // A dictionary makes repeated values look small.
-            let columns = group.columns().iter();
-            let bytes =
-                columns.map(|it| it.unencoded_byte_array_data_bytes().unwrap_or(0) + it.uncompressed_size());
-            BATCH_BYTES * group.num_rows().unsigned_abs() / bytes.sum::<i64>().unsigned_abs().max(1)
-        });
-        let rows = rows.min().unwrap_or(1).clamp(1, BATCH_ROWS_MAX);
-        let mut batches = builder.with_batch_size(rows as usize).build()?;
-        while let Some(batch) = batches.try_next().await? {
-            let columns = conform_members(&StructArray::from(batch), target.fields())?;
-            let batch = RecordBatch::try_new(Arc::clone(&target), columns)?;
-            merged.write_partition(self, schema, partition.clone(), &batch).await?;
+        let mut reader = self.reader(&file.url, file.bytes, &target).await?;
+        if let Some(rows) = latest.as_ref().and_then(|it| it.live_rows(&file.url)) {
+            reader = reader.with_row_selection(rows);
         }
-        Ok(())
+        let (mut batches, mut has_expired) = (reader.build()?, false);
+        while let Some(batch) = batches.try_next().await? {
+            let batch = conformed(batch, &target)?;
+            let is_kept: BooleanArray =
+                places(&batch)?.1.iter().map(|us| Some(us.is_none_or(|us| us >= cutoff_us))).collect();
+            has_expired |= is_kept.false_count() > 0;
+            let batch = filter_record_batch(&batch, &is_kept)?;
+            let written = merged.write(self, (Arc::clone(schema), batch.clone())).await?;
+            latest.iter_mut().try_for_each(|latest| latest.index(&batch, &written))?;
+        }
+        Ok(has_expired)
     }
 }
 
@@ -123,40 +166,6 @@ fn count_to_merge(sizes: &[u64], files_min: usize, bytes_max: u64) -> usize {
         }
     }
     count
-}
-
-/// Columns of an older schema in the current one: they are matched by their ids, and new ones are
-/// null.
-fn conform_members(old: &StructArray, fields: &Fields) -> Result<Vec<ArrayRef>, ArrowError> {
-    let id = |field: &Field| field.metadata().get(PARQUET_FIELD_ID_META_KEY).cloned();
-    let by_id: HashMap<_, _> = old.fields().iter().map(|field| id(field)).zip(old.columns()).collect();
-    let member = |field: &Field| match by_id.get(&id(field)) {
-        Some(array) => conform(array, field.data_type()),
-        None => Ok(new_null_array(field.data_type(), old.len())),
-    };
-    fields.iter().map(|field| member(field)).collect()
-}
-
-fn conform(old: &ArrayRef, kind: &DataType) -> Result<ArrayRef, ArrowError> {
-    let nulls = old.nulls().cloned();
-    Ok(match (old.data_type(), kind) {
-        (own, _) if own == kind => Arc::clone(old),
-        (DataType::Struct(_), DataType::Struct(fields)) => {
-            Arc::new(StructArray::try_new(fields.clone(), conform_members(old.as_struct(), fields)?, nulls)?)
-        }
-        (DataType::List(_), DataType::List(field)) => {
-            let list = old.as_list::<i32>();
-            let elements = conform(list.values(), field.data_type())?;
-            Arc::new(ListArray::try_new(Arc::clone(field), list.offsets().clone(), elements, nulls)?)
-        }
-        (DataType::Map(..), DataType::Map(field, _)) => {
-            let map = old.as_map();
-            let entries = conform(&(Arc::new(map.entries().clone()) as ArrayRef), field.data_type())?;
-            let entries = entries.as_struct().clone();
-            Arc::new(MapArray::try_new(Arc::clone(field), map.offsets().clone(), entries, nulls, false)?)
-        }
-        _ => arrow_cast::cast(old, kind)?,
-    })
 }
 
 #[cfg(test)]

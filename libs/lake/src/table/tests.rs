@@ -4,14 +4,14 @@ use std::sync::Mutex;
 use arrow_array::cast::AsArray as _;
 use arrow_array::types::Int64Type;
 use async_trait::async_trait;
-use iceberg::spec::{PartitionSpec, SortOrder, TableMetadataBuildResult};
+use iceberg::spec::{PartitionSpec, SortOrder, TableMetadataBuildResult, Transform};
 use ottla_kafka::ConsumerRecord;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use tempfile::TempDir;
 
 use super::*;
 use crate::catalog::{ERRORS, RECORDS};
-use crate::columns::first_schema;
+use crate::columns::{KAFKA, TIMESTAMP, first_schema};
 use crate::fuzz::record;
 use crate::settings::{Mode, TableSettings};
 use crate::writer::TopicTables;
@@ -28,7 +28,7 @@ impl Memory {
             return Err(Error::Conflict);
         }
         let version =
-            Version { location: FileName::new(&metadata).to_string(), metadata, referenced: Vec::new() };
+            Version { location: FileName::new(&metadata).to_string(), metadata, references: HashMap::new() };
         tables.insert(name.to_string(), version.clone());
         Ok(version)
     }
@@ -71,25 +71,34 @@ impl Scene {
     fn new(retention: Duration) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let warehouse = Warehouse::in_directory(directory.path(), true).unwrap();
-        Self { home: Home { catalog: Arc::new(Memory::default()), warehouse, retention }, directory }
+        Self {
+            home: Home {
+                catalog: Arc::new(Memory::default()),
+                warehouse,
+                retention,
+                state_dir: directory.path().join(".state"),
+            },
+            directory,
+        }
     }
 
     async fn writer(&self, mode: Mode) -> TopicTables {
-        let partition = Some(Transform::Day);
-        let settings = TableSettings {
-            is_restricted: false,
+        self.writer_with(TableSettings {
             mode: Some(mode),
-            commit: Duration::ZERO,
-            partition,
-            stops_at_errors: false,
-        };
+            partitions: vec![(TIMESTAMP.into(), Transform::Day)],
+            ..TableSettings::default()
+        })
+        .await
+    }
+
+    async fn writer_with(&self, settings: TableSettings) -> TopicTables {
         let mut tables = TopicTables::open(&self.home, "orders", settings, None).await.unwrap();
         tables.resume("id", &[0]).unwrap();
         tables
     }
 
     async fn table(&self, namespace: &'static str) -> Table {
-        Table::open(&self.home, TableName::new(namespace, "orders"), first_schema(&[]).unwrap())
+        Table::open(&self.home, TableName::new(namespace, "orders"), first_schema(&[]).unwrap(), false)
             .await
             .unwrap()
     }
@@ -180,14 +189,14 @@ async fn files_of_older_schemas_are_merged_and_then_deleted() {
 async fn a_file_is_not_deleted_while_its_writer_could_still_commit_it() {
     let scene = Scene::new(Duration::ZERO);
     let (mut paused, mut table) = (DataFiles::default(), scene.table(RECORDS).await);
-    let mut columns = crate::columns::Columns::of_table(table.metadata()).unwrap();
+    let mut columns = crate::columns::Columns::of_table(table.metadata(), true).unwrap();
     columns.end_row("id", &record(0, b""));
     paused.write(&table, columns.take_batch().unwrap()).await.unwrap();
     paused.close_all(&table).await.unwrap();
     tokio::time::sleep(Duration::from_millis(20)).await;
     table.sweep().await.unwrap();
     assert_eq!(scene.data_files_on_disk(), 1);
-    table.append(&mut DataFiles::default(), HashMap::new()).await.unwrap();
+    table.append(&mut DataFiles::default(), HashMap::new(), None).await.unwrap();
     table.sweep().await.unwrap();
     assert!(!scene.directory.path().join("kafka/orders/data").exists());
 }
@@ -217,4 +226,48 @@ async fn small_manifests_are_merged() {
     }
     assert_eq!(scene.table(RECORDS).await.manifests.len(), 2);
     assert_eq!(scene.offsets(RECORDS).await, Vec::from_iter(0..102));
+}
+
+#[tokio::test]
+async fn a_key_has_one_row_through_merges_and_restarts() {
+    let (scene, mut rng, mut keys) =
+        (Scene::new(Duration::MAX), ottla_base::rng::Rng::from_seed(71), BTreeMap::new());
+    let settings = TableSettings { keeps_latest: true, ..TableSettings::default() };
+    let mut writer = scene.writer_with(settings.clone()).await;
+    for offset in 0..1_000 {
+        let (key, is_deleted) = (rng.below(60).to_string(), rng.chance(1, 4));
+        let value = (!is_deleted).then(|| "{}".into());
+        writer
+            .write(&[ConsumerRecord { key: Some(key.clone().into()), value, ..record(offset, b"") }])
+            .await
+            .unwrap()
+            .unwrap();
+        keys.insert(key, is_deleted);
+        if offset % 25 == 24 {
+            writer.commit().await.unwrap();
+            writer.maintain().await.unwrap();
+            if rng.chance(1, 8) {
+                writer = scene.writer_with(settings.clone()).await;
+            }
+            let table = scene.table(RECORDS).await;
+            let rows = table.totals().0 - table.summary_count("total-position-deletes");
+            assert_eq!(rows as usize, keys.values().filter(|is_deleted| !**is_deleted).count());
+        }
+    }
+}
+
+#[tokio::test]
+async fn retention_takes_the_old_rows_of_a_file() {
+    let scene = Scene::new(Duration::MAX);
+    let mut writer =
+        scene.writer_with(TableSettings { retention_ms: Some(DAY_MS), ..TableSettings::default() }).await;
+    for (first, times) in [(0, [0, now_ms(), -1]), (3, [0, 1, 2])] {
+        let records = (first..)
+            .zip(times)
+            .map(|(offset, timestamp)| ConsumerRecord { timestamp, ..record(offset, b"x") });
+        writer.write(&records.collect::<Vec<_>>()).await.unwrap().unwrap();
+        writer.commit().await.unwrap();
+        writer.maintain().await.unwrap();
+        assert_eq!(scene.offsets(RECORDS).await, [1, 2]);
+    }
 }

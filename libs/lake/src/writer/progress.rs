@@ -9,12 +9,17 @@ use crate::error::{Error, Result};
 use crate::settings::Mode;
 
 const VERSION: (&str, &str) = ("ottla.version", "1");
+/// Of a table with true types or current rows, which an earlier release must not write.
+const TYPED_VERSION: &str = "2";
 const TOPIC: &str = "ottla.topic";
 const TOPIC_ID: &str = "ottla.topic.id";
 const FORMER_TOPIC_ID: &str = "ottla.former.topic.id";
 const OFFSETS: &str = "ottla.offsets";
 const LOST: &str = "ottla.lost.offsets";
 const MODE: &str = "ottla.mode";
+const KEEP: &str = "ottla.keep";
+const REST_ROWS: &str = "ottla.rest.rows";
+const INCOMPLETE_ROWS: &str = "ottla.incomplete.rows";
 /// Without `ottla.`, which would copy it into every snapshot.
 const REJECTED: &str = "ottla-rejected";
 /// With so many runs of bad records the writer commits early.
@@ -33,6 +38,10 @@ pub(crate) struct Progress {
     /// Retention took them before they were read.
     pub(crate) lost: u64,
     pub(crate) mode: Option<Mode>,
+    pub(super) keeps_latest: bool,
+    pub(super) is_first_version: bool,
+    pub(super) rest_rows: u64,
+    pub(super) incomplete_rows: u64,
 }
 
 /// The records in the table of errors that the table of records may not have passed yet.
@@ -45,7 +54,7 @@ pub(super) struct Rejected {
 impl Progress {
     pub(crate) fn read(properties: &Properties, topic: &str) -> Result<Self> {
         let text = |key| properties.get(key).map_or("", String::as_str);
-        if !["", VERSION.1].contains(&text(VERSION.0)) {
+        if !["", VERSION.1, TYPED_VERSION].contains(&text(VERSION.0)) {
             return Err(Error::Table("a later release of Ottla has written the table".into()));
         }
         if !["", topic].contains(&text(TOPIC)) {
@@ -58,14 +67,21 @@ impl Progress {
             offsets: offsets.collect::<Option<_>>().ok_or_else(|| malformed(OFFSETS))?,
             lost: text(LOST).parse().unwrap_or(0),
             mode: Mode::named(text(MODE)),
+            keeps_latest: text(KEEP) == "latest",
+            is_first_version: text(VERSION.0) == VERSION.1,
+            rest_rows: text(REST_ROWS).parse().unwrap_or(0),
+            incomplete_rows: text(INCOMPLETE_ROWS).parse().unwrap_or(0),
         })
     }
 
     pub(super) fn properties(&self, topic: &str) -> Properties {
         let offsets: Vec<_> = self.offsets.iter().map(i64::to_string).collect();
         let all = [
-            VERSION,
+            (VERSION.0, if self.is_first_version { VERSION.1 } else { TYPED_VERSION }),
             (TOPIC, topic),
+            (KEEP, if self.keeps_latest { "latest" } else { "" }),
+            (REST_ROWS, &self.rest_rows.to_string()),
+            (INCOMPLETE_ROWS, &self.incomplete_rows.to_string()),
             (TOPIC_ID, &self.topic_id),
             (FORMER_TOPIC_ID, &self.former_topic_id),
             (OFFSETS, &offsets.join(",")),

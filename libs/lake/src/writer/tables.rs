@@ -2,21 +2,24 @@
 
 use std::sync::Arc;
 
-use iceberg::spec::{PrimitiveType, Transform};
+use iceberg::spec::{PrimitiveType, Type};
 use ottla_kafka::ConsumerRecord;
 use ottla_schema::registry::Registry;
+use ottla_schema::topic::Names;
 
 use super::progress::{Progress, Rejected};
 use crate::catalog::{ERRORS, RECORDS, TableName};
-use crate::columns::{Columns, VALUE, first_schema, type_text};
+use crate::columns::{Columns, TIMESTAMP, VALUE, first_schema, type_text};
 use crate::decoder::{Decoder, Refusal};
 use crate::error::{Error, Result};
 use crate::settings::{Mode, TableSettings};
 use crate::state::{ColumnText, LastError, Status, shortened};
-use crate::table::{DataFiles, Home, Table};
+use crate::table::{DataFiles, Home, Latest, Table};
 
 /// The column of the reason in the table of errors.
 const REASON: &str = "error";
+/// The property with the former names and the numbers of fields.
+const NAMES: &str = "ottla-names-v1";
 /// Of one column's type in the list of tables.
 const TYPE_CHARS_MAX: usize = 200;
 
@@ -29,6 +32,8 @@ pub(crate) struct TopicTables {
     committed: Progress,
     /// With the records that are not committed yet.
     pub(crate) progress: Progress,
+    /// How far the table had come before a rollback. The errors have not gone back.
+    furthest: Progress,
     rejected: Rejected,
     last_bad_record: Option<LastError>,
 }
@@ -38,24 +43,46 @@ struct Pending {
     table: Table,
     columns: Columns,
     files: DataFiles,
+    latest: Option<Latest>,
 }
 
 impl TopicTables {
     pub(crate) async fn open(
         home: &Home,
         topic: &str,
-        settings: TableSettings,
+        mut settings: TableSettings,
         registry: Option<Arc<dyn Registry>>,
     ) -> Result<Self> {
         // The errors are loaded first. Loaded later, they might have forgotten bad records that are
         // still ahead of the table's offsets.
         let of_errors = [(VALUE, PrimitiveType::Binary), (REASON, PrimitiveType::String)];
         let errors =
-            Pending::open(home, TableName::new(ERRORS, topic), &of_errors, settings.partition).await?;
-        let records = Pending::open(home, TableName::new(RECORDS, topic), &[], settings.partition).await?;
-        let committed = Progress::read(records.table.metadata().properties(), topic)?;
+            Table::open(home, TableName::new(ERRORS, topic), first_schema(&of_errors)?, settings.adopts)
+                .await?;
+        let records =
+            Table::open(home, TableName::new(RECORDS, topic), first_schema(&[])?, settings.adopts).await?;
+        let furthest = Progress::read(records.metadata().properties(), topic)?;
+        let mut committed = Progress::read(records.own_properties(), topic)?;
+        committed.keeps_latest |= committed.topic_id.is_empty() && settings.keeps_latest;
+        settings.keeps_latest = committed.keeps_latest;
+        let has_logical_types = *settings.has_logical_types.get_or_insert(!committed.is_first_version);
+        committed.is_first_version &= !has_logical_types;
+
+        let mut of_errors = TableSettings { columns: Vec::new(), keeps_latest: false, ..settings.clone() };
+        of_errors.partitions.retain(|(column, _)| column == TIMESTAMP);
+        let (errors, records) =
+            (Pending::open(errors, &of_errors).await?, Pending::open(records, &settings).await?);
+        let table = records.table.metadata();
+        let mut names: [Names; 2] = table
+            .properties()
+            .get(NAMES)
+            .map(|json| serde_json::from_str(json))
+            .transpose()?
+            .unwrap_or_default();
+        add_names(&mut names[0], &Type::Struct(table.current_schema().as_struct().clone()));
         Ok(Self {
-            decoder: Decoder::new(topic, committed.mode.or(settings.mode), registry, settings.is_restricted),
+            decoder: Decoder::new(topic, committed.mode, &settings, registry, names),
+            furthest,
             topic: topic.to_owned(),
             records,
             errors,
@@ -72,6 +99,13 @@ impl TopicTables {
         // Reading it again would double its rows.
         if topic_id == self.progress.former_topic_id {
             return Err(Error::Table("a broker still tells of the deleted topic of this name".into()));
+        }
+        if !["", topic_id].contains(&&*self.progress.topic_id) {
+            let sentence = format!(
+                "the topic was replaced; the table has the former one up to the offsets {:?}",
+                self.progress.offsets
+            );
+            self.last_bad_record = Some(LastError::now(&sentence));
         }
         let lost = self.progress.resume(topic_id, starts);
         if lost > 0 {
@@ -97,8 +131,8 @@ impl TopicTables {
                 Err(error) => return Ok(Err(error)),
             }
             for pending in [&mut self.records, &mut self.errors] {
-                if pending.columns.is_full() {
-                    pending.flush().await?;
+                if pending.is_full() {
+                    self.progress.incomplete_rows += pending.flush().await?;
                 }
             }
         }
@@ -110,21 +144,51 @@ impl TopicTables {
         self.decoder.choose_mode(records)?;
         for (index, record) in records.iter().enumerate() {
             if !self.rejected.contains(record.partition, record.offset) {
-                match self.decoder.decode(record, &mut self.records.columns) {
-                    Ok(()) => self.records.columns.end_row(&self.progress.topic_id, record),
+                match self.add(record) {
+                    Ok(()) => {}
                     Err(Refusal::Bad(reason)) => self.reject(record, &reason)?,
                     Err(Refusal::Failed(error)) => return Err(error),
                 }
             }
             self.progress.offsets[record.partition as usize] = record.offset + 1;
-            if self.records.columns.is_full() || self.errors.columns.is_full() {
+            if self.records.is_full() || self.errors.is_full() {
                 return Ok(index + 1);
             }
         }
         Ok(records.len())
     }
 
+    fn add(&mut self, record: &ConsumerRecord) -> Result<(), Refusal> {
+        let Pending { columns, latest, .. } = &mut self.records;
+        let has_row = match latest {
+            None => self.decoder.decode(record, columns).map(|()| true)?,
+            Some(latest) => match self.decoder.decode_update(record, columns)? {
+                Some(update) => {
+                    let has_row = update.row.is_some();
+                    latest.push(update);
+                    has_row
+                }
+                None if self.progress.offsets.len() == 1 => {
+                    latest.truncate();
+                    false
+                }
+                None => {
+                    return Err(Refusal::Bad(
+                        "a TRUNCATE has no order among several partitions, so the rows stay".into(),
+                    ));
+                }
+            },
+        };
+        self.progress.rest_rows += u64::from(has_row && columns.end_row(&self.progress.topic_id, record));
+        Ok(())
+    }
+
     fn reject(&mut self, record: &ConsumerRecord, reason: &str) -> Result {
+        if self.furthest.topic_id == self.progress.topic_id
+            && Some(&record.offset) < self.furthest.offsets.get(record.partition as usize)
+        {
+            return Ok(());
+        }
         let message = format!("partition {}, offset {}: {reason}", record.partition, record.offset);
         if self.stops_at_errors {
             return Err(Error::Stopped(format!(
@@ -153,11 +217,21 @@ impl TopicTables {
     pub(crate) async fn commit(&mut self) -> Result {
         self.commit_errors().await?;
         self.progress.mode = self.decoder.mode;
-        if matches!(self.progress.mode, Some(Mode::Json | Mode::Registry)) {
+        if self.progress.mode.is_some_and(|mode| mode != Mode::Raw) {
             self.records.columns.declare_rest();
         }
-        self.records.flush().await?;
-        self.records.table.append(&mut self.records.files, self.progress.properties(&self.topic)).await?;
+        self.progress.incomplete_rows += self.records.flush().await?;
+        if self.progress.incomplete_rows > self.committed.incomplete_rows {
+            self.last_bad_record = Some(LastError::now(
+                "an update lacks a large value that the table never had, which is null: take a snapshot at the source",
+            ));
+        }
+        let (Pending { table, files, latest, .. }, mut properties) =
+            (&mut self.records, self.progress.properties(&self.topic));
+        properties.extend(
+            self.decoder.names().map(|names| (NAMES.to_owned(), serde_json::json!(names).to_string())),
+        );
+        table.append(files, properties, latest.as_mut()).await?;
         self.committed.clone_from(&self.progress);
         self.rejected.forget_before(&self.committed.offsets);
         Ok(())
@@ -170,14 +244,14 @@ impl TopicTables {
         }
         self.errors
             .table
-            .append(&mut self.errors.files, self.rejected.properties(&self.progress.topic_id))
+            .append(&mut self.errors.files, self.rejected.properties(&self.progress.topic_id), None)
             .await
     }
 
     /// Merges and expires. All rows have to be committed.
     pub(crate) async fn maintain(&mut self) -> Result {
-        self.records.table.maintain().await?;
-        self.errors.table.maintain().await
+        self.records.table.maintain(self.records.latest.as_mut()).await?;
+        self.errors.table.maintain(None).await
     }
 
     /// Writes the committed figures into a status.
@@ -190,6 +264,10 @@ impl TopicTables {
         status.location = Some(table.location().to_owned());
         status.mode = self.committed.mode.map(|mode| mode.name().to_owned());
         status.lost = self.committed.lost;
+        status.rows = self.records.latest.as_ref().map_or(status.rows, |latest| latest.rows);
+        (status.rest_rows, status.incomplete_rows) =
+            (self.committed.rest_rows, self.committed.incomplete_rows);
+        status.keeps_latest = self.committed.keeps_latest;
         status.topic_id.clone_from(&self.committed.topic_id);
         status.offsets.clone_from(&self.committed.offsets);
         let columns = table.current_schema().as_struct().fields().iter().map(|field| ColumnText {
@@ -204,19 +282,41 @@ impl TopicTables {
 }
 
 impl Pending {
-    async fn open(
-        home: &Home,
-        name: TableName,
-        first_columns: &[(&str, PrimitiveType)],
-        partition: Option<Transform>,
-    ) -> Result<Self> {
-        let mut table = Table::open(home, name, first_schema(first_columns)?).await?;
-        let columns = Columns::of_table(table.metadata())?;
-        table.partition_by(partition).await?;
-        Ok(Self { table, columns, files: DataFiles::default() })
+    async fn open(mut table: Table, settings: &TableSettings) -> Result<Self> {
+        let mut columns = Columns::of_table(table.metadata(), settings.has_logical_types == Some(true))?;
+        if settings.keeps_latest {
+            columns.set_id(None)?;
+            columns.declare_rest();
+        }
+        table.set_schema(&*columns.declare_all(&settings.columns)?).await?;
+        table.partition_by(&settings.partitions).await?;
+        table.row_retention_ms = settings.retention_ms;
+        let latest = if settings.keeps_latest { Some(Latest::load(&table).await?) } else { None };
+        Ok(Self { table, columns, files: DataFiles::default(), latest })
     }
 
-    async fn flush(&mut self) -> Result {
-        self.files.write(&self.table, self.columns.take_batch()?).await
+    fn is_full(&self) -> bool {
+        self.columns.is_full() || self.latest.as_ref().is_some_and(Latest::is_full)
+    }
+
+    /// Counts as [`Latest::write`] does.
+    async fn flush(&mut self) -> Result<u64> {
+        let batch = self.columns.take_batch()?;
+        match &mut self.latest {
+            Some(latest) => latest.write(&self.table, &mut self.files, batch).await,
+            None => self.files.write(&self.table, batch).await.map(|_| 0),
+        }
+    }
+}
+
+/// An alias may name a column that no known schema has made.
+fn add_names(names: &mut Names, kind: &Type) {
+    match kind {
+        Type::Struct(members) => {
+            members.fields().iter().for_each(|it| add_names(names.add(&it.name), &it.field_type))
+        }
+        Type::List(list) => add_names(names, &list.element_field.field_type),
+        Type::Map(map) => add_names(names, &map.value_field.field_type),
+        _ => {}
     }
 }

@@ -26,11 +26,12 @@ macro_rules! options {
             $(#[doc = concat!("`", $key, "`: ", $doc)] pub $field: bool,)*
             /// `decimal.format=NUMERIC`: JSON has decimals as numbers, not in base64.
             pub numeric_decimals: bool,
+            pub(crate) is_exact: bool,
         }
 
         impl Default for Options {
             fn default() -> Self {
-                Self { $($field: $default,)* numeric_decimals: false }
+                Self { $($field: $default,)* numeric_decimals: false, is_exact: false }
             }
         }
 
@@ -47,8 +48,8 @@ options! {
         "A null stays null, and is not replaced by the default of its field.";
     scrub_invalid_names = false, "scrub.invalid.names", [Avro, Protobuf],
         "Characters that the format does not allow in names become underscores.";
-    connect_meta_data = true, "connect.meta.data", [Avro],
-        "Names, versions, defaults and parameters are kept in the properties connect.*.";
+    connect_meta_data = true, "connect.meta.data", [Avro, Protobuf],
+        "Avro keeps names, versions, defaults and parameters; Protobuf keeps Debezium's times and nulls.";
     enhanced_avro = false, "enhanced.avro.schema.support", [Avro],
         "Enums stay enums, and the members of a union have their full names.";
     allow_optional_map_keys = false, "allow.optional.map.keys", [Avro],
@@ -75,4 +76,13 @@ options! {
         "A property that is not required is an optional field.";
     validate_json = false, "json.fail.invalid.schema", [Json],
         "Each record is validated against its schema.";
+}
+
+impl Options {
+    /// For reading as [`crate::topic`] describes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn exact(self) -> Self {
+        Self { is_exact: true, ..self }
+    }
 }

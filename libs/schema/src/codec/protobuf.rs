@@ -21,13 +21,15 @@ use crate::{DataError, Logical, Schema, Type};
 /// The start of the name of a struct that stands for a oneof.
 const UNION: &str = "io.confluent.connect.protobuf.Union.";
 
+/// The start of the names that a field keeps in its option, since its number alone says nothing.
+const DEBEZIUM_TIMES: &str = "io.debezium.time.";
 /// A decoded message counts as so many values, since it has a map of its fields.
 const MESSAGE_VALUES: usize = 6;
 
 // Parameters that keep what Connect's schemas have no place for.
 const ENUM: &str = "io.confluent.connect.protobuf.Enum";
 const TAG: &str = "io.confluent.connect.protobuf.Tag";
-pub(super) const SCALAR_TYPE: &str = "io.confluent.connect.protobuf.Type";
+const SCALAR_TYPE: &str = "io.confluent.connect.protobuf.Type";
 /// Marks a member of a oneof that is a wrapper.
 const WRAPPER: &str = "io.confluent.connect.protobuf.Wrapper";
 

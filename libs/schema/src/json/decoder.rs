@@ -11,6 +11,8 @@ use crate::{DataError, Logical, Schema, Type, Value, decimal, java};
 
 /// Structs with more fields than this find them by a hash table.
 const MAX_SCANNED_FIELDS: usize = 16;
+/// A double holds any number with so many.
+const DOUBLE_DIGITS: usize = 15;
 
 /// Reads records of one schema, in which every value may be null or absent.
 ///
@@ -39,6 +41,10 @@ struct Node {
     /// The fields that are read, with their positions.
     wanted: Vec<(Box<[u8]>, usize)>,
     by_name: HashMap<Box<[u8]>, usize>,
+    /// The fields that take only their exact name, since another field has it in another case.
+    exact: Vec<usize>,
+    /// A member without a field is a doubt.
+    is_complete: bool,
 }
 
 impl Decoder {
@@ -58,6 +64,15 @@ impl Decoder {
         Self { lenient: true, ..self }
     }
 
+    /// Takes the schema for a guess from other records; see [`Decoder::decode_doubting`]. With
+    /// `needs_all`, unknown members of the outermost object count too.
+    #[doc(hidden)]
+    pub fn guessed(mut self, needs_all: bool) -> Self {
+        self.root.guess();
+        self.root.is_complete = needs_all;
+        self
+    }
+
     /// Reads a record.
     pub fn decode(&self, bytes: &[u8]) -> Result<Value, DataError> {
         self.decode_counting(bytes, &mut 0)
@@ -65,12 +80,19 @@ impl Decoder {
 
     /// Reads a record, and adds to `misfits` the values that [`Decoder::lenient`] made null.
     pub fn decode_counting(&self, bytes: &[u8], misfits: &mut u64) -> Result<Value, DataError> {
-        let mut reading = Reading {
-            json: Reader::of_record(bytes),
-            lenient: self.lenient,
-            misfits,
-            budget: Budget::new(bytes.len()),
-        };
+        self.decode_doubting(bytes, misfits, &mut false)
+    }
+
+    /// The same, and sets `has_doubt` if a wider schema might keep more of the record.
+    #[doc(hidden)]
+    pub fn decode_doubting(
+        &self,
+        bytes: &[u8],
+        misfits: &mut u64,
+        has_doubt: &mut bool,
+    ) -> Result<Value, DataError> {
+        let (json, budget) = (Reader::of_record(bytes), Budget::new(bytes.len()));
+        let mut reading = Reading { json, lenient: self.lenient, misfits, has_doubt, budget };
         let value = reading.value(&self.root)?;
         reading.json.end()?;
         Ok(value)
@@ -81,9 +103,25 @@ impl Node {
     fn new(schema: &Schema) -> Self {
         let fields = schema.fields().iter().map(|field| field.schema());
         let children = fields.chain(schema.value_schema()).map(Self::new).collect();
-        let mut node = Self { schema: schema.clone(), children, wanted: Vec::new(), by_name: HashMap::new() };
+        let mut node = Self {
+            schema: schema.clone(),
+            children,
+            wanted: Vec::new(),
+            by_name: HashMap::new(),
+            exact: Vec::new(),
+            is_complete: false,
+        };
         node.want(0..schema.fields().len());
         node
+    }
+
+    fn guess(&mut self) {
+        let twin = |field: &crate::Field| {
+            self.schema.field(&Some(field.name().to_uppercase()).filter(|it| it != field.name())?)
+        };
+        self.exact = self.schema.fields().iter().filter_map(twin).map(crate::Field::index).collect();
+        self.is_complete = true;
+        self.children.iter_mut().for_each(Self::guess);
     }
 
     fn want(&mut self, positions: impl IntoIterator<Item = usize>) {
@@ -116,6 +154,7 @@ struct Reading<'a, 'b> {
     json: Reader<'a>,
     lenient: bool,
     misfits: &'b mut u64,
+    has_doubt: &'b mut bool,
     budget: Budget,
 }
 
@@ -129,13 +168,25 @@ impl Reading<'_, '_> {
             (Token::Object, Type::Struct, _) => return self.structure(node),
             (Token::Object, Type::Map, Some(values)) => return self.map(values),
             (Token::Array, Type::Array, Some(element)) => return self.array(element),
-            (_, Type::String, _) => return Ok(text(Json::read(&mut self.json)?).into()),
-            (Token::Number, ..) => number(schema, self.json.number()?, !self.lenient),
-            (Token::String, ..) => quoted(schema, &self.json.string()?),
+            (_, Type::String, _) => {
+                *self.has_doubt = true;
+                let json = Json::read(&mut self.json)?;
+                return Ok(text(json).into());
+            }
+            (Token::Number, kind, _) => {
+                let text = self.json.number()?;
+                *self.has_doubt |= text.len() > DOUBLE_DIGITS && kind == Type::Float64 && is_long(text);
+                number(schema, text, !self.lenient)
+            }
+            (Token::String, ..) => {
+                *self.has_doubt = true;
+                quoted(schema, &self.json.string()?)
+            }
             (token, ..) => self.json.skip().map(|()| Err(misfit(schema.type_name(), token)))?,
         };
         if self.lenient && fitted.is_err() {
             *self.misfits += 1;
+            *self.has_doubt = true;
             return Ok(Value::Null);
         }
         fitted
@@ -173,7 +224,8 @@ impl Reading<'_, '_> {
         self.json.begin_object()?;
         while let Some(key) = self.json.next_key_bytes()? {
             let (same, folded) = node.find(&key);
-            let folded = folded.filter(|position| !exact.contains(*position));
+            let folded =
+                folded.filter(|position| !exact.contains(*position) && !node.exact.contains(position));
             if let (Some(_), Some(position)) = (same, folded) {
                 let start = self.json.clone();
                 values[position] = self.field(node, position)?;
@@ -181,7 +233,10 @@ impl Reading<'_, '_> {
             }
             match same.inspect(|position| exact.insert(*position)).or(folded) {
                 Some(position) => values[position] = self.field(node, position)?,
-                None => self.json.skip()?,
+                None => {
+                    *self.has_doubt |= node.is_complete;
+                    self.json.skip()?;
+                }
             }
         }
         Ok(Value::Struct(values))
@@ -219,19 +274,28 @@ fn number(schema: &Schema, text: &str, cut_fraction: bool) -> Result<Value, Data
     value.ok_or_else(|| misfit(schema.type_name(), format_args!("the number {text}")))
 }
 
+/// Whether a number has more digits than a program would write for a double.
+fn is_long(text: &str) -> bool {
+    let digits = text.trim_start_matches(['-', '0', '.']).split(['e', 'E']).next().unwrap_or_default();
+    digits.len() > DOUBLE_DIGITS + 3 || !text.contains('.')
+}
+
 fn whole(text: &str, cut_fraction: bool) -> Option<i64> {
     let number = decimal::parse(text).ok()?;
     decimal::to_i64(&if cut_fraction { number.with_scale_round(0, RoundingMode::Down) } else { number })
 }
 
 fn quoted(schema: &Schema, text: &str) -> Result<Value, DataError> {
-    let value = match (schema.kind(), schema.logical()) {
-        (_, Some(Logical::Decimal)) => return fitted_decimal(schema, text),
-        (Type::Bytes, _) => return from_string(schema, text),
-        (Type::Float64, _) => java::parse_double(text).map(Value::Float64),
-        (Type::Float32, _) => java::parse_float(text).map(Value::Float32),
-        _ => text.parse().ok().and_then(|integer| schema.integer(integer)),
-    };
+    let value =
+        match (schema.kind(), schema.logical()) {
+            (_, Some(Logical::Decimal)) => return fitted_decimal(schema, text),
+            (Type::Bytes, _) => return from_string(schema, text),
+            (Type::Float64, _) => java::parse_double(text).map(Value::Float64),
+            (Type::Float32, _) => java::parse_float(text).map(Value::Float32),
+            _ => text.parse().ok().and_then(|integer| schema.integer(integer)).or_else(|| {
+                Some(crate::topic::Meaning::of(schema)?.read(schema, &text.into()).to_millis()?.0)
+            }),
+        };
     value.ok_or_else(|| misfit(schema.type_name(), format_args!("the string {}", java::quoted(text))))
 }
 

@@ -110,7 +110,14 @@ impl Local {
         }
         let registry = registry::open(&keys)?;
         let registry = registry.map(|it| it as _);
-        let context = Context { clients, registry, catalog: Arc::default(), memory_bytes_max, access: None };
+        let context = Context {
+            clients,
+            registry,
+            catalog: Arc::default(),
+            memory_bytes_max,
+            has_logical_types: true,
+            access: None,
+        };
         Ok(Self {
             context,
             command_topic: topics::of_commands(&brokers.service_id),
@@ -123,11 +130,12 @@ impl Local {
         let parsed = session.parse(piece.text, piece.line, context.catalog.types())?;
         if parsed.is_query() {
             let rows = query::start(&context, session, &parsed).await?;
-            let (kind, (names, types)): (_, (_, Vec<_>)) = (rows.kind, rows.columns.iter().cloned().unzip());
+            let (kind, (names, mut types)): (_, (_, Vec<_>)) =
+                (rows.kind, rows.columns.iter().cloned().unzip());
             return Ok(Answer::Rows {
                 names,
                 kind,
-                items: rows.map_ok(move |item| cells(item, &types)).boxed(),
+                items: rows.map_ok(move |item| cells(item, &mut types)).boxed(),
             });
         }
         let entities = match &parsed.statement {
@@ -184,14 +192,18 @@ impl Local {
     }
 }
 
-fn cells(item: Item, types: &[Type]) -> Item<Cell> {
+fn cells(item: Item, types: &mut Vec<Type>) -> Item<Cell> {
     let row = |row: Row| Row {
-        values: row.values.iter().zip(types).map(|(value, ty)| Cell::of(value, ty)).collect(),
+        values: row.values.iter().zip(&*types).map(|(value, ty)| Cell::of(value, ty)).collect(),
         is_tombstone: row.is_tombstone,
     };
     match item {
         Item::Rows(rows) => Item::Rows(rows.into_iter().map(row).collect()),
         Item::Lines(lines) => Item::Lines(lines),
+        Item::Columns(columns) => {
+            *types = columns.iter().map(|(_, ty)| ty.clone()).collect();
+            Item::Columns(columns)
+        }
         Item::Notice(sentence) => Item::Notice(sentence),
         Item::Progress { done, total } => Item::Progress { done, total },
         Item::LimitReached => Item::LimitReached,

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use super::shell::Answer;
 use crate::endpoint::{Endpoint, Lines, basic};
 use crate::error::{Code, Error, Result};
-use crate::rest::{DELIMITED, FIRST_LINE, NOTICES};
+use crate::rest::{DELIMITED, FIRST_LINE, NOTICES, WITH_COLUMNS};
 use crate::rows::{Item, Kind, Output, Row};
 use crate::session::Session;
 use ottla_sql::entity::{items, text};
@@ -42,7 +42,9 @@ pub(super) struct Remote {
 
 /// A line of a query's response that is not a row.
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Aside<'a> {
+    column_names: Option<Vec<String>>,
     notice: Option<String>,
     progress: Option<(u64, u64)>,
     #[serde(borrow)]
@@ -101,7 +103,7 @@ impl Remote {
 
     async fn query(&self, mut headers: HeaderMap, body: &Json, is_print: bool) -> Result<Answer> {
         headers.insert(header::ACCEPT, HeaderValue::from_static(DELIMITED));
-        headers.insert(NOTICES, HeaderValue::from_static("true"));
+        headers.insert(NOTICES, HeaderValue::from_static(WITH_COLUMNS));
         let request = self.server.request(Method::POST, "/query-stream", &headers, body)?;
         let (server, (tell_head, head)) = (self.server.clone(), oneshot::channel());
         let mut results = Output::spawn(|output| async move {
@@ -178,6 +180,9 @@ fn item(line: &[u8], is_print: bool) -> Result<Option<Item<Cell>>> {
         Aside { notice: Some(sentence), .. } => Some(Item::Notice(sentence)),
         Aside { progress: Some((done, total)), .. } => Some(Item::Progress { done, total }),
         Aside { tombstone: Some(cells), .. } => Some(row(cells, true)),
+        Aside { column_names: Some(names), .. } => {
+            Some(Item::Columns(names.into_iter().map(|name| (name, ottla_sql::Type::String)).collect()))
+        }
         Aside { limit, .. } => limit.map(|_| Item::LimitReached),
     })
 }

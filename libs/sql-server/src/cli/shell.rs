@@ -163,18 +163,32 @@ impl Shell {
 
     async fn print_rows(
         &mut self,
-        names: Vec<String>,
+        mut names: Vec<String>,
         kind: Kind,
         items: BoxStream<'static, Result<Item<Cell>>>,
     ) -> Result<(), Stop> {
         let patience = self.patience.filter(|_| kind != Kind::Bounded);
-        let mut items = Box::pin(items.take_until(tokio::time::sleep(patience.unwrap_or(Duration::MAX))));
+        let mut items =
+            Box::pin(items.take_until(tokio::time::sleep(patience.unwrap_or(Duration::MAX))).peekable());
         if kind == Kind::Print {
             return self.print_lines(items).await;
         }
+        let mut bar = Bar::new();
+        while kind == Kind::Bounded
+            && let Some(item) = items
+                .as_mut()
+                .next_if(|it| matches!(it, Ok(Item::Progress { .. } | Item::Columns(_)) | Err(_)))
+                .await
+        {
+            match item? {
+                Item::Progress { done, total } => bar.show(done, total),
+                Item::Columns(columns) => names = columns.into_iter().map(|(name, _)| name).collect(),
+                _ => {}
+            }
+        }
         self.columns.extend(names.iter().cloned());
         let mut printer = Printer::start(&mut self.out, self.format, medium(), names)?;
-        let (mut count, rows_max, mut bar) = (0, self.rows_max.unwrap_or(u64::MAX), Bar::new());
+        let (mut count, rows_max) = (0, self.rows_max.unwrap_or(u64::MAX));
         let (mut failure, mut reports, mut is_limited) = (None, Vec::new(), false);
         while count < rows_max
             && let Some(item) = items.next().await
@@ -197,7 +211,7 @@ impl Shell {
                 Ok(Item::Notice(sentence)) if kind == Kind::Bounded => reports.push(sentence),
                 Ok(Item::Notice(sentence)) => notice(&sentence),
                 Ok(Item::LimitReached) => is_limited = true,
-                Ok(Item::Lines(_)) => {}
+                Ok(Item::Lines(_) | Item::Columns(_)) => {}
                 Err(error) => failure = Some(error),
             }
         }

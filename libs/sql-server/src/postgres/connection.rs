@@ -294,7 +294,12 @@ impl Connection {
         let server = Arc::clone(&self.context.access()?.server);
         self.context.catalog = server.own_context().catalog;
         if parsed.is_query() {
-            return Outcome::of_query(query::start(&self.context, &self.session, parsed).await?);
+            let rows = query::start(&self.context, &self.session, parsed).await?;
+            return tokio::select! {
+                biased;
+                rows = rows.settled() => Outcome::of_query(rows?),
+                failure = self.wire.closed() => Err(failure),
+            };
         }
         server.refresh(&mut self.context).await;
         let entities = statement::execute(&self.context, &mut self.session, parsed).await?;

@@ -126,7 +126,7 @@ impl Outcome {
                 self.ready.extend(lines.into_iter().map(|line| vec![Value::String(line.into())]));
             }
             Some(Item::Notice(sentence)) => wire.notice(&sentence),
-            Some(Item::Progress { .. } | Item::LimitReached) => {}
+            Some(Item::Progress { .. } | Item::LimitReached | Item::Columns(_)) => {}
             None => self.rows = None,
         }
         Ok(self.rows.is_some())

@@ -1,10 +1,11 @@
 //! `PRINT`: the records of a topic in whatever format they seem to have, in ksqlDB's lines.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_http::Operation;
-use ottla_schema::registry::{Deserializer, ErrorKind, Settings};
+use ottla_schema::registry::Settings;
+use ottla_schema::topic::{self, Headers, Origin, Reader};
+use ottla_sql::format::Format;
 use ottla_sql::guess::Guesser;
 use ottla_sql::syntax::Name;
 use tokio::task::block_in_place;
@@ -36,15 +37,18 @@ pub(super) async fn start(context: &Context, name: &Name, options: Options, text
         spans.values_mut().for_each(|span| span.start = span.end);
     }
     let merge = Merge::start(&context.clients.config, spans)?;
-    let deserializer =
-        context.registry.as_ref().map(|it| Deserializer::new(Arc::clone(it), Settings::default()));
-    let work = move |output| run(merge, deserializer, options, passed_over, output);
+    let readers = [false, true].map(|is_key| {
+        let mut settings = Settings::default();
+        settings.is_key = is_key;
+        Reader::new(&topic, context.registry.clone(), settings, false)
+    });
+    let work = move |output| run(merge, readers, options, passed_over, output);
     spawn_endless(context, (new_id("print"), text, vec![topic]), Kind::Print, Vec::new(), work)
 }
 
 async fn run(
     mut merge: Merge,
-    mut deserializer: Option<Deserializer>,
+    mut readers: [Reader; 2],
     options: Options,
     mut passed_over: u64,
     output: Output,
@@ -64,7 +68,9 @@ async fn run(
         let (mut lines, mut bytes) = (Vec::new(), 0);
         for record in records? {
             if left > 0 && seen.is_multiple_of(options.interval.unwrap_or(1).max(1)) {
-                guesser.add(&record, &mut lines, |bytes| registered(&mut deserializer, &record.topic, bytes));
+                guesser.add_by_part(&record, &mut lines, |bytes, is_key| {
+                    registered(&mut readers[usize::from(is_key)], bytes, &record.headers)
+                });
                 left -= 1;
                 bytes += lines.last().map_or(0, String::len);
             }
@@ -79,25 +85,16 @@ async fn run(
     Ok(())
 }
 
-/// `deserializer` becomes `None` once the registry was found to be away.
-fn registered(
-    deserializer: &mut Option<Deserializer>,
-    topic: &str,
-    bytes: &[u8],
-) -> Option<(&'static str, String)> {
-    ottla_schema::wire::split(bytes).ok()?;
-    let present = deserializer.as_ref()?;
-    match block_in_place(|| present.open(topic, bytes, None)) {
-        Ok(opened) => {
-            let format = match opened.codec.parsed().format() {
-                ottla_schema::Format::Avro => "AVRO",
-                ottla_schema::Format::Protobuf => "PROTOBUF",
-                _ => "JSON_SR",
-            };
-            Some((format, opened.codec.to_json(opened.payload).ok()?))
+/// The registry is no longer asked once it was found to be away.
+fn registered(reader: &mut Reader, bytes: &[u8], headers: &Headers) -> Option<(&'static str, String)> {
+    match block_in_place(|| reader.read(bytes, headers))? {
+        Ok(decoded) if matches!(decoded.origin, Origin::Envelope(_)) => {
+            Some(("JSON with Connect's schema", decoded.to_json()))
         }
-        Err(error) => {
-            deserializer.take_if(|_| error.kind == ErrorKind::Unreachable);
+        Ok(decoded) => Some((Format::of(decoded.origin).name(), decoded.to_json())),
+        Err(topic::Error::Record(_)) => None,
+        Err(topic::Error::Registry(_)) => {
+            *reader = Reader::default();
             None
         }
     }

@@ -53,7 +53,7 @@ pub(super) async fn start(context: &Context, session: &Session, query: &Query, t
         context.need_on_topic(Operation::Read, &found.source.topic).await?;
         incidents.notices.extend(found.notice);
         found.source.name.clone_from(&relation.name.text);
-        catalog.declare(found.source);
+        catalog.declare(found.source.for_query(query));
     }
     let (id, incidents) = (new_id("transient"), Arc::new(Mutex::new(incidents)));
     let (log, logged_as, counted) =

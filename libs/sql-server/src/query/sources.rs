@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_http::Operation;
 use ottla_kafka::ConsumerRecord;
-use ottla_schema::wire::{self, SchemaId};
+use ottla_schema::topic::schema_id;
 use ottla_sql::catalog::Source;
 use ottla_sql::syntax::Name;
 use ottla_sql::topics::is_internal;
@@ -25,10 +25,9 @@ pub(crate) struct Found {
     /// It is in the catalogue.
     pub(crate) is_declared: bool,
     pub(crate) notice: Option<String>,
+    /// The records that its columns were guessed from.
+    pub(crate) sampled: u64,
 }
-
-/// The key and the value of a record, without the fetch that they came in.
-type Sample = (Option<Vec<u8>>, Option<Vec<u8>>);
 
 pub(crate) async fn find(context: &Context, name: &Name) -> Result<Found> {
     let mut catalog = std::sync::Arc::clone(&context.catalog);
@@ -51,33 +50,37 @@ pub(crate) async fn find(context: &Context, name: &Name) -> Result<Found> {
             let notice = shadowed.map(|it| {
                 format!("{} is declared over the topic {}, not {}.", source.name, source.topic, it.name)
             });
-            return Ok(Found { source: source.clone(), is_declared: true, notice });
+            return Ok(Found { source: source.clone(), is_declared: true, notice, sampled: 0 });
         }
     }
     let topic = topic(context, name, "stream, table or topic").await?;
     context.need_on_topic(Operation::Read, &topic).await?;
     let samples = sample(context, &topic).await?;
     let (source, notice) = block_in_place(|| infer(context, &topic, &samples))?;
-    Ok(Found { source, is_declared: false, notice })
+    Ok(Found { source, is_declared: false, notice, sampled: samples.len() as u64 })
 }
 
 /// Bytes can look like the id of a schema by chance, so a topic can be read without the registry.
-fn infer(context: &Context, topic: &str, samples: &[Sample]) -> Result<(Source, Option<String>)> {
-    let samples: Vec<_> = samples.iter().map(|(key, value)| (key.as_deref(), value.as_deref())).collect();
-    let has_id =
-        |part: Option<&[u8]>| matches!(part.map(wire::split), Some(Ok((SchemaId::Id(1..), [_, ..]))));
-    let needs_registry = samples.iter().any(|(key, value)| has_id(*key) || has_id(*value));
-    let cause = match context.registry.as_ref().filter(|_| needs_registry) {
+fn infer(context: &Context, topic: &str, samples: &[ConsumerRecord]) -> Result<(Source, Option<String>)> {
+    let infer = |registry| {
+        bounded::infer_from(topic, samples.iter().map(Into::into), registry, context.has_logical_types)
+    };
+    let needs_registry = samples.iter().any(|it| {
+        [(&it.key, true), (&it.value, false)].into_iter().any(|(part, is_key)| {
+            part.as_ref().is_some_and(|bytes| schema_id(bytes, &it.headers, is_key).is_some())
+        })
+    });
+    let cause = match context.registry.as_ref() {
         None => {
             needs_registry.then(|| "None is set (--schema-registry, ksql.schema.registry.url).".to_owned())
         }
-        Some(registry) => match bounded::infer(topic, &samples, Some(registry)) {
+        Some(registry) => match infer(Some(registry)) {
             Ok(source) => return Ok((source, None)),
             Err(error) => Some(error.to_string()),
         },
     };
     let notice = |cause| format!("{topic} seems to have a schema, but is read without a registry. {cause}");
-    Ok((bounded::infer(topic, &samples, None)?, cause.map(notice)))
+    Ok((infer(None)?, cause.map(notice)))
 }
 
 /// The topic of exactly this name, else the only one that differs from it in case.
@@ -96,7 +99,7 @@ pub(super) async fn topic(context: &Context, name: &Name, noun: &str) -> Result<
 }
 
 /// The oldest records, then the newest. A small topic is read whole.
-async fn sample(context: &Context, topic: &str) -> Result<Vec<Sample>> {
+async fn sample(context: &Context, topic: &str) -> Result<Vec<ConsumerRecord>> {
     let mut spans = scan::spans_of(&context.clients.admin()?, topic).await?;
     spans.retain(|_, span| !span.is_empty());
     let each = (SAMPLE_RECORDS / spans.len().max(1) as i64).max(10);
@@ -110,21 +113,26 @@ async fn sample(context: &Context, topic: &str) -> Result<Vec<Sample>> {
 }
 
 /// The first records of each span.
-async fn first(context: &Context, spans: Spans, each: i64) -> Result<Vec<Sample>> {
+async fn first(context: &Context, spans: Spans, each: i64) -> Result<Vec<ConsumerRecord>> {
     let config = context.clients.config.clone().set("max.partition.fetch.bytes", "262144");
     let (mut scan, mut by_partition, mut bytes) =
         (Scan::start(&config, spans)?, BTreeMap::<_, Vec<_>>::new(), 0);
     while bytes < SAMPLE_BYTES_MAX
         && let Some(records) = scan.next().await?
     {
-        for ConsumerRecord { topic, partition, key, value, .. } in records {
+        for mut record in records {
+            let partition = record.partition;
             let taken = by_partition.entry(partition).or_default();
             if taken.len() as i64 >= each || bytes >= SAMPLE_BYTES_MAX {
-                scan.advance(ottla_kafka::TopicPartition { topic, partition }, i64::MAX)?;
+                scan.advance(ottla_kafka::TopicPartition { topic: record.topic, partition }, i64::MAX)?;
                 continue;
             }
-            bytes += key.iter().chain(&value).map(|part| part.len()).sum::<usize>();
-            taken.push((key.map(|key| key.to_vec()), value.map(|value| value.to_vec())));
+            // Copies, so that the fetch is not kept.
+            let headers = record.headers.iter_mut().flat_map(|(name, value)| value.iter_mut().chain([name]));
+            for part in record.key.iter_mut().chain(&mut record.value).chain(headers) {
+                (bytes, *part) = (bytes + part.len(), part.to_vec().into());
+            }
+            taken.push(record);
         }
     }
     Ok(by_partition.into_values().flatten().collect())

@@ -12,7 +12,9 @@ use ottla_sql::syntax::{self, CustomTypes, Statement};
 use ottla_sql::{Type, values};
 use serde_json::{Value as Json, json};
 
-use super::{DELIMITED, JSON, KSQL_JSON, NOTICES, Request, accepted, lines_before, ok, parse, respond};
+use super::{
+    DELIMITED, JSON, KSQL_JSON, NOTICES, Request, WITH_COLUMNS, accepted, lines_before, ok, parse, respond,
+};
 use crate::context::Context;
 use crate::error::{Code, Result};
 use crate::query;
@@ -68,6 +70,11 @@ async fn answer(
 ) -> Result<Response> {
     let (text, session) = Request::read(body, &mut context).await?;
     let rows = match start(&context, session, &text, lines_before(headers)).await {
+        // Only our own clients take a second header, and so see the progress before it.
+        Ok(rows) if headers.get(NOTICES).is_none_or(|value| value != WITH_COLUMNS) => rows.settled().await,
+        started => started,
+    };
+    let rows = match rows {
         Ok(rows) => rows,
         Err(error) => return Ok(error.of_statement(&text, "")),
     };
@@ -147,6 +154,11 @@ impl Writer {
                 return chunk;
             }
             Some(Ok(Item::Lines(lines))) => return lines.into_iter().map(|line| line + "\n").collect(),
+            Some(Ok(Item::Columns(columns))) => {
+                let names: Vec<_>;
+                (names, self.types) = columns.into_iter().unzip();
+                Some(json!({"columnNames": names, "columnTypes": self.types}))
+            }
             Some(Ok(Item::LimitReached)) => {
                 self.last = json!({"finalMessage": "Limit Reached"});
                 self.has_notices.then(|| json!({"limit": true}))

@@ -17,7 +17,7 @@ use crate::server::processing_log::without_values;
 use crate::session::Session;
 
 pub(super) async fn source(context: &Context, name: &Name, extended: bool) -> Result<Json> {
-    let Found { source, is_declared, notice } = sources::find(context, name).await?;
+    let Found { source, is_declared, notice, .. } = sources::find(context, name).await?;
     context.need_on_topic(Operation::Describe, &source.topic).await?;
     let mut description = described(context, &source, extended).await?;
     if !is_declared {
@@ -124,7 +124,7 @@ pub(super) async fn explain(context: &Context, session: &Session, statement: &St
 
 /// A bounded query has no topology. Its columns are known once it has started.
 async fn explain_bounded(context: &Context, query: &Query, text: &str) -> Result<Json> {
-    let columns = bounded::start(context, query).await?.columns.into_iter();
+    let columns = bounded::start(context, query, None).await?.columns.into_iter();
     let mut description = explained("", text, None);
     description["fields"] =
         fields(&Vec::from_iter(columns.map(|(name, ty)| Column::new(name, ty, Role::Value))));

@@ -7,8 +7,8 @@ use indexmap::IndexMap;
 use super::{Report, Run};
 use crate::catalog::{Role, Source, WINDOW_BOUNDS};
 use crate::expression::{Column, Expression};
-use crate::format::{RawRecord, Reading, Registry, RowReader};
-use crate::syntax::SourceKind;
+use crate::format::{Observed, RawRecord, Reading, Registry, RowReader};
+use crate::syntax::{Query, SourceKind};
 use crate::{Error, Result, Type, Value};
 
 /// A topic, a stream, a table, or rows that the caller has.
@@ -64,6 +64,13 @@ impl Input {
         Input { records: Some(records), ..self }
     }
 
+    pub(super) fn for_query(mut self, query: &Query) -> Input {
+        if let Origin::Records(source, ..) = &mut self.origin {
+            *source = source.clone().for_query(query);
+        }
+        self
+    }
+
     pub(super) fn as_source(&self) -> Option<&Source> {
         if let Origin::Records(source, ..) = &self.origin { Some(source) } else { None }
     }
@@ -88,7 +95,7 @@ impl Input {
         keys.iter()
             .map(|key| key.name.as_str())
             .chain(bounds)
-            .chain(others.iter().map(|it| it.name.as_str()))
+            .chain(others.iter().map(|it| it.name.as_str()).filter(|name| source.is_listed(name)))
             .collect()
     }
 }
@@ -103,6 +110,10 @@ pub(super) struct Reader {
     /// Of a table, the latest row of each key so far.
     latest: IndexMap<Vec<Value>, Latest>,
     released: usize,
+    /// With the records that the guessed columns may be too narrow for.
+    pub observed: Option<Arc<Observed>>,
+    /// A late value of another kind may make its column text, since nothing is computed.
+    pub may_mix: bool,
 }
 
 #[derive(Debug)]
@@ -114,6 +125,7 @@ struct Latest {
 
 impl Reader {
     pub(super) fn new(input: Input, used: &[bool], filters: Vec<Expression>, start: usize) -> Result<Reader> {
+        let observed = input.as_source().and_then(|source| source.observed.clone());
         let decoder = match input.origin {
             Origin::Records(source, registry, meaning) => {
                 let decoder = RowReader::new(&source, used, registry)?;
@@ -126,7 +138,7 @@ impl Reader {
             }
             Origin::Rows(_) => None,
         };
-        Ok(Reader { decoder, filters, start, latest: IndexMap::new(), released: 0 })
+        Ok(Reader { decoder, filters, start, latest: IndexMap::new(), released: 0, observed, may_mix: false })
     }
 
     /// The row of a record, unless it has none, is filtered out, or may yet be replaced.
@@ -158,6 +170,9 @@ impl Reader {
                 return Ok(None);
             }
         };
+        if let Some(observed) = self.observed.as_mut().filter(|_| reading.has_doubt) {
+            Arc::make_mut(observed).add(record, self.may_mix)?;
+        }
         count(&mut report.unfit, reading.unfit, &mut report.first_unfit, place);
         let is_row = (!reading.is_tombstone || *meaning == Meaning::Record) && self.admits(&row, run);
         match meaning {

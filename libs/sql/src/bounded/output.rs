@@ -129,7 +129,7 @@ fn compare(keys: &[SortKey], left: &[Value], right: &[Value]) -> Ordering {
     let by_key = |key: &SortKey| {
         let (left, right) = (&left[key.column], &right[key.column]);
         let is_reversed = if left.is_null() || right.is_null() { key.nulls_first } else { key.descending };
-        if is_reversed { values::order(right, left) } else { values::order(left, right) }
+        if is_reversed { values::standard_order(right, left) } else { values::standard_order(left, right) }
     };
     keys.iter().map(by_key).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
 }

@@ -72,7 +72,9 @@ pub(super) fn plan(query: &Query, inputs: Vec<Input>, options: Options) -> Resul
         let filters = conditions.iter().map(|condition| scope.compile(condition)).collect::<Result<_>>()?;
         let used: Vec<bool> = columns.clone().map(|column| used.contains(&column)).collect();
         scans.push(Scan::new(index, input.as_source(), scope, conditions, options.now_ms));
-        readers.push(Reader::new(input.clone(), &used, filters, columns.start)?);
+        let mut reader = Reader::new(input.clone(), &used, filters, columns.start)?;
+        reader.may_mix = only_lists(query);
+        readers.push(reader);
     }
     let run = Run {
         context: Context::new(options.now_ms, options.seed),
@@ -92,6 +94,16 @@ pub(super) fn plan(query: &Query, inputs: Vec<Input>, options: Options) -> Resul
         has_ended: false,
         report: Report::default(),
     })
+}
+
+fn only_lists(query: &Query) -> bool {
+    let is_computed = |item: &syntax::SelectItem| match item {
+        syntax::SelectItem::Single { expr, .. } => {
+            !matches!(expr.kind, ExprKind::Column { .. } | ExprKind::Field { .. })
+        }
+        _ => false,
+    };
+    query.order_by.is_empty() && !query.select.iter().any(is_computed)
 }
 
 fn check(query: &Query, inputs: usize) -> Result<()> {
@@ -138,8 +150,14 @@ fn relations(query: &Query, inputs: Vec<Input>) -> Result<(Vec<Relation>, Scope)
         });
         let start = relations.last().map_or(0, |earlier| earlier.columns.end);
         let (qualifier, scope, conditions) = (qualifier.text.clone(), Scope::default(), Vec::new());
-        let mut relation =
-            Relation { input, qualifier, scope, columns: start..start, is_optional, conditions };
+        let mut relation = Relation {
+            input: input.for_query(query),
+            qualifier,
+            scope,
+            columns: start..start,
+            is_optional,
+            conditions,
+        };
         relation.scope = scope_of([&relation]);
         relation.columns.end += relation.scope.columns().len();
         relations.push(relation);

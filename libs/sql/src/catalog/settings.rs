@@ -41,6 +41,7 @@ const KNOWN: &[(&str, Values)] = &[
     ("ksql.persistence.default.format.value", Values::Format),
     ("ksql.persistence.wrap.single.values", Values::Boolean),
     ("ksql.timestamp.throw.on.invalid", Values::Boolean),
+    ("ottla.sql.logical.types", Values::Boolean),
     // Scripts set these to allow or to tune something that Ottla always does.
     ("ksql.query.pull.table.scan.enabled", Values::Boolean),
     ("ksql.query.push.v2.enabled", Values::Boolean),
@@ -128,12 +129,14 @@ impl Settings {
             .set("commit.interval.ms", interval_ms)
             .set("deserialization.exception.handler", rule("ksql.fail.on.deserialization.error"))
             .set("production.exception.handler", rule("ksql.fail.on.production.error"));
-        self.iter().filter(|(key, _)| !key.starts_with("ksql.")).fold(config, |config, setting| match setting
-        {
-            ("cache.max.bytes.buffering", bytes) => config.set("statestore.cache.max.bytes", bytes),
-            (key, "exactly_once") => config.set(key, "exactly_once_v2"),
-            (key, value) => config.set(key, value),
-        })
+        self.iter().filter(|(key, _)| !key.starts_with("ksql.") && !key.starts_with("ottla.")).fold(
+            config,
+            |config, setting| match setting {
+                ("cache.max.bytes.buffering", bytes) => config.set("statestore.cache.max.bytes", bytes),
+                (key, "exactly_once") => config.set(key, "exactly_once_v2"),
+                (key, value) => config.set(key, value),
+            },
+        )
     }
 }
 

@@ -1,9 +1,11 @@
 //! [`Source`]: a stream or a table, with its columns and its formats.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
-use crate::format::{Encoding, Format, RowWriter};
-use crate::syntax::{MAX_COLUMNS, SourceKind, quoted};
+use crate::format::{Encoding, Format, Observed, RowWriter};
+use crate::syntax::{MAX_COLUMNS, Query, SelectItem, SourceKind, quoted};
 use crate::{Error, ErrorKind, Result, Type};
 
 /// The columns that every row has, after those of its source.
@@ -38,6 +40,15 @@ pub struct Source {
     pub is_derived: bool,
     /// The statement that made it, and those that altered it.
     pub statement: String,
+    /// The records that the columns of an undeclared topic were guessed from.
+    #[serde(skip)]
+    pub(crate) observed: Option<Arc<Observed>>,
+    /// So many columns at the end are left out of `*`.
+    #[serde(skip)]
+    pub(crate) unlisted: usize,
+    /// The query that reads it has a `*`.
+    #[serde(skip)]
+    pub(crate) is_starred: bool,
 }
 
 /// A declared column.
@@ -107,6 +118,9 @@ impl Source {
             is_read_only: false,
             is_derived: false,
             statement: String::new(),
+            observed: None,
+            unlisted: 0,
+            is_starred: false,
         }
     }
 
@@ -118,6 +132,34 @@ impl Source {
         declared
             .chain(PSEUDO_COLUMNS.into_iter().chain(bounds).map(|(name, ty)| (name.to_owned(), ty)))
             .collect()
+    }
+
+    /// With those of `ROWVAL`, `ROWBYTES` and `ROWHEADERS` that a query names. It is not to be
+    /// stored.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_query(mut self, query: &Query) -> Self {
+        self.is_starred = query.select.iter().any(|item| matches!(item, SelectItem::All { .. }));
+        let header = Type::Struct(vec![("KEY".into(), Type::String), ("VALUE".into(), Type::Bytes)]);
+        // `Role` has no variant for the raw value, which is no field of the value's format.
+        let raw = Role::Header(String::new());
+        for (name, ty, role) in [
+            ("ROWVAL", Type::String, raw.clone()),
+            ("ROWBYTES", Type::Bytes, raw),
+            ("ROWHEADERS", Type::array(header), Role::Headers),
+        ] {
+            if query.names(name) && !self.columns.iter().any(|column| column.name.eq_ignore_ascii_case(name))
+            {
+                self.columns.push(Column::new(name, ty, role));
+                self.unlisted += 1;
+            }
+        }
+        self
+    }
+
+    /// Whether `*` has the column.
+    pub(crate) fn is_listed(&self, name: &str) -> bool {
+        self.columns.iter().rev().take(self.unlisted).all(|column| column.name != name)
     }
 
     /// The columns of the key, in their order.

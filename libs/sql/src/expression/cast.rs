@@ -58,6 +58,12 @@ pub(super) fn cast(value: &Value, from: &Type, to: &Type) -> Outcome {
             (Value::String(text), Type::Decimal { .. }) => {
                 values::parse_decimal(trim(text)).and_then(|number| cast_number(&number.into(), to))
             }
+            (Value::String(text), Type::Date | Type::Time)
+                if text.contains(':')
+                    && let Some(ms) = values::parse_timestamp(trim(text)) =>
+            {
+                return cast(&Value::Timestamp(ms), &Type::Timestamp, to);
+            }
             (Value::String(text), _) => parse(text, to),
             // ksqlDB's text of a TIME has no milliseconds.
             (Value::Time(ms), Type::String) => Some(values::time_text(ms - ms % 1000).into()),

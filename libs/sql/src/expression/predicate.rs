@@ -6,6 +6,7 @@
 use std::cmp::Ordering;
 
 use indexmap::IndexSet;
+use ottla_schema::topic::instant;
 
 use super::common_type::{parse_literal, unify};
 use super::like::Like;
@@ -37,6 +38,8 @@ pub(crate) struct Test {
     right: Node,
     /// The type of time that the left side is, as a string, read as.
     left_as: Option<Type>,
+    /// Both sides are text, and may be ISO times.
+    may_be_instants: bool,
 }
 
 impl Compiler<'_> {
@@ -110,6 +113,16 @@ impl Compiler<'_> {
 
     pub(super) fn membership(&mut self, value: &Expr, list: &[Expr]) -> Result<Node> {
         let (mut nodes, _) = unify(self.nodes([value].into_iter().chain(list))?)?;
+        if self.is_standard()
+            && matches!(value.kind, ExprKind::Column { .. })
+            && nodes[1..].iter().all(|node| node.as_text().and_then(instant).is_some())
+        {
+            let tests = list
+                .iter()
+                .map(|item| self.compare(Comparison::Equal, value, item))
+                .collect::<Result<_>>()?;
+            return self.predicate(Predicate::Logic(tests, true));
+        }
         let (mut constants, mut others) = (IndexSet::new(), Vec::new());
         for node in nodes.drain(1..) {
             match node.operation {
@@ -145,7 +158,7 @@ impl Test {
         use Comparison::*;
         let (Some(left_type), Some(right_type)) = (&left.ty, &right.ty) else {
             return match is_standard {
-                true => Ok(Test { operator, right, left_as: None }),
+                true => Ok(Test { operator, right, left_as: None, may_be_instants: false }),
                 false => {
                     Err(Error::invalid("Nothing can be compared with NULL. Write IS NULL or IS NOT NULL."))
                 }
@@ -156,6 +169,8 @@ impl Test {
         match (left_type, right_type) {
             (Type::Double, _) if right_type.is_number() => right_as = Some(Type::Double),
             _ if left_type.is_number() && right_type.is_number() => {}
+            (Type::String, Type::Date) if is_standard => left_as = Some(Type::Timestamp),
+            (Type::Date, Type::String) if is_standard => right_as = Some(Type::Timestamp),
             (Type::String, _) if right_type.is_time() => left_as = Some(right_type.clone()),
             (_, Type::String) if left_type.is_time() => right_as = Some(left_type.clone()),
             (Type::Date | Type::Timestamp, Type::Date | Type::Timestamp) => {}
@@ -171,13 +186,16 @@ impl Test {
                 )));
             }
         }
+        let may_be_instants = is_standard
+            && [left_type, right_type] == [&Type::String; 2]
+            && right.as_text().is_none_or(|text| instant(text).is_some());
         let right = if let Some(ty) = right_as { right.converted(&ty)? } else { right };
-        Ok(Test { operator, right, left_as })
+        Ok(Test { operator, right, left_as, may_be_instants })
     }
 
     /// For the subject TRUE.
     pub(super) fn is_true(condition: Node) -> Test {
-        Test { operator: Comparison::Equal, right: condition, left_as: None }
+        Test { operator: Comparison::Equal, right: condition, left_as: None, may_be_instants: false }
     }
 
     /// `None` if a side is NULL.
@@ -196,6 +214,7 @@ impl Test {
         }
         let order = match &self.left_as {
             Some(ty) => compare(&cast::cast(left, &Type::String, ty)?, &right),
+            None if self.may_be_instants => Some(values::standard_order(left, &right)),
             None => compare(left, &right),
         };
         Ok(Some(match self.operator {

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_client::ConsumerRecord;
-use ottla_schema::json::Decoder;
+use ottla_schema::DataError;
 use ottla_schema::time_pattern::{Dialect, TimePattern, Zone};
-use ottla_schema::{DataError, Schema};
+use ottla_schema::topic::{self, Headers};
 
-use super::registered::{Registry, SchemaReader};
+use super::conversion::Fit;
+use super::registered::Registry;
+use super::structured::StructuredReader;
 use super::{Format, delimited, kafka};
 use crate::catalog::{Role, Source, SourceWindow};
 use crate::syntax::quoted;
@@ -40,6 +42,8 @@ pub struct Reading {
     pub key: Vec<Value>,
     /// The start and the end of that key's window.
     pub window: Option<(i64, i64)>,
+    /// Wider columns might keep more of the record.
+    pub(crate) has_doubt: bool,
 }
 
 /// A record has no row.
@@ -74,6 +78,8 @@ pub struct RowReader {
 #[derive(Debug)]
 enum Origin {
     Key(usize),
+    Text,
+    Bytes,
     Headers,
     Header(String),
     Time,
@@ -103,8 +109,7 @@ enum Codec {
     Kafka(Type),
     /// With the position of each field, if it is used.
     Delimited(char, Vec<Option<(usize, Type)>>),
-    Json(Decoder),
-    Schema(SchemaReader),
+    Structured(Box<StructuredReader>),
 }
 
 /// The column that gives the rows of a source their time.
@@ -163,7 +168,7 @@ impl RowReader {
         })
     }
 
-    /// Gives null for a value of JSON or `DELIMITED` that does not fit its column, and counts it.
+    /// Gives null for a value that does not fit its column, and counts it.
     #[must_use]
     pub fn lenient(self) -> Self {
         Self { key: self.key.lenient(), value: self.value.lenient(), ..self }
@@ -186,11 +191,20 @@ impl RowReader {
             self.read_key(record, &mut reading)?;
         }
         *row = match record.value {
-            Some(bytes) => self.value.read(bytes, &mut reading.unfit)?,
+            Some(bytes) => match self.value.read(bytes, record.headers, &mut reading) {
+                // A query for the raw value is looking for just such records.
+                Err(error)
+                    if !error.is_transient
+                        && self.others.iter().any(|(_, it)| matches!(it, Origin::Text | Origin::Bytes)) =>
+                {
+                    vec![Value::Null; self.value.width]
+                }
+                read => read?,
+            },
             None => vec![Value::Null; self.value.width],
         };
         for (position, origin) in &self.others {
-            row[*position] = origin.value(record, &reading);
+            row[*position] = origin.value(record, &reading, &self.value);
         }
         if let Some((position, time)) = &self.time {
             reading.timestamp_ms = match &row[*position] {
@@ -232,8 +246,10 @@ impl RowReader {
             reading.window =
                 Some((start, window.size_ms().map_or_else(take, |ms| Ok(start.saturating_add(ms)))?));
         }
-        reading.key =
-            self.key.read(bytes, &mut reading.unfit).map_err(|error| ReadError { is_key: true, ..error })?;
+        reading.key = self
+            .key
+            .read(bytes, record.headers, reading)
+            .map_err(|error| ReadError { is_key: true, ..error })?;
         Ok(())
     }
 }
@@ -248,17 +264,22 @@ impl Origin {
         match &column.role {
             Role::Key => source.keys().position(|key| key == column).map(Self::Key),
             Role::Value => None,
+            Role::Header(_) if !source.is_listed(&column.name) => {
+                Some(if column.ty == Type::String { Self::Text } else { Self::Bytes })
+            }
             Role::Headers => Some(Self::Headers),
             Role::Header(name) => Some(Self::Header(name.clone())),
         }
     }
 
-    fn value(&self, record: &RawRecord<'_>, reading: &Reading) -> Value {
+    fn value(&self, record: &RawRecord<'_>, reading: &Reading, value: &PartReader) -> Value {
         let header = |(name, value): &(Bytes, Option<Bytes>)| {
             Value::Struct(vec![String::from_utf8_lossy(name).as_ref().into(), value.clone().into()])
         };
         match self {
             Self::Key(index) => reading.key.get(*index).cloned().unwrap_or_default(),
+            Self::Text => record.value.map(|bytes| value.text(bytes, record.headers)).into(),
+            Self::Bytes => record.value.map(<[u8]>::to_vec).into(),
             Self::Headers => Value::Array(record.headers.iter().map(header).collect()),
             Self::Header(name) => {
                 record.headers.iter().rfind(|(its, _)| its == name).and_then(|it| it.1.clone()).into()
@@ -290,18 +311,7 @@ impl PartReader {
                 let fields = columns.iter().map(|column| position(column).map(|it| (it, column.1.clone())));
                 Codec::Delimited(encoding.delimiter.unwrap_or(','), fields.collect())
             }
-            (Format::Json, Some((_, ty))) => Codec::Json(Decoder::new(&ty.schema())),
-            (Format::Json, None) => {
-                let field = |it: &Option<(String, Type)>| {
-                    it.as_ref()
-                        .map_or((String::new(), Schema::string()), |(name, ty)| (name.clone(), ty.schema()))
-                };
-                Codec::Json(
-                    Decoder::new(&Schema::structure(layout.iter().map(field)))
-                        .only(columns.iter().filter_map(position)),
-                )
-            }
-            _ => Codec::Schema(SchemaReader::new(&source.topic, encoding, &columns, layout, registry)?),
+            _ => Codec::Structured(Box::new(StructuredReader::new(source, is_key, layout, registry)?)),
         };
         let bare = only.filter(|_| encoding.format != Format::Delimited).map(position);
         Ok(Self { codec, width: layout.len(), bare, is_lenient: false })
@@ -309,21 +319,37 @@ impl PartReader {
 
     fn lenient(self) -> Self {
         let codec = match self.codec {
-            Codec::Json(decoder) => Codec::Json(decoder.lenient()),
+            Codec::Structured(reader) => Codec::Structured(Box::new(reader.lenient())),
             codec => codec,
         };
         Self { codec, is_lenient: true, ..self }
     }
 
-    fn read(&self, bytes: &[u8], unfit: &mut u64) -> Result<Vec<Value>, ReadError> {
+    /// `ROWVAL`: the bytes if they are text, else their JSON by their schema.
+    fn text(&self, bytes: &[u8], headers: &Headers) -> Value {
+        match (&self.codec, topic::plain_text(bytes)) {
+            (_, Some(text)) if topic::schema_id(bytes, headers, false).is_none() => text.into(),
+            (Codec::Structured(reader), _) if let Ok(Some(decoded)) = reader.decode(bytes, headers) => {
+                decoded.to_json().into()
+            }
+            _ => bytes.escape_ascii().to_string().into(),
+        }
+    }
+
+    fn read(&self, bytes: &[u8], headers: &Headers, reading: &mut Reading) -> Result<Vec<Value>, ReadError> {
         let whole = match &self.codec {
             Codec::Nothing => return Ok(vec![Value::Null; self.width]),
             Codec::Kafka(ty) => kafka::read(bytes, ty)?,
             Codec::Delimited(delimiter, fields) => {
-                return Ok(self.read_delimited(bytes, *delimiter, fields, unfit)?);
+                return Ok(self.read_delimited(bytes, *delimiter, fields, &mut reading.unfit)?);
             }
-            Codec::Json(decoder) => decoder.decode_counting(bytes, unfit)?,
-            Codec::Schema(reader) => reader.read(bytes)?,
+            Codec::Structured(reader) => {
+                let mut fit = Fit { is_lenient: self.is_lenient, ..Fit::default() };
+                let whole = reader.read(bytes, headers, &mut fit)?;
+                reading.unfit += fit.unfit;
+                reading.has_doubt |= fit.has_doubt;
+                whole
+            }
         };
         match (self.bare, whole) {
             (Some(position), value) => {
@@ -420,6 +446,12 @@ impl<'a> From<&'a ConsumerRecord> for RawRecord<'a> {
 impl From<DataError> for ReadError {
     fn from(error: DataError) -> Self {
         Self { is_key: false, is_time: false, is_transient: false, message: error.to_string() }
+    }
+}
+
+impl From<topic::Error> for ReadError {
+    fn from(error: topic::Error) -> Self {
+        Self { is_transient: matches!(error, topic::Error::Registry(_)), ..DataError::new(error).into() }
     }
 }
 

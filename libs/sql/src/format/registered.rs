@@ -3,45 +3,29 @@
 //! ksqlDB reads and writes them through Connect's converters, and so these go through Connect's
 //! schemas: that of a record's writer is matched with the columns by name.
 
-mod conversion;
 mod subjects;
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use ottla_schema::codec::{Codec, Options};
-use ottla_schema::json::Decoder;
+use ottla_schema::registry;
 pub use ottla_schema::registry::Registry;
-use ottla_schema::registry::{self, Deserializer};
+use ottla_schema::topic::{self, Decoded, Headers};
 use ottla_schema::wire::SchemaId;
 use ottla_schema::{DataError, ParsedSchema, Schema};
 
-use self::conversion::Conversion;
-pub(crate) use self::subjects::{Registration, columns, prepare, prepare_inserts, with_text_keys};
-use super::reader::{Layout, ReadError};
-use super::{Encoding, Format, Nullables, WrittenSchema};
+pub(crate) use self::subjects::{Registration, columns, prepare, prepare_inserts};
+use super::{Encoding, Format, Nullables, WrittenSchema, conversion};
+use crate::catalog::Source;
 use crate::{Error, Result, Type, Value};
 
-/// A reader that has met more schemas than this works out each one's conversion again.
-const CONVERSIONS_MAX: usize = 64;
 const AVRO_NAMESPACE: &str = "io.confluent.ksql.avro_schemas";
 
 /// Reads a key or a value, whatever schema it was written with.
 #[derive(Debug)]
-pub(super) struct SchemaReader {
-    format: Format,
-    topic: String,
-    codecs: Codecs,
-    /// A struct with a field for each position in the row, unless the column is not wrapped.
-    wanted: Type,
-    conversions: RwLock<Vec<(Arc<Codec>, Arc<Conversion>)>>,
-}
-
-#[derive(Debug)]
-enum Codecs {
-    Fixed(Arc<Codec>),
-    Registered(Deserializer),
-    /// The plan is only explained or checked.
-    Missing,
+pub(super) enum SchemaReader {
+    Fixed(Codec),
+    Registered(Format, Box<topic::Reader>),
 }
 
 /// Writes a key or a value with one schema.
@@ -61,84 +45,42 @@ enum Target {
 }
 
 impl SchemaReader {
-    pub(super) fn new(
-        topic: &str,
-        encoding: &Encoding,
-        columns: &[(String, Type)],
-        layout: &Layout,
-        registry: Option<Arc<dyn Registry>>,
-    ) -> Result<Self> {
-        let mut settings = registry::Settings::default();
-        settings.options = options(encoding);
-        let codecs = match registry {
-            _ if !encoding.format.is_registered() => {
-                Codecs::Fixed(Arc::new(own_codec(encoding, columns, "")?))
+    pub(super) fn new(source: &Source, is_key: bool, registry: Option<Arc<dyn Registry>>) -> Result<Self> {
+        let (encoding, columns) = source.part(is_key);
+        Ok(match encoding.format.is_registered() {
+            true => {
+                Self::Registered(encoding.format, Box::new(reader(&source.topic, is_key, encoding, registry)))
             }
-            Some(registry) => Codecs::Registered(Deserializer::new(registry, settings)),
-            None => Codecs::Missing,
-        };
-        let fields = layout.iter().map(|field| field.clone().unwrap_or((String::new(), Type::String)));
-        let wanted =
-            if encoding.is_bare() { encoding.whole(columns) } else { Type::Struct(fields.collect()) };
-        Ok(Self {
-            format: encoding.format,
-            topic: topic.to_owned(),
-            codecs,
-            wanted,
-            conversions: RwLock::default(),
+            false => Self::Fixed(own_codec(encoding, &columns, "")?),
         })
     }
 
-    pub(super) fn read(&self, bytes: &[u8]) -> Result<Value, ReadError> {
-        let (codec, payload) = match &self.codecs {
-            Codecs::Fixed(codec) => (codec.clone(), bytes),
-            Codecs::Registered(codecs) => {
-                let opened = codecs.open(&self.topic, bytes, None).map_err(unopened)?;
-                (opened.codec, opened.payload)
-            }
-            Codecs::Missing => {
-                return Err(ReadError {
-                    is_transient: true,
-                    ..DataError::new(no_registry(self.format)).into()
-                });
-            }
+    pub(super) fn read<'a>(&self, bytes: &'a [u8], headers: &Headers) -> Result<Decoded<'a>, topic::Error> {
+        let (format, reader) = match self {
+            Self::Fixed(codec) => return Ok(codec.read(bytes)?),
+            Self::Registered(format, reader) => (*format, reader),
         };
-        let format = codec.parsed().format();
-        if format != kind(self.format) {
-            return Err(
-                DataError::new(format_args!("its schema is {format}, not {}", self.format.name())).into()
-            );
-        }
-        match codec.schema() {
-            Ok(schema) => Ok(self.conversion(&codec, schema).apply(codec.decode(payload)?)?),
-            // JSON says its own types.
-            Err(_) if self.format == Format::JsonSr => {
-                Ok(Decoder::new(&self.wanted.schema()).decode(payload)?)
+        let decoded = reader
+            .registered(bytes, headers)
+            .ok_or_else(|| topic::Error::Registry(no_registry(format)))??;
+        match Format::of(decoded.origin) {
+            own if own == format => Ok(decoded),
+            own => {
+                Err(DataError::new(format_args!("its schema is {}, not {}", kind(own), format.name())).into())
             }
-            Err(cause) => Err(cause.clone().into()),
         }
-    }
-
-    fn conversion(&self, codec: &Arc<Codec>, schema: &Schema) -> Arc<Conversion> {
-        let known = self.conversions.read().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, conversion)) = known.iter().find(|(its, _)| Arc::ptr_eq(its, codec)) {
-            return conversion.clone();
-        }
-        drop(known);
-        let conversion = Arc::new(Conversion::new(schema, &self.wanted));
-        let mut known = self.conversions.write().unwrap_or_else(PoisonError::into_inner);
-        if known.len() == CONVERSIONS_MAX {
-            known.clear();
-        }
-        known.push((codec.clone(), conversion.clone()));
-        conversion
     }
 }
 
-/// A registry that refuses its client would refuse every record, so the query waits for it too.
-fn unopened(error: registry::Error) -> ReadError {
-    let is_transient = matches!(error.kind, registry::ErrorKind::Unreachable | registry::ErrorKind::Denied);
-    ReadError { is_transient, ..DataError::new(error).into() }
+pub(super) fn reader(
+    topic: &str,
+    is_key: bool,
+    encoding: &Encoding,
+    registry: Option<Arc<dyn Registry>>,
+) -> topic::Reader {
+    let mut settings = registry::Settings::default();
+    (settings.is_key, settings.options) = (is_key, options(encoding));
+    topic::Reader::new(topic, registry, settings, false)
 }
 
 impl SchemaWriter {
@@ -207,9 +149,13 @@ pub(crate) fn options(encoding: &Encoding) -> Options {
 
 /// The codec of a schema that exists; of Protobuf, that of the message which the encoding names.
 pub(crate) fn codec(encoding: &Encoding, parsed: &ParsedSchema) -> Result<Codec> {
+    codec_with(encoding, parsed, options(encoding))
+}
+
+fn codec_with(encoding: &Encoding, parsed: &ParsedSchema, options: Options) -> Result<Codec> {
     let codec = match &encoding.schema_name {
-        Some(name) if encoding.format.is_protobuf() => Codec::of_message(parsed, name, options(encoding)),
-        _ => Codec::new(parsed, options(encoding)),
+        Some(name) if encoding.format.is_protobuf() => Codec::of_message(parsed, name, options),
+        _ => Codec::new(parsed, options),
     };
     codec.map_err(|cause| unfit(encoding.format, cause))
 }

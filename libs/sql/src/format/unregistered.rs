@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use ottla_schema::DataError;
+use ottla_schema::topic::{self, Decoded, Headers};
 
-use super::reader::{Layout, ReadError};
 use super::{Encoding, Format};
 use crate::catalog::Source;
 use crate::{Error, Result, Type, Value};
@@ -25,19 +25,17 @@ pub(crate) struct Registration {
 }
 
 impl SchemaReader {
-    pub(super) fn new(
-        _: &str,
-        encoding: &Encoding,
-        _: &[(String, Type)],
-        _: &Layout,
-        _: Option<Arc<dyn Registry>>,
-    ) -> Result<Self> {
-        Err(absent(encoding.format))
+    pub(super) fn new(source: &Source, is_key: bool, _: Option<Arc<dyn Registry>>) -> Result<Self> {
+        Err(absent(source.part(is_key).0.format))
     }
 
-    pub(super) fn read(&self, _: &[u8]) -> Result<Value, ReadError> {
+    pub(super) fn read<'a>(&self, _: &'a [u8], _: &Headers) -> Result<Decoded<'a>, topic::Error> {
         match *self {}
     }
+}
+
+pub(super) fn reader(_: &str, _: bool, _: &Encoding, _: Option<Arc<dyn Registry>>) -> topic::Reader {
+    topic::Reader::default()
 }
 
 impl SchemaWriter {

@@ -5,6 +5,7 @@ mod kept;
 mod sums;
 
 use std::borrow::Cow;
+use std::cmp::Ordering::{Greater, Less};
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -60,9 +61,9 @@ pub(super) const FUNCTIONS: &[Function] = &[
     AGGREGATE.function("LATEST_BY_OFFSET", "The last value, or the last n. NULL is ignored unless that is turned off.",
         by_offset!(true)),
     AGGREGATE.function("MAX", "The greatest value.",
-        &[form("value # -> #", |_| Ok(Box::new(Extreme(std::cmp::Ordering::Greater)))).each(ORDERED)]),
+        &[form("value # -> #", |it| Ok(Box::new(Extreme(Greater, it.rules.is_standard)))).each(ORDERED)]),
     AGGREGATE.function("MIN", "The least value.",
-        &[form("value # -> #", |_| Ok(Box::new(Extreme(std::cmp::Ordering::Less)))).each(ORDERED)]),
+        &[form("value # -> #", |it| Ok(Box::new(Extreme(Less, it.rules.is_standard)))).each(ORDERED)]),
     AGGREGATE.function("STDDEV_SAMP",
         "In a bounded query the same as STDDEV_SAMPLE. In a running query its square, as in ksqlDB.",
         &[form("x DOUBLE -> DOUBLE", |binding| {

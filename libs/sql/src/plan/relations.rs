@@ -225,7 +225,12 @@ impl Relations {
 /// The names in a source's `*`. A key that `PARTITION BY` has replaced follows the values.
 fn star_of(source: &Source, has_new_key: bool, is_joined: bool) -> Vec<&str> {
     let keys: Vec<_> = source.keys().map(|column| column.name.as_str()).collect();
-    let values: Vec<_> = source.values().chain(source.headers()).map(|column| column.name.as_str()).collect();
+    let values: Vec<_> = source
+        .values()
+        .chain(source.headers())
+        .map(|column| column.name.as_str())
+        .filter(|name| source.is_listed(name))
+        .collect();
     let bounds = source.window.iter().flat_map(|_| WINDOW_BOUNDS).collect();
     match (has_new_key, is_joined) {
         (false, _) => [keys, bounds, values].concat(),

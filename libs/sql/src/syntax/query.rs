@@ -112,6 +112,24 @@ pub struct Order {
 }
 
 impl Query {
+    /// Whether it names such a column or field, in any case.
+    #[doc(hidden)]
+    pub fn names(&self, wanted: &str) -> bool {
+        let is_it = |expr: &Expr| match &expr.kind {
+            ExprKind::Column { name, .. } | ExprKind::Field { name, .. } => {
+                name.text.eq_ignore_ascii_case(wanted)
+            }
+            _ => false,
+        };
+        self.clone().expressions_mut().any(|expr| expr.walk().any(is_it))
+    }
+
+    /// Whether it needs more of a table's records than its stores keep.
+    #[doc(hidden)]
+    pub fn needs_records(&self) -> bool {
+        ["ROWOFFSET", "ROWPARTITION", "ROWVAL", "ROWBYTES", "ROWHEADERS"].iter().any(|name| self.names(name))
+    }
+
     /// The relation of `FROM`, then those of the joins.
     pub fn relations(&self) -> impl Iterator<Item = &Relation> {
         self.from.iter().chain(self.joins.iter().map(|join| &join.relation))

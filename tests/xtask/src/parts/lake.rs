@@ -19,12 +19,16 @@ pub fn gate(given: &Given) -> Outcome {
     suites(&["lake::lake"]).without(&[FAULTS, "on_s3"]).run(given)
 }
 
+pub fn spark() -> Outcome {
+    tools::python_packages("lake-pyspark", &["pyspark==4.1.4"])?;
+    tools::jars("lake-spark", "tests/peers/lake-spark.xml").map(drop)
+}
+
 /// Apache Kafka and S3, Spark and Iceberg's own catalog, and five minutes of faults.
 pub fn deep(given: &Given) -> Outcome {
     tools::python()?;
     tools::kafka()?;
-    tools::python_packages("lake-pyspark", &["pyspark==4.1.4"])?;
-    tools::jars("lake-spark", "tests/peers/lake-spark.xml")?;
+    spark()?;
     tools::jars("iceberg-catalog", "tests/peers/iceberg-catalog.xml")?;
     suites(&["lake::lake", "lake::engines"]).run_live(given)?;
     let faults = suites(&["lake::lake"]).only(&[FAULTS]).option("--show-output");

@@ -7,6 +7,9 @@ use crate::repository::{root, target};
 use crate::shell::{Outcome, command, run};
 use crate::{released, suites, system, tools};
 
+/// DuckDB's extensions are on PyPI only for an earlier version than the other tests have.
+const READERS: &str = "duckdb==1.5.5 duckdb-extension-avro==1.5.5 duckdb-extension-httpfs==1.5.5 \
+    duckdb-extension-iceberg==1.5.5 chdb==4.6.0";
 const TOFU: &str = "opentofu=1.11.5 terraform-provider-aws=6.46.0";
 
 pub fn gate(given: &Given) -> Outcome {
@@ -15,6 +18,18 @@ pub fn gate(given: &Given) -> Outcome {
 
 pub fn copies(given: &Given) -> Outcome {
     run(unittest("env", "tables databases copies")?, given.limit)
+}
+
+pub fn values(given: &Given) -> Outcome {
+    run(unittest("env", "values lakes")?, given.limit)
+}
+
+pub fn engines(given: &Given) -> Outcome {
+    super::lake::spark()?;
+    tools::python_packages("lake-readers", &Vec::from_iter(READERS.split(' ')))?;
+    let mut test = unittest(&format!("env OTTLA_TEST_SEED={}", given.seed), "values")?;
+    test.env("OTTLA_ENGINES", tools::folder());
+    run(test, given.limit)
 }
 
 pub fn generated(given: &Given) -> Outcome {

@@ -34,8 +34,11 @@ impl Decoder {
                         |own: &Json| ["subject", "version"].iter().all(|key| own[*key] == wanted[*key]);
                     Some((wanted["name"].as_str()?, &parsed.iter().find(|(own, _)| is_it(own))?.1))
                 });
-            let is_protobuf = definition["schemaType"].as_str() == Some("PROTOBUF");
-            let format = if is_protobuf { Format::Protobuf } else { Format::Avro };
+            let format = match definition["schemaType"].as_str() {
+                Some("PROTOBUF") => Format::Protobuf,
+                Some("JSON") => Format::Json,
+                _ => Format::Avro,
+            };
             let text = definition["schema"].as_str().unwrap_or_default();
             let schema =
                 ParsedSchema::parse_stored(format, text, &references.collect::<Vec<_>>()).map_err(said)?;
@@ -56,11 +59,13 @@ impl Decoder {
         let codec = match self.codecs.entry(indexes) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
-                let codec = Codec::of_indexes(&self.schema, new.key(), Options::default()).map_err(said)?;
+                let mut options = Options::default().exact();
+                (options.wrapper_for_nullables, options.optional_for_nullables) = (true, true);
+                let codec = Codec::of_indexes(&self.schema, new.key(), options).map_err(said)?;
                 new.insert(codec)
             }
         };
-        codec.to_json(apart.as_deref().unwrap_or(rest)).map_err(said)
+        codec.read(apart.as_deref().unwrap_or(rest)).map(|decoded| decoded.to_json()).map_err(said)
     }
 }
 

@@ -30,15 +30,9 @@ extern "C" {
     fn decode(this: &Decoder, rest: &[u8], apart: Option<&[u8]>) -> Result<String, JsValue>;
 }
 
-enum Schema {
-    /// Its records are JSON already.
-    Json,
-    Binary(Decoder),
-}
-
 thread_local! {
     /// By the text of their ids.
-    static SCHEMAS: RefCell<BTreeMap<String, Outcome<Schema>>> = RefCell::default();
+    static SCHEMAS: RefCell<BTreeMap<String, Outcome<Decoder>>> = RefCell::default();
 }
 
 pub(crate) fn reading(formats: Formats) -> Reading {
@@ -64,10 +58,7 @@ pub(crate) async fn learn(id: SchemaId) {
 
 fn decode(Framed { id, rest, apart }: Framed<'_>) -> Result<String, String> {
     let decoded = SCHEMAS.with_borrow(|schemas| match schemas.get(&id.to_string()) {
-        Some(Ok(Schema::Json)) => {
-            Json::parse(apart.unwrap_or(rest)).map(|json| json.to_string()).map_err(|error| error.to_string())
-        }
-        Some(Ok(Schema::Binary(decoder))) => decoder.decode(rest, apart).map_err(|error| sentence(&error)),
+        Some(Ok(decoder)) => decoder.decode(rest, apart).map_err(|error| sentence(&error)),
         Some(Err(problem)) => Err(problem.to_string()),
         None => Err(t!(
             "한 번에 스키마를 {SCHEMAS_MAX}개까지만 가져옵니다.",
@@ -77,17 +68,12 @@ fn decode(Framed { id, rest, apart }: Framed<'_>) -> Result<String, String> {
     decoded.map_err(|reason| t!("스키마 {id}: {reason}", "Schema {id}: {reason}"))
 }
 
-async fn fetch(id: SchemaId) -> Outcome<Schema> {
+async fn fetch(id: SchemaId) -> Outcome<Decoder> {
     let kind = if matches!(id, SchemaId::Id(_)) { "ids" } else { "guids" };
     let schema = http::get(Part::Registry, &format!("schemas/{kind}/{id}")).await?;
-    if schema["schemaType"].as_str() == Some("JSON") {
-        return Ok(Schema::Json);
-    }
     let definitions = Json::Array(with_references(schema).await?).to_string();
     let decoder = JsFuture::from(decoder_of(&definitions)).await;
-    decoder
-        .map(|decoder| Schema::Binary(decoder.unchecked_into()))
-        .map_err(|error| Problem::Invalid(sentence(&error)))
+    decoder.map(JsValue::unchecked_into).map_err(|error| Problem::Invalid(sentence(&error)))
 }
 
 /// Each definition comes after those that it refers to.

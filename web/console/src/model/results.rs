@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use ottla_schema::json::Json;
+use ottla_schema::topic::is_envelope_row;
 
 use super::member::{entries, items, plain};
 use super::script::Kind;
@@ -30,6 +31,8 @@ pub(crate) struct Results {
     pub(crate) progress: Option<f64>,
     /// The query has more rows than are kept.
     pub(crate) is_full: bool,
+    /// So many fields are shown in place of Connect's envelope.
+    payload_fields: Option<usize>,
     bytes: usize,
 }
 
@@ -51,10 +54,8 @@ impl Results {
         }
         let json = Json::parse(line).map_err(|error| error.to_string())?;
         if let Some(cells) = json.as_array().or(json["tombstone"].as_array()) {
-            self.add(
-                kind,
-                Row { cells: cells.to_vec(), is_tombstone: json.as_array().is_none(), bytes: line.len() },
-            );
+            let cells = self.without_envelope(cells);
+            self.add(kind, Row { cells, is_tombstone: json.as_array().is_none(), bytes: line.len() });
         } else if let Some(names) = json["columnNames"].as_array() {
             let types = items(&json["columnTypes"]).iter().map(plain);
             self.columns = names.iter().map(plain).zip(types).collect();
@@ -68,6 +69,21 @@ impl Results {
             return Err(message.to_owned());
         }
         Ok(())
+    }
+
+    fn without_envelope(&mut self, cells: &[Json]) -> Vec<Json> {
+        let [others @ .., schema, payload] = cells else { return cells.to_vec() };
+        if let ([.., (a, _), (b, _)], 0) = (&self.columns[..], self.count)
+            && is_envelope_row([a, b], [schema, payload])
+        {
+            self.columns.truncate(others.len());
+            self.columns.extend(entries(payload).map(|(name, _)| (name.to_owned(), String::new())));
+            self.payload_fields = Some(entries(payload).count());
+        }
+        let Some(count) = self.payload_fields else { return cells.to_vec() };
+        let fields =
+            entries(payload).map(|(_, value)| value).chain(std::iter::repeat(&Json::Null)).take(count);
+        others.iter().chain(fields).cloned().collect()
     }
 
     fn add(&mut self, kind: Kind, row: Row) {

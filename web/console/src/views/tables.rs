@@ -32,6 +32,12 @@ pub(super) fn Tables() -> Html {
             .number("Lag", |it| it["lag"].as_i64())
             .narrow()
             .minor()
+            .number(t("유실", "Lost"), |it| it["lost"].as_i64())
+            .narrow()
+            .minor()
+            .number("_rest", |it| it["rest_rows"].as_i64())
+            .narrow()
+            .minor()
             .number(t("파일", "Files"), |it| it["files"].as_i64())
             .narrow()
             .minor()
@@ -150,6 +156,12 @@ fn summary(table: &Json) -> Html {
     }
     if table["lost"].as_i64() > Some(0) {
         numbers.push((t("읽기 전에 삭제됨", "Deleted unread"), count("lost")));
+    }
+    for (key, label) in [
+        ("rest_rows", t("_rest가 있는 행", "Rows with a _rest")),
+        ("incomplete_rows", t("값이 빠진 행", "Incomplete rows")),
+    ] {
+        numbers.extend((table[key].as_i64() > Some(0)).then(|| (label, count(key))));
     }
     if let Some(ms) = table["last_error"]["time_ms"].as_i64().filter(|_| !is_troubled(table)) {
         names.push((

@@ -321,7 +321,7 @@ impl Work {
         let statement = syntax::parse(&self.text, cx.catalog.types())?;
         let topics = match &statement {
             Statement::Query(query) => {
-                if let Some((table, id)) = kept_table(cx, query, &self.text) {
+                if let Some((table, id)) = kept_table(cx, query) {
                     cx.wanted_table = Some(id);
                     return Ok(Step::Stores(query.clone(), table));
                 }
@@ -350,10 +350,8 @@ impl Work {
 }
 
 /// The table of a pull query, and the id of the query whose stores have it.
-fn kept_table(cx: &Context, query: &Query, text: &str) -> Option<(Source, String)> {
-    let needs_records =
-        ["ROWOFFSET", "ROWPARTITION"].iter().any(|column| text.to_ascii_uppercase().contains(column));
-    let is_pull = cx.has_server && query.emit.is_none() && query.joins.is_empty() && !needs_records;
+fn kept_table(cx: &Context, query: &Query) -> Option<(Source, String)> {
+    let is_pull = cx.has_server && query.emit.is_none() && query.joins.is_empty() && !query.needs_records();
     let table = cx.catalog.source(&query.from.as_ref().filter(|_| is_pull)?.name.text)?;
     let keeper = cx.catalog.writers_of(&table.name).find(|it| it.is_materialized() && it.sink == *table)?;
     Some((table.clone(), keeper.id.clone()))

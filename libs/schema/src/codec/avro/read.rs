@@ -6,7 +6,7 @@ use super::binary::Input;
 use super::{ANYTHING, decimal_scale, is_null, is_plain_union, map_entry};
 use crate::codec::check_depth;
 use crate::parsed::avro::{AvroSchema, Field, Kind, Node, NodeId};
-use crate::{DataError, Logical, Schema, Value, decimal, java};
+use crate::{DataError, Logical, Schema, Type, Value, decimal, java, topic};
 
 /// `schema` is the translation of `avro`. As in Java, bytes after the value are ignored.
 pub(in crate::codec) fn decode(
@@ -53,6 +53,9 @@ impl Reading<'_> {
                 None => self.array(*element, schema, depth + 1)?,
             },
             Kind::Map(values) => self.map(None, *values, schema, depth + 1)?,
+            Kind::Record { .. } if schema.is_some_and(|it| it.kind() == Type::String) => {
+                topic::to_json(None, &self.value(id, None, depth)?).into()
+            }
             Kind::Record { name, fields, .. } => match (self.record(fields, schema, depth + 1)?, schema) {
                 (values, Some(_)) => Value::Struct(values),
                 (values, None) if name.full == ANYTHING => values.into_iter().find(|it| !it.is_null()).into(),

@@ -6,9 +6,11 @@ use super::{
     ANYTHING, DEFAULT_NAME, DEFAULT_PRECISION, ENUM, ENUM_DEFAULT, ENUM_DOC, FIELD_DEFAULT, FIELD_DOC,
     FIXED_SIZE, RECORD_DOC, UNION, decimal_scale, is_null, is_plain_union, map_entry, property,
 };
-use crate::codec::{Options, Translation};
+use crate::codec::{Options, Translation, json_text};
 use crate::json::Json;
 use crate::parsed::avro::{AvroSchema, Field, Kind, Name, Node, NodeId};
+use crate::topic::meaning::LOGICAL_TYPE;
+use crate::topic::names::ALIASES;
 use crate::{DataError, Schema};
 
 pub(in crate::codec) fn translate(avro: &AvroSchema, options: Options) -> Result<Schema, DataError> {
@@ -31,9 +33,19 @@ impl Translating<'_> {
             // As in Confluent's converter, the field's default is not that of its member.
             return Ok(self.schema(*member, None)?.with_optional(members.len() == 2));
         }
+        let depth = self.bounds.open.len();
+        let translated = self.single(id, field_default);
+        self.bounds.or_json(translated, depth, self.options)
+    }
+
+    fn single(&mut self, id: NodeId, field_default: Option<&Json>) -> Result<Schema, DataError> {
+        let node = &self.avro[id];
         self.bounds.enter(id, node.branch_name())?;
         let schema = self.structure(node)?;
-        let schema = self.with_properties(schema, node);
+        let logical = property(node, "logicalType").filter(|_| self.options.is_exact);
+        let schema = self
+            .with_properties(schema, node)
+            .with_parameters(logical.map(|it| (LOGICAL_TYPE.into(), it.into())));
         let schema = self.with_default(schema, id, field_default);
         self.bounds.leave(schema)
     }
@@ -42,6 +54,7 @@ impl Translating<'_> {
         let is_logical =
             |name: &str| property(node, "logicalType").is_some_and(|it| it.eq_ignore_ascii_case(name));
         Ok(match &node.kind {
+            Kind::Null if self.options.is_exact => json_text().optional(),
             Kind::Null => return Err(DataError::new("the type null stands outside of a union")),
             Kind::Boolean => Schema::boolean(),
             Kind::Int if is_logical("date") => Schema::date(),
@@ -100,6 +113,9 @@ impl Translating<'_> {
             let schema = self
                 .schema(field.schema, field.default.as_ref())
                 .map_err(|error| error.within(&field.name))?;
+            let has_aliases = self.options.is_exact && !field.aliases.is_empty();
+            let schema =
+                schema.with_parameters(has_aliases.then(|| (ALIASES.into(), field.aliases.join(","))));
             translated.push((field.name.as_str(), schema));
         }
         let docs = fields.iter().filter_map(|field| Some((field.doc.clone()?, &field.name)));

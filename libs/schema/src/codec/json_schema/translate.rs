@@ -3,7 +3,7 @@
 use indexmap::IndexMap;
 
 use super::{ENUM, mapping};
-use crate::codec::{Options, Translation};
+use crate::codec::{Options, Translation, json_text};
 use crate::json::Json;
 use crate::json::mapping::ONE_OF;
 use crate::parsed::json::JsonSchema;
@@ -89,7 +89,10 @@ impl<'a> Translating<'a> {
             ("object", _) if node.get("properties").is_none() && values.as_object().is_some() => {
                 Schema::map(Schema::string(), self.schema(values)?)
             }
-            _ => self.object(node)?,
+            _ => match self.object(node)? {
+                open if self.options.is_exact && open.fields().is_empty() => json_text(),
+                object => object,
+            },
         })
     }
 
@@ -115,7 +118,7 @@ impl<'a> Translating<'a> {
 
     /// A default that does not fit is ignored, since JSON Schema allows it.
     fn annotated(&self, mut schema: Schema, node: &Json) -> Schema {
-        if let Some(title) = node["title"].as_str() {
+        if let Some(title) = node["title"].as_str().filter(|_| schema.name().is_none()) {
             schema = schema.with_name(title);
         }
         if let Some(description) = node["description"].as_str() {

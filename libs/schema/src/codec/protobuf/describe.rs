@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use indexmap::{IndexMap, IndexSet};
 
-use super::{ENUM, LOGICAL_TYPES, SCALAR_TYPE, TAG, UNION, WRAPPER, WRAPPERS, scrubbed};
+use super::{DEBEZIUM_TIMES, ENUM, LOGICAL_TYPES, SCALAR_TYPE, TAG, UNION, WRAPPER, WRAPPERS, scrubbed};
 use crate::codec::Options;
 use crate::codec::fields::{inner, symbols};
 use crate::{DataError, Logical, Schema, Type, java};
@@ -12,8 +12,13 @@ use crate::{DataError, Logical, Schema, Type, java};
 /// The text, and the name of the message if it is not the first.
 pub(in crate::codec) fn describe(
     schema: &Schema,
-    options: Options,
+    mut options: Options,
 ) -> Result<(String, Option<&'static str>), DataError> {
+    // Without the label a column's NULL would be read as 0.
+    let is_captured =
+        schema.name().is_some_and(|name| name.ends_with(".Envelope") || name.ends_with(".Value"));
+    options.optional_for_nullables |=
+        is_captured && options.connect_meta_data && !options.wrapper_for_nullables;
     let mut describing = Describing { options, imports: IndexSet::new(), unnamed: 0 };
     match schema.kind() {
         Type::Struct => describing.file(schema).map(|text| (text, None)),
@@ -107,7 +112,8 @@ impl Describing {
             return Err(DataError::new(format_args!("Protobuf has no ARRAY of {}", element.kind())));
         }
         let kind = self.field_type(body, &name, element, is_member)?;
-        let _ = writeln!(body.fields, "{label}{kind} {name} = {number}{};", field_meta(element));
+        let _ =
+            writeln!(body.fields, "{label}{kind} {name} = {number}{};", field_meta(element, self.options));
         Ok(())
     }
 
@@ -240,7 +246,8 @@ fn wrappers_file() -> String {
 }
 
 /// The option that holds what Protobuf's types cannot say.
-fn field_meta(schema: &Schema) -> String {
+fn field_meta(schema: &Schema, options: Options) -> String {
+    let is_time = |name: &&str| name.strip_prefix(DEBEZIUM_TIMES).is_some_and(|it| checked(it).is_ok());
     let parameters = match (schema.kind(), schema.logical()) {
         (Type::Int8, _) => vec![("connect.type", Some("int8".into()))],
         (Type::Int16, _) => vec![("connect.type", Some("int16".into()))],
@@ -249,6 +256,11 @@ fn field_meta(schema: &Schema) -> String {
                 ("precision", schema.precision().map(|it| it.to_string())),
                 ("scale", schema.scale().map(|it| it.to_string())),
             ]
+        }
+        _ if options.connect_meta_data
+            && let Some(name) = schema.name().filter(is_time) =>
+        {
+            vec![("connect.name", Some(name.into()))]
         }
         _ => return String::new(),
     };

@@ -1,13 +1,18 @@
 //! Reads Protobuf's binary encoding into values.
 
 use jiff::civil::Date;
+use prost_reflect::prost::Message as _;
 use prost_reflect::{
     DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage, Syntax, Value as Reflected,
 };
 
-use super::{is_union, logical_type, map_entry, parse, wrapped_type};
+use super::{is_union, logical_type, map_entry, parse, to_json, wrapped_type};
 use crate::budget::Budget;
 use crate::codec::Options;
+use crate::json::Json;
+use crate::parsed::has_presence;
+use crate::topic::meaning::{ANY, JSON_TEXT};
+use crate::topic::{self, Exact};
 use crate::{DataError, Logical, Schema, Type, Value, decimal, java};
 
 /// The start of the name that Java gives a number which its enum lacks.
@@ -32,12 +37,17 @@ impl Reading {
     fn message(&mut self, message: &DynamicMessage, schema: Option<&Schema>) -> Result<Value, DataError> {
         let descriptor = message.descriptor();
         if let Some(schema) = schema.filter(|schema| schema.kind() == Type::Struct) {
-            return self.structure(message, schema).map(Value::Struct);
+            let mut values = self.structure(message, schema)?;
+            values.extend((schema.name() == Some(ANY)).then(|| self.json(message)).transpose()?);
+            return Ok(Value::Struct(values));
+        }
+        if schema.and_then(Schema::name) == Some(JSON_TEXT) {
+            return self.json(message);
         }
         if let Some(logical) =
             logical_type(&descriptor).filter(|it| schema.is_some() || *it == Logical::Decimal)
         {
-            return logical_value(logical, message);
+            return logical_value(logical, message, self.options.is_exact);
         }
         let is_unwrapped = schema.is_some() || self.options.wrapper_for_nullables;
         if let Some(field) =
@@ -50,6 +60,20 @@ impl Reading {
             Ok((field.name().into(), self.field(message, &field, None)?))
         });
         entries.collect::<Result<_, _>>().map(Value::Map)
+    }
+
+    /// Protobuf's own JSON, with sorted keys since the library's order differs from run to run.
+    fn json(&mut self, message: &DynamicMessage) -> Result<Value, DataError> {
+        let mapped =
+            to_json(&message.descriptor(), &message.encode_to_vec()).and_then(|it| Ok(Json::parse(it)?));
+        let text = match mapped {
+            Ok(mut json) => {
+                json.sort_keys();
+                json.to_string()
+            }
+            Err(_) => topic::to_json(None, &self.message(message, None)?),
+        };
+        self.budget.spend_text(&text).map(|()| text.into())
     }
 
     fn structure(&mut self, message: &DynamicMessage, schema: &Schema) -> Result<Vec<Value>, DataError> {
@@ -71,7 +95,7 @@ impl Reading {
         field: &FieldDescriptor,
         schema: Option<&Schema>,
     ) -> Result<Value, DataError> {
-        if field.supports_presence() && !message.has_field(field) && self.is_nullable(field, schema) {
+        if has_presence(field) && !message.has_field(field) && self.is_nullable(field, schema) {
             return Ok(Value::Null);
         }
         let (keys, values) = (schema.and_then(Schema::key_schema), schema.and_then(Schema::value_schema));
@@ -131,7 +155,9 @@ impl Reading {
             Reflected::I64(number) => (*number).into(),
             Reflected::U32(number) => i64::from(*number).into(),
             // Connect has no unsigned type. The bits are kept, as in Java.
-            Reflected::U64(number) if schema.is_some() || i64::try_from(*number).is_ok() => {
+            Reflected::U64(number)
+                if schema.is_some() && !self.options.is_exact || i64::try_from(*number).is_ok() =>
+            {
                 number.cast_signed().into()
             }
             Reflected::U64(number) => Value::Decimal((*number).into()),
@@ -154,12 +180,15 @@ impl Reading {
     }
 }
 
-fn logical_value(logical: Logical, message: &DynamicMessage) -> Result<Value, DataError> {
+fn logical_value(logical: Logical, message: &DynamicMessage, is_exact: bool) -> Result<Value, DataError> {
     let number = |name: &str| {
         let value = message.get_field_by_name(name);
         value.and_then(|value| value.as_i64().or(value.as_i32().map(i64::from))).unwrap_or(0)
     };
     let ms = |seconds: i64| seconds.checked_mul(1000)?.checked_add(number("nanos") / 1_000_000);
+    let day_seconds = || number("hours") * 3600 + number("minutes") * 60 + number("seconds");
+    let ns = |seconds: i64| i128::from(seconds) * 1_000_000_000 + i128::from(number("nanos"));
+    let is_finer = is_exact && number("nanos") % 1_000_000 != 0;
     let value = match logical {
         Logical::Decimal => {
             let bytes = message
@@ -169,9 +198,19 @@ fn logical_value(logical: Logical, message: &DynamicMessage) -> Result<Value, Da
             return decimal::from_bytes(if bytes.is_empty() { &[0] } else { &bytes }, number("scale"))
                 .map(Value::Decimal);
         }
-        Logical::Date => days(number("year"), number("month"), number("day")).map(Value::Date),
-        Logical::Time => ms(number("hours") * 3600 + number("minutes") * 60 + number("seconds"))
-            .and_then(|ms| Schema::time().integer(ms)),
+        Logical::Date => {
+            let [year, month, day] = ["year", "month", "day"].map(number);
+            days(year, month, day)
+                .map(Value::Date)
+                .or_else(|| is_exact.then(|| format!("{year:04}-{month:02}-{day:02}").into()))
+        }
+        Logical::Time if is_finer => {
+            ns(day_seconds()).try_into().ok().map(|ns| Exact::Time { ns }.into_plain())
+        }
+        Logical::Time => ms(day_seconds()).and_then(|ms| Schema::time().integer(ms)),
+        Logical::Timestamp if is_finer => {
+            Some(Exact::Timestamp { ns: ns(number("seconds")), is_local: false }.into_plain())
+        }
         Logical::Timestamp => ms(number("seconds")).map(Value::Timestamp),
     };
     value

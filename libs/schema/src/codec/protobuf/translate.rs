@@ -2,8 +2,10 @@
 
 use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MapKey, MessageDescriptor, OneofDescriptor};
 
-use super::{ENUM, SCALAR_TYPE, TAG, UNION, WRAPPER, logical_type, map_entry, wrapped_type};
+use super::{DEBEZIUM_TIMES, ENUM, SCALAR_TYPE, TAG, UNION, WRAPPER, logical_type, map_entry, wrapped_type};
 use crate::codec::{Options, Translation};
+use crate::parsed::has_presence;
+use crate::topic::meaning::ANY;
 use crate::{DataError, Logical, Schema};
 
 pub(in crate::codec) fn translate(
@@ -71,7 +73,7 @@ impl Translating {
             _ if field.is_list() => Schema::array(self.element(field)?.optional()).optional(),
             _ => self.element(field)?,
         };
-        let has_label = field.supports_presence();
+        let has_label = has_presence(field);
         if is_member(field)
             || if options.optional_for_nullables { has_label } else { !options.wrapper_for_nullables }
         {
@@ -111,6 +113,10 @@ impl Translating {
             Kind::Enum(enumeration) => self.enumeration(&enumeration).optional(),
             Kind::Message(message) => self.nested(field, &message)?.optional(),
         };
+        let schema = match parameter(field, "connect.name").filter(|name| name.starts_with(DEBEZIUM_TIMES)) {
+            Some(name) => schema.with_name(name),
+            None => schema,
+        };
         self.bounds.pay(&schema).map(|()| schema)
     }
 
@@ -126,7 +132,14 @@ impl Translating {
             (Some(Logical::Time), _) => Schema::time(),
             (Some(Logical::Timestamp), _) => Schema::timestamp(),
             (_, Some(kind)) if self.options.wrapper_for_nullables => Schema::of(kind),
-            _ => self.message(message)?,
+            _ if self.options.is_exact && message.full_name() == "google.protobuf.Any" => {
+                self.message(message)?.with_name(ANY)
+            }
+            _ => {
+                let depth = self.bounds.open.len();
+                let translated = self.message(message);
+                self.bounds.or_json(translated, depth, self.options)?
+            }
         })
     }
 

@@ -8,6 +8,7 @@ use super::read::UNKNOWN_SYMBOL;
 use super::{is_union, logical_type, map_entry, scrubbed, wrapped_type};
 use crate::codec::fields::{self, Typed, misfit};
 use crate::codec::{Options, check_depth};
+use crate::parsed::has_presence;
 use crate::{DataError, Logical, Schema, Value, decimal, varint};
 
 const LENGTH_DELIMITED: u8 = 2;
@@ -118,7 +119,7 @@ impl Writing {
                 let content = out.len();
                 scalar(out, &kind, data.1)?;
                 let is_implicit =
-                    !field.supports_presence() && !field.is_list() && !field.parent_message().is_map_entry();
+                    !has_presence(field) && !field.is_list() && !field.parent_message().is_map_entry();
                 if is_implicit && out[content..].iter().all(|byte| *byte == 0) {
                     out.truncate(start);
                 }

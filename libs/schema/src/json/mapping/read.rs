@@ -6,6 +6,7 @@ use base64::prelude::BASE64_STANDARD;
 use super::{Mapping, ONE_OF, misfit, scale};
 use crate::budget::Budget;
 use crate::json::{Json, Reader, Token};
+use crate::topic::meaning::JSON_TEXT;
 use crate::{DataError, Logical, Schema, Type, Value, decimal, java};
 
 impl Mapping {
@@ -13,11 +14,21 @@ impl Mapping {
     /// of Java's `HashMap`, and a number an `INT64`, a `FLOAT64`, or a decimal if it is an integer
     /// too large for those.
     pub fn decode(self, schema: Option<&Schema>, bytes: &[u8]) -> Result<Value, DataError> {
-        let mut reading =
-            Reading { mapping: self, json: Reader::of_record(bytes), budget: Budget::new(bytes.len()) };
+        self.read(schema, bytes, false).map(|(value, _)| value)
+    }
+
+    /// Reads as [`crate::topic`] describes, and tells whether there were properties that the schema
+    /// lacks. A null stays null.
+    pub(crate) fn decode_exactly(self, schema: &Schema, bytes: &[u8]) -> Result<(Value, bool), DataError> {
+        self.read(Some(schema), bytes, true)
+    }
+
+    fn read(self, schema: Option<&Schema>, bytes: &[u8], is_exact: bool) -> Result<(Value, bool), DataError> {
+        let (json, budget) = (Reader::of_record(bytes), Budget::new(bytes.len()));
+        let mut reading = Reading { mapping: self, json, budget, is_exact, has_unread: false };
         let value = if reading.json.at_end() { reading.null(schema)? } else { reading.value(schema)? };
         reading.json.end()?;
-        Ok(value)
+        Ok((value, reading.has_unread))
     }
 }
 
@@ -25,6 +36,8 @@ struct Reading<'a> {
     mapping: Mapping,
     json: Reader<'a>,
     budget: Budget,
+    is_exact: bool,
+    has_unread: bool,
 }
 
 impl Reading<'_> {
@@ -33,6 +46,16 @@ impl Reading<'_> {
         let (keys, values) = (schema.and_then(Schema::key_schema), schema.and_then(Schema::value_schema));
         let by_name = keys.is_none_or(|keys| self.mapping.names_keys(keys));
         Ok(match (token, schema.map(|schema| (schema.kind(), schema))) {
+            (Token::Null, _) if self.is_exact => self.json.null().map(|()| Value::Null)?,
+            (Token::Object | Token::Array, Some((Type::String, schema)))
+                if schema.name() == Some(JSON_TEXT) =>
+            {
+                Json::read(&mut self.json)?.to_string().into()
+            }
+            (Token::Number, Some((Type::Int64, schema))) if self.is_exact && schema.logical().is_none() => {
+                let text = self.json.number()?;
+                from_number(schema, text).or_else(|_| decimal::parse(text).map(Value::Decimal))?
+            }
             (Token::Null, _) => self.json.null().map_err(DataError::from).and_then(|()| self.null(schema))?,
             (_, Some((Type::Struct, schema)))
                 if self.mapping.is_json_schema && schema.name() == Some(ONE_OF) =>
@@ -132,22 +155,27 @@ impl Reading<'_> {
         let fields = schema.fields();
         self.budget.spend(fields.len())?;
         let mut values = vec![Value::Null; fields.len()];
-        let mut next = 0;
+        let (mut next, mut nulls) = (0, Vec::new());
         self.json.begin_object()?;
         while let Some(key) = self.json.next_key()? {
             let expected = fields.get(next).filter(|field| field.name() == key);
             let Some(field) = expected.or_else(|| schema.field(&key)) else {
+                self.has_unread = true;
                 self.json.skip()?;
                 continue;
             };
             values[field.index()] = self.value(Some(field.schema())).map_err(|error| error.within(&key))?;
             next = field.index() + 1;
+            if self.is_exact && field.schema().default_value().is_some() && values[field.index()].is_null() {
+                nulls.push(field.index());
+            }
         }
         for (field, value) in fields.iter().zip(&mut values).filter(|(_, value)| value.is_null()) {
-            if !self.mapping.is_json_schema || field.schema().default_value().is_some() {
+            if !(self.mapping.is_json_schema || self.is_exact) || field.schema().default_value().is_some() {
                 *value = self.null(Some(field.schema())).map_err(|error| error.within(field.name()))?;
             }
         }
+        nulls.into_iter().for_each(|index| values[index] = Value::Null);
         Ok(Value::Struct(values))
     }
 }
@@ -159,6 +187,7 @@ fn fit(schema: &Schema, json: &Json) -> usize {
         (Type::Struct, _) if schema.name() == Some(ONE_OF) => {
             schema.fields().iter().map(|field| fit(field.schema(), json)).max().unwrap_or(0)
         }
+        (Type::String, _) if schema.name() == Some(JSON_TEXT) => json.as_object().is_some().into(),
         (Type::Struct, Json::Object(object)) => {
             let shared = schema
                 .fields()

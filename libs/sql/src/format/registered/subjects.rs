@@ -5,7 +5,7 @@ use ottla_schema::registry::{self, Definition, ErrorKind};
 use ottla_schema::wire::SchemaId;
 
 use super::conversion::schema_like;
-use super::{Registry, codec, kind, no_registry, own_codec, unfit};
+use super::{Registry, codec, codec_with, kind, no_registry, options, own_codec, unfit};
 use crate::catalog::Source;
 use crate::format::{Format, WrittenSchema};
 use crate::plan::listed;
@@ -66,9 +66,11 @@ pub(crate) fn columns(
             listed(messages)
         )));
     }
-    let ty = with_text_keys(Type::of_schema(
-        codec(encoding, &parsed)?.schema().map_err(|cause| unfit(encoding.format, cause))?,
-    )?);
+    let mut codec = codec(encoding, &parsed)?;
+    if codec.schema().is_err() {
+        codec = codec_with(encoding, &parsed, options(encoding).exact())?;
+    }
+    let ty = with_text_keys(Type::of_schema(codec.schema().map_err(|cause| unfit(encoding.format, cause))?)?);
     match if encoding.schema_id.is_some() { ty } else { ty.folded() } {
         ty if encoding.is_bare() => Ok(vec![(if is_key { "ROWKEY" } else { "ROWVAL" }.to_owned(), ty)]),
         Type::Struct(fields) if !fields.is_empty() => Ok(fields),
@@ -79,7 +81,7 @@ pub(crate) fn columns(
 }
 
 /// The keys of every map are read as text.
-pub(crate) fn with_text_keys(ty: Type) -> Type {
+fn with_text_keys(ty: Type) -> Type {
     match ty {
         Type::Array(element) => Type::array(with_text_keys(*element)),
         Type::Map(_, value) => Type::map(Type::String, with_text_keys(*value)),

@@ -27,10 +27,15 @@ fn field(entry: &Value, index: usize) -> &Value {
 
 /// MAX for `Greater`, MIN for `Less`.
 #[derive(Debug)]
-pub(super) struct Extreme(pub Ordering);
+pub(super) struct Extreme(
+    pub Ordering,
+    /// By the standard rules.
+    pub bool,
+);
 
 impl Extreme {
     fn wins(&self, input: &Value, state: &Value) -> bool {
+        let order = if self.1 { crate::values::standard_order } else { order };
         !input.is_null() && (state.is_null() || order(input, state) == self.0)
     }
 }

@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use ottla_log::record::Record;
 use ottla_protocol::Bytes;
 use ottla_schema::json::Json;
+use ottla_schema::topic::{self, Envelopes};
 use ottla_schema::wire::{self, SchemaId};
 
 use crate::model::format::pretty;
@@ -69,6 +70,10 @@ pub(crate) struct Reading {
     pub decode: Decode,
 }
 
+thread_local! {
+    static ENVELOPES: Envelopes = Envelopes::default();
+}
+
 impl Format {
     /// With their names in an address.
     pub(crate) const ALL: [(Self, &str); 6] = [
@@ -117,12 +122,30 @@ impl Reading {
         if let Some(framed) = self.framed(record, side) {
             return match (self.decode)(framed) {
                 Ok(json) => Content::Decoded(framed.id, json),
+                // A large long begins as the id of a schema does.
+                Err(_)
+                    if side == Side::Key
+                        && self.formats.key == Format::Auto
+                        && let Some(number) = topic::integer(bytes) =>
+                {
+                    Content::Text(number.to_string().into())
+                }
                 Err(reason) => Content::Bytes(bytes, Some(reason)),
             };
         }
         let refused = |reason: &str| Content::Bytes(bytes, Some(reason.to_owned()));
         match self.format(side) {
-            Format::Auto => Content::guess(Some(bytes)),
+            Format::Auto => match (
+                ENVELOPES.with(|it| it.read(bytes)),
+                Content::guess(Some(bytes)),
+                topic::integer(bytes),
+            ) {
+                (Some(Ok(decoded)), ..) => Content::Text(decoded.to_json().into()),
+                (_, Content::Bytes(..), Some(number)) if side == Side::Key => {
+                    Content::Text(number.to_string().into())
+                }
+                (_, guess, _) => guess,
+            },
             Format::Text | Format::Json => match str::from_utf8(bytes) {
                 Ok(text) => Content::Text(text.into()),
                 Err(_) => refused(t("UTF-8 텍스트가 아닙니다.", "This is no UTF-8 text.")),
@@ -143,11 +166,9 @@ impl Reading {
 }
 
 impl<'a> Content<'a> {
-    /// Text is UTF-8 without a NUL.
     pub(crate) fn guess(bytes: Option<&'a Bytes>) -> Self {
         let Some(bytes) = bytes else { return Self::Null };
-        let text = str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-        text.map_or(Self::Bytes(bytes, None), |text| Self::Text(text.into()))
+        topic::plain_text(bytes).map_or(Self::Bytes(bytes, None), |text| Self::Text(text.into()))
     }
 
     pub(crate) fn text(&self) -> Option<&str> {

@@ -6,21 +6,14 @@ use crate::prelude::*;
 use crate::views::dialogs::{Call, Dialogs, Request};
 
 /// A table's keys, each with its option of `ottla lake add` and its values, if they are few.
-const SETTINGS: [(&str, &str, &[&str]); 4] = [
-    ("mode", "--mode", &["auto", "json", "registry", "raw"]),
+const SETTINGS: [(&str, &str, &[&str]); 7] = [
+    ("mode", "--mode", &["auto-connect", "auto", "connect", "json", "registry", "raw"]),
+    ("keep", "--keep", &["all", "latest"]),
+    ("columns", "--columns", &[]),
+    ("retention.ms", "--retention-ms", &[]),
     ("errors", "--errors", &["table", "stop"]),
     ("commit.ms", "--commit-ms", &[]),
-    (
-        "partition.by",
-        "--partition-by",
-        &[
-            "hour(_kafka.timestamp)",
-            "day(_kafka.timestamp)",
-            "month(_kafka.timestamp)",
-            "year(_kafka.timestamp)",
-            "none",
-        ],
-    ),
+    ("partition.by", "--partition-by", &[]),
 ];
 
 /// A command of `ottla lake`, by way of the console's server.
@@ -49,7 +42,16 @@ struct SettingsProps {
 
 #[component]
 fn Settings(SettingsProps { topic, old, on_close }: &SettingsProps) -> Html {
-    let (name, typed) = (use_state(|| topic.clone()), use_state(|| old.clone()));
+    let (name, typed) = (
+        use_state(|| topic.clone()),
+        use_state(|| {
+            let mut first = old.clone();
+            if topic.is_empty() && old.get("mode") == "auto" {
+                first.set("mode", "auto-connect");
+            }
+            first
+        }),
+    );
     let cluster = use_load((), 0, |()| kafka::metadata(None));
     // The list is drawn before its topics have come, so that it gets the focus.
     let choice = || {
@@ -88,6 +90,17 @@ fn hint(key: &str) -> &'static str {
         "mode" => t(
             "값을 컬럼으로 읽는 방법. auto는 첫 레코드를 보고 정합니다.",
             "How values become columns. With auto the first records decide.",
+        ),
+        "keep" => t(
+            "레코드마다 한 행, 또는 키마다 최신 한 행.",
+            "A row for each record, or the latest for each key.",
+        ),
+        "columns" => {
+            t("미리 정할 컬럼. 예: price decimal(10,2)", "Declared columns, such as price decimal(10,2).")
+        }
+        "retention.ms" => t(
+            "이보다 오래된 행은 삭제됩니다(ms). -1은 무기한.",
+            "Older rows are deleted, in ms; -1 keeps all.",
         ),
         "errors" => t(
             "맞지 않는 레코드를 오류 테이블에 넣을지, 멈출지.",

@@ -1,0 +1,125 @@
+//! Debezium's events, whole or flattened, as changes of a row.
+
+use ottla_schema::Value;
+use ottla_schema::json::{Json, Mapping};
+use ottla_schema::topic::{Decoded, Origin, is_unavailable};
+
+use super::{Refusal, Row, bad};
+
+const EVENT_FIELDS: [&str; 8] = ["before", "after", "source", "op", "ts_ms", "ts_us", "ts_ns", "transaction"];
+/// JSON without these is no event, and has no placeholder as text, in base64, as a UUID or as
+/// numbers.
+const SIGNS: [&str; 5] = ["\"op\"", "__de", "X19k", "b68a35a7", "[95"];
+/// `ExtractNewRecordState` marks a deleted row so.
+const DELETED: &str = "__deleted";
+
+pub(super) enum Change {
+    Upsert { unchanged: Vec<String> },
+    Delete,
+    Truncate,
+}
+
+/// Leaves the new row in place of an event, with null for the values that it lacks.
+pub(super) fn open(row: &mut Row<'_>) -> Result<Change, Refusal> {
+    let json = match row {
+        Row::Decoded(decoded) if decoded.schema.is_some() && !decoded.has_unread => {
+            return open_typed(decoded);
+        }
+        Row::Decoded(decoded) if !decoded.is_plain_json() => return open_typed(decoded),
+        Row::Decoded(decoded) => str::from_utf8(decoded.json.as_deref().unwrap_or_default()).map_err(bad)?,
+        Row::Json(object) => object.text(),
+    };
+    let Some(Ok(Json::Object(mut fields))) =
+        SIGNS.iter().any(|sign| json.contains(sign)).then(|| Json::parse(json))
+    else {
+        return Ok(Change::Upsert { unchanged: Vec::new() });
+    };
+    match operation(fields.keys().map(String::as_str), fields.get("op").and_then(Json::as_str)) {
+        Some(Change::Upsert { .. }) => match fields.swap_remove("after") {
+            Some(Json::Object(after)) => fields = after,
+            // As MongoDB's connector writes it.
+            Some(Json::String(text)) if let Ok(Json::Object(after)) = Json::parse(&text) => fields = after,
+            _ => return Err(no_row()),
+        },
+        Some(other) => return Ok(other),
+        None if fields
+            .get(DELETED)
+            .is_some_and(|it| it.as_str() == Some("true") || it.as_bool() == Some(true)) =>
+        {
+            return Ok(Change::Delete);
+        }
+        None => {}
+    }
+    let lacks = |json: &Json| {
+        Mapping::default().decode(None, json.to_string().as_bytes()).is_ok_and(|it| is_unavailable(&it))
+    };
+    let unchanged = fields.extract_if(.., |_, value| lacks(value)).map(|(name, _)| name).collect();
+    *row = Row::Decoded(of_json(Json::Object(fields).to_string()));
+    Ok(Change::Upsert { unchanged })
+}
+
+fn open_typed(decoded: &mut Decoded<'_>) -> Result<Change, Refusal> {
+    if let (Some(schema), Value::Struct(values)) = (decoded.schema.clone(), &mut decoded.value) {
+        let field = |name| schema.field(name).map(|field| &values[field.index()]);
+        match operation(schema.fields().iter().map(|it| it.name()), field("op").and_then(Value::as_str)) {
+            Some(Change::Upsert { .. }) => {
+                let after = schema.field("after").ok_or_else(no_row)?;
+                match std::mem::take(&mut values[after.index()]) {
+                    Value::String(json) => *decoded = of_json(json.to_string()),
+                    Value::Null => return Err(no_row()),
+                    value => {
+                        (decoded.schema, decoded.value) = (Some(after.schema().clone()), value);
+                        // The event's JSON is not the row's.
+                        decoded.origin = Origin::Envelope(&[]);
+                    }
+                }
+            }
+            Some(other) => return Ok(other),
+            None if field(DELETED)
+                .is_some_and(|it| it.as_str() == Some("true") || it.as_bool() == Some(true)) =>
+            {
+                return Ok(Change::Delete);
+            }
+            None => {}
+        }
+    }
+    let mut unchanged = Vec::new();
+    match (&decoded.schema, &mut decoded.value) {
+        (Some(_), Value::Null) => return Ok(Change::Delete),
+        (Some(schema), Value::Struct(values)) => {
+            for (field, value) in schema.fields().iter().zip(values).filter(|(_, it)| is_unavailable(it)) {
+                unchanged.push(field.name().to_owned());
+                (*value, decoded.origin) = (Value::Null, Origin::Envelope(&[]));
+            }
+        }
+        _ => {}
+    }
+    Ok(Change::Upsert { unchanged })
+}
+
+/// `None` for an ordinary row, which may well have a column `op`.
+fn operation<'a>(mut names: impl Iterator<Item = &'a str> + Clone, op: Option<&str>) -> Option<Change> {
+    let change = match op? {
+        "c" | "r" | "u" => Change::Upsert { unchanged: Vec::new() },
+        "d" => Change::Delete,
+        "t" => Change::Truncate,
+        _ => return None,
+    };
+    let count = |wanted: &[&str]| names.clone().filter(|name| wanted.contains(name)).count();
+    let (is_whole, has_row) = (count(&EVENT_FIELDS[..5]) == 5, count(&EVENT_FIELDS[..2]) > 0);
+    (is_whole || has_row && names.all(|name| EVENT_FIELDS.contains(&name))).then_some(change)
+}
+
+fn of_json(json: String) -> Decoded<'static> {
+    Decoded {
+        origin: Origin::JsonSchema,
+        schema: None,
+        value: Value::Null,
+        json: Some(json.into_bytes().into()),
+        has_unread: false,
+    }
+}
+
+fn no_row() -> Refusal {
+    bad("the change event has no row in `after`")
+}

@@ -1,0 +1,145 @@
+//! A record's key, and the bytes by which two keys are the same.
+
+use ottla_schema::cache::Cache;
+use ottla_schema::json::Json;
+use ottla_schema::topic::{self, Decoded, Envelopes, Headers, Names, Reader};
+use ottla_schema::wire::SchemaId;
+use ottla_schema::{Schema, Value};
+use ring::digest::{SHA256, digest};
+
+use super::{Refusal, Versions};
+use crate::columns::{Columns, Object};
+
+/// A longer id is hashed.
+const ID_BYTES_MAX: usize = 128;
+const FALSE_IDS_MAX: usize = 10_000;
+
+#[derive(Debug)]
+pub(super) struct Keys {
+    /// The second takes only the schemas of the topic's own subject.
+    readers: [Reader; 2],
+    /// The ids of schemas that longs and UUIDs have seemed to begin with.
+    false_ids: Cache<SchemaId, ()>,
+    pub(super) versions: Versions,
+}
+
+pub(super) enum Key<'a> {
+    Typed(Schema, Value),
+    Json(Object<'a>),
+    Bytes(&'a [u8]),
+}
+
+impl Keys {
+    pub(super) fn new(readers: [Reader; 2], names: Names) -> Self {
+        Self {
+            readers,
+            false_ids: Cache::new(FALSE_IDS_MAX),
+            versions: Versions { names, aligned: Vec::new() },
+        }
+    }
+
+    pub(super) fn read<'a>(&mut self, bytes: &'a [u8], headers: &Headers) -> Result<Key<'a>, Refusal> {
+        let doubtful = topic::schema_id(bytes, headers, true).filter(|_| matches!(bytes.len(), 8 | 16));
+        if doubtful.is_some_and(|id| self.false_ids.get(&id).is_some()) {
+            return Ok(Key::Bytes(bytes));
+        }
+        let plain = |bytes: &'a [u8]| {
+            bytes
+                .starts_with(b"{")
+                .then(|| Object::new(bytes).ok())
+                .flatten()
+                .map_or(Key::Bytes(bytes), Key::Json)
+        };
+        Ok(match self.readers[usize::from(doubtful.is_some())].read(bytes, headers) {
+            Some(Ok(Decoded { schema: Some(schema), value, has_unread: false, .. })) => {
+                Key::Typed(self.versions.align(&schema, true, |_| ()), value)
+            }
+            Some(Ok(Decoded { json: Some(std::borrow::Cow::Borrowed(json)), .. })) => plain(json),
+            Some(Err(error @ topic::Error::Registry(_))) => return Err(error.into()),
+            _ => {
+                // Where keys do have schemas, one bad key must not hide those of the others.
+                doubtful
+                    .into_iter()
+                    .filter(|_| self.versions.aligned.is_empty())
+                    .for_each(|id| self.false_ids.insert(0, id, ()));
+                plain(bytes)
+            }
+        })
+    }
+}
+
+impl Key<'_> {
+    pub(super) fn is_null(&self) -> bool {
+        match self {
+            Self::Typed(_, value) => value.is_null(),
+            Self::Json(object) => object.text() == r#"{"schema":null,"payload":null}"#,
+            Self::Bytes(_) => false,
+        }
+    }
+
+    pub(super) fn set(&self, columns: &mut Columns) {
+        match self {
+            Self::Typed(schema, value) => columns.set_key(schema, value),
+            Self::Json(object) => columns.set_json_key(*object),
+            Self::Bytes(_) => {}
+        }
+    }
+
+    pub(super) fn id(&self) -> Vec<u8> {
+        match self {
+            Self::Typed(schema, value) => self.id_of(&topic::to_json(Some(schema), value)),
+            Self::Json(object) => self.id_of(object.text()),
+            Self::Bytes(bytes) => bounded(b'b', bytes),
+        }
+    }
+
+    /// Debezium names it in a header when an update changes the primary key.
+    pub(super) fn former_id(&self, headers: &Headers) -> Option<Vec<u8>> {
+        let bytes = headers.iter().find(|(name, _)| name == "__debezium.oldkey")?.1.as_deref()?;
+        let decoded = Envelopes::default().read(bytes).and_then(Result::ok).map(|it| it.to_json());
+        Some(self.id_of(&decoded.unwrap_or_else(|| String::from_utf8_lossy(bytes).into_owned())))
+    }
+
+    fn id_of(&self, json: &str) -> Vec<u8> {
+        // A table's primary key stays the same when its column is renamed.
+        let name = if let Self::Typed(schema, _) = self { schema.name() } else { None };
+        let is_primary_key = name.and_then(|it| it.rsplit('.').next()) == Some("Key");
+        let canonical = match Json::parse(json) {
+            Ok(Json::Object(fields)) if is_primary_key && fields.values().skip(1).all(Json::is_null) => {
+                canonical(Json::array(fields.into_values().take(1)))
+            }
+            Ok(json) => canonical(json),
+            Err(_) => json.into(),
+        };
+        bounded(b'j', canonical.to_string().as_bytes())
+    }
+}
+
+/// Without what a later schema may change: the order of fields, absent ones, and a number's scale.
+fn canonical(json: Json) -> Json {
+    match json {
+        Json::Object(mut fields) => {
+            fields.sort_keys();
+            Json::object(
+                fields.into_iter().filter(|(_, it)| !it.is_null()).map(|(name, it)| (name, canonical(it))),
+            )
+        }
+        Json::Array(elements) => Json::array(elements.into_iter().map(canonical)),
+        Json::Number(number)
+            if !number.is_integer()
+                && let Some(exact) = number.to_decimal() =>
+        {
+            let exact = exact.normalized();
+            Json::from(&exact.with_scale(exact.fractional_digit_count().max(0)))
+        }
+        other => other,
+    }
+}
+
+/// The first byte tells the kind of id, and is its version.
+fn bounded(kind: u8, bytes: &[u8]) -> Vec<u8> {
+    match bytes.len() > ID_BYTES_MAX {
+        true => [&[kind.to_ascii_uppercase()], digest(&SHA256, bytes).as_ref()].concat(),
+        false => [&[kind], bytes].concat(),
+    }
+}

@@ -1,0 +1,257 @@
+//! One row for each key: a record's row is appended, and the key's last row gets a position delete.
+
+mod deletes;
+mod index;
+mod unchanged;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use arrow_array::cast::AsArray as _;
+use arrow_array::{BooleanArray, RecordBatch};
+use arrow_buffer::BooleanBufferBuilder;
+use arrow_select::filter::filter_record_batch;
+use futures_util::TryStreamExt as _;
+use iceberg::arrow::schema_to_arrow_schema;
+use iceberg::spec::{DataContentType, DataFile, SchemaRef, Struct};
+use parquet::arrow::arrow_reader::RowSelection;
+
+use self::index::{Entry, Index, Place};
+use self::unchanged::Unchanged;
+use super::data_files::Written;
+use super::reading::conformed;
+use super::{DataFiles, Table, manifests};
+use crate::columns::{ID, KAFKA, places};
+use crate::error::{Error, Result};
+
+const UPDATES_MAX: usize = 8_192;
+/// Their large values are read back into one batch.
+const PARTIAL_UPDATES_MAX: usize = 256;
+
+pub(crate) struct Latest {
+    index: Index,
+    /// By numbers that are never used again.
+    files: HashMap<u32, File>,
+    numbers: HashMap<String, u32>,
+    last_number: u32,
+    /// Of the batch.
+    updates: Vec<Update>,
+    partial_updates: usize,
+    /// As of the last commit.
+    pub(crate) rows: u64,
+}
+
+/// What a record says of its key.
+#[derive(Debug, Default)]
+pub(crate) struct Update {
+    pub(crate) id: Vec<u8>,
+    /// In the batch. Without one the key is deleted.
+    pub(crate) row: Option<u32>,
+    /// The columns that keep their values.
+    pub(crate) unchanged: Vec<String>,
+    /// The key that the row had before.
+    pub(crate) former_id: Option<Vec<u8>>,
+    pub(crate) partition: i32,
+    pub(crate) timestamp: i64,
+}
+
+struct File {
+    url: String,
+    is_live: BooleanBufferBuilder,
+    deleted: usize,
+    /// The next commit writes its deletes anew.
+    has_changed: bool,
+    /// The URL of the lake's one file of deletes for it.
+    deletes: Option<String>,
+    /// These three are known once it is committed.
+    bytes: u64,
+    spec: i32,
+    partition: Struct,
+}
+
+impl Latest {
+    /// Builds the index from the table.
+    pub(crate) async fn load(table: &Table) -> Result<Self> {
+        let (index, (files, numbers, updates)) = (Index::new(&table.home.state_dir)?, Default::default());
+        let mut latest = Self { index, files, numbers, last_number: 0, updates, partial_updates: 0, rows: 0 };
+        let mut deletes = Vec::new();
+        for manifest in &table.manifests {
+            for entry in manifests::live_entries(&table.home.warehouse, manifest).await? {
+                match entry.content_type() {
+                    DataContentType::Data => latest.describe(manifest.partition_spec_id, &entry.data_file),
+                    DataContentType::PositionDeletes => deletes.push(entry.data_file),
+                    DataContentType::EqualityDeletes => {
+                        return Err(Error::Table(
+                            "another engine has left equality deletes: rewrite its files there".into(),
+                        ));
+                    }
+                }
+            }
+        }
+        for file in deletes {
+            latest.read_deletes(table, &file).await?;
+        }
+        for number in 1..=latest.last_number {
+            latest.read_keys(table, number).await?;
+        }
+        latest.count_rows();
+        Ok(latest)
+    }
+
+    async fn read_keys(&mut self, table: &Table, number: u32) -> Result {
+        let schema = schema_to_arrow_schema(table.metadata().current_schema())?;
+        let schema = Arc::new(schema.project(&[schema.index_of(ID)?, schema.index_of(KAFKA)?])?);
+        let File { url, bytes, .. } = &self.files[&number];
+        let (mut batches, url, mut start) =
+            (table.reader(url, *bytes, &schema).await?.build()?, url.clone(), 0);
+        while let Some(batch) = batches.try_next().await? {
+            let written = Written { url: url.clone(), start, rows: (0..batch.num_rows() as u32).collect() };
+            start += batch.num_rows();
+            self.index(&conformed(batch, &schema)?, &[written])?;
+        }
+        Ok(())
+    }
+
+    /// A file that has at least so many rows, and its number.
+    fn file(&mut self, url: &str, rows: usize) -> (u32, &mut File) {
+        let number = *self.numbers.entry(url.to_owned()).or_insert(self.last_number + 1);
+        self.last_number = self.last_number.max(number);
+        let file = self.files.entry(number).or_insert_with(|| File {
+            url: url.to_owned(),
+            is_live: BooleanBufferBuilder::new(rows),
+            deleted: 0,
+            has_changed: false,
+            deletes: None,
+            bytes: 0,
+            spec: 0,
+            partition: Struct::empty(),
+        });
+        file.is_live.append_n(rows.saturating_sub(file.is_live.len()), true);
+        (number, file)
+    }
+
+    fn describe(&mut self, spec: i32, data: &DataFile) {
+        let (_, file) = self.file(data.file_path(), data.record_count() as usize);
+        (file.bytes, file.spec, file.partition) = (data.file_size_in_bytes(), spec, data.partition().clone());
+    }
+
+    fn count_rows(&mut self) {
+        self.rows = self.files.values().map(|file| (file.is_live.len() - file.deleted) as u64).sum();
+    }
+
+    /// Points the keys of a batch to its rows.
+    pub(super) fn index(&mut self, batch: &RecordBatch, written: &[Written]) -> Result {
+        let Some(ids) = batch.column_by_name(ID).and_then(|it| it.as_binary_opt::<i64>()) else {
+            return Ok(());
+        };
+        let (partitions, times) = places(batch)?;
+        for Written { url, start, rows } in written {
+            let (file, _) = self.file(url, start + rows.len());
+            let is_live = &self.files[&file].is_live;
+            for (position, row) in (*start..).zip(rows).filter(|(position, _)| is_live.get_bit(*position)) {
+                let (row, place) = (*row as usize, Place { file, position: position as u32 });
+                let entry =
+                    Entry { place, partition: partitions.value(row), timestamp: times.value(row) / 1_000 };
+                self.index.insert(ids.value(row), entry)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_mostly_deleted(&self, url: &str) -> bool {
+        self.numbers
+            .get(url)
+            .map(|number| &self.files[number])
+            .is_some_and(|file| file.deleted * 2 >= file.is_live.len())
+    }
+
+    pub(super) fn live_rows(&self, url: &str) -> Option<RowSelection> {
+        Some(RowSelection::from_filters(&[self.files[self.numbers.get(url)?].is_live.finish_cloned().into()]))
+    }
+
+    pub(crate) fn push(&mut self, update: Update) {
+        self.partial_updates += usize::from(!update.unchanged.is_empty());
+        self.updates.push(update);
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.updates.len() >= UPDATES_MAX || self.partial_updates >= PARTIAL_UPDATES_MAX
+    }
+
+    /// Deletes all rows, also those of the batch.
+    pub(crate) fn truncate(&mut self) {
+        self.updates.clear();
+        self.files
+            .values_mut()
+            .for_each(|file| (0..file.is_live.len()).for_each(|position| file.delete(position)));
+    }
+
+    /// Writes the last row of each key in a batch. Counts the updates whose unchanged values the
+    /// table does not have.
+    pub(crate) async fn write(
+        &mut self,
+        table: &Table,
+        files: &mut DataFiles,
+        (schema, batch): (SchemaRef, RecordBatch),
+    ) -> Result<u64> {
+        let (mut is_kept, mut unchanged, mut incomplete) =
+            (vec![false; batch.num_rows()], Unchanged::default(), 0);
+        let updates = std::mem::take(&mut self.updates);
+        let mut entries = HashMap::<&[u8], Entry>::with_capacity(updates.len());
+        for update @ &Update { partition, timestamp, .. } in &updates {
+            let find =
+                |id: &[u8]| entries.get(id).map_or_else(|| self.index.get(id), |entry| Ok(Some(*entry)));
+            let last = find(&update.id)?;
+            // A topic that gains partitions has a key in two, and then only time tells the order.
+            if last.is_some_and(|last| last.partition != partition && last.timestamp > timestamp) {
+                continue;
+            }
+            if let (Some(row), false) = (update.row, update.unchanged.is_empty()) {
+                let is_live = |Place { file, position }| match self.files.get(&file) {
+                    Some(file) => update.former_id.is_some() || file.is_live.get_bit(position as usize),
+                    None => {
+                        file == Place::BATCH && (update.former_id.is_some() || is_kept[position as usize])
+                    }
+                };
+                match update.former_id.as_deref().map_or(Ok(last), find)?.filter(|it| is_live(it.place)) {
+                    Some(source) => unchanged.add(row, &update.unchanged, source.place),
+                    None => incomplete += 1,
+                }
+            }
+            let last = last.map_or(Place::NOWHERE, |entry| entry.place);
+            match self.files.get_mut(&last.file) {
+                Some(file) => file.delete(last.position as usize),
+                None if last.file == Place::BATCH => is_kept[last.position as usize] = false,
+                None => {}
+            }
+            update.row.iter().for_each(|row| is_kept[*row as usize] = true);
+            let place = update.row.map_or(last, |position| Place { file: Place::BATCH, position });
+            entries.insert(&update.id, Entry { place, partition, timestamp });
+        }
+        for (id, entry) in entries {
+            match entry.place {
+                Place { file: Place::BATCH, position } if is_kept[position as usize] => {}
+                Place { file: Place::BATCH, .. } => {
+                    self.index.insert(id, Entry { place: Place::NOWHERE, ..entry })?
+                }
+                _ => self.index.insert(id, entry)?,
+            }
+        }
+        let batch = filter_record_batch(
+            &unchanged.fill(batch, self, table, files).await?,
+            &BooleanArray::from(is_kept),
+        )?;
+        let written = files.write(table, (schema, batch.clone())).await?;
+        self.partial_updates = 0;
+        self.index(&batch, &written).map(|()| incomplete)
+    }
+}
+
+impl File {
+    fn delete(&mut self, position: usize) {
+        if position < self.is_live.len() && self.is_live.get_bit(position) {
+            self.is_live.set_bit(position, false);
+            (self.deleted, self.has_changed) = (self.deleted + 1, true);
+        }
+    }
+}

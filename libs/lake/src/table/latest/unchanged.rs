@@ -1,0 +1,115 @@
+//! The values that an update lacks, from the key's last row.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use arrow_array::cast::AsArray as _;
+use arrow_array::{Array, ArrayRef, RecordBatch, StringArray};
+use arrow_select::interleave::interleave;
+use futures_util::TryStreamExt as _;
+use ottla_schema::json::{Json, Object};
+use parquet::arrow::arrow_reader::RowSelection;
+
+use super::{Latest, Place};
+use crate::columns::{KAFKA, REST, is_column_of};
+use crate::error::Result;
+use crate::table::reading::conformed;
+use crate::table::{DataFiles, Table};
+
+/// By field and by row of the batch, the row that has the value.
+#[derive(Default)]
+pub(super) struct Unchanged(BTreeMap<String, BTreeMap<u32, Place>>);
+
+/// A batch among several, and a row of it.
+type Cell = (usize, usize);
+
+impl Unchanged {
+    pub(super) fn add(&mut self, row: u32, fields: &[String], last: Place) {
+        for field in fields.iter().filter(|name| !name.starts_with(KAFKA)) {
+            let rows = self.0.entry(field.clone()).or_default();
+            let earlier = rows.get(&last.position).filter(|_| last.file == Place::BATCH);
+            rows.insert(row, *earlier.unwrap_or(&last));
+        }
+    }
+
+    pub(super) async fn fill(
+        self,
+        batch: RecordBatch,
+        latest: &Latest,
+        table: &Table,
+        files: &mut DataFiles,
+    ) -> Result<RecordBatch> {
+        if self.0.is_empty() {
+            return Ok(batch);
+        }
+        let (schema, mut columns) = (batch.schema(), batch.columns().to_vec());
+        let is_needed = |name: &str| name == REST || self.0.keys().any(|field| is_column_of(name, field));
+        let needed: Vec<_> =
+            (0..columns.len()).filter(|index| is_needed(schema.field(*index).name())).collect();
+        let (batches, cells) = self.read(batch.project(&needed)?, latest, table, files).await?;
+        let cell = |place: &Place| cells.get(place).copied().unwrap_or((0, place.position as usize));
+        for (position, index) in needed.into_iter().enumerate() {
+            let arrays: Vec<&dyn Array> = batches.iter().map(|batch| &**batch.column(position)).collect();
+            let (name, mut picks) =
+                (schema.field(index).name(), Vec::from_iter((0..batch.num_rows()).map(|row| (0, row))));
+            for (_, rows) in self.0.iter().filter(|(field, _)| is_column_of(name, field)) {
+                rows.iter().for_each(|(row, place)| picks[*row as usize] = cell(place));
+            }
+            columns[index] =
+                if name == REST { self.rests(&arrays, cell) } else { interleave(&arrays, &picks)? };
+        }
+        Ok(RecordBatch::try_new(schema, columns)?)
+    }
+
+    /// The rows of files in the columns of `own`, which is the first of the batches.
+    async fn read(
+        &self,
+        own: RecordBatch,
+        latest: &Latest,
+        table: &Table,
+        files: &mut DataFiles,
+    ) -> Result<(Vec<RecordBatch>, BTreeMap<Place, Cell>)> {
+        let places: BTreeSet<Place> = self.0.values().flat_map(BTreeMap::values).copied().collect();
+        let (schema, mut batches, mut cells) = (own.schema(), vec![own], BTreeMap::new());
+        let places = Vec::from_iter(places);
+        let by_file: Vec<_> = places.chunk_by(|a, b| a.file == b.file).collect();
+        for places in by_file {
+            let Some(file) = latest.files.get(&places[0].file) else { continue };
+            let bytes = files.size(table, &file.url).await?.unwrap_or(file.bytes);
+            let rows = RowSelection::from_consecutive_ranges(
+                places.iter().map(|it| it.position as usize..it.position as usize + 1),
+                file.is_live.len(),
+            );
+            let (mut read, mut places) = (
+                table.reader(&file.url, bytes, &schema).await?.with_row_selection(rows).build()?,
+                places.iter(),
+            );
+            while let Some(batch) = read.try_next().await? {
+                cells.extend(
+                    (0..batch.num_rows()).zip(&mut places).map(|(row, place)| (*place, (batches.len(), row))),
+                );
+                batches.push(conformed(batch, &schema)?);
+            }
+        }
+        Ok((batches, cells))
+    }
+
+    /// The column `_rest`, with the unchanged fields that the last rows have there.
+    fn rests(&self, arrays: &[&dyn Array], cell: impl Fn(&Place) -> Cell) -> ArrayRef {
+        let object = |text: &str| {
+            if let Ok(Json::Object(object)) = Json::parse(text) { object } else { Object::new() }
+        };
+        let mut rests: Vec<_> =
+            arrays[0].as_string::<i32>().iter().map(|rest| rest.map(str::to_owned)).collect();
+        for (field, rows) in &self.0 {
+            for (row, (batch, last)) in rows.iter().map(|(row, place)| (*row as usize, cell(place))) {
+                if let Some(value) = object(arrays[batch].as_string::<i32>().value(last)).swap_remove(field) {
+                    let mut rest = object(rests[row].as_deref().unwrap_or_default());
+                    rest.insert(field.clone(), value);
+                    rests[row] = Some(Json::Object(rest).to_string());
+                }
+            }
+        }
+        Arc::new(StringArray::from(rests))
+    }
+}

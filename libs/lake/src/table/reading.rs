@@ -1,0 +1,98 @@
+//! The rows of a data file, in the table's current schema.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use arrow_array::cast::AsArray as _;
+use arrow_array::{Array as _, ArrayRef, ListArray, MapArray, RecordBatch, StructArray, new_null_array};
+use arrow_schema::{ArrowError, DataType, Field, Fields, SchemaRef};
+use iceberg::arrow::ArrowFileReader;
+use iceberg::io::FileMetadata;
+use parquet::arrow::{PARQUET_FIELD_ID_META_KEY, ParquetRecordBatchStreamBuilder, ProjectionMask};
+
+use super::Table;
+use crate::error::Result;
+
+const BATCH_ROWS_MAX: u64 = 8_192;
+const BATCH_BYTES: u64 = 2 << 20;
+
+impl Table {
+    /// Reads the outermost columns that `schema` has.
+    pub(super) async fn reader(
+        &self,
+        url: &str,
+        size: u64,
+        schema: &SchemaRef,
+    ) -> Result<ParquetRecordBatchStreamBuilder<ArrowFileReader>> {
+        let reader = ArrowFileReader::new(FileMetadata { size }, self.home.warehouse.ranges(url)?);
+        let builder = ParquetRecordBatchStreamBuilder::new(reader).await?;
+        let rows = builder.metadata().row_groups().iter().map(|group| {
+            // A dictionary makes repeated values look small.
+            let columns = group.columns().iter();
+            let bytes =
+                columns.map(|it| it.unencoded_byte_array_data_bytes().unwrap_or(0) + it.uncompressed_size());
+            BATCH_BYTES * group.num_rows().unsigned_abs() / bytes.sum::<i64>().unsigned_abs().max(1)
+        });
+        let rows = rows.min().unwrap_or(1).clamp(1, BATCH_ROWS_MAX);
+
+        let is_wanted =
+            |index: &usize| schema.fields().iter().any(|it| id(it) == id(builder.schema().field(*index)));
+        let mask = ProjectionMask::roots(
+            builder.parquet_schema(),
+            (0..builder.schema().fields().len()).filter(is_wanted),
+        );
+        Ok(builder.with_batch_size(rows as usize).with_projection(mask))
+    }
+}
+
+fn id(field: &Field) -> Option<i32> {
+    field.metadata().get(PARQUET_FIELD_ID_META_KEY)?.parse().ok()
+}
+
+/// Also looks into structs.
+pub(super) fn column_by_id(fields: &Fields, columns: &[ArrayRef], wanted: i32) -> Option<ArrayRef> {
+    fields.iter().zip(columns).find_map(|(field, column)| match column.as_struct_opt() {
+        Some(inner) => column_by_id(inner.fields(), inner.columns(), wanted),
+        None => (id(field) == Some(wanted)).then(|| Arc::clone(column)),
+    })
+}
+
+pub(super) fn conformed(batch: RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
+    Ok(RecordBatch::try_new(
+        Arc::clone(schema),
+        conform_members(&StructArray::from(batch), schema.fields())?,
+    )?)
+}
+
+/// Columns of an older schema in the current one: they are matched by their ids, and new ones are
+/// null.
+fn conform_members(old: &StructArray, fields: &Fields) -> Result<Vec<ArrayRef>, ArrowError> {
+    let by_id: HashMap<_, _> = old.fields().iter().map(|field| id(field)).zip(old.columns()).collect();
+    let member = |field: &Field| match by_id.get(&id(field)) {
+        Some(array) => conform(array, field.data_type()),
+        None => Ok(new_null_array(field.data_type(), old.len())),
+    };
+    fields.iter().map(|field| member(field)).collect()
+}
+
+fn conform(old: &ArrayRef, kind: &DataType) -> Result<ArrayRef, ArrowError> {
+    let nulls = old.nulls().cloned();
+    Ok(match (old.data_type(), kind) {
+        (own, _) if own == kind => Arc::clone(old),
+        (DataType::Struct(_), DataType::Struct(fields)) => {
+            Arc::new(StructArray::try_new(fields.clone(), conform_members(old.as_struct(), fields)?, nulls)?)
+        }
+        (DataType::List(_), DataType::List(field)) => {
+            let list = old.as_list::<i32>();
+            let elements = conform(list.values(), field.data_type())?;
+            Arc::new(ListArray::try_new(Arc::clone(field), list.offsets().clone(), elements, nulls)?)
+        }
+        (DataType::Map(..), DataType::Map(field, _)) => {
+            let map = old.as_map();
+            let entries = conform(&(Arc::new(map.entries().clone()) as ArrayRef), field.data_type())?;
+            let entries = entries.as_struct().clone();
+            Arc::new(MapArray::try_new(Arc::clone(field), map.offsets().clone(), entries, nulls, false)?)
+        }
+        _ => arrow_cast::cast(old, kind)?,
+    })
+}

@@ -1,0 +1,142 @@
+//! The reader of topics for SQL, the lake and the console.
+//!
+//! A value comes with a [`Schema`], but is not narrowed to Connect's types. The schema's
+//! [`Meaning`] tells its true type, an integer beyond 64 bits is a decimal, and a time that
+//! Connect cannot hold is its text.
+#![allow(missing_docs, reason = "only our own crates read topics so")]
+
+mod envelope;
+pub(crate) mod meaning;
+pub(crate) mod names;
+#[cfg(all(test, feature = "formats"))]
+mod tests;
+mod text;
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+
+pub(crate) use self::envelope::fuzz;
+pub use self::envelope::{Envelopes, is_envelope_row};
+pub use self::meaning::{Exact, Meaning, instant, is_unsigned, without_meanings};
+pub use self::names::{Names, aliases};
+pub use self::text::{integer, is_unavailable, plain_text, to_json, to_text};
+#[cfg(feature = "formats")]
+use crate::registry::{Deserializer, ErrorKind, Registry, Settings};
+use crate::wire::{self, SchemaId};
+use crate::{DataError, Schema, Value};
+
+pub type Headers = [(Bytes, Option<Bytes>)];
+
+/// Reads the keys or the values of one topic.
+#[derive(Debug, Default)]
+pub struct Reader {
+    is_key: bool,
+    pub envelopes: Envelopes,
+    /// With the topic.
+    #[cfg(feature = "formats")]
+    registry: Option<(Deserializer, String)>,
+}
+
+/// A key or a value that has a schema.
+#[derive(Debug)]
+pub struct Decoded<'a> {
+    pub origin: Origin<'a>,
+    /// `None` if the schema leaves the types to `json`.
+    pub schema: Option<Schema>,
+    pub value: Value,
+    /// The payload, if it is JSON.
+    pub json: Option<Cow<'a, [u8]>>,
+    /// `json` has properties that the schema lacks.
+    pub has_unread: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin<'a> {
+    /// With the JSON of the schema.
+    Envelope(&'a [u8]),
+    Avro,
+    Protobuf,
+    JsonSchema,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Record(#[from] DataError),
+    /// Nothing is known about the record, so it must not be skipped.
+    #[error("{0}")]
+    Registry(String),
+}
+
+impl Reader {
+    /// Calls block while they fetch a schema. See [`Deserializer::only_of_topics`].
+    #[cfg(feature = "formats")]
+    pub fn new(
+        topic: &str,
+        registry: Option<std::sync::Arc<dyn Registry>>,
+        mut settings: Settings,
+        is_restricted: bool,
+    ) -> Self {
+        settings.options = settings.options.exact();
+        let is_key = settings.is_key;
+        let registry = registry
+            .map(|it| (Deserializer::new(it, settings).only_of_topics(is_restricted), topic.to_owned()));
+        Self { is_key, envelopes: Envelopes::default(), registry }
+    }
+
+    /// `None` for bytes that state no schema, or name one while there is no registry.
+    #[inline]
+    pub fn read<'a>(&self, bytes: &'a [u8], headers: &Headers) -> Option<Result<Decoded<'a>, Error>> {
+        match schema_id(bytes, headers, self.is_key) {
+            Some(_) => self.registered(bytes, headers),
+            None => Some(self.envelopes.read(bytes)?.map_err(Error::Record)),
+        }
+    }
+
+    /// Reads bytes that have to name a schema. `None` without a registry.
+    #[cfg(feature = "formats")]
+    pub fn registered<'a>(&self, bytes: &'a [u8], headers: &Headers) -> Option<Result<Decoded<'a>, Error>> {
+        let (deserializer, topic) = self.registry.as_ref()?;
+        let opened =
+            deserializer.open(topic, bytes, header(headers, self.is_key)).map_err(|error| match error.kind {
+                ErrorKind::Data | ErrorKind::NotFound | ErrorKind::Refused => DataError::new(error).into(),
+                _ => Error::Registry(error.to_string()),
+            });
+        Some(opened.and_then(|opened| Ok(opened.codec.read(opened.payload)?)))
+    }
+
+    #[cfg(not(feature = "formats"))]
+    fn registered<'a>(&self, _: &'a [u8], _: &Headers) -> Option<Result<Decoded<'a>, Error>> {
+        None
+    }
+}
+
+impl Decoded<'_> {
+    /// With true types: a decimal is a number, and a time is ISO text.
+    pub fn to_json(&self) -> String {
+        match &self.json {
+            Some(json) if self.is_plain_json() || self.has_unread => {
+                String::from_utf8_lossy(json).into_owned()
+            }
+            _ => to_json(self.schema.as_ref(), &self.value),
+        }
+    }
+
+    /// Whether `json` has each value in its true type.
+    pub fn is_plain_json(&self) -> bool {
+        self.schema.as_ref().is_none_or(|it| self.origin == Origin::JsonSchema && !meaning::needs_schema(it))
+    }
+}
+
+/// The schema that a key or a value names. Ids begin at 1, and small integers with zeros.
+#[inline]
+pub fn schema_id(bytes: &[u8], headers: &Headers, is_key: bool) -> Option<SchemaId> {
+    let prefix = Some(header(headers, is_key).unwrap_or(bytes)).filter(|it| matches!(it, [0 | 1, ..]))?;
+    wire::split(prefix).ok().map(|(id, _)| id).filter(|id| !matches!(id, SchemaId::Id(..1)))
+}
+
+#[inline]
+fn header(headers: &Headers, is_key: bool) -> Option<&[u8]> {
+    headers.iter().rfind(|(name, _)| name == wire::header_name(is_key))?.1.as_deref()
+}

@@ -1,0 +1,78 @@
+//! `{"schema": …, "payload": …}`, which `JsonConverter` writes by default.
+
+use std::sync::{Mutex, PoisonError};
+
+use super::{Decoded, Origin};
+use crate::cache::MAX_CACHED_BYTES;
+use crate::json::{Json, Mapping, Reader};
+use crate::{DataError, Schema};
+
+const SCHEMAS_MAX: usize = 32;
+
+/// The schemas of the last envelopes, with their texts.
+#[derive(Debug, Default)]
+pub struct Envelopes(Mutex<Vec<(Vec<u8>, Schema)>>);
+
+impl Envelopes {
+    /// `None` if the bytes are no envelope.
+    #[inline]
+    pub fn read<'a>(&self, bytes: &'a [u8]) -> Option<Result<Decoded<'a>, DataError>> {
+        let first = bytes.trim_ascii_start().strip_prefix(b"{")?.trim_ascii_start();
+        if first.starts_with(b"\"schema\"") || first.starts_with(b"\"payload\"") {
+            self.decode(bytes)
+        } else {
+            None
+        }
+    }
+
+    fn decode<'a>(&self, bytes: &'a [u8]) -> Option<Result<Decoded<'a>, DataError>> {
+        let (mut reader, mut text, mut payload) = (Reader::of_record(bytes), None, None);
+        reader.begin_object().ok()?;
+        while let Some(name) = reader.next_key().ok()? {
+            match &*name {
+                "schema" if text.is_none() => text = Some(reader.raw().ok()?),
+                "payload" if payload.is_none() => payload = Some(reader.raw().ok()?),
+                _ => return None,
+            }
+        }
+        let (text, payload) = text.zip(payload).filter(|_| reader.at_end())?;
+        let schema = self.schema(text)?;
+        Some(Mapping::default().decode_exactly(&schema, payload).map(|(value, has_unread)| Decoded {
+            origin: Origin::Envelope(text),
+            schema: Some(schema),
+            value,
+            json: Some(payload.into()),
+            has_unread,
+        }))
+    }
+
+    fn schema(&self, text: &[u8]) -> Option<Schema> {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, schema)) = known.iter().rfind(|(own, _)| own == text) {
+            return Some(schema.clone());
+        }
+        let schema = Mapping::default().schema_from_json(&Json::parse(text).ok()?).ok()?;
+        if known.len() == SCHEMAS_MAX
+            || known.iter().map(|(own, _)| own.len()).sum::<usize>() > MAX_CACHED_BYTES
+        {
+            known.clear();
+        }
+        known.push((text.to_vec(), schema.clone()));
+        Some(schema)
+    }
+}
+
+/// Whether a row of SQL with these last two columns is an envelope around a struct.
+pub fn is_envelope_row(names: [&str; 2], [schema, payload]: [&Json; 2]) -> bool {
+    names == ["SCHEMA", "PAYLOAD"]
+        && schema["TYPE"].as_str() == Some("struct")
+        && payload.as_object().is_some()
+}
+
+pub(crate) fn fuzz(bytes: &[u8]) {
+    if let Some(Ok(decoded)) = Envelopes::default().read(bytes) {
+        assert!(!decoded.to_json().is_empty());
+        let names = decoded.schema.map(|schema| super::Names::default().align(&schema));
+        assert!(names.is_some_and(|it| it.repeated_field().is_none()));
+    }
+}

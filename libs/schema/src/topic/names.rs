@@ -1,0 +1,142 @@
+//! One name for a field in all versions of a schema, by Avro's aliases and Protobuf's numbers.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Field, Schema};
+
+/// The parameter of a field's schema that has its former names, with commas between.
+pub(crate) const ALIASES: &str = "ottla.aliases";
+const TAG: &str = "io.confluent.connect.protobuf.Tag";
+/// Further fields are matched by their own names.
+const SPELLINGS_MAX: usize = 4_000;
+
+/// The fields that a struct has had. Each keeps its first name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Names(Vec<Known>);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Known {
+    name: String,
+    /// The latest is last.
+    spellings: Vec<Spelling>,
+    inside: Names,
+}
+
+/// A name, and in Protobuf the message and the field's number.
+type Spelling = (String, Option<(String, u32)>);
+
+pub fn aliases(field: &Field) -> impl Iterator<Item = &str> {
+    field.schema().parameter(ALIASES).into_iter().flat_map(|names| names.split(','))
+}
+
+impl Names {
+    /// Learns a version, and gives it with the names by which its fields are known.
+    pub fn align(&mut self, schema: &Schema) -> Schema {
+        self.align_within(schema, &mut SPELLINGS_MAX.saturating_sub(self.size()))
+    }
+
+    /// Learns a field by its name alone, and gives the fields inside it.
+    pub fn add(&mut self, name: &str) -> &mut Names {
+        let index = self.0.iter().position(|known| known.name == name).unwrap_or_else(|| {
+            self.0.push(Known {
+                name: name.to_owned(),
+                spellings: vec![(name.to_owned(), None)],
+                ..Known::default()
+            });
+            self.0.len() - 1
+        });
+        &mut self.0[index].inside
+    }
+
+    /// Gives each field its latest name.
+    pub fn take_latest(&mut self) {
+        for mut known in std::mem::take(&mut self.0).into_iter().rev() {
+            known.name = self.unused(known.spellings.last().map_or(&known.name, |(name, _)| name));
+            known.inside.take_latest();
+            self.0.push(known);
+        }
+        self.0.reverse();
+    }
+
+    fn size(&self) -> usize {
+        self.0.iter().map(|known| known.spellings.len() + known.inside.size()).sum()
+    }
+
+    fn unused(&self, name: &str) -> String {
+        let mut names =
+            std::iter::once(name.to_owned()).chain((2..=u32::MAX).map(|number| format!("{name}_{number}")));
+        names.find(|name| self.0.iter().all(|known| known.name != *name)).unwrap_or_default()
+    }
+
+    fn align_within(&mut self, schema: &Schema, room: &mut usize) -> Schema {
+        if schema.kind().is_primitive() || schema.fields().len() > SPELLINGS_MAX {
+            return schema.clone();
+        }
+        let message = schema.name().unwrap_or_default();
+        // These are made of a table's columns, and a new column takes the number of a dropped one.
+        let is_generated = ["Key", "Value"].contains(&message) || message.starts_with("ConnectDefault");
+        let spelling = |field: &Field| {
+            let number = field.schema().parameter(TAG).and_then(|tag| tag.parse().ok());
+            (field.name().to_owned(), number.filter(|_| !is_generated).map(|it| (message.to_owned(), it)))
+        };
+        let spellings: Vec<Spelling> = schema.fields().iter().map(spelling).collect();
+        let mut fields =
+            self.places(schema.fields(), &spellings).into_iter().zip(spellings).zip(schema.fields());
+        schema.clone().with_inner(|name, inner| {
+            let Some(((place, spelling), field)) = fields.next() else {
+                return (name.into(), self.align_within(inner, room));
+            };
+            let index = place.unwrap_or(self.0.len());
+            match place {
+                None if *room == 0 => return (self.unused(name).into(), inner.clone()),
+                None => self.0.push(Known { name: self.unused(name), ..Known::default() }),
+                Some(_) => {}
+            }
+            let known = &mut self.0[index];
+            if !known.spellings.contains(&spelling) {
+                for spelling in
+                    aliases(field).map(|alias| (alias.to_owned(), None)).chain([spelling]).take(*room)
+                {
+                    known.spellings.push(spelling);
+                    *room -= 1;
+                }
+            }
+            (known.name.as_str().into(), known.inside.align_within(inner, room))
+        })
+    }
+
+    /// The known field that each one of a version is.
+    fn places(&self, fields: &[Field], spellings: &[Spelling]) -> Vec<Option<usize>> {
+        // Connect and ksqlDB number fields by position, so the fields after a dropped one move up.
+        let has_moved = |spelling: &Spelling| {
+            let holder = self.0.iter().find(|known| known.has_number(spelling));
+            holder.is_some_and(|holder| !fields.iter().any(|field| holder.has_name(field.name())))
+                && self.0.iter().any(|known| known.has_name(&spelling.0))
+        };
+        let has_numbers = !spellings.iter().any(has_moved);
+        let rules: [&dyn Fn(&Known, usize) -> bool; 4] = [
+            &|known, at| known.spellings.last() == Some(&spellings[at]),
+            &|known, at| known.spellings.contains(&spellings[at]),
+            &|known, at| has_numbers && known.has_number(&spellings[at]),
+            &|known, at| aliases(&fields[at]).chain([fields[at].name()]).any(|name| known.has_name(name)),
+        ];
+        let (mut places, mut is_taken) = (vec![None; fields.len()], vec![false; self.0.len()]);
+        for rule in rules {
+            for (at, place) in places.iter_mut().enumerate().filter(|(_, place)| place.is_none()) {
+                *place = (0..self.0.len()).find(|index| !is_taken[*index] && rule(&self.0[*index], at));
+                place.iter().for_each(|index| is_taken[*index] = true);
+            }
+        }
+        places
+    }
+}
+
+impl Known {
+    fn has_name(&self, name: &str) -> bool {
+        self.spellings.iter().any(|(own, _)| own == name)
+    }
+
+    fn has_number(&self, (_, number): &Spelling) -> bool {
+        number.is_some() && self.spellings.last().is_some_and(|(_, own)| own == number)
+    }
+}

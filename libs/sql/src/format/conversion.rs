@@ -1,0 +1,225 @@
+//! The way from the values of a writer's schema to those of a column's type.
+
+use bigdecimal::ToPrimitive as _;
+use ottla_schema::json::Decoder;
+use ottla_schema::topic::{self, Exact, Meaning};
+use ottla_schema::{DataError, Field, Logical, Schema, Type as Kind, java};
+
+use crate::expression::{coerce, fit_decimal};
+use crate::{Type, Value, values};
+
+/// How well a record has fitted its columns.
+#[derive(Debug, Default)]
+pub(super) struct Fit {
+    /// A value that does not fit becomes null, and is counted in `unfit`.
+    pub is_lenient: bool,
+    pub unfit: u64,
+    /// Wider columns might keep more of it.
+    pub has_doubt: bool,
+}
+
+/// Is worked out once for each schema.
+#[derive(Debug)]
+pub(super) enum Conversion {
+    Same,
+    /// Numbers widen, a time is its number and the reverse, and a `STRING` takes any of them.
+    Scalar(Type),
+    /// By the schema's true type, or as text.
+    Exact(Schema, Type),
+    /// The JSON of a field without a type.
+    Json(Schema, Decoder),
+    Array(Box<Conversion>),
+    Map(Box<[Conversion; 2]>),
+    /// For each of the writer's fields its name, position and conversion, if the type has it.
+    Struct {
+        fields: Vec<Option<(String, usize, Conversion)>>,
+        width: usize,
+    },
+    /// Only a null passes.
+    Mismatch(DataError),
+}
+
+impl Conversion {
+    /// A column that `is_guessed` takes only true values, where a declared one takes the number
+    /// behind a time too.
+    pub(super) fn new(schema: &Schema, ty: &Type, is_guessed: bool) -> Self {
+        let (kind, logical, meaning) = (schema.kind(), schema.logical(), Meaning::of(schema));
+        let is_narrow = matches!(kind, Kind::Int8 | Kind::Int16 | Kind::Int32);
+        let is_whole = is_narrow || kind == Kind::Int64;
+        let is_exact = is_whole || logical == Some(Logical::Decimal);
+        let is_number = is_exact || matches!(kind, Kind::Float32 | Kind::Float64);
+        let inner = |schema, ty| Self::new(schema, ty, is_guessed);
+        let (exact, scalar) = (|| Self::Exact(schema.clone(), ty.clone()), || Self::Scalar(ty.clone()));
+        match (ty, schema.key_schema(), schema.value_schema()) {
+            (Type::Boolean, ..) if kind == Kind::Boolean => Self::Same,
+            (Type::String, ..) if kind == Kind::String => Self::Same,
+            (Type::Bytes, ..) if kind == Kind::Bytes && logical.is_none() => Self::Same,
+            (Type::Bytes, ..) if kind == Kind::String && is_guessed => scalar(),
+            (Type::String, ..) if is_guessed || meaning.is_some() && !is_whole => exact(),
+            (Type::Struct(wanted), ..) if kind == Kind::Struct => Self::of_struct(schema, wanted, is_guessed),
+            _ if meaning == Some(Meaning::Json) => Self::Json(schema.clone(), Decoder::new(&ty.schema())),
+            (Type::Date | Type::Time | Type::Timestamp, ..) if meaning.is_some() || kind == Kind::String => {
+                exact()
+            }
+            (Type::Decimal { .. } | Type::Double, ..) if meaning == Some(Meaning::Decimal) => exact(),
+            (Type::BigInt, ..) if !is_guessed && topic::is_unsigned(schema) => exact(),
+            (Type::String, ..) if kind.is_primitive() && kind != Kind::Bytes => scalar(),
+            (Type::Integer | Type::Date | Type::Time, ..) if is_narrow => scalar(),
+            (Type::BigInt | Type::Timestamp, ..) if is_whole => scalar(),
+            (Type::Double, ..) if is_number => scalar(),
+            (Type::Decimal { .. }, ..) if is_exact => scalar(),
+            (Type::Array(element), None, Some(elements)) => Self::Array(Box::new(inner(elements, element))),
+            (Type::Map(key, value), Some(keys), Some(values)) => {
+                Self::Map(Box::new([inner(keys, key), inner(values, value)]))
+            }
+            _ => Self::Mismatch(DataError::new(format_args!(
+                "its schema has {}, which is no {ty}",
+                schema.type_name()
+            ))),
+        }
+    }
+
+    fn of_struct(schema: &Schema, wanted: &[(String, Type)], is_guessed: bool) -> Self {
+        let mut fields: Vec<_> = schema.fields().iter().map(|_| None).collect();
+        for (position, (name, ty)) in wanted.iter().enumerate() {
+            let renamed = || {
+                schema.fields().iter().find(|it| topic::aliases(it).any(|old| old.eq_ignore_ascii_case(name)))
+            };
+            let found = field(schema, name).or_else(renamed);
+            if let Some(field) = found.filter(|it| it.name() == name || fields[it.index()].is_none()) {
+                fields[field.index()] =
+                    Some((name.clone(), position, Self::new(field.schema(), ty, is_guessed)));
+            }
+        }
+        Self::Struct { fields, width: wanted.len() }
+    }
+
+    pub(super) fn apply(&self, value: Value, fit: &mut Fit) -> Result<Value, DataError> {
+        match self.convert(value, fit) {
+            Err(_) if fit.is_lenient => {
+                (fit.unfit, fit.has_doubt) = (fit.unfit + 1, true);
+                Ok(Value::Null)
+            }
+            converted => converted,
+        }
+    }
+
+    fn convert(&self, value: Value, fit: &mut Fit) -> Result<Value, DataError> {
+        let misfit = |ty| DataError::new(format_args!("it does not fit {ty}"));
+        Ok(match (self, value) {
+            (_, Value::Null) => Value::Null,
+            (Self::Mismatch(error), _) => return Err(error.clone()),
+            (Self::Scalar(ty), value) => scalar(&value, ty).ok_or_else(|| misfit(ty))?,
+            (Self::Exact(schema, ty), value) => exact(schema, &value, ty, fit).ok_or_else(|| misfit(ty))?,
+            (Self::Json(schema, decoder), value) => {
+                decoder.decode(topic::to_json(Some(schema), &value).as_bytes())?
+            }
+            (Self::Array(element), Value::Array(values)) => {
+                Value::Array(values.into_iter().map(|it| element.apply(it, fit)).collect::<Result<_, _>>()?)
+            }
+            (Self::Map(both), Value::Map(entries)) => {
+                let entries = entries
+                    .into_iter()
+                    .map(|(key, value)| Ok((both[0].apply(key, fit)?, both[1].apply(value, fit)?)));
+                Value::Map(java::hash_map(entries.collect::<Result<_, DataError>>()?))
+            }
+            (Self::Struct { fields, width }, Value::Struct(values)) => {
+                let mut row = vec![Value::Null; *width];
+                for ((name, position, conversion), value) in
+                    fields.iter().zip(values).filter_map(|(it, value)| Some((it.as_ref()?, value)))
+                {
+                    row[*position] = conversion.apply(value, fit).map_err(|error| error.within(name))?;
+                }
+                Value::Struct(row)
+            }
+            (_, value) => value,
+        })
+    }
+}
+
+fn exact(schema: &Schema, value: &Value, ty: &Type, fit: &mut Fit) -> Option<Value> {
+    let meaning = || Meaning::of(schema).or_else(|| Meaning::of(&ty.schema()));
+    match (ty, value) {
+        // Avro and Protobuf let bytes become a string.
+        (Type::String, Value::Bytes(bytes))
+            if meaning().is_none()
+                && let Ok(text) = str::from_utf8(bytes) =>
+        {
+            Some(text.into())
+        }
+        (Type::String, _) => Some(topic::to_text(schema, value).into()),
+        // ksqlDB keeps the bits of an unsigned number.
+        (Type::BigInt, Value::Decimal(number)) => Some(number.to_u64()?.cast_signed().into()),
+        (Type::BigInt, _) => scalar(value, ty),
+        _ => match meaning()?.read(schema, value) {
+            Exact::Other(number @ Value::Decimal(_)) => scalar(&number, ty),
+            Exact::Date { days } if *ty == Type::Timestamp => {
+                Some(Value::Timestamp(i64::from(days) * values::DAY_MS))
+            }
+            time => {
+                let millis = time.to_millis();
+                fit.has_doubt |= !matches!(millis, Some((_, true)));
+                coerce(millis.map_or_else(|| value.clone(), |(value, _)| value), ty)
+            }
+        },
+    }
+}
+
+fn scalar(value: &Value, ty: &Type) -> Option<Value> {
+    let integer = match value {
+        Value::Date(number) | Value::Time(number) => Some((*number).into()),
+        Value::Timestamp(ms) => Some(*ms),
+        // A time that is finer than a millisecond.
+        Value::String(text) if *ty != Type::Bytes => {
+            values::parse_timestamp(text).or_else(|| values::parse_time(text).map(i64::from))
+        }
+        other => other.as_i64(),
+    };
+    Some(match (ty, value) {
+        (Type::Integer, _) => Value::Int32(integer?.try_into().ok()?),
+        (Type::Date, _) => Value::Date(integer?.try_into().ok()?),
+        (Type::Time, _) => Value::Time(integer?.try_into().ok()?),
+        (Type::BigInt, _) => Value::Int64(integer?),
+        (Type::Timestamp, _) => Value::Timestamp(integer?),
+        (Type::Double, _) => Value::Float64(value.as_f64().or_else(|| values::to_double(value))?),
+        (Type::Bytes, _) => value.as_str()?.as_bytes().to_vec().into(),
+        (Type::Decimal { precision, scale }, _) => {
+            fit_decimal(values::to_decimal(value)?, *precision, *scale)?.into()
+        }
+        _ => integer.map_or_else(|| java::to_string(None, value), |number| number.to_string()).into(),
+    })
+}
+
+/// The field that a column stands for: that of its name, else one whose name in upper case is that.
+fn field<'a>(schema: &'a Schema, name: &str) -> Option<&'a Field> {
+    let find = |name: &str| {
+        schema.field(name).or_else(|| schema.fields().iter().find(|it| it.name().to_uppercase() == name))
+    };
+    // Avro's names have no dots.
+    find(name).or_else(|| find(&name.replace('.', "_")))
+}
+
+/// The schema of a type, with the names and the simple defaults of the fields that it stands for.
+#[cfg(feature = "formats")]
+pub(super) fn schema_like(ty: &Type, target: Option<&Schema>) -> Schema {
+    let inner = |ty| schema_like(ty, target.and_then(Schema::value_schema));
+    match ty {
+        Type::Array(element) => Schema::array(inner(element)).optional(),
+        Type::Map(key, value) => Schema::map(key.schema(), inner(value)).optional(),
+        Type::Struct(fields) => {
+            let like = |(name, ty): &(String, Type)| {
+                let own = target.and_then(|schema| field(schema, name));
+                (own.map_or(&**name, Field::name).to_owned(), schema_like(ty, own.map(Field::schema)))
+            };
+            Schema::structure(fields.iter().map(like)).optional()
+        }
+        primitive => {
+            let default = target.and_then(|it| {
+                Conversion::new(it, primitive, false)
+                    .apply(it.default_value()?.clone(), &mut Fit::default())
+                    .ok()
+            });
+            primitive.schema().with_default(default)
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! [`Observed`]: what the records of an undeclared topic have shown of its columns.
+
+use std::sync::Arc;
+
+use indexmap::IndexMap;
+use ottla_schema::Schema;
+use ottla_schema::json::{Json, Reader};
+use ottla_schema::topic::{self, Decoded, Headers, Meaning, Names, Origin};
+use ottla_schema::wire::SchemaId;
+
+use super::shape::{Needs, Shape, folded, merged};
+use super::{Encoding, Format, Nullables, RawRecord, Registry, registered};
+use crate::catalog::{Column, Role, Source, is_reserved};
+use crate::syntax::{SourceKind, quoted, quoted_text};
+use crate::{Error, Result, Type, select};
+
+/// Records of further schemas are matched with the columns of these.
+const VERSIONS_MAX: usize = 256;
+/// The columns of Connect's envelope.
+pub(super) const ENVELOPE: [&str; 2] = ["SCHEMA", "PAYLOAD"];
+
+#[derive(Clone, Debug)]
+pub(crate) struct Observed {
+    topic: String,
+    pub(super) key: Part,
+    pub(super) value: Part,
+}
+
+/// The keys, or the values.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Part {
+    reader: Arc<topic::Reader>,
+    has_logical_types: bool,
+    count: usize,
+    /// Those that have a schema, or are JSON objects.
+    structured: usize,
+    texts: usize,
+    /// The length that all have.
+    length: Option<usize>,
+    /// That of the last one with a schema.
+    format: Option<Format>,
+    json: Shape,
+    /// The member `schema` of the envelopes.
+    envelope: Option<Shape>,
+    /// The oldest first, by their ids.
+    versions: Vec<(i32, Schema, Needs)>,
+    names: Names,
+}
+
+/// Sources are equal by their columns.
+impl PartialEq for Observed {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Observed {
+    pub(crate) fn new(topic: &str, registry: Option<&Arc<dyn Registry>>, has_logical_types: bool) -> Self {
+        let encoding = Encoding { nullables: Some(Nullables::Optional), ..Encoding::new(Format::Json) };
+        let [key, value] = [true, false].map(|is_key| {
+            let reader = Arc::new(registered::reader(topic, is_key, &encoding, registry.cloned()));
+            Part { reader, has_logical_types, ..Part::default() }
+        });
+        Self { topic: topic.to_owned(), key, value }
+    }
+
+    /// With `may_mix`, values of several kinds make their column text.
+    pub(crate) fn add(&mut self, record: &RawRecord<'_>, may_mix: bool) -> Result<()> {
+        for (part, bytes, is_key) in
+            [(&mut self.key, record.key, true), (&mut self.value, record.value, false)]
+        {
+            let added = bytes.map_or(Ok(()), |bytes| part.add(bytes, record.headers, is_key, may_mix));
+            added.map_err(|cause| {
+                Error::invalid(format!("Cannot get the schema of {}: {cause}.", self.topic))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The fields that have values of several kinds.
+    pub(crate) fn mixed(&self) -> Vec<&str> {
+        self.value.json.mixed()
+    }
+
+    pub(crate) fn into_source(mut self) -> Source {
+        let ((key_format, key), (value_format, value)) = (self.key.conclude(), self.value.conclude());
+        let (mut columns, is_wrapped) = match value.clone() {
+            Type::Struct(fields) if !fields.is_empty() => (value_columns(fields), true),
+            ty => (vec![Column::new("ROWVAL", ty, Role::Value)], false),
+        };
+        if self.key.count > 0 || !is_wrapped && self.value.envelope.is_none() {
+            let name =
+                select::Names::new(columns.iter().map(|column| column.name.as_str())).numbered("ROWKEY");
+            columns.insert(0, Column::new(name, key, Role::Key));
+        }
+        let name = self.topic.to_uppercase().replace(['-', '.'], "_");
+        let mut source =
+            Source::new(&name, SourceKind::Stream, &self.topic, columns, key_format, value_format);
+        source.value_format.is_wrapped = (!is_wrapped && value_format != Format::Kafka).then_some(false);
+        source.statement = statement(&source);
+        if let Some(schema) = self.value.envelope.as_ref().filter(|_| value_format != Format::Kafka) {
+            source.columns.retain(|it| it.role == Role::Key || is_wrapped && !ENVELOPE.contains(&&*it.name));
+            (source.value_format.is_wrapped, source.unlisted) = (None, source.values().count());
+            let columns = ENVELOPE.into_iter().zip([folded(schema.ty()), value]);
+            let keys = source.keys().count();
+            source.columns.splice(keys..keys, columns.map(|(name, ty)| Column::new(name, ty, Role::Value)));
+        }
+        source.observed = Some(Arc::new(self));
+        source
+    }
+}
+
+impl Part {
+    /// `None` for bytes that are taken for plain JSON.
+    #[inline]
+    pub(super) fn read<'a>(
+        &self,
+        bytes: &'a [u8],
+        headers: &Headers,
+    ) -> Option<Result<Decoded<'a>, topic::Error>> {
+        match self.reader.read(bytes, headers)? {
+            Ok(Decoded { origin: Origin::Envelope(_), .. }) if !self.has_logical_types => None,
+            // The objects of a union tell their own fields.
+            Ok(union)
+                if union.json.is_some()
+                    && union.schema.as_ref().and_then(Meaning::of) == Some(Meaning::Json) =>
+            {
+                Some(Ok(Decoded { schema: None, ..union }))
+            }
+            read => Some(read),
+        }
+    }
+
+    pub(super) fn has_envelopes(&self) -> bool {
+        self.envelope.is_some()
+    }
+
+    /// A version with the names and types of the columns, and whether those were made with it.
+    pub(super) fn aligned(&self, schema: &Schema) -> (Schema, bool) {
+        let aligned = self.names.clone().align(schema);
+        let is_known = self.versions.iter().any(|(_, known, _)| known == schema);
+        (if self.has_logical_types { aligned } else { topic::without_meanings(&aligned) }, is_known)
+    }
+
+    fn add(&mut self, bytes: &[u8], headers: &Headers, is_key: bool, may_mix: bool) -> Result<(), String> {
+        self.length = Some(bytes.len()).filter(|length| self.count == 0 || self.length == Some(*length));
+        self.count += 1;
+        self.texts += usize::from(topic::plain_text(bytes).is_some());
+        match self.read(bytes, headers) {
+            Some(Ok(decoded)) => {
+                let id = if let Some(SchemaId::Id(id)) = topic::schema_id(bytes, headers, is_key) {
+                    id
+                } else {
+                    i32::MAX
+                };
+                self.add_decoded(&decoded, id, may_mix);
+            }
+            Some(Err(topic::Error::Registry(cause))) => return Err(cause),
+            None if !is_key && let Some(json @ Json::Object(_)) = parse(bytes) => {
+                self.json.add(&json, 0, may_mix);
+            }
+            _ => return Ok(()),
+        }
+        self.structured += 1;
+        Ok(())
+    }
+
+    fn add_decoded(&mut self, decoded: &Decoded<'_>, id: i32, may_mix: bool) {
+        self.format = Some(Format::of(decoded.origin));
+        let Some(schema) = &decoded.schema else {
+            return decoded
+                .json
+                .as_deref()
+                .and_then(parse)
+                .iter()
+                .for_each(|json| self.json.add(json, 0, may_mix));
+        };
+        let known = self.versions.iter().position(|(_, known, _)| known == schema);
+        let index = known.unwrap_or_else(|| self.versions.partition_point(|(known, ..)| *known <= id));
+        if known.is_none() {
+            if self.versions.len() == VERSIONS_MAX {
+                return;
+            }
+            self.versions.insert(index, (id, schema.clone(), Needs::default()));
+            if let Origin::Envelope(text) = decoded.origin {
+                self.envelope.get_or_insert_default().add(&parse(text).unwrap_or_default(), 1, true);
+            }
+        }
+        if self.has_logical_types {
+            self.versions[index].2.add(schema, &decoded.value);
+        }
+    }
+
+    /// The format and type that at least half of the records have.
+    fn conclude(&mut self) -> (Format, Type) {
+        self.names = Names::default();
+        self.versions.iter().for_each(|(_, schema, _)| drop(self.names.align(schema)));
+        self.names.take_latest();
+        let versions = self.versions.iter().rev().map(|(_, schema, needs)| needs.ty(&self.aligned(schema).0));
+        let json = Some(self.json.ty())
+            .filter(|ty| matches!(ty, Type::Struct(_)) || self.format.is_some() && self.versions.is_empty());
+        match (versions.chain(json).reduce(merged), self.length) {
+            (Some(ty), _) if self.structured * 2 >= self.count => {
+                (self.format.unwrap_or(Format::Json), folded(ty))
+            }
+            _ if self.texts * 2 >= self.count => (Format::Kafka, Type::String),
+            (_, Some(4)) => (Format::Kafka, Type::Integer),
+            (_, Some(8)) => (Format::Kafka, Type::BigInt),
+            _ => (Format::Kafka, Type::Bytes),
+        }
+    }
+}
+
+fn parse(bytes: &[u8]) -> Option<Json> {
+    let mut reader = Reader::of_record(bytes);
+    Json::read(&mut reader).ok().filter(|_| reader.at_end())
+}
+
+fn statement(source: &Source) -> String {
+    let columns = source.columns.iter().map(|column| {
+        format!(
+            "{} {:#}{}",
+            quoted(&column.name),
+            column.ty,
+            if column.role == Role::Key { " KEY" } else { "" }
+        )
+    });
+    format!(
+        "CREATE STREAM {} ({}) WITH (KAFKA_TOPIC={}, KEY_FORMAT='{}', VALUE_FORMAT='{}'{});",
+        quoted(&source.name),
+        columns.collect::<Vec<_>>().join(", "),
+        quoted_text(&source.topic),
+        source.key_format.format.name(),
+        source.value_format.format.name(),
+        if source.value_format.is_wrapped.is_some() { ", WRAP_SINGLE_VALUE=false" } else { "" },
+    )
+}
+
+/// A field that is called as a pseudo column is, goes by its name in lower case.
+fn value_columns(fields: Vec<(String, Type)>) -> Vec<Column> {
+    let named =
+        |(name, ty): (String, Type)| (if is_reserved(&name) { name.to_lowercase() } else { name }, ty);
+    let distinct: IndexMap<String, Type> = fields.into_iter().map(named).collect();
+    distinct.into_iter().map(|(name, ty)| Column::new(name, ty, Role::Value)).collect()
+}

@@ -1,0 +1,253 @@
+//! The narrowest types that hold all values seen so far.
+
+use bigdecimal::BigDecimal;
+use indexmap::IndexMap;
+use ottla_schema::json::{Json, Number};
+use ottla_schema::topic::Meaning;
+use ottla_schema::{Schema, Type as Kind};
+
+use crate::types::MAX_PRECISION;
+use crate::{Type, Value};
+
+/// An object with more distinct names than this is taken for a map.
+const FIELDS_MAX: usize = 200;
+/// Records with more distinct names than this are shown as text.
+const COLUMNS_MAX: usize = 2000;
+/// JSON that is nested more deeply is shown as text.
+const LEVELS_MAX: usize = 16;
+/// The digits of a decimal whose sample has fewer. The records that were not seen may have more.
+const PRECISION_MIN: i64 = 38;
+
+/// All values that one place in JSON has had.
+#[derive(Clone, Debug, Default)]
+pub(super) enum Shape {
+    #[default]
+    Null,
+    Boolean,
+    Number(Digits),
+    /// Strings that all spell numbers, which become numbers once a bare one joins them.
+    Quoted(Digits),
+    String,
+    /// Values of several kinds, as text.
+    Mixed,
+    Array(Box<Shape>),
+    Object(IndexMap<String, Shape>),
+    /// An object with too many names.
+    Map,
+}
+
+/// What the values at one place of a schema need beyond the schema's own type.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Needs {
+    digits: Option<Digits>,
+    /// A time is finer than a millisecond, or in no calendar.
+    is_text: bool,
+    inside: Vec<Needs>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Digits {
+    whole: i64,
+    scale: i64,
+    is_beyond_bigint: bool,
+    is_beyond_double: bool,
+}
+
+impl Shape {
+    /// Without `may_mix`, a value of another kind changes nothing.
+    pub(super) fn add(&mut self, json: &Json, level: usize, may_mix: bool) {
+        if matches!(self, Shape::Null) {
+            *self = match json {
+                Json::Null => Shape::Null,
+                Json::Bool(_) => Shape::Boolean,
+                Json::Number(_) => Shape::Number(Digits::default()),
+                Json::Array(_) if level < LEVELS_MAX => Shape::Array(Box::default()),
+                Json::Object(_) if level < LEVELS_MAX => Shape::Object(IndexMap::new()),
+                Json::String(_) => Shape::Quoted(Digits::default()),
+                _ => Shape::Mixed,
+            };
+        }
+        match (&mut *self, json) {
+            (_, Json::Null) | (Shape::Boolean, Json::Bool(_)) | (Shape::Map, Json::Object(_)) => {}
+            (Shape::Number(digits) | Shape::Quoted(digits), Json::Number(number)) => {
+                digits.add(number);
+                *self = Shape::Number(std::mem::take(digits));
+            }
+            (Shape::Number(digits) | Shape::Quoted(digits), Json::String(text))
+                if let Ok(Json::Number(number)) = Json::parse(text)
+                    && number.as_str() == text =>
+            {
+                digits.add(&number);
+            }
+            (Shape::Quoted(_) | Shape::String, Json::String(_)) => *self = Shape::String,
+            (Shape::Array(shape), Json::Array(elements)) => {
+                elements.iter().for_each(|it| shape.add(it, level + 1, may_mix));
+            }
+            (Shape::Object(fields), Json::Object(members)) => {
+                for (name, value) in members.iter().filter(|(name, _)| !name.is_empty()) {
+                    fields.entry(name.clone()).or_default().add(value, level + 1, may_mix);
+                }
+                if fields.len() > if level == 0 { COLUMNS_MAX } else { FIELDS_MAX } {
+                    *self = Shape::Map;
+                }
+            }
+            _ if may_mix => *self = Shape::Mixed,
+            _ => {}
+        }
+    }
+
+    /// The names of the fields that have values of several kinds.
+    pub(super) fn mixed(&self) -> Vec<&str> {
+        let Shape::Object(fields) = self else { return Vec::new() };
+        fields
+            .iter()
+            .flat_map(|(name, it)| if matches!(it, Shape::Mixed) { vec![name.as_str()] } else { it.mixed() })
+            .collect()
+    }
+
+    pub(super) fn ty(&self) -> Type {
+        match self {
+            Shape::Null | Shape::String | Shape::Quoted(_) | Shape::Mixed => Type::String,
+            Shape::Boolean => Type::Boolean,
+            Shape::Number(digits) => digits.ty(),
+            Shape::Array(element) => Type::array(element.ty()),
+            Shape::Object(fields) if !fields.is_empty() => {
+                Type::Struct(fields.iter().map(|(name, it)| (name.clone(), it.ty())).collect())
+            }
+            Shape::Object(_) | Shape::Map => Type::map(Type::String, Type::String),
+        }
+    }
+}
+
+impl Digits {
+    fn add(&mut self, number: &Number) {
+        /// The most digits that a program writes for a double.
+        const DOUBLE_DIGITS: usize = 17;
+        self.is_beyond_bigint |= number.as_i64().is_none();
+        let Some(exact) = number.to_decimal() else { return };
+        self.add_decimal(&exact);
+        let digits = if number.is_integer() { exact.digits() } else { exact.normalized().digits() } as usize;
+        let rounded = || format!("{:.*e}", digits - 1, number.to_f64()).parse::<BigDecimal>().ok();
+        self.is_beyond_double |= digits > DOUBLE_DIGITS || rounded() != Some(exact);
+    }
+
+    fn add_decimal(&mut self, exact: &BigDecimal) {
+        self.whole = self.whole.max(exact.digits() as i64 - exact.fractional_digit_count());
+        self.scale = self.scale.max(exact.fractional_digit_count());
+    }
+
+    fn decimal(&self) -> Type {
+        let precision =
+            PRECISION_MIN.max(self.scale + 19).min(MAX_PRECISION.into()).max(self.whole + self.scale);
+        Type::decimal(precision, self.scale).unwrap_or(Type::String)
+    }
+
+    /// A DOUBLE has room for the fractions that the sample lacks, so it is taken if it loses no
+    /// digit.
+    fn ty(&self) -> Type {
+        match (self.is_beyond_bigint, self.is_beyond_double) {
+            (false, _) => Type::BigInt,
+            (_, false) => Type::Double,
+            _ => self.decimal(),
+        }
+    }
+}
+
+impl Needs {
+    pub(super) fn add(&mut self, schema: &Schema, value: &Value) {
+        let exact = meaning(schema).filter(|_| !value.is_null()).map(|it| it.read(schema, value));
+        let inner = schema.value_schema().unwrap_or(schema);
+        match (&exact, value) {
+            (Some(ottla_schema::topic::Exact::Other(Value::Decimal(number))), _)
+            | (None, Value::Decimal(number)) => self.digits.get_or_insert_default().add_decimal(number),
+            (Some(exact), _) => self.is_text |= !matches!(exact.to_millis(), Some((_, true))),
+            (_, Value::Array(values)) => values.iter().for_each(|it| self.at(0).add(inner, it)),
+            (_, Value::Map(entries)) => entries.iter().for_each(|(_, it)| self.at(0).add(inner, it)),
+            (_, Value::Struct(values)) => schema
+                .fields()
+                .iter()
+                .zip(values)
+                .for_each(|(field, it)| self.at(field.index()).add(field.schema(), it)),
+            _ => {}
+        }
+    }
+
+    fn at(&mut self, index: usize) -> &mut Needs {
+        self.inside.resize_with(self.inside.len().max(index + 1), Needs::default);
+        &mut self.inside[index]
+    }
+
+    pub(super) fn ty(&self, schema: &Schema) -> Type {
+        let inside = |index: usize, schema| self.inside.get(index).unwrap_or(&Needs::default()).ty(schema);
+        match (meaning(schema), schema.kind(), schema.value_schema()) {
+            (Some(Meaning::Uuid | Meaning::Json), ..) => Type::String,
+            _ if self.is_text => Type::String,
+            (Some(Meaning::Date), ..) => Type::Date,
+            (Some(Meaning::Time { .. }), ..) => Type::Time,
+            (Some(Meaning::Timestamp { .. }), ..) => Type::Timestamp,
+            (Some(Meaning::Decimal), ..) => self.digits.clone().unwrap_or_default().decimal(),
+            (_, Kind::Array, Some(element)) => Type::array(inside(0, element)),
+            (_, Kind::Map, Some(values)) => Type::map(Type::String, inside(0, values)),
+            (_, Kind::Struct, _) => Type::Struct(
+                schema
+                    .fields()
+                    .iter()
+                    .map(|it| (it.name().to_owned(), inside(it.index(), it.schema())))
+                    .collect(),
+            ),
+            _ => match (Type::of_schema(schema), &self.digits) {
+                (Ok(ty @ Type::Decimal { precision, scale }), Some(seen))
+                    if seen.scale <= scale.into() && seen.whole <= (precision - scale).into() =>
+                {
+                    ty
+                }
+                (_, Some(seen)) => seen.decimal(),
+                (ty, None) => ty.unwrap_or(Type::String),
+            },
+        }
+    }
+}
+
+/// The text of a time stays text.
+fn meaning(schema: &Schema) -> Option<Meaning> {
+    Meaning::of(schema).filter(|_| schema.kind() != Kind::String)
+}
+
+/// A type for the values of two versions, with the fields of the newer first.
+pub(super) fn merged(newer: Type, older: Type) -> Type {
+    match (newer, older) {
+        (Type::Struct(fields), Type::Struct(older)) => {
+            let mut fields: IndexMap<_, _> = fields.into_iter().collect();
+            for (name, ty) in older {
+                fields
+                    .entry(name)
+                    .and_modify(|newer| *newer = merged(newer.clone(), ty.clone()))
+                    .or_insert(ty);
+            }
+            Type::Struct(fields.into_iter().collect())
+        }
+        (Type::Array(newer), Type::Array(older)) => Type::array(merged(*newer, *older)),
+        (Type::Map(key, newer), Type::Map(_, older)) => Type::map(*key, merged(*newer, *older)),
+        (Type::Bytes, Type::String) => Type::Bytes,
+        (newer, older) if newer == older || newer.is_number() && older.is_number() => {
+            crate::expression::widen(&newer, &older).unwrap_or(Type::String)
+        }
+        _ => Type::String,
+    }
+}
+
+/// Names in upper case, as a statement without quotes has them, unless two would meet.
+pub(super) fn folded(ty: Type) -> Type {
+    match ty {
+        Type::Array(element) => Type::array(folded(*element)),
+        Type::Map(key, value) => Type::map(*key, folded(*value)),
+        Type::Struct(fields) => {
+            let mut counts = IndexMap::<String, usize>::new();
+            fields.iter().for_each(|(name, _)| *counts.entry(name.to_uppercase()).or_default() += 1);
+            let named =
+                |name: String| Some(name.to_uppercase()).filter(|upper| counts[upper] == 1).unwrap_or(name);
+            Type::Struct(fields.into_iter().map(|(name, ty)| (named(name), folded(ty))).collect())
+        }
+        primitive => primitive,
+    }
+}

@@ -1,0 +1,190 @@
+//! Keys and values in JSON or with a schema, as the columns that a query uses.
+
+use std::sync::{Arc, PoisonError, RwLock};
+
+use ottla_schema::json::Decoder;
+use ottla_schema::topic::{self, Decoded, Envelopes, Headers, Origin};
+use ottla_schema::{DataError, Schema};
+
+use super::Format;
+use super::conversion::{Conversion, Fit};
+use super::observed::{ENVELOPE, Part};
+use super::reader::{Layout, ReadError};
+use super::registered::{Registry, SchemaReader};
+use crate::catalog::Source;
+use crate::{Result, Type, Value};
+
+/// A reader that has met more schemas than this works out each one's conversion again.
+const CONVERSIONS_MAX: usize = 64;
+
+#[derive(Debug)]
+pub(super) struct StructuredReader {
+    schemas: Schemas,
+    /// A struct with a field for each position in the row, unless the column is not wrapped.
+    columns: Target,
+    /// The columns `SCHEMA` and `PAYLOAD`, with their positions.
+    envelope: [Option<(usize, Target)>; 2],
+}
+
+/// Where the schema of a record is looked for.
+#[derive(Debug)]
+enum Schemas {
+    /// The columns describe the JSON as it is written.
+    Nowhere,
+    Envelopes(Envelopes),
+    Declared(SchemaReader),
+    Anywhere(Box<Part>),
+}
+
+#[derive(Debug)]
+struct Target {
+    ty: Type,
+    json: Decoder,
+    /// Each with whether the columns were made with its schema.
+    conversions: RwLock<Vec<(Schema, Arc<(Conversion, bool)>)>>,
+}
+
+impl StructuredReader {
+    pub(super) fn new(
+        source: &Source,
+        is_key: bool,
+        layout: &Layout,
+        registry: Option<Arc<dyn Registry>>,
+    ) -> Result<Self> {
+        let (encoding, columns) = source.part(is_key);
+        let part = source.observed.as_ref().map(|it| if is_key { &it.key } else { &it.value });
+        let schemas = match (part, encoding.whole(&columns)) {
+            (Some(part), _) => Schemas::Anywhere(Box::new(part.clone())),
+            _ if encoding.format != Format::Json => {
+                Schemas::Declared(SchemaReader::new(source, is_key, registry)?)
+            }
+            (_, Type::String | Type::Map(..)) => Schemas::Nowhere,
+            (_, Type::Struct(fields))
+                if fields.iter().any(|(name, _)| ENVELOPE.contains(&&*name.to_uppercase())) =>
+            {
+                Schemas::Nowhere
+            }
+            _ => Schemas::Envelopes(Envelopes::default()),
+        };
+        let mut layout = layout.to_vec();
+        let envelope = ENVELOPE.map(|name| {
+            let position = layout.iter().position(|it| it.as_ref().is_some_and(|(own, _)| own == name));
+            let position = position.filter(|_| part.is_some_and(Part::has_envelopes))?;
+            Some((position, Target::new(layout[position].take()?.1)))
+        });
+        let mut columns = if encoding.is_bare() {
+            Target::new(encoding.whole(&columns))
+        } else {
+            Target::of_row(&layout, &columns)
+        };
+        if part.is_some() {
+            columns.json = columns.json.guessed(source.is_starred);
+        }
+        Ok(Self { schemas, columns, envelope })
+    }
+
+    pub(super) fn lenient(mut self) -> Self {
+        self.columns.json = self.columns.json.lenient();
+        self
+    }
+
+    #[inline]
+    pub(super) fn read(&self, bytes: &[u8], headers: &Headers, fit: &mut Fit) -> Result<Value, ReadError> {
+        let mut decoded = self.decode(bytes, headers)?;
+        let [schema, payload] = &self.envelope;
+        let whole = payload.as_ref().map(|(at, target)| {
+            let value = decoded.as_ref().map(|it| it.value.clone()).unwrap_or_default();
+            self.convert(target, (bytes, decoded.as_ref()), value, fit).map(|value| (*at, value))
+        });
+        let value = decoded.as_mut().map(|it| std::mem::take(&mut it.value)).unwrap_or_default();
+        let mut row = self.convert(&self.columns, (bytes, decoded.as_ref()), value, fit)?;
+        if let Value::Struct(row) = &mut row {
+            whole.transpose()?.into_iter().for_each(|(at, value)| row[at] = value);
+            if let (Some((at, target)), Some(Decoded { origin: Origin::Envelope(text), .. })) =
+                (schema, &decoded)
+            {
+                row[*at] = target.json.decode(text).unwrap_or_default();
+            }
+        }
+        Ok(row)
+    }
+
+    #[inline]
+    pub(super) fn decode<'a>(
+        &self,
+        bytes: &'a [u8],
+        headers: &Headers,
+    ) -> Result<Option<Decoded<'a>>, topic::Error> {
+        match &self.schemas {
+            Schemas::Nowhere => Ok(None),
+            Schemas::Envelopes(envelopes) => Ok(envelopes.read(bytes).transpose()?),
+            Schemas::Declared(reader) => reader.read(bytes, headers).map(Some),
+            Schemas::Anywhere(part) => part.read(bytes, headers).transpose(),
+        }
+    }
+
+    #[inline]
+    fn convert(
+        &self,
+        target: &Target,
+        (bytes, decoded): (&[u8], Option<&Decoded<'_>>),
+        value: Value,
+        fit: &mut Fit,
+    ) -> Result<Value, DataError> {
+        let Some(schema) = decoded.and_then(|it| it.schema.as_ref()) else {
+            let json = decoded.and_then(|it| it.json.as_deref()).unwrap_or(bytes);
+            return target.json.decode_doubting(json, &mut fit.unfit, &mut fit.has_doubt);
+        };
+        let (conversion, is_known) = &*target.conversion(schema, &self.schemas);
+        fit.has_doubt |= !is_known;
+        match &target.ty {
+            // An envelope may hold a value without fields.
+            Type::Struct(fields) if fields.iter().all(|(name, _)| name.is_empty()) => {
+                Ok(Value::Struct(vec![Value::Null; fields.len()]))
+            }
+            _ => conversion.apply(value, fit),
+        }
+    }
+}
+
+impl Target {
+    fn new(ty: Type) -> Self {
+        Self { json: Decoder::new(&ty.schema()), ty, conversions: RwLock::default() }
+    }
+
+    fn of_row(layout: &Layout, columns: &[(String, Type)]) -> Self {
+        // The decoder has to know a column `t` that is not read, or `T` would take its values.
+        let is_unread = |column: &&(String, Type)| !layout.iter().flatten().any(|it| it.0 == column.0);
+        let mut unread = columns.iter().filter(|it| it.0.contains(char::is_lowercase)).filter(is_unread);
+        let named = layout.iter().map(|it| {
+            it.as_ref()
+                .or_else(|| unread.next())
+                .map_or(("", Schema::string()), |(name, ty)| (name, ty.schema()))
+        });
+        let json = Decoder::new(&Schema::structure(named))
+            .only((0..layout.len()).filter(|at| layout[*at].is_some()));
+        let fields = layout.iter().map(|field| field.clone().unwrap_or((String::new(), Type::String)));
+        Self { ty: Type::Struct(fields.collect()), json, conversions: RwLock::default() }
+    }
+
+    fn conversion(&self, schema: &Schema, schemas: &Schemas) -> Arc<(Conversion, bool)> {
+        let known = self.conversions.read().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, conversion)) = known.iter().rfind(|(its, _)| its == schema) {
+            return conversion.clone();
+        }
+        drop(known);
+        let conversion = Arc::new(match schemas {
+            Schemas::Anywhere(part) => {
+                let (aligned, is_known) = part.aligned(schema);
+                (Conversion::new(&aligned, &self.ty, true), is_known)
+            }
+            _ => (Conversion::new(schema, &self.ty, false), true),
+        });
+        let mut known = self.conversions.write().unwrap_or_else(PoisonError::into_inner);
+        if known.len() == CONVERSIONS_MAX {
+            known.clear();
+        }
+        known.push((schema.clone(), conversion.clone()));
+        conversion
+    }
+}
