@@ -71,7 +71,15 @@ def struct(**fields: tuple[str | Config, object]) -> str:
 def broker(place: Folder, number: int = 1) -> Node:
     return (
         Node(place, number)
-        .configure("group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000")
+        .configure(
+            "group.initial.rebalance.delay.ms=0",
+            "group.min.session.timeout.ms=1000",
+            "offsets.topic.replication.factor=1",
+            "offsets.topic.num.partitions=1",
+            "transaction.state.log.replication.factor=1",
+            "transaction.state.log.num.partitions=1",
+            "transaction.state.log.min.isr=1",
+        )
         .start()
         .ready()
     )

@@ -118,6 +118,8 @@ enum State {
 struct Shared {
     counts: Vec<(Str, i32)>,
     metadata_epoch: u64,
+    /// The only member is static, and has got its former partitions back without a rebalance.
+    is_inherited: bool,
 }
 
 /// One consumer's membership.
@@ -307,6 +309,11 @@ impl Membership {
             return true;
         }
         let Some(shared) = &mut self.shared else { return false };
+        if shared.is_inherited
+            && shared.counts.iter().map(|(_, count)| *count as usize).sum::<usize>() > self.owned.len()
+        {
+            return true;
+        }
         if shared.metadata_epoch == session.metadata_epoch() {
             return false;
         }
@@ -558,7 +565,11 @@ impl Membership {
         let mut counts: BTreeMap<Str, i32> =
             wanted.map(|topic| (topic.clone(), cluster.partition_count(topic))).into_map();
         let known = counts.iter().map(|(topic, count)| (topic.clone(), *count)).collect();
-        self.shared = Some(Shared { counts: known, metadata_epoch: session.metadata_epoch() });
+        self.shared = Some(Shared {
+            counts: known,
+            metadata_epoch: session.metadata_epoch(),
+            is_inherited: protocol.is_none() && members.len() == 1,
+        });
         counts.retain(|_, count| *count > 0);
         let shares = protocol.map(|it| it.assign(&counts, members)).unwrap_or_default();
         let assignments = shares

@@ -68,8 +68,9 @@ final class Classes {
         ConfigProvider provider = providers.get(prefix);
         if (provider == null) {
             Map<String, String> worker = Session.properties(head.get("worker"));
-            provider = (ConfigProvider) plugins.newPlugin(worker.get(prefix + ".class").trim());
-            enter(provider.getClass().getClassLoader());
+            Class<?> found = plugins.pluginClass(worker.get(prefix + ".class").trim());
+            enter(found.getClassLoader());
+            provider = (ConfigProvider) Utils.newInstance(found);
             provider.configure(Utils.entriesWithPrefix(worker, prefix + ".param."));
             providers.put(prefix, provider);
         }

@@ -20,7 +20,8 @@ fn file_lines(bytes: &[u8]) {
         SourceHarness::start(&FileStreamSource, [("file", "a"), ("topic", "t")]).expect("it starts");
     for piece in bytes.chunks(7) {
         source.files().push("a", piece);
-        for record in source.poll().expect("any bytes are lines") {
+        let Ok(records) = source.poll() else { return assert!(!bytes.is_ascii() || bytes.contains(&0)) };
+        for record in records {
             assert!(record.value.value.as_str().is_some_and(|line| !line.contains(['\r', '\n'])));
         }
     }

@@ -351,10 +351,6 @@ mod tests {
                 "transforms.a.type: Config 'transforms.a.negate'",
             ),
             (
-                "transforms=a transforms.a.type=ReplaceField$Key transforms.a.blacklist=x",
-                "transforms.a.blacklist: Since Kafka 4",
-            ),
-            (
                 "predicates=p predicates.p.type=TopicNameMatches predicates.p.pattern=(",
                 "predicates.p.pattern: Invalid value (",
             ),

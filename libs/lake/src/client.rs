@@ -260,8 +260,8 @@ mod tests {
             "rows": 120_000, "error_rows": 1, "files": 2, "lag": null, "last_error": {"message": "값\u{1b}[2J"},
         });
         let expected = "\
-TOPIC  TABLE      STATE             MODE  ROWS    ERRORS  FILES  LAG  LAST ERROR
-a.b    kafka.a_b  catching up, 99%  json  120000  1       2      -    값\\u001b[2J";
+TOPIC  TABLE      STATE             MODE  ROWS    ERRORS  FILES  LAG  LOST  REST  LAST ERROR
+a.b    kafka.a_b  catching up, 99%  json  120000  1       2      -    -     -     값\\u001b[2J";
         assert_eq!(listing(&[table]), expected);
     }
 }

@@ -120,7 +120,10 @@ impl Rig {
 
     fn pass(&mut self, ms: i64) -> Vec<Event> {
         self.now_ms += ms;
-        std::iter::from_fn(|| self.host.poll(self.now_ms)).map(|(_, event)| event).collect()
+        std::iter::from_fn(|| self.host.poll(self.now_ms))
+            .map(|(_, event)| event)
+            .filter(|event| !matches!(event, Event::Notices(_)))
+            .collect()
     }
 
     fn poll(&mut self, records: Vec<SourceRecord>) -> Vec<Event> {

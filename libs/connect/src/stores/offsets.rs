@@ -121,8 +121,9 @@ mod tests {
 
     #[test]
     fn a_new_key_has_the_order_of_javas_hash_map() {
-        let key =
-            |partition| ConnectorOffsets::default().entry("n", &SourceOffset::new(partition, json!({}))).key;
+        let key = |partition| {
+            ConnectorOffsets::default().entry("n", &SourceOffset::new(partition, json!({})), &[]).key
+        };
         let mirror = key(json!({ "topic": "t", "partition": 0, "cluster": "a" }));
         assert_eq!(mirror, r#"["n",{"cluster":"a","partition":0,"topic":"t"}]"#);
         assert_eq!(key(json!({ "aa": 1, "b": 2, "q": 3 })), r#"["n",{"aa":1,"q":3,"b":2}]"#);
@@ -133,7 +134,7 @@ mod tests {
         let (key, mut store) = (br#"["n",{"b":1,"a":2}]"#, OffsetStore::default());
         store.apply(key, Some(br#"{"at":9007199254740993}"#));
         let offset = SourceOffset::new(json!({ "a": 2, "b": 1 }), json!({ "at": 9_007_199_254_740_993_i64 }));
-        assert_eq!(store.of("n").entry("n", &offset).key, key[..]);
+        assert_eq!(store.of("n").entry("n", &offset, &[]).key, key[..]);
         assert_eq!(store.of("n").list(), Ok(vec![offset]));
         store.apply(br#"["n",{"a":2,"b":1}]"#, None);
         assert_eq!(store.entries().count(), 0);

@@ -120,7 +120,15 @@ mod tests {
     fn a_late_unassigned_of_the_earlier_worker_is_skipped() {
         let (job, mut store) = (Job::task("a-1", 2), StatusStore::default());
         let mut put = |state, worker: &str, generation| {
-            let status = Status { state, trace: None, worker_id: worker.into(), generation, version: None };
+            let status = Status {
+                state,
+                trace: None,
+                worker_id: worker.into(),
+                generation,
+                version: None,
+                warnings: Vec::new(),
+                counters: Default::default(),
+            };
             let entry = of_job(&job, Some(&status));
             store.apply(&entry.key, entry.value.as_deref()).unwrap();
             store.jobs[&job].state

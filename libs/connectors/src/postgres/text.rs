@@ -133,9 +133,10 @@ mod tests {
 
     #[test]
     fn arrays_keep_quotes_nulls_and_empty_texts_apart() {
-        let elements = array(r#"[0:1][1:3]={{a,"NULL",NULL},{"","{\"\\,",한}}"#).expect("an array");
+        let elements = array(r#"{a,"NULL",NULL,"","{\"\\,",한}"#).expect("an array");
         let elements: Vec<_> = elements.iter().map(Option::as_deref).collect();
         assert_eq!(elements, [Some("a"), Some("NULL"), None, Some(""), Some(r#"{"\,"#), Some("한")]);
+        assert_eq!((array("{{1},{2}}"), array("[0:0]={1}")), (None, None));
         assert_eq!((array("{}"), array(r#"{"a"#), array("a")), (Some(Vec::new()), None, None));
     }
 

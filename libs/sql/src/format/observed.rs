@@ -98,6 +98,8 @@ impl Observed {
             Source::new(&name, SourceKind::Stream, &self.topic, columns, key_format, value_format);
         source.value_format.is_wrapped = (!is_wrapped && value_format != Format::Kafka).then_some(false);
         source.statement = statement(&source);
+        // A message is the one column too.
+        source.key_format.is_wrapped = (key_format != Format::Kafka).then_some(false);
         if let Some(schema) = self.value.envelope.as_ref().filter(|_| value_format != Format::Kafka) {
             source.columns.retain(|it| it.role == Role::Key || is_wrapped && !ENVELOPE.contains(&&*it.name));
             (source.value_format.is_wrapped, source.unlisted) = (None, source.values().count());
