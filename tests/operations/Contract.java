@@ -149,7 +149,8 @@ public final class Contract {
                 note("sink put " + Integer.parseInt((String) it.value()) + " at " + it.kafkaOffset());
                 if (++count == 2) {
                     context.errantRecordReporter().report(
-                            new SinkRecord(it.topic(), 0, null, "key", null, "copy", it.kafkaOffset()),
+                            new SinkRecord(it.topic(), 0, null, "key", null, "copy", it.kafkaOffset(),
+                            it.timestamp(), it.timestampType()),
                             new DataException("refused"));
                 }
             }

@@ -119,6 +119,24 @@ class Copies(Pipelines):
                     self.becomes(lines, lambda topic: list(dict.fromkeys(texts(self.node, topic))), name)
             self.worker.clear()
 
+    def test_a_log_is_followed_past_one_that_was_compressed(self) -> None:
+        (log := self.place.path / "app.log").write_text("one\n")
+        self.worker.put(
+            "app", {**TEXT, "connector.class": "FileStreamSource", "file": log.name, "topic": "app"}
+        )
+        self.becomes(["one"], texts, self.node, "app")
+        self.worker.process.send_signal(signal.SIGSTOP)
+        for line in ("two\n", "three\n"):
+            log.replace(f"{log}.1")
+            log.write_text(line)
+        self.worker.process.send_signal(signal.SIGCONT)
+        self.becomes(["one", "two", "three"], texts, self.node, "app")
+
+    def test_an_object_has_no_default_for_a_null(self) -> None:
+        send(self.node, "nulls", [struct(h=({"type": "string", "optional": True, "default": "x"}, None))])
+        self.worker.put("nulls", {**self.bucket.sink("nulls"), "value.converter.schemas.enable": True})
+        self.becomes(['{"h":null}'], self.bucket.lines, "nulls")
+
     def test_a_file_is_not_garbled(self) -> None:
         (file := self.place.path / "korean").write_bytes("one\n둘\n".encode("cp949"))
         config = {**TEXT, "connector.class": "FileStreamSource", "file": "korean", "topic": "korean"}

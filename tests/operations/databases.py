@@ -4,7 +4,19 @@ import json
 from typing import Any
 
 from harness import has, until
-from pipelines import COPY, PLAIN_JSON, Config, Database, Pipelines, Postgres, read, send, struct, texts
+from pipelines import (
+    COPY,
+    PLAIN_JSON,
+    Config,
+    Database,
+    MariaDb,
+    Pipelines,
+    Postgres,
+    read,
+    send,
+    struct,
+    texts,
+)
 
 ONE_ROW = "CREATE TABLE a (id int PRIMARY KEY, v text); INSERT INTO a VALUES (1, 'x');"
 
@@ -70,6 +82,29 @@ class Databases(Pipelines):
             "t.r (real)",
         )
         self.assertEqual(target.rows("t"), ["(,,1.2345679e+08)", "(5,,)"])
+
+    def test_json_keeps_its_digits_and_offsets_or_is_refused(self) -> None:
+        target = self.server.database("CREATE TABLE t (n numeric, d float8, c numeric(9,2), at timestamp)")
+        refused = ['{"n":"007"}', '{"d":9007199254740993}', '{"c":"1e-7"}']
+        kept = '{"n":169299987.35345112,"at":"2024-01-01T09:00:00+09:00"}'
+        self.worker.shows(
+            self.sink(target, {**PLAIN_JSON, "auto.evolve": True, "errors.tolerance": "all"}, *refused, kept),
+            '"skipped":3',
+        )
+        self.becomes(['(169299987.35345112,,,"2024-01-01 00:00:00")'], target.rows, "t")
+
+    def test_mariadb_merges_no_two_keys(self) -> None:
+        maria = MariaDb(self.place)
+        send(self.node, "keys", ['{"id":"a","v":1}', '{"id":"a ","v":2}', '{"id":"a","v":3}'])
+        upsert = {"insert.mode": "upsert", "pk.mode": "record_value", "pk.fields": "id", "auto.create": True}
+        self.worker.put("keys", {**maria.jdbc("Sink"), **PLAIN_JSON, **upsert, "topics": "keys"})
+        self.becomes([{"kafka_offset": 3}], self.worker.offsets, "keys")
+        maria.sql("ALTER TABLE shop.keys ADD UNIQUE (v)")
+        send(self.node, "keys", ['{"id":"b","v":2}'])
+        self.worker.shows("keys", "FAILED", "unique values")
+        self.assertEqual(
+            maria.sql("SELECT v, id FROM shop.keys ORDER BY id"), maria.sql("VALUES (3, 'a'), (2, 'a ')")
+        )
 
     def test_json_without_a_schema_becomes_rows(self) -> None:
         target, rows = (

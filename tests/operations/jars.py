@@ -92,7 +92,10 @@ class Jars(unittest.TestCase):
         )
         until(
             "all is saved",
-            lambda: all(map(worker.offsets, ["sink", "file"])) and worker.offsets("source") == [{"n": 3}],
+            lambda: (
+                all(map(worker.offsets, ["sink", "file"]))
+                and b'{"n":3}' in (self.place.path / f"{worker.file}.offsets").read_bytes()
+            ),
         )
         commits = self.calls().count("committer commit")
         until("an idle task gets commits", lambda: self.calls().count("committer commit") > commits + 15)

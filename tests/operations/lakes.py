@@ -152,5 +152,17 @@ class Lakes(Readers):
                 "keys", struct(n=("int32", count)), key=self.avro("keys-key", fields[:count], {"id": 100_000})
             )
             self.assertEqual(column(rows, "n"), [count])
-        self.assertEqual(self.lake.land("keys", None, key='{"id": 100000}'), [])
+        key = self.avro("keys-key", fields, {"id": 100_000})
+        self.lake.land("keys", '{"n":3}', key=key + b"a window")
+        self.assertEqual(column(self.lake.land("keys", None, key=key), "n"), [3])
         self.assertEqual(self.lake.status("keys")["error_rows"], 1)
+
+    def test_current_rows_follow_a_wider_partition_and_a_renamed_column(self) -> None:
+        send(self.node, "moves", [struct(x=("int32", 1), a=("string", "large"))], key="k")
+        self.lake.add("moves", "--keep=latest", "--columns=x int", "--partition-by=x")
+        fields: list[Row] = [{"name": "x", "type": "long"}, {"name": "b", "type": "string", "aliases": ["a"]}]
+        lacking = "__debezium_unavailable_value"
+        [row] = self.lake.land("moves", self.avro("moves-value", fields, {"x": 2**40, "b": lacking}), key="k")
+        self.assertEqual((row["x__long"], row["a"]), (2**40, "large"))
+        self.lake.land("moves", struct(unknown=("string", lacking)), key="k")
+        self.assertEqual(self.lake.status("moves")["incomplete_rows"], 1)

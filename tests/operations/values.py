@@ -220,6 +220,17 @@ class Values(Readers):
         has(self.ask(f"{declared}; SELECT * FROM s").stdout, "12.50")
         has(self.ask("SET 'ottla.sql.logical.types'='false'; SELECT * FROM prices").stdout, "BOI=")
 
+    def test_an_envelope_gives_no_less_than_its_json(self) -> None:
+        record = struct(f=("float", 3.14), n=("int32", 2_000_000_000))
+        send(
+            self.node,
+            "loose",
+            [record, record.replace("3.14", '3.14, "more": 1'), record.replace("2000000000", '"3"')],
+        )
+        found = self.sql("SELECT payload->f, n * 2 AS n, more FROM loose")
+        self.assertEqual(column(found, "f"), [Decimal("3.14")] * 3)
+        self.assertEqual((column(found, "n"), column(found, "more")), ([4e9, 4e9, 6], [None, 1, None]))
+
     def test_the_id_of_a_schema_may_be_in_a_header(self) -> None:
         field = {"name": "made", "type": {"type": "long", "logicalType": "timestamp-micros"}}
         record = self.avro("headed-value", [field], {"made": 1000})

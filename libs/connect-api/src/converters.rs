@@ -11,6 +11,9 @@ pub(crate) use header::{convert_to_string, parse_string};
 
 use crate::{ConfigDef, ConfigKey, ConverterPlugin, Error};
 
+/// A setting that a sink gives to `JsonConverter`.
+pub(crate) const KEEP_DIGITS: &str = "ottla.keep.digits";
+
 /// The classes for `key.converter` and `value.converter`.
 pub(crate) fn plugins() -> Vec<ConverterPlugin> {
     let plugins = kafka_plugins();

@@ -22,6 +22,12 @@ pub trait Files: Debug + Send + Sync {
         None
     }
 
+    /// The time of its last change, since 1970.
+    #[doc(hidden)]
+    fn modified(&self, _path: &str) -> Option<std::time::Duration> {
+        None
+    }
+
     /// The files that a rotation has made of a log, the oldest first.
     #[doc(hidden)]
     fn rotated(&self, _path: &str) -> Vec<String> {

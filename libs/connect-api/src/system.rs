@@ -53,6 +53,10 @@ impl Files for System {
         fs::metadata(path).ok().map(|file| file.ino())
     }
 
+    fn modified(&self, path: &str) -> Option<std::time::Duration> {
+        fs::metadata(path).ok()?.modified().ok()?.duration_since(std::time::UNIX_EPOCH).ok()
+    }
+
     fn rotated(&self, path: &str) -> Vec<String> {
         let path = Path::new(".").join(path);
         let name = path.file_name().unwrap_or_default().to_string_lossy();

@@ -1,4 +1,4 @@
-//! Kafka's transforms and predicates, and three of Debezium's.
+//! Kafka's transforms and predicates, and some of Debezium's.
 //!
 //! They give Java's bytes, down to the order in which its `HashMap`s hold the entries of values
 //! without a schema.

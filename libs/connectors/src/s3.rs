@@ -70,6 +70,8 @@ impl Connector for S3Sink {
         if config.boolean("store.kafka.headers") {
             steps.keep_header_bytes();
         }
+        steps.keep_nulls();
+        steps.keep_digits();
         self.start_task(config, context)
     }
 

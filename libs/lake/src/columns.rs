@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use arrow_array::RecordBatch;
 use iceberg::arrow::schema_to_arrow_schema;
-use iceberg::spec::{NestedField, PrimitiveType, Schema, SchemaRef, TableMetadata, Type};
+use iceberg::spec::{NestedField, PrimitiveType, Schema, SchemaRef, TableMetadata, Transform, Type};
 use ottla_kafka::ConsumerRecord;
 use ottla_schema::Value;
 
@@ -67,6 +67,11 @@ impl Columns {
     pub(crate) fn of_table(table: &TableMetadata, has_logical_types: bool) -> Result<Self> {
         let mut columns = Self::new(Arc::clone(table.current_schema()), table.last_column_id())?;
         columns.growth.has_logical_types = has_logical_types;
+        let partitions = table.partition_specs_iter().flat_map(|spec| spec.fields());
+        columns.growth.fixed_ids = partitions
+            .filter(|it| !matches!(it.transform, Transform::Bucket(_)))
+            .map(|it| it.source_id)
+            .collect();
         Ok(columns)
     }
 

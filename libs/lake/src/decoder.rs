@@ -89,6 +89,11 @@ impl Decoder {
         both.iter().any(|it| !it.aligned.is_empty()).then(|| both.map(|it| &it.names))
     }
 
+    /// Whether a key has lacked a field that earlier ones had.
+    pub(crate) fn take_key_change(&mut self) -> bool {
+        std::mem::take(&mut self.keys.has_changed)
+    }
+
     /// Whether the next call may ask the registry, which blocks.
     pub(crate) fn may_block(&self) -> bool {
         self.has_registry
@@ -111,7 +116,7 @@ impl Decoder {
             framed += usize::from(topic::schema_id(value, &record.headers, false).is_some());
             match self.reader.read(value, &record.headers) {
                 Some(Ok(Decoded { origin: Origin::Envelope(_), .. })) => {
-                    envelopes += usize::from(self.settings.opens_envelopes || self.settings.keeps_latest)
+                    envelopes += usize::from(self.settings.opens_envelopes || self.settings.keeps_latest);
                 }
                 Some(Ok(_)) => registered += 1,
                 Some(Err(topic::Error::Registry(cause))) => return Err(Error::Table(cause)),
@@ -174,8 +179,18 @@ impl Decoder {
             timestamp: record.timestamp,
             ..Update::default()
         };
-        if let Some(unchanged) = unchanged {
+        if let Some(mut unchanged) = unchanged {
+            let schema = if let Some(Row::Decoded(decoded)) = &row { decoded.schema.clone() } else { None };
             self.set(record, row, columns)?;
+            if let Some((own, aligned)) =
+                self.versions.aligned.iter().rfind(|(own, _)| Some(own) == schema.as_ref())
+            {
+                for name in &mut unchanged {
+                    own.field(name)
+                        .into_iter()
+                        .for_each(|field| aligned.fields()[field.index()].name().clone_into(name));
+                }
+            }
             key.set(columns);
             columns.set_id(Some(&update.id)).map_err(Refusal::Failed)?;
             update.former_id = key.former_id(&record.headers);
@@ -258,14 +273,17 @@ impl Decoder {
             let schema = self.versions.align(&schema, has_logical_types, |new| columns.declare(new, is_json));
             if !is_json {
                 columns.set_value(&schema, &value);
-                columns.set_rest(has_unread.then(|| {
+                columns.set_rest((has_unread && !json.is_empty()).then(|| {
                     Json::object([("payload", Json::parse(&json).unwrap_or_default())]).to_string()
                 }));
                 return Ok(());
             }
         }
-        let json =
-            if json.trim_ascii_start().starts_with(b"{") { json } else { Cow::Owned(wrapped(VALUE, &json)) };
+        let json = match envelope {
+            Some(_) => wrapped("payload", &json).into(),
+            None if json.trim_ascii_start().starts_with(b"{") => json,
+            None => Cow::Owned(wrapped(VALUE, &json)),
+        };
         Object::new(&json).map(|object| columns.set_json(object)).map_err(Refusal::Bad)
     }
 }

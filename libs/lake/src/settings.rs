@@ -219,7 +219,7 @@ impl TableSettings {
                 }
             }
             "commit.ms" => {
-                self.commit = Duration::from_millis(value.parse().ok().filter(|ms| COMMIT_MS.contains(ms))?)
+                self.commit = Duration::from_millis(value.parse().ok().filter(|ms| COMMIT_MS.contains(ms))?);
             }
             "partition.by" => self.partitions = layout::partitions(text)?,
             "columns" => self.columns = layout::columns(text)?,

@@ -148,7 +148,8 @@ impl Codec {
     pub fn decode(&self, payload: &[u8]) -> Result<Value, DataError> {
         let schema = self.schema.as_ref().ok();
         match self.target()? {
-            Target::Avro(avro) => avro::decode(avro, schema, payload),
+            // As in Java, bytes after the value are ignored.
+            Target::Avro(avro) => avro::decode(avro, schema, payload).map(|(value, _)| value),
             Target::Protobuf(message) => protobuf::decode(message, schema, self.options, payload),
             Target::Json(json) => {
                 self.validate(json, payload)?;
@@ -172,7 +173,7 @@ impl Codec {
             (Target::Json(_), None) => {
                 (Origin::JsonSchema, Json::parse(payload).map(|_| (Value::Null, false))?)
             }
-            (Target::Avro(_), _) => (Origin::Avro, (self.decode(payload)?, false)),
+            (Target::Avro(avro), _) => (Origin::Avro, avro::decode(avro, schema.as_ref(), payload)?),
             (Target::Protobuf(_), _) => (Origin::Protobuf, (self.decode(payload)?, false)),
         };
         let json = match origin {

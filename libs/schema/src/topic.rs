@@ -18,7 +18,7 @@ use bytes::Bytes;
 
 pub(crate) use self::envelope::fuzz;
 pub use self::envelope::{Envelopes, is_envelope_row};
-pub use self::meaning::{Exact, Meaning, instant, is_unsigned, without_meanings};
+pub use self::meaning::{Exact, Meaning, instant, is_unsigned, needs_schema, without_meanings};
 pub use self::names::{Names, aliases};
 pub use self::text::{integer, is_unavailable, plain_text, to_json, to_text};
 #[cfg(feature = "formats")]
@@ -32,7 +32,7 @@ pub type Headers = [(Bytes, Option<Bytes>)];
 #[derive(Debug, Default)]
 pub struct Reader {
     is_key: bool,
-    pub envelopes: Envelopes,
+    envelopes: Envelopes,
     /// With the topic.
     #[cfg(feature = "formats")]
     registry: Option<(Deserializer, String)>,
@@ -47,7 +47,7 @@ pub struct Decoded<'a> {
     pub value: Value,
     /// The payload, if it is JSON.
     pub json: Option<Cow<'a, [u8]>>,
-    /// `json` has properties that the schema lacks.
+    /// `json` has properties that the schema lacks, or bytes follow a value of Avro.
     pub has_unread: bool,
 }
 
@@ -90,7 +90,7 @@ impl Reader {
     pub fn read<'a>(&self, bytes: &'a [u8], headers: &Headers) -> Option<Result<Decoded<'a>, Error>> {
         match schema_id(bytes, headers, self.is_key) {
             Some(_) => self.registered(bytes, headers),
-            None => Some(self.envelopes.read(bytes)?.map_err(Error::Record)),
+            None => self.envelopes.read(bytes).map(Ok),
         }
     }
 
@@ -125,7 +125,7 @@ impl Decoded<'_> {
 
     /// Whether `json` has each value in its true type.
     pub fn is_plain_json(&self) -> bool {
-        self.schema.as_ref().is_none_or(|it| self.origin == Origin::JsonSchema && !meaning::needs_schema(it))
+        self.schema.as_ref().is_none_or(|it| self.origin == Origin::JsonSchema && !needs_schema(it))
     }
 }
 

@@ -71,7 +71,7 @@ impl Rows {
     }
 
     /// Waits for the final columns.
-    pub(crate) async fn settled(mut self) -> Result<Self> {
+    pub(crate) async fn settle(&mut self) -> Result {
         while self.is_guess
             && let Some(item) = self.items.recv().await
         {
@@ -79,7 +79,7 @@ impl Rows {
                 (self.columns, self.is_guess) = (columns, false);
             }
         }
-        Ok(self)
+        Ok(())
     }
 }
 

@@ -60,6 +60,7 @@ impl JsonConverter {
     fn new(config: &Config) -> Result<Self> {
         let mapping = Mapping::default()
             .numeric_decimals(config.string("decimal.format") == "NUMERIC")
+            .keep_digits(config.originals().contains_key(super::KEEP_DIGITS))
             .replace_null_with_default(config.boolean("replace.null.with.default"));
         let content = parse_schema(mapping, config.optional(SCHEMA_CONTENT).unwrap_or("null").as_bytes())
             .map_err(|error| Error::setting(SCHEMA_CONTENT, format_args!("This is no schema: {error}")))?;

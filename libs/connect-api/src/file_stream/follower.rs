@@ -22,6 +22,8 @@ pub(super) struct OpenFile {
     /// All of it was read, and the writer has moved on to another file.
     pub(super) is_complete: bool,
     identity: Option<u64>,
+    /// When it was opened.
+    modified: Option<std::time::Duration>,
 }
 
 impl Follower {
@@ -62,7 +64,7 @@ impl Follower {
             Some(file) => file,
             none => {
                 let lines = Lines::new(self.context.files().standard_input()?, self.encoding);
-                none.insert(OpenFile { lines, is_complete: false, identity: None })
+                none.insert(OpenFile { lines, is_complete: false, identity: None, modified: None })
             }
         };
         file.lines.fill()
@@ -91,11 +93,15 @@ impl Follower {
         self.open(path, self.mark)
     }
 
-    /// The rotated files that follow this one; `None` if it is not among them.
+    /// The rotated files that follow this one; `None` if there was no rotation.
     fn later_files(&self, path: &str, file: &OpenFile) -> Option<Vec<String>> {
         let (files, mut rotated) = (self.context.files(), self.context.files().rotated(path));
-        let index = rotated.iter().position(|path| files.identity(path) == file.identity)?;
-        Some(rotated.split_off(index + 1))
+        let index = rotated.iter().position(|path| files.identity(path) == file.identity);
+        // It may have been compressed since.
+        let next = index
+            .map(|index| index + 1)
+            .or_else(|| rotated.iter().position(|path| files.modified(path) > file.modified))?;
+        Some(rotated.split_off(next))
     }
 
     fn open(&self, path: &str, mark: Mark) -> io::Result<Option<OpenFile>> {
@@ -104,6 +110,7 @@ impl Follower {
             lines,
             is_complete: false,
             identity,
+            modified: files.modified(path),
         }))
     }
 }

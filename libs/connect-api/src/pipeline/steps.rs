@@ -24,6 +24,14 @@ impl Steps {
         self.set_default("ignore.default.for.nullables", "true");
     }
 
+    /// Makes a decimal of a number in JSON without a schema that a double would round. Transforms
+    /// expect the double.
+    pub fn keep_digits(&mut self) {
+        if self.transforms.is_empty() {
+            self.set_default(crate::converters::KEEP_DIGITS, "true");
+        }
+    }
+
     fn set_default(&mut self, key: &str, value: &str) {
         let transforms = self.transforms.iter_mut().map(|step| &mut step.transform.settings);
         for settings in transforms.chain(self.converters.iter_mut().flatten().map(|step| &mut step.settings))

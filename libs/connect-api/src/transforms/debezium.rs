@@ -6,12 +6,12 @@ mod new_record_state;
 mod table_router;
 
 use super::plugin;
-use crate::{Schema, SchemaAndValue, TransformPlugin};
+use crate::{ConfigDef, Record, Result, Schema, SchemaAndValue, Transform, TransformPlugin};
 
 /// The release whose keys and records these follow.
 const VERSION: &str = "3.7.1.Final";
 
-pub(super) fn plugins() -> [TransformPlugin; 3] {
+pub(super) fn plugins() -> [TransformPlugin; 5] {
     [
         plugin(
             "io.debezium.transforms.ByLogicalTableRouter",
@@ -28,6 +28,21 @@ pub(super) fn plugins() -> [TransformPlugin; 3] {
             event_router::definition(),
             event_router::EventRouter::new,
         ),
+        // Its name before Debezium 0.10.
+        plugin(
+            "io.debezium.transforms.UnwrapFromEnvelope",
+            new_record_state::definition(),
+            new_record_state::ExtractNewRecordState::new,
+        ),
+        TransformPlugin::new(
+            "io.debezium.transforms.openlineage.OpenLineage",
+            ConfigDef::new(),
+            |_, context| {
+                context
+                    .warn("OpenLineage", "OpenLineage is not built, so no lineage is reported.".to_owned());
+                Ok(Box::new(Unchanged))
+            },
+        ),
     ]
     .map(|plugin| plugin.with_version(VERSION))
 }
@@ -35,4 +50,13 @@ pub(super) fn plugins() -> [TransformPlugin; 3] {
 /// Heartbeats, schema changes and all else pass these transforms unchanged.
 fn is_envelope(value: &SchemaAndValue) -> bool {
     value.schema.as_ref().and_then(Schema::name).is_some_and(|name| name.ends_with(".Envelope"))
+}
+
+/// In place of a transform that only monitors.
+struct Unchanged;
+
+impl Transform for Unchanged {
+    fn apply(&mut self, record: Record) -> Result<Option<Record>> {
+        Ok(Some(record))
+    }
 }

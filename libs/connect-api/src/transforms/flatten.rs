@@ -14,16 +14,22 @@ pub(super) fn definition() -> ConfigDef {
     let delimiter = ConfigKey::string("delimiter").default(".");
     ConfigDef::new()
         .define(delimiter.doc("What stands between the names of a field and of the field around it."))
+        .define(Defaults::key())
 }
 
 pub(super) struct Flatten {
     delimiter: String,
+    defaults: Defaults,
     schemas: SchemaCache,
 }
 
 impl Flatten {
     pub(super) fn new(config: &Config) -> Result<Self> {
-        Ok(Self { delimiter: config.string("delimiter").to_owned(), schemas: SchemaCache::default() })
+        Ok(Self {
+            delimiter: config.string("delimiter").to_owned(),
+            defaults: Defaults::of(config),
+            schemas: SchemaCache::default(),
+        })
     }
 }
 
@@ -43,7 +49,7 @@ impl PartTransform for Flatten {
             }
             Some(schema) => {
                 let mut flat = Vec::new();
-                values(&schema, value, &mut flat)?;
+                values(&schema, value, self.defaults, &mut flat)?;
                 let updated = self.schemas.get(&schema, || {
                     let mut fields = Vec::new();
                     names.fields(&schema, "", schema.is_optional(), schema.default_value(), &mut fields)?;
@@ -115,14 +121,14 @@ impl Names<'_> {
     }
 }
 
-fn values(schema: &Schema, value: Value, flat: &mut Vec<Value>) -> Result<()> {
+fn values(schema: &Schema, value: Value, defaults: Defaults, flat: &mut Vec<Value>) -> Result<()> {
     let own = match value {
         Value::Null => vec![Value::Null; schema.fields().len()],
-        value => Defaults(true).fields(schema, value, PURPOSE)?,
+        value => defaults.fields(schema, value, PURPOSE)?,
     };
     for (field, value) in schema.fields().iter().zip(own) {
         match field.schema().kind() {
-            Type::Struct => values(field.schema(), value, flat)?,
+            Type::Struct => values(field.schema(), value, defaults, flat)?,
             _ => flat.push(value),
         }
     }

@@ -116,6 +116,7 @@ impl Incremental {
                 let condition = data
                     .additional_conditions
                     .iter()
+                    .flatten()
                     .find(|it| patterns(&it.data_collection).is_ok_and(|it| it.matches(&table)));
                 let filter = condition.map_or(&data.additional_condition, |it| &it.filter).trim().to_owned();
                 let scan =
@@ -152,7 +153,8 @@ impl Incremental {
     /// A change that is written takes the place of its row in the chunk. Returns whether it had
     /// one.
     pub(super) fn replace(&mut self, table: &Table, tuple: &[Datum<'_>]) -> bool {
-        let Some(chunk) = self.chunk.as_mut().filter(|chunk| chunk.table.topic == table.topic) else {
+        let is_same = |own: &Relation| own.name == table.relation.name && own.schema == table.relation.schema;
+        let Some(chunk) = self.chunk.as_mut().filter(|chunk| is_same(&chunk.table.relation)) else {
             return false;
         };
         let Some(key) = key_of(&chunk.key, &table.relation, tuple) else {

@@ -45,7 +45,7 @@ pub(super) struct Signal {
 #[serde(default, rename_all = "kebab-case")]
 pub(super) struct Data {
     pub(super) data_collections: Vec<String>,
-    pub(super) additional_conditions: Vec<Condition>,
+    pub(super) additional_conditions: Option<Vec<Condition>>,
     /// For all tables, as before Debezium 2.4.
     pub(super) additional_condition: String,
     pub(super) surrogate_key: String,

@@ -116,6 +116,7 @@ pub(super) enum Kind {
     Exact(i64),
     Money(i64),
     Float32,
+    Float64,
     Date,
     /// A time, a timestamp or an interval, with the digits of a second.
     Clock(u32),
@@ -146,6 +147,7 @@ impl Kind {
             ("numeric" | "decimal", _) => size.map_or(Self::Other, Self::Exact),
             ("money", _) => Self::Money(size.unwrap_or(2)),
             ("real" | "float", _) => Self::Float32,
+            ("double", _) => Self::Float64,
             ("date", _) => Self::Date,
             ("timestamp", Dialect::MySql) => Self::Instant(digits),
             ("time" | "timestamp" | "datetime" | "interval", _) => Self::Clock(digits),

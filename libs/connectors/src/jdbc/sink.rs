@@ -30,6 +30,7 @@ const STATEMENT_PARAMETERS_MAX: usize = 32_766;
 const STATEMENT_BYTES_MAX: usize = 1 << 20;
 /// PostgreSQL's and MySQL's errors for a NOT NULL column that gets no value.
 const MISSING_VALUE: [&str; 2] = ["23502", "1364"];
+
 /// With its present offset as its zone, a session of MySQL has no hour that occurs twice.
 const FIX_ZONE: &str = "SET @ottla_zone = @@session.time_zone, time_zone = CONCAT(IF(NOW() < UTC_TIMESTAMP(), '', '+'), \
                         TIME_FORMAT(TIMEDIFF(NOW(), UTC_TIMESTAMP()), '%H:%i'))";
@@ -118,11 +119,10 @@ impl Connector for JdbcSink {
         steps: &mut Steps,
         context: &Context,
     ) -> Result<Task> {
-        if config.string("pk.mode") == "record_key"
-            || config.originals().values().any(|it| it.ends_with("ExtractNewRecordState"))
-        {
+        if config.string("pk.mode") == "record_key" || layout::unwraps_events(config) {
             steps.keep_nulls();
         }
+        steps.keep_digits();
         if truncates::are_wanted(config) {
             steps.keep_truncates();
         }
@@ -301,6 +301,16 @@ impl Writer {
         };
         let error: DatabaseError =
             error.within(format_args!("Cannot write to the table {}", first.layout.table));
+        let is_key = |column: &layout::Column| {
+            column.is_key && error.to_string().contains(&format!("Column '{}' cannot be null", column.name))
+        };
+        let is_duplicate =
+            first.layout.operation == Operation::Upsert && first.layout.columns.iter().any(is_key);
+        let error = if is_duplicate {
+            error.within("The key is null, or another row has one of the record's unique values")
+        } else {
+            error
+        };
         // No record of this schema has the column, so the table is at fault.
         let lacks_column = MISSING_VALUE.contains(&&*error.code)
             && first.record.value.schema.as_ref().and_then(Schema::name) != Some(structs::INFERRED)

@@ -108,9 +108,12 @@ fn a_task_goes_on_after_a_crash_of_the_server() {
 
 #[test]
 fn snapshot_modes_say_when_rows_are_read() {
-    for (mode, expected) in
-        [("initial", "r1 c2 c3"), ("no_data", "c2 c3"), ("always", "r1 c2 r1 r2 r3"), ("initial_only", "r1")]
-    {
+    for (mode, expected) in [
+        ("initial", "r1 c2 c3"),
+        ("no_data", "c2 c3"),
+        ("always", "r1 c2 c3 r1 r2 r3"),
+        ("initial_only", "r1"),
+    ] {
         let database = items();
         let mut source = database.capture().with(&[("snapshot.mode", mode)]).source().expect("it starts");
         let mut records = take(&mut source, usize::from(mode != "no_data"));
@@ -171,12 +174,11 @@ fn wrong_settings_are_refused_by_their_keys() {
     let database = items();
     for (key, value) in [
         ("database.password", "wrong-secret"),
-        ("plugin.name", "decoderbufs"),
+        ("plugin.name", "test_decoding"),
         ("slot.name", "a; DROP"),
         ("table.include.list", "public.("),
         ("message.key.columns", "id"),
         ("column.mask.hash.SHA-256.with.salt.a", "public.items.name"),
-        ("signal.data.collection", "public.signals"),
     ] {
         let error = database.capture().with(&[(key, value)]).source().expect_err(key);
         assert!(error.key.as_deref() == Some(key) && !error.message.contains("secret"), "{key}: {error}");

@@ -180,17 +180,16 @@ fn reports_bad_records_one_by_one(database: &Database) {
 
 fn names_the_key_that_refuses_a_record(database: &Database) {
     database.sql("CREATE TABLE narrow (id int)");
-    let nested =
-        structure(vec![("id", Schema::map(Schema::string(), Schema::string()), Value::Map(Vec::new()))]);
+
     for (record, key) in [
         (item("missing", 1, Some("a")), "auto.create"),
         (item("narrow", 1, Some("a")), "auto.evolve"),
         (item("narrow", 1, None), "delete.enabled"),
-        (Record::new("narrow", SchemaAndValue::schemaless(Value::Map(Vec::new()))), "value.converter"),
-        (Record::new("narrow", nested), "fields.whitelist"),
+        (Record::new("narrow", SchemaAndValue::schemaless(7)), "value.converter"),
     ] {
         let error = database.jdbc_sink().sink().expect("it starts").put([record]).expect_err(key);
-        assert_eq!((error.kind, error.key.as_deref()), (ErrorKind::Record, Some(key)), "{error}");
+        let kind = if key.starts_with("auto.") { ErrorKind::Setting } else { ErrorKind::Record };
+        assert_eq!((error.kind, error.key.as_deref()), (kind, Some(key)), "{error}");
     }
 }
 

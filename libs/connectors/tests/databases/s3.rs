@@ -219,11 +219,10 @@ fn writes_containers_that_avro_reads(server: &S3) {
 
 fn names_the_key_of_a_failure(server: &S3) {
     for (key, value) in [
-        ("format.class", "io.confluent.connect.s3.format.parquet.ParquetFormat"),
+        ("format.class", "io.confluent.connect.s3.format.orc.OrcFormat"),
         ("store.url", "127.0.0.1:1"),
         ("s3.bucket.name", "a b"),
         ("aws.secret.access.key", ""),
-        ("store.kafka.keys", "true"),
         ("topics.dir", "a/../b"),
     ] {
         assert_eq!(

@@ -44,6 +44,8 @@ pub(super) struct Growth {
     /// Columns with higher ids are in no file yet.
     written_id: i32,
     pub(super) has_logical_types: bool,
+    /// These columns are not widened, since manifests have their values as partitions.
+    pub(super) fixed_ids: Vec<i32>,
     pub(super) count: usize,
     pub(super) has_changed: bool,
     /// In the lists and maps of this batch.
@@ -152,7 +154,15 @@ pub(super) fn list_of(element: Type) -> Type {
 
 impl Growth {
     pub(super) fn new(last_id: i32, count: usize) -> Self {
-        Self { last_id, written_id: last_id, has_logical_types: true, count, has_changed: false, structs: 0 }
+        Self {
+            last_id,
+            written_id: last_id,
+            has_logical_types: true,
+            fixed_ids: Vec::new(),
+            count,
+            has_changed: false,
+            structs: 0,
+        }
     }
 
     /// The same field with new ids.

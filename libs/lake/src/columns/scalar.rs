@@ -49,6 +49,9 @@ impl Column {
             (Data::Int(values), _) => values.push(whole()?.try_into().ok()?),
             (Data::Long(values), _) => values.push(whole()?),
             (Data::Float(values), Value::Float32(value)) => values.push(*value),
+            (Data::Float(values), Value::Float64(wide)) if f64::from(*wide as f32) == *wide => {
+                values.push(*wide as f32);
+            }
             (Data::Float(values), Value::Decimal(number)) => {
                 let nearest: f32 = number.to_string().parse().ok()?;
                 values
@@ -56,7 +59,7 @@ impl Column {
             }
             (Data::Float(values), _) => values.push(float(f32::MANTISSA_DIGITS)? as f32),
             (Data::Double(values), _) => {
-                values.push(value.as_f64().or_else(|| Some(float(f64::MANTISSA_DIGITS)? as f64))?)
+                values.push(value.as_f64().or_else(|| Some(float(f64::MANTISSA_DIGITS)? as f64))?);
             }
             (Data::Date(_) | Data::Timestamp(_), Value::String(text)) => {
                 return self.push_exact(timestamp(instant(text)?));

@@ -160,6 +160,7 @@ impl Column {
             (Data::Struct(members), _) => members.declare_members(schema, level.below(), growth),
             (Data::List(_, element), Some(inner)) => element.declare(inner, level.below(), growth),
             (Data::Map(_, entry), Some(inner)) => entry[1].declare(inner, level.below(), growth),
+            _ if growth.fixed_ids.contains(&self.field.id) => {}
             _ => {
                 growth.has_changed |=
                     primitive(schema, level).is_some_and(|wanted| !level.is_json && self.widen(wanted));

@@ -106,8 +106,9 @@ fn operation<'a>(mut names: impl Iterator<Item = &'a str> + Clone, op: Option<&s
         _ => return None,
     };
     let count = |wanted: &[&str]| names.clone().filter(|name| wanted.contains(name)).count();
-    let (is_whole, has_row) = (count(&EVENT_FIELDS[..5]) == 5, count(&EVENT_FIELDS[..2]) > 0);
-    (is_whole || has_row && names.all(|name| EVENT_FIELDS.contains(&name))).then_some(change)
+    let has_row = count(&["before", "after"]) > 0 || op == Some("t") && count(&["source"]) > 0;
+    (has_row && (count(&["source", "ts_ms"]) == 2 || names.all(|name| EVENT_FIELDS.contains(&name))))
+        .then_some(change)
 }
 
 fn of_json(json: String) -> Decoded<'static> {

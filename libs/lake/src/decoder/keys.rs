@@ -2,7 +2,7 @@
 
 use ottla_schema::cache::Cache;
 use ottla_schema::json::Json;
-use ottla_schema::topic::{self, Decoded, Envelopes, Headers, Names, Reader};
+use ottla_schema::topic::{self, Decoded, Envelopes, Headers, Names, Origin, Reader};
 use ottla_schema::wire::SchemaId;
 use ottla_schema::{Schema, Value};
 use ring::digest::{SHA256, digest};
@@ -21,10 +21,11 @@ pub(super) struct Keys {
     /// The ids of schemas that longs and UUIDs have seemed to begin with.
     false_ids: Cache<SchemaId, ()>,
     pub(super) versions: Versions,
+    pub(super) has_changed: bool,
 }
 
 pub(super) enum Key<'a> {
-    Typed(Schema, Value),
+    Typed(Schema, Value, Origin<'a>),
     Json(Object<'a>),
     Bytes(&'a [u8]),
 }
@@ -33,6 +34,7 @@ impl Keys {
     pub(super) fn new(readers: [Reader; 2], names: Names) -> Self {
         Self {
             readers,
+            has_changed: false,
             false_ids: Cache::new(FALSE_IDS_MAX),
             versions: Versions { names, aligned: Vec::new() },
         }
@@ -51,8 +53,11 @@ impl Keys {
                 .map_or(Key::Bytes(bytes), Key::Json)
         };
         Ok(match self.readers[usize::from(doubtful.is_some())].read(bytes, headers) {
-            Some(Ok(Decoded { schema: Some(schema), value, has_unread: false, .. })) => {
-                Key::Typed(self.versions.align(&schema, true, |_| ()), value)
+            Some(Ok(Decoded { schema: Some(schema), value, origin, has_unread: false, .. })) => {
+                let mut is_new = false;
+                let schema = self.versions.align(&schema, true, |_| is_new = true);
+                self.has_changed |= is_new && !self.versions.names.are_in(&schema);
+                Key::Typed(schema, value, origin)
             }
             Some(Ok(Decoded { json: Some(std::borrow::Cow::Borrowed(json)), .. })) => plain(json),
             Some(Err(error @ topic::Error::Registry(_))) => return Err(error.into()),
@@ -71,7 +76,7 @@ impl Keys {
 impl Key<'_> {
     pub(super) fn is_null(&self) -> bool {
         match self {
-            Self::Typed(_, value) => value.is_null(),
+            Self::Typed(_, value, _) => value.is_null(),
             Self::Json(object) => object.text() == r#"{"schema":null,"payload":null}"#,
             Self::Bytes(_) => false,
         }
@@ -79,7 +84,7 @@ impl Key<'_> {
 
     pub(super) fn set(&self, columns: &mut Columns) {
         match self {
-            Self::Typed(schema, value) => columns.set_key(schema, value),
+            Self::Typed(schema, value, _) => columns.set_key(schema, value),
             Self::Json(object) => columns.set_json_key(*object),
             Self::Bytes(_) => {}
         }
@@ -87,7 +92,7 @@ impl Key<'_> {
 
     pub(super) fn id(&self) -> Vec<u8> {
         match self {
-            Self::Typed(schema, value) => self.id_of(&topic::to_json(Some(schema), value)),
+            Self::Typed(schema, value, _) => self.id_of(&topic::to_json(Some(schema), value)),
             Self::Json(object) => self.id_of(object.text()),
             Self::Bytes(bytes) => bounded(b'b', bytes),
         }
@@ -96,35 +101,40 @@ impl Key<'_> {
     /// Debezium names it in a header when an update changes the primary key.
     pub(super) fn former_id(&self, headers: &Headers) -> Option<Vec<u8>> {
         let bytes = headers.iter().find(|(name, _)| name == "__debezium.oldkey")?.1.as_deref()?;
-        let decoded = Envelopes::default().read(bytes).and_then(Result::ok).map(|it| it.to_json());
+        let decoded = Envelopes::default().read(bytes).map(|it| it.to_json());
         Some(self.id_of(&decoded.unwrap_or_else(|| String::from_utf8_lossy(bytes).into_owned())))
     }
 
     fn id_of(&self, json: &str) -> Vec<u8> {
-        // A table's primary key stays the same when its column is renamed.
-        let name = if let Self::Typed(schema, _) = self { schema.name() } else { None };
-        let is_primary_key = name.and_then(|it| it.rsplit('.').next()) == Some("Key");
-        let canonical = match Json::parse(json) {
-            Ok(Json::Object(fields)) if is_primary_key && fields.values().skip(1).all(Json::is_null) => {
-                canonical(Json::array(fields.into_values().take(1)))
-            }
-            Ok(json) => canonical(json),
-            Err(_) => json.into(),
+        // A topic may have keys of several types. Debezium's have one name in every format.
+        let name = match self {
+            Self::Typed(schema, Value::Struct(_), Origin::Avro | Origin::Protobuf) => schema.name(),
+            _ => None,
         };
-        bounded(b'j', canonical.to_string().as_bytes())
+        let name = name.and_then(|it| it.rsplit('.').next()).filter(|it| *it != "Key");
+        let has_zeros = name.is_some() && matches!(self, Self::Typed(.., Origin::Protobuf));
+        let canonical = Json::parse(json).map_or_else(|_| json.into(), |json| canonical(json, has_zeros));
+        bounded(b'j', format!("{}{canonical}", name.unwrap_or_default()).as_bytes())
     }
 }
 
 /// Without what a later schema may change: the order of fields, absent ones, and a number's scale.
-fn canonical(json: Json) -> Json {
+/// With `has_zeros`, an absent field is read as zero.
+fn canonical(json: Json, has_zeros: bool) -> Json {
+    let is_absent = |json: &Json| {
+        json.is_null() || has_zeros && ["0", "\"\"", "false", "[]"].contains(&&*json.to_string())
+    };
     match json {
         Json::Object(mut fields) => {
             fields.sort_keys();
             Json::object(
-                fields.into_iter().filter(|(_, it)| !it.is_null()).map(|(name, it)| (name, canonical(it))),
+                fields
+                    .into_iter()
+                    .filter(|(_, it)| !is_absent(it))
+                    .map(|(name, it)| (name, canonical(it, has_zeros))),
             )
         }
-        Json::Array(elements) => Json::array(elements.into_iter().map(canonical)),
+        Json::Array(elements) => Json::array(elements.into_iter().map(|it| canonical(it, has_zeros))),
         Json::Number(number)
             if !number.is_integer()
                 && let Some(exact) = number.to_decimal() =>

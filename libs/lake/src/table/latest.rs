@@ -232,15 +232,14 @@ impl Latest {
             match entry.place {
                 Place { file: Place::BATCH, position } if is_kept[position as usize] => {}
                 Place { file: Place::BATCH, .. } => {
-                    self.index.insert(id, Entry { place: Place::NOWHERE, ..entry })?
+                    self.index.insert(id, Entry { place: Place::NOWHERE, ..entry })?;
                 }
                 _ => self.index.insert(id, entry)?,
             }
         }
-        let batch = filter_record_batch(
-            &unchanged.fill(batch, self, table, files).await?,
-            &BooleanArray::from(is_kept),
-        )?;
+        let batch = unchanged.fill(batch, self, table, files).await?;
+        incomplete += unchanged.count_missing(&batch);
+        let batch = filter_record_batch(&batch, &BooleanArray::from(is_kept))?;
         let written = files.write(table, (schema, batch.clone())).await?;
         self.partial_updates = 0;
         self.index(&batch, &written).map(|()| incomplete)

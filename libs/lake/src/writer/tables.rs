@@ -221,6 +221,11 @@ impl TopicTables {
             self.records.columns.declare_rest();
         }
         self.progress.incomplete_rows += self.records.flush().await?;
+        if self.decoder.take_key_change() && self.progress.keeps_latest {
+            self.last_bad_record = Some(LastError::now(
+                "the key has other fields than before, so the rows of earlier keys stay",
+            ));
+        }
         if self.progress.incomplete_rows > self.committed.incomplete_rows {
             self.last_bad_record = Some(LastError::now(
                 "an update lacks a large value that the table never had, which is null: take a snapshot at the source",
@@ -283,7 +288,9 @@ impl TopicTables {
 
 impl Pending {
     async fn open(mut table: Table, settings: &TableSettings) -> Result<Self> {
-        let mut columns = Columns::of_table(table.metadata(), settings.has_logical_types == Some(true))?;
+        let columns_of =
+            |table: &Table| Columns::of_table(table.metadata(), settings.has_logical_types == Some(true));
+        let mut columns = columns_of(&table)?;
         if settings.keeps_latest {
             columns.set_id(None)?;
             columns.declare_rest();
@@ -292,7 +299,7 @@ impl Pending {
         table.partition_by(&settings.partitions).await?;
         table.row_retention_ms = settings.retention_ms;
         let latest = if settings.keeps_latest { Some(Latest::load(&table).await?) } else { None };
-        Ok(Self { table, columns, files: DataFiles::default(), latest })
+        Ok(Self { columns: columns_of(&table)?, table, files: DataFiles::default(), latest })
     }
 
     fn is_full(&self) -> bool {
@@ -313,7 +320,7 @@ impl Pending {
 fn add_names(names: &mut Names, kind: &Type) {
     match kind {
         Type::Struct(members) => {
-            members.fields().iter().for_each(|it| add_names(names.add(&it.name), &it.field_type))
+            members.fields().iter().for_each(|it| add_names(names.add(&it.name), &it.field_type));
         }
         Type::List(list) => add_names(names, &list.element_field.field_type),
         Type::Map(map) => add_names(names, &map.value_field.field_type),

@@ -43,7 +43,7 @@ struct Node {
     by_name: HashMap<Box<[u8]>, usize>,
     /// The fields that take only their exact name, since another field has it in another case.
     exact: Vec<usize>,
-    /// A member without a field is a doubt.
+    /// The type is a guess: a member without a field is a doubt, and no fraction is cut off.
     is_complete: bool,
 }
 
@@ -176,7 +176,7 @@ impl Reading<'_, '_> {
             (Token::Number, kind, _) => {
                 let text = self.json.number()?;
                 *self.has_doubt |= text.len() > DOUBLE_DIGITS && kind == Type::Float64 && is_long(text);
-                number(schema, text, !self.lenient)
+                number(schema, text, !self.lenient && !node.is_complete)
             }
             (Token::String, ..) => {
                 *self.has_doubt = true;

@@ -16,11 +16,17 @@ pub struct Mapping {
     numeric_decimals: bool,
     replace_null_with_default: bool,
     is_json_schema: bool,
+    keep_digits: bool,
 }
 
 impl Default for Mapping {
     fn default() -> Self {
-        Self { numeric_decimals: false, replace_null_with_default: true, is_json_schema: false }
+        Self {
+            numeric_decimals: false,
+            replace_null_with_default: true,
+            is_json_schema: false,
+            keep_digits: false,
+        }
     }
 }
 
@@ -39,6 +45,12 @@ impl Mapping {
     /// Whether a null becomes its schema's default: `replace.null.with.default`.
     pub fn replace_null_with_default(self, replace_null_with_default: bool) -> Self {
         Self { replace_null_with_default, ..self }
+    }
+
+    /// Without a schema, reads a number that a double would round as a decimal.
+    #[doc(hidden)]
+    pub fn keep_digits(self, keep_digits: bool) -> Self {
+        Self { keep_digits, ..self }
     }
 
     /// The bytes of a record that is only this value.

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use super::{Decoded, Origin};
 use crate::cache::MAX_CACHED_BYTES;
 use crate::json::{Json, Mapping, Reader};
-use crate::{DataError, Schema};
+use crate::{Schema, Value};
 
 const SCHEMAS_MAX: usize = 32;
 
@@ -14,9 +14,9 @@ const SCHEMAS_MAX: usize = 32;
 pub struct Envelopes(Mutex<Vec<(Vec<u8>, Schema)>>);
 
 impl Envelopes {
-    /// `None` if the bytes are no envelope.
+    /// `None` if the bytes are no envelope. A payload that does not fit its schema is plain JSON.
     #[inline]
-    pub fn read<'a>(&self, bytes: &'a [u8]) -> Option<Result<Decoded<'a>, DataError>> {
+    pub fn read<'a>(&self, bytes: &'a [u8]) -> Option<Decoded<'a>> {
         let first = bytes.trim_ascii_start().strip_prefix(b"{")?.trim_ascii_start();
         if first.starts_with(b"\"schema\"") || first.starts_with(b"\"payload\"") {
             self.decode(bytes)
@@ -25,7 +25,7 @@ impl Envelopes {
         }
     }
 
-    fn decode<'a>(&self, bytes: &'a [u8]) -> Option<Result<Decoded<'a>, DataError>> {
+    fn decode<'a>(&self, bytes: &'a [u8]) -> Option<Decoded<'a>> {
         let (mut reader, mut text, mut payload) = (Reader::of_record(bytes), None, None);
         reader.begin_object().ok()?;
         while let Some(name) = reader.next_key().ok()? {
@@ -37,13 +37,17 @@ impl Envelopes {
         }
         let (text, payload) = text.zip(payload).filter(|_| reader.at_end())?;
         let schema = self.schema(text)?;
-        Some(Mapping::default().decode_exactly(&schema, payload).map(|(value, has_unread)| Decoded {
+        let (schema, (value, has_unread)) = match Mapping::default().decode_exactly(&schema, payload) {
+            Ok(read) => (Some(schema), read),
+            Err(_) => (None, (Value::Null, false)),
+        };
+        Some(Decoded {
             origin: Origin::Envelope(text),
-            schema: Some(schema),
+            schema,
             value,
             json: Some(payload.into()),
             has_unread,
-        }))
+        })
     }
 
     fn schema(&self, text: &[u8]) -> Option<Schema> {
@@ -70,9 +74,9 @@ pub fn is_envelope_row(names: [&str; 2], [schema, payload]: [&Json; 2]) -> bool 
 }
 
 pub(crate) fn fuzz(bytes: &[u8]) {
-    if let Some(Ok(decoded)) = Envelopes::default().read(bytes) {
+    if let Some(decoded) = Envelopes::default().read(bytes) {
         assert!(!decoded.to_json().is_empty());
         let names = decoded.schema.map(|schema| super::Names::default().align(&schema));
-        assert!(names.is_some_and(|it| it.repeated_field().is_none()));
+        assert!(names.is_none_or(|it| it.repeated_field().is_none()));
     }
 }

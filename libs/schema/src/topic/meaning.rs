@@ -189,7 +189,8 @@ fn time_text(ns: i64) -> String {
 #[inline]
 pub fn instant(text: &str) -> Option<i128> {
     let [_, _, _, _, b'-', _, _, b'-', _, _, ..] = text.as_bytes() else { return None };
-    let pieces = Pieces::parse(text).ok()?;
+    let pieces =
+        Pieces::parse(text).ok().filter(|it| it.offset().is_some() || it.time_zone_annotation().is_none())?;
     let local = pieces.date().to_datetime(pieces.time().unwrap_or_default()).duration_since(EPOCH);
     Some(
         local.as_nanos()
@@ -213,7 +214,7 @@ pub fn without_meanings(schema: &Schema) -> Schema {
 }
 
 /// Whether JSON alone misstates a value of this schema.
-pub(super) fn needs_schema(schema: &Schema) -> bool {
+pub fn needs_schema(schema: &Schema) -> bool {
     let mut inner = schema.fields().iter().map(|field| field.schema()).chain(schema.value_schema());
     schema.kind() == Type::Bytes
         || Meaning::of(schema).is_some_and(|it| it != Meaning::Json)

@@ -58,6 +58,11 @@ impl Names {
         self.0.reverse();
     }
 
+    /// Whether an aligned version has every known field.
+    pub fn are_in(&self, aligned: &Schema) -> bool {
+        self.0.iter().all(|known| aligned.field(&known.name).is_some())
+    }
+
     fn size(&self) -> usize {
         self.0.iter().map(|known| known.spellings.len() + known.inside.size()).sum()
     }

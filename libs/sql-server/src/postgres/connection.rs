@@ -294,10 +294,10 @@ impl Connection {
         let server = Arc::clone(&self.context.access()?.server);
         self.context.catalog = server.own_context().catalog;
         if parsed.is_query() {
-            let rows = query::start(&self.context, &self.session, parsed).await?;
+            let mut rows = query::start(&self.context, &self.session, parsed).await?;
             return tokio::select! {
                 biased;
-                rows = rows.settled() => Outcome::of_query(rows?),
+                settled = rows.settle() => Outcome::of_query(settled.map(|()| rows)?),
                 failure = self.wire.closed() => Err(failure),
             };
         }

@@ -69,9 +69,10 @@ async fn answer(
     framing: Framing,
 ) -> Result<Response> {
     let (text, session) = Request::read(body, &mut context).await?;
+    let takes_columns = headers.get(NOTICES).is_some_and(|value| value == WITH_COLUMNS);
     let rows = match start(&context, session, &text, lines_before(headers)).await {
-        // Only our own clients take a second header, and so see the progress before it.
-        Ok(rows) if headers.get(NOTICES).is_none_or(|value| value != WITH_COLUMNS) => rows.settled().await,
+        // The statement may yet be refused.
+        Ok(mut rows) if rows.columns.is_empty() && !takes_columns => rows.settle().await.map(|()| rows),
         started => started,
     };
     let rows = match rows {
@@ -81,24 +82,32 @@ async fn answer(
     let writer = Writer {
         framing: if rows.kind == Kind::Print { Framing::Delimited } else { framing },
         kind: rows.kind,
-        types: rows.columns.iter().map(|(_, ty)| ty.clone()).collect(),
+        types: Vec::new(),
         has_notices: headers.contains_key(NOTICES),
         last: json!({"finalMessage": "Query Completed"}),
         reports: Vec::new(),
     };
-    let (head, is_push) = (writer.head(&rows.id, &rows.columns), rows.kind != Kind::Bounded);
-    let rest = stream::unfold(Some((rows, writer)), |state| async {
-        let (mut rows, mut writer) = state?;
-        let item = rows.next().await;
-        let has_more = item.is_some();
-        Some(match contain(|| writer.chunk(item)) {
-            Ok(chunk) => (chunk, has_more.then_some((rows, writer))),
-            Err(panic) => (writer.chunk(Some(Err(panic.into()))) + &writer.chunk(None), None),
-        })
+    let is_push = rows.kind != Kind::Bounded;
+    let texts = stream::once(async move {
+        let (mut rows, mut writer) = (rows, writer);
+        // Only our own clients take a second header, and so see the progress before it.
+        let failure = if takes_columns { None } else { rows.settle().await.err() };
+        writer.types = rows.columns.iter().map(|(_, ty)| ty.clone()).collect();
+        let head = writer.head(&rows.id, &rows.columns);
+        let items = stream::iter(failure.map(Err)).chain(rows);
+        stream::iter([head]).chain(stream::unfold(Some((items, writer)), |state| async {
+            let (mut rows, mut writer) = state?;
+            let item = rows.next().await;
+            let has_more = item.is_some();
+            Some(match contain(|| writer.chunk(item)) {
+                Ok(chunk) => (chunk, has_more.then_some((rows, writer))),
+                Err(panic) => (writer.chunk(Some(Err(panic.into()))) + &writer.chunk(None), None),
+            })
+        }))
     });
     // Some clients take each chunk of a push query for one row, as ksqlDB sends them.
     let is_end = move |byte: &u8| *byte == b'\n' && is_push;
-    let chunks = stream::iter([head]).chain(rest).map(Bytes::from).flat_map(move |chunk| {
+    let chunks = texts.flatten().map(Bytes::from).flat_map(move |chunk| {
         stream::iter(Vec::from_iter(chunk.split_inclusive(is_end).map(|line| chunk.slice_ref(line))))
     });
     Ok(respond(StatusCode::OK, media_type, Body::from_stream(chunks.map(Ok::<_, Infallible>))))

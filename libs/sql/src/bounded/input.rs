@@ -81,7 +81,11 @@ impl Input {
             Origin::Records(source, ..) => source.fields(),
             Origin::Rows(columns) => columns.clone(),
         };
-        fields.into_iter().map(|(name, ty)| Column::new(Some(qualifier), name, ty)).collect()
+        let is_unlisted = |name: &str| self.as_source().is_some_and(|source| !source.is_listed(name));
+        fields
+            .into_iter()
+            .map(|(name, ty)| Column { hidden: is_unlisted(&name), ..Column::new(Some(qualifier), name, ty) })
+            .collect()
     }
 
     /// The names that `*` stands for: the key, the bounds of its window, and the rest.

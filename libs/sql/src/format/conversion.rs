@@ -66,6 +66,7 @@ impl Conversion {
             (Type::String, ..) if kind.is_primitive() && kind != Kind::Bytes => scalar(),
             (Type::Integer | Type::Date | Type::Time, ..) if is_narrow => scalar(),
             (Type::BigInt | Type::Timestamp, ..) if is_whole => scalar(),
+            (Type::Double, ..) if is_number && is_guessed && kind != Kind::Float64 => exact(),
             (Type::Double, ..) if is_number => scalar(),
             (Type::Decimal { .. }, ..) if is_exact => scalar(),
             (Type::Array(element), None, Some(elements)) => Self::Array(Box::new(inner(elements, element))),
@@ -151,6 +152,11 @@ fn exact(schema: &Schema, value: &Value, ty: &Type, fit: &mut Fit) -> Option<Val
         // ksqlDB keeps the bits of an unsigned number.
         (Type::BigInt, Value::Decimal(number)) => Some(number.to_u64()?.cast_signed().into()),
         (Type::BigInt, _) => scalar(value, ty),
+        // By its digits, so that a float of 3.14 stays that, and a long is not rounded.
+        (Type::Double, Value::Float32(number)) => number.to_string().parse().ok().map(Value::Float64),
+        (Type::Double, _) if meaning().is_none() => {
+            scalar(value, ty).filter(|near| values::to_decimal(near) == values::to_decimal(value))
+        }
         _ => match meaning()?.read(schema, value) {
             Exact::Other(number @ Value::Decimal(_)) => scalar(&number, ty),
             Exact::Date { days } if *ty == Type::Timestamp => {

@@ -8,7 +8,7 @@ use ottla_schema::json::{Json, Reader};
 use ottla_schema::topic::{self, Decoded, Headers, Meaning, Names, Origin};
 use ottla_schema::wire::SchemaId;
 
-use super::shape::{Needs, Shape, folded, merged};
+use super::shape::{Needs, Shape, common, folded, merged};
 use super::{Encoding, Format, Nullables, RawRecord, Registry, registered};
 use crate::catalog::{Column, Role, Source, is_reserved};
 use crate::syntax::{SourceKind, quoted, quoted_text};
@@ -40,6 +40,8 @@ pub(super) struct Part {
     /// That of the last one with a schema.
     format: Option<Format>,
     json: Shape,
+    /// Of JSON that does not keep to its schema. It only adds fields.
+    strays: Shape,
     /// The member `schema` of the envelopes.
     envelope: Option<Shape>,
     /// The oldest first, by their ids.
@@ -169,24 +171,25 @@ impl Part {
 
     fn add_decoded(&mut self, decoded: &Decoded<'_>, id: i32, may_mix: bool) {
         self.format = Some(Format::of(decoded.origin));
-        let Some(schema) = &decoded.schema else {
-            return decoded
-                .json
-                .as_deref()
-                .and_then(parse)
-                .iter()
-                .for_each(|json| self.json.add(json, 0, may_mix));
-        };
-        let known = self.versions.iter().position(|(_, known, _)| known == schema);
+        let is_envelope = matches!(decoded.origin, Origin::Envelope(_));
+        if (decoded.schema.is_none() || decoded.has_unread)
+            && let Some(json) = decoded.json.as_deref().and_then(parse)
+        {
+            if is_envelope || decoded.has_unread { &mut self.strays } else { &mut self.json }
+                .add(&json, 0, may_mix);
+        }
+        let known = self.versions.iter().position(|(_, known, _)| Some(known) == decoded.schema.as_ref());
+        if let (Origin::Envelope(text), None) = (decoded.origin, known) {
+            self.envelope.get_or_insert_default().add(&parse(text).unwrap_or_default(), 1, true);
+        }
+        let Some(schema) = &decoded.schema else { return };
+
         let index = known.unwrap_or_else(|| self.versions.partition_point(|(known, ..)| *known <= id));
         if known.is_none() {
             if self.versions.len() == VERSIONS_MAX {
                 return;
             }
             self.versions.insert(index, (id, schema.clone(), Needs::default()));
-            if let Origin::Envelope(text) = decoded.origin {
-                self.envelope.get_or_insert_default().add(&parse(text).unwrap_or_default(), 1, true);
-            }
         }
         if self.has_logical_types {
             self.versions[index].2.add(schema, &decoded.value);
@@ -199,9 +202,19 @@ impl Part {
         self.versions.iter().for_each(|(_, schema, _)| drop(self.names.align(schema)));
         self.names.take_latest();
         let versions = self.versions.iter().rev().map(|(_, schema, needs)| needs.ty(&self.aligned(schema).0));
-        let json = Some(self.json.ty())
-            .filter(|ty| matches!(ty, Type::Struct(_)) || self.format.is_some() && self.versions.is_empty());
-        match (versions.chain(json).reduce(merged), self.length) {
+        let [json, strays] = [&self.json, &self.strays]
+            .map(|shape| Some(shape.ty()).filter(|ty| matches!(ty, Type::Struct(_))));
+        let ty = versions
+            .chain(json)
+            .reduce(|newer, older| merged(newer, older, common))
+            .into_iter()
+            .chain(strays)
+            .reduce(|ty, strays| merged(ty, strays, |own, _| own));
+        // The integers of JSON have one width.
+        let wide =
+            |ty: Type| merged(ty.clone(), ty, |own, _| if own == Type::Integer { Type::BigInt } else { own });
+        let ty = if self.has_envelopes() { ty.map(wide) } else { ty };
+        match (ty.or(self.format.map(|_| self.json.ty())), self.length) {
             (Some(ty), _) if self.structured * 2 >= self.count => {
                 (self.format.unwrap_or(Format::Json), folded(ty))
             }

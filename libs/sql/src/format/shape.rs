@@ -214,20 +214,26 @@ fn meaning(schema: &Schema) -> Option<Meaning> {
 }
 
 /// A type for the values of two versions, with the fields of the newer first.
-pub(super) fn merged(newer: Type, older: Type) -> Type {
+pub(super) fn merged(newer: Type, older: Type, leaf: fn(Type, Type) -> Type) -> Type {
     match (newer, older) {
         (Type::Struct(fields), Type::Struct(older)) => {
             let mut fields: IndexMap<_, _> = fields.into_iter().collect();
             for (name, ty) in older {
                 fields
                     .entry(name)
-                    .and_modify(|newer| *newer = merged(newer.clone(), ty.clone()))
+                    .and_modify(|newer| *newer = merged(newer.clone(), ty.clone(), leaf))
                     .or_insert(ty);
             }
             Type::Struct(fields.into_iter().collect())
         }
-        (Type::Array(newer), Type::Array(older)) => Type::array(merged(*newer, *older)),
-        (Type::Map(key, newer), Type::Map(_, older)) => Type::map(*key, merged(*newer, *older)),
+        (Type::Array(newer), Type::Array(older)) => Type::array(merged(*newer, *older, leaf)),
+        (Type::Map(key, newer), Type::Map(_, older)) => Type::map(*key, merged(*newer, *older, leaf)),
+        (newer, older) => leaf(newer, older),
+    }
+}
+
+pub(super) fn common(newer: Type, older: Type) -> Type {
+    match (newer, older) {
         (Type::Bytes, Type::String) => Type::Bytes,
         (newer, older) if newer == older || newer.is_number() && older.is_number() => {
             crate::expression::widen(&newer, &older).unwrap_or(Type::String)

@@ -85,6 +85,10 @@ impl StructuredReader {
 
     pub(super) fn lenient(mut self) -> Self {
         self.columns.json = self.columns.json.lenient();
+        self.envelope
+            .iter_mut()
+            .flatten()
+            .for_each(|(_, it)| it.json = it.json.clone().guessed(true).lenient());
         self
     }
 
@@ -117,7 +121,7 @@ impl StructuredReader {
     ) -> Result<Option<Decoded<'a>>, topic::Error> {
         match &self.schemas {
             Schemas::Nowhere => Ok(None),
-            Schemas::Envelopes(envelopes) => Ok(envelopes.read(bytes).transpose()?),
+            Schemas::Envelopes(envelopes) => Ok(envelopes.read(bytes)),
             Schemas::Declared(reader) => reader.read(bytes, headers).map(Some),
             Schemas::Anywhere(part) => part.read(bytes, headers).transpose(),
         }
@@ -131,12 +135,17 @@ impl StructuredReader {
         value: Value,
         fit: &mut Fit,
     ) -> Result<Value, DataError> {
-        let Some(schema) = decoded.and_then(|it| it.schema.as_ref()) else {
+        let has_unread = decoded.is_some_and(|it| it.has_unread && it.json.is_some())
+            && matches!(self.schemas, Schemas::Anywhere(_));
+        let Some(schema) =
+            decoded.and_then(|it| it.schema.as_ref()).filter(|it| !has_unread || topic::needs_schema(it))
+        else {
             let json = decoded.and_then(|it| it.json.as_deref()).unwrap_or(bytes);
             return target.json.decode_doubting(json, &mut fit.unfit, &mut fit.has_doubt);
         };
         let (conversion, is_known) = &*target.conversion(schema, &self.schemas);
         fit.has_doubt |= !is_known;
+        fit.unfit += u64::from(has_unread);
         match &target.ty {
             // An envelope may hold a value without fields.
             Type::Struct(fields) if fields.iter().all(|(name, _)| name.is_empty()) => {

@@ -117,7 +117,11 @@ impl Relations {
     }
 
     pub(super) fn names(&self) -> Names {
-        Names::new(self.sources().flat_map(|source| &source.columns).map(|column| column.name.as_str()))
+        Names::new(
+            self.sources()
+                .flat_map(|source| source.columns.iter().filter(|it| source.is_listed(&it.name)))
+                .map(|column| column.name.as_str()),
+        )
     }
 
     /// The names and the qualified expressions of the select list.

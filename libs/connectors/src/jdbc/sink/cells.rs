@@ -47,6 +47,14 @@ fn element<'a>(value: &'a Value, schema: &Schema, kind: Kind, database: &Databas
         (Cell::Text(text), Kind::Exact(0), Value::Decimal(_) | Value::Struct(_)) if text.contains('.') => {
             Some(Cell::Text(text.trim_end_matches('0').trim_end_matches('.').to_owned().into()))
         }
+        // A column without a zone would ignore the offset.
+        (_, Kind::Clock(_), Value::String(text))
+            if schema.name().is_none()
+                && database.dialect != Dialect::Sqlite
+                && let Some(time @ Reading { offset: Some(_), .. }) = Reading::of_timestamp(text) =>
+        {
+            Some(database.dialect.timestamp(time.instant(zone), zone))
+        }
         (_, Kind::Bits, Value::Boolean(flag)) => Some(Cell::Integer((*flag).into())),
         // Debezium has the lowest byte first.
         (Cell::Bytes(bytes), Kind::Bits, _) if schema.name() == Some("io.debezium.data.Bits") => {
@@ -92,6 +100,17 @@ pub(super) fn is_rounded(value: &Value, cell: &Cell<'_>, column: &Column) -> boo
     match (column.target.kind, cell) {
         (Kind::Exact(_) | Kind::Money(_), Cell::Integer(_)) | (_, Cell::Null) => false,
         (Kind::Money(_), _) if value.as_str().is_some() => false,
+        (Kind::Exact(scale), Cell::Text(text))
+            if text.contains(['e', 'E'])
+                && let Ok(number) = decimal::parse(text) =>
+        {
+            decimal::rescale(&number, scale).is_err()
+        }
+        (Kind::Float64, Cell::Integer(number)) => *number as f64 as i128 != i128::from(*number),
+        // Some programs print a double with 17 digits.
+        (Kind::Float64, Cell::Text(text)) => {
+            decimal::parse(text).is_ok_and(|it| it.normalized().digits() > 17)
+        }
         (Kind::Exact(scale) | Kind::Money(scale), _) => {
             cell.text().is_some_and(|text| text.split(',').any(|it| fraction(it) as i64 > scale.max(0)))
         }
@@ -111,6 +130,13 @@ pub(super) fn is_rounded(value: &Value, cell: &Cell<'_>, column: &Column) -> boo
         },
         _ => false,
     }
+}
+
+/// Whether a column of numbers would make 7 of the text `007`.
+pub(super) fn loses_zeros(value: &Value, column: &Column) -> bool {
+    matches!(value.as_str().map(str::as_bytes), Some([b'0', b'0'..=b'9', ..]))
+        && (matches!(column.target.kind, Kind::Exact(_) | Kind::Float32 | Kind::Float64)
+            || column.target.type_name == "numeric")
 }
 
 pub(super) fn unsupported(column: &Column) -> Error {

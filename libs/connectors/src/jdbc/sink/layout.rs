@@ -26,7 +26,7 @@ pub(super) struct Settings {
     key_mode: KeyMode,
     key_fields: Vec<String>,
     value_fields: Vec<String>,
-    /// `None` unless the key is set.
+    /// `None` leaves it to each schema.
     replaces_nulls: Option<bool>,
     placeholder: Placeholder,
 }
@@ -110,7 +110,8 @@ impl Settings {
             replaces_nulls: config
                 .originals()
                 .contains_key("replace.null.with.default")
-                .then(|| config.boolean("replace.null.with.default")),
+                .then(|| config.boolean("replace.null.with.default"))
+                .or(unwraps_events(config).then_some(false)),
             placeholder: Placeholder::new(config.string("unavailable.value.placeholder")),
         })
     }
@@ -235,6 +236,13 @@ impl Settings {
         };
         self.key_fields.iter().map(find).collect()
     }
+}
+
+pub(super) fn unwraps_events(config: &Config) -> bool {
+    config
+        .originals()
+        .values()
+        .any(|it| it.ends_with("ExtractNewRecordState") || it.ends_with("UnwrapFromEnvelope"))
 }
 
 fn value_schema(record: &SinkRecord) -> Result<&Schema> {
@@ -363,7 +371,9 @@ impl Layout {
                 None => cells::of(value, column, database),
             };
             let cell = cell.ok_or_else(|| cells::unsupported(column))?;
-            if cells::is_rounded(value, &cell, column) {
+            if cells::is_rounded(value, &cell, column)
+                || self.refuses_rounding && cells::loses_zeros(value, column)
+            {
                 let name = format!("{}.{} ({})", self.table, column.name, column.target.type_name);
                 if self.refuses_rounding || column.is_key || column.target.kind == Kind::Exact(0) {
                     return Err(Error::record(format!(
@@ -411,6 +421,17 @@ impl Layout {
         self.statements.borrow_mut().entry(rows).or_insert_with(sql).clone()
     }
 
+    /// MySQL would update the row that has any unique value of the record. A null key fails
+    /// instead.
+    fn same_key_check(&self, keys: &[String]) -> String {
+        let required = self.columns.iter().find(|column| column.is_key && !column.target.is_nullable);
+        let Some(required) = required.filter(|_| self.dialect == Dialect::MySql) else {
+            return String::new();
+        };
+        let is_same = Vec::from_iter(keys.iter().map(|key| format!("{key} <=> VALUES({key})"))).join(" AND ");
+        format!(", {0} = IF({is_same}, {0}, NULL)", self.dialect.quote(&required.name))
+    }
+
     fn sql(&self, rows: usize) -> String {
         let (dialect, table) = (self.dialect, self.dialect.table(&self.table));
         let names: Vec<String> = self.columns.iter().map(|column| dialect.quote(&column.name)).collect();
@@ -443,7 +464,7 @@ impl Layout {
                     |_| format!("({})", places.by_ref().take(names.len()).collect::<Vec<_>>().join(", "));
                 let rows = (0..rows).map(row).collect::<Vec<_>>().join(", ");
                 let conflict = if self.operation == Operation::Upsert {
-                    on_conflict(dialect, keys, values)
+                    on_conflict(dialect, keys, values) + &self.same_key_check(keys)
                 } else {
                     String::new()
                 };

@@ -17,6 +17,9 @@ use crate::jdbc::driver::{Cell, Driver, Kind, TableColumn, find_column};
 
 /// The layouts that a task remembers.
 const LAYOUTS_MAX: usize = 1000;
+/// MariaDB's and MySQL's, in which a trailing space makes another key.
+const EXACT_COLLATIONS: &str = "SELECT collation_name FROM information_schema.collations \
+    WHERE collation_name IN ('utf8mb4_nopad_bin', 'utf8mb4_0900_bin')";
 
 pub(super) struct Tables {
     database: Database,
@@ -97,7 +100,12 @@ impl Tables {
             return Ok(None);
         }
         if existing.is_empty() {
-            let statement = self.create(&table, &columns, record)?;
+            let mut statement = self.create(&table, &columns, record)?;
+            if self.database.dialect == Dialect::MySql
+                && let [[exact], ..] = &driver.texts(EXACT_COLLATIONS, &[])?[..]
+            {
+                statement = statement.replace(") COLLATE utf8mb4_bin ", &format!(") COLLATE {exact} "));
+            }
             existing = self.change(driver, &table, &statement, &existing)?;
         }
         let is_missing = |column: &&Column| find_column(&existing, &column.name).is_none();

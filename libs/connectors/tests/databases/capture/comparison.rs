@@ -174,9 +174,34 @@ fn play(
         run(|settings| Box::new(Debezium::start(settings)))
     });
     let found = run(|settings| {
+        // Debezium writes null for a value that its field cannot hold.
+        let settings = settings.with(&[("event.converting.failure.handling.mode", "warn")]);
         Box::new(Ottla { source: settings.source().expect("it starts"), events: Events::new() })
     });
-    [expected, found].map(|text| text.lines().map(str::to_owned).collect())
+    // Debezium leaves this default to the converter, which here keeps nulls.
+    let expected = expected.replace(r#""snapshot":null"#, r#""snapshot":"false""#);
+    let comparable = |line: &str| {
+        let (topic, event) = line.split_once(' ').expect("a topic and an event");
+        let mut event = Json::parse(event).expect("JSON");
+        drop_generated(&mut event);
+        format!("{topic} {event}")
+    };
+    [expected.lines().map(comparable).collect(), found.lines().map(str::to_owned).collect()]
+}
+
+/// Debezium's snapshot has a generated column, which its stream lacks.
+fn drop_generated(json: &mut Json) {
+    match json {
+        Json::Object(fields) => {
+            fields.shift_remove("doubled");
+            fields.values_mut().for_each(drop_generated);
+        }
+        Json::Array(items) => {
+            items.retain(|it| it["field"].as_str() != Some("doubled"));
+            items.iter_mut().for_each(drop_generated);
+        }
+        _ => {}
+    }
 }
 
 /// Shows where each pair of lines begins to differ.
@@ -289,8 +314,8 @@ fn debezium_repeats_a_killed_snapshot_in_the_same_way() {
         database.sql("INSERT INTO late VALUES (2)");
         wait_for(capture, "late", 2);
     });
-    // Debezium never tells of the row that was deleted between its snapshots.
-    let deletion: Vec<String> = found.drain(2..4).collect();
+    // Debezium never tells of the changes between its snapshots.
+    let deletion: Vec<String> = found.drain(2..6).collect();
     assert!(
         deletion[0].contains(r#""op":"d""#) && deletion[1].contains(r#""payload":{"id":1}},"value":null"#),
         "{deletion:?}"

@@ -32,8 +32,19 @@ impl Unchanged {
         }
     }
 
+    /// The rows of a filled batch that still lack a value, as after a column was renamed.
+    pub(super) fn count_missing(&self, batch: &RecordBatch) -> u64 {
+        let columns = || batch.schema_ref().fields().iter().map(|it| it.name()).zip(batch.columns());
+        let has = |field: &str, row: u32| {
+            columns()
+                .any(|(name, it)| (name == REST || is_column_of(name, field)) && it.is_valid(row as usize))
+        };
+        let missing = self.0.iter().flat_map(|(field, rows)| rows.keys().filter(|row| !has(field, **row)));
+        missing.collect::<BTreeSet<_>>().len() as u64
+    }
+
     pub(super) async fn fill(
-        self,
+        &self,
         batch: RecordBatch,
         latest: &Latest,
         table: &Table,
@@ -53,7 +64,9 @@ impl Unchanged {
             let (name, mut picks) =
                 (schema.field(index).name(), Vec::from_iter((0..batch.num_rows()).map(|row| (0, row))));
             for (_, rows) in self.0.iter().filter(|(field, _)| is_column_of(name, field)) {
-                rows.iter().for_each(|(row, place)| picks[*row as usize] = cell(place));
+                rows.iter()
+                    .filter(|(row, _)| arrays[0].is_null(**row as usize))
+                    .for_each(|(row, place)| picks[*row as usize] = cell(place));
             }
             columns[index] =
                 if name == REST { self.rests(&arrays, cell) } else { interleave(&arrays, &picks)? };

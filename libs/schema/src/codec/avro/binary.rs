@@ -21,6 +21,10 @@ impl<'a> Input<'a> {
         Self { rest: datum, budget: Budget::new(datum.len()), is_raw: false }
     }
 
+    pub(super) fn has_more(&self) -> bool {
+        !self.rest.is_empty()
+    }
+
     pub(super) fn take(&mut self, count: usize) -> Result<&'a [u8], DataError> {
         self.rest.split_off(..count).ok_or_else(too_short)
     }

@@ -8,13 +8,14 @@ use crate::codec::check_depth;
 use crate::parsed::avro::{AvroSchema, Field, Kind, Node, NodeId};
 use crate::{DataError, Logical, Schema, Type, Value, decimal, java, topic};
 
-/// `schema` is the translation of `avro`. As in Java, bytes after the value are ignored.
+/// `schema` is the translation of `avro`. Also tells whether bytes follow the value.
 pub(in crate::codec) fn decode(
     avro: &AvroSchema,
     schema: Option<&Schema>,
     payload: &[u8],
-) -> Result<Value, DataError> {
-    Reading { avro, input: Input::of_payload(avro, payload) }.value(avro.root(), schema, 0)
+) -> Result<(Value, bool), DataError> {
+    let mut reading = Reading { avro, input: Input::of_payload(avro, payload) };
+    Ok((reading.value(avro.root(), schema, 0)?, reading.input.has_more()))
 }
 
 /// Reads a value of one type inside a schema.

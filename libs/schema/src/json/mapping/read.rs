@@ -65,7 +65,15 @@ impl Reading<'_> {
             (Token::Bool, None | Some((Type::Boolean, _))) => self.json.boolean()?.into(),
             (Token::String, None | Some((Type::String, _))) => self.json.string()?.as_ref().into(),
             (Token::String, Some((_, schema))) => from_string(schema, &self.json.string()?)?,
-            (Token::Number, None) => inferred_number(self.json.number()?)?,
+            (Token::Number, None) => {
+                let text = self.json.number()?;
+                match inferred_number(text)? {
+                    Value::Float64(near) if self.mapping.keep_digits && is_rounded(near, text) => {
+                        decimal::parse(text)?.into()
+                    }
+                    number => number,
+                }
+            }
             (Token::Number, Some((_, schema))) => from_number(schema, self.json.number()?)?,
             (Token::Array, None | Some((Type::Array, _))) => {
                 let mut elements = Vec::new();
@@ -85,7 +93,9 @@ impl Reading<'_> {
     fn null(&mut self, schema: Option<&Schema>) -> Result<Value, DataError> {
         let Some(schema) = schema else { return Ok(Value::Null) };
         match schema.default_value() {
-            Some(default) if self.mapping.replace_null_with_default => self.budget.copy(default),
+            Some(default) if self.mapping.replace_null_with_default || !schema.is_optional() => {
+                self.budget.copy(default)
+            }
             _ => schema.validate_outermost(&Value::Null).map(|()| Value::Null),
         }
     }
@@ -205,6 +215,11 @@ fn fit(schema: &Schema, json: &Json) -> usize {
         (_, Json::Number(number)) => from_number(schema, number.as_str()).is_ok().into(),
         _ => 0,
     }
+}
+
+fn is_rounded(near: f64, text: &str) -> bool {
+    (text.len() > 15 || !near.is_normal())
+        && decimal::parse(&java::double(near)).ok() != decimal::parse(text).ok()
 }
 
 fn inferred_number(text: &str) -> Result<Value, DataError> {

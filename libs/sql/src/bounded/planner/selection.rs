@@ -82,7 +82,9 @@ impl<'a> List<'a> {
         let star = |source: Option<&Name>| {
             starred(source.map(|source| scope.source(source)).transpose()?, relations)
         };
-        let mut names = Names::new(scope.columns().iter().map(|column| column.name.as_str()));
+        let mut names = Names::new(
+            scope.columns().iter().filter(|column| !column.hidden).map(|column| column.name.as_str()),
+        );
         Ok(List { items: select::expand(&query.select, scope, star, &mut names)?, scope, aliased_nodes: 0 })
     }
 

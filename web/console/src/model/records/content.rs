@@ -140,7 +140,7 @@ impl Reading {
                 Content::guess(Some(bytes)),
                 topic::integer(bytes),
             ) {
-                (Some(Ok(decoded)), ..) => Content::Text(decoded.to_json().into()),
+                (Some(decoded), ..) => Content::Text(decoded.to_json().into()),
                 (_, Content::Bytes(..), Some(number)) if side == Side::Key => {
                     Content::Text(number.to_string().into())
                 }
