@@ -33,11 +33,20 @@ fn main() {
     let brokers = broker.bootstrap();
     wait(fill(&brokers, "orders", records));
     wait(fill(&brokers, "more", records * 10));
-    let (java, lake) = (java_sink(&brokers, records), ottla_lake(&brokers, "orders", records));
-    let tenfold = ottla_lake(&brokers, "more", records * 10);
+    let java = java_sink(&brokers, records);
+    let runs = [
+        ("all", "orders", records),
+        ("all", "more", records * 10),
+        ("latest", "orders", records),
+        ("latest", "more", records * 10),
+    ];
+    let own = runs.map(|(keep, topic, records)| {
+        (format!("Ottla, keep={keep}"), records, ottla_lake(&brokers, topic, keep, records))
+    });
     println!("| | records | per CPU-second | ratio | peak MB | ratio |\n|---|--:|--:|--:|--:|--:|");
-    for (name, records, cost) in
-        [("Java", records, &java), ("Ottla", records, &lake), ("Ottla", records * 10, &tenfold)]
+    for (name, records, cost) in [("Java", records, &java)]
+        .into_iter()
+        .chain(own.iter().map(|(name, records, cost)| (&**name, *records, cost)))
     {
         let (speed, memory) = (cost.per_cpu_second / java.per_cpu_second, cost.megabytes / java.megabytes);
         println!(
@@ -47,7 +56,7 @@ fn main() {
     }
 }
 
-/// Orders of about 200 bytes.
+/// Orders of about 200 bytes, each with a key of its own.
 async fn fill(brokers: &str, topic: &str, records: u64) {
     let config = Config::new(brokers).set("batch.size", "262144").set("linger.ms", "20");
     Admin::new(&config).expect("a client").create_topic(topic, PARTITIONS, 1).await.expect("a new topic");
@@ -65,13 +74,19 @@ async fn fill(brokers: &str, topic: &str, records: u64) {
             rng.below(1_000),
             1 + id % 5,
         );
-        drop(producer.enqueue(BorrowedRecord::new(&topic, value.as_bytes())).await.expect("room"));
+        let key = id.to_string();
+        drop(
+            producer
+                .enqueue(BorrowedRecord::new(&topic, value.as_bytes()).with_key(key.as_bytes()))
+                .await
+                .expect("room"),
+        );
     }
     producer.flush().await.expect("the records are written");
 }
 
-fn ottla_lake(brokers: &str, topic: &str, records: u64) -> Cost {
-    let own = format!("lake-of-{topic}");
+fn ottla_lake(brokers: &str, topic: &str, keep: &str, records: u64) -> Cost {
+    let own = format!("lake-of-{topic}-{keep}");
     let settings = [
         ("bootstrap.servers", brokers),
         ("commit.ms", COMMIT_MS),
@@ -80,7 +95,12 @@ fn ottla_lake(brokers: &str, topic: &str, records: u64) -> Cost {
     ];
     let lake = Part::start(&["lake"], &settings);
     let folder = format!("data-lake/kafka/{topic}");
-    measure(&lake, ("/tables", json!({"topic": topic, "settings": {"mode": "json"}})), &folder, records)
+    measure(
+        &lake,
+        ("/tables", json!({"topic": topic, "settings": {"mode": "json", "keep": keep}})),
+        &folder,
+        records,
+    )
 }
 
 /// With the options of Kafka's own script.

@@ -53,7 +53,7 @@ class Jars(unittest.TestCase):
             "value.converter=org.apache.kafka.connect.json.JsonConverter",
             "config.providers=own",
             "config.providers.own.class=Contract$Provider",
-            "config.providers.own.param.prefix=from ",
+            "config.providers.own.param.prefix=from-",
         )
 
     def calls(self) -> list[str]:

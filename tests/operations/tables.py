@@ -101,7 +101,8 @@ class Tables(Pipelines):
     def test_the_copies_equal_the_source(self) -> None:
         server, self.maria = Postgres(self.place, *LOCALES), MariaDb(self.place)
         self.addCleanup(server.stop)
-        self.pooler = server.pooler()
+        # Only without a pooler do statements stay prepared.
+        self.ports = itertools.cycle([server.pooler(), server.port])
         for draw in seeds(2):
             self.source, self.target, self.tables = (
                 server.database(),
@@ -142,11 +143,12 @@ class Tables(Pipelines):
             data = '{"data-collections": ["public.[ab]"]}'
             self.source.sql(f"INSERT INTO signals (type, data) VALUES ('execute-snapshot', '{data}')")
         copy = {**COPY, "truncate.enabled": True, "auto.evolve": True, "db.timezone": draw.choice(ZONES)}
+        port = next(self.ports)
         for table in "ab":
             self.worker.put(
                 name + table,
                 {
-                    **Database(self.pooler, self.target.name).jdbc("Sink"),
+                    **Database(port, self.target.name).jdbc("Sink"),
                     **copy,
                     "topics": f"{name}.public.{table}",
                     "table.name.format": table,
