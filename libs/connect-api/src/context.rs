@@ -77,6 +77,7 @@ pub(crate) enum Request {
     Report(Arc<ConsumedRecord>, Failure),
     /// Of a record that a JAR has made itself, and that has no bytes yet.
     #[serde(skip)]
+    #[cfg_attr(not(feature = "native"), expect(dead_code, reason = "only a JAR reports a copy"))]
     ReportCopy(Box<SinkRecord>, Failure),
 }
 

@@ -17,6 +17,9 @@ pub struct Error {
     pub message: String,
     /// The key to change.
     pub key: Option<String>,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub notices: Option<Box<crate::host::Notices>>,
 }
 
 /// The kind of an [`Error`], which decides how the worker handles it.
@@ -67,7 +70,7 @@ impl Error {
 
     /// An error of any kind, without a key.
     pub fn new(kind: ErrorKind, message: impl fmt::Display) -> Self {
-        Self { kind, message: message.to_string(), key: None }
+        Self { kind, message: message.to_string(), key: None, notices: None }
     }
 
     /// Names the key to change. Converters and transforms give it without their prefix.

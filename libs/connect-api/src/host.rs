@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use serde_json::json;
 
 pub use inline::InlineHost;
 pub(crate) use instance::{Parts, Running};
@@ -86,18 +87,17 @@ pub enum Command {
     /// For a source: its oldest unacknowledged batch is in Kafka. There is one entry for each of
     /// the batch's records, `None` where the worker has given one up.
     Acknowledged(Vec<Option<Written>>),
-    /// For a source: one more batch is in an open transaction, and no longer uses credit.
-    Released,
-    /// For a source or its connector: these offsets are saved.
+
+    /// For a source or its connector: these offsets are saved. For a sink: see
+    /// [`TopicInfo::position`].
     Committed(Vec<SourceOffset>),
     /// For a sink: it has gained these partitions. Their records may follow at once.
     Open(Vec<TopicPartition>),
-    /// For a sink: where an open partition begins, before its first record. It comes again, after
-    /// all puts were taken, if the topic was created again.
-    Position(TopicPartition, i64, TopicInfo),
+
     /// For a sink: records in the order of their offsets.
     Put(Vec<ConsumedRecord>),
-    /// For a sink: asks for the offsets to commit.
+    /// For a sink: asks for the offsets to commit. For a source: one more batch is in an open
+    /// transaction, and no longer uses credit.
     Flush,
     /// For a sink: it loses these partitions.
     Close {
@@ -150,10 +150,9 @@ pub enum Event {
         /// What to log, if `errors.log.enable=true`.
         log: Option<String>,
     },
-    /// Something to log: a call failed, and is tried again.
+    /// Something to log: a call failed, and is tried again. It also carries [`Notices`].
     Retrying(Error),
-    /// For the status and the metrics.
-    Notices(Notices),
+
     /// The instance has ended, as it was told to.
     Stopped,
     /// The instance has ended. The error's text is the `trace` of its status, and
@@ -171,7 +170,7 @@ pub struct TopicInfo {
 }
 
 /// The things that an instance has noted since its last event of this kind.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Notices {
     /// By subject. `None` withdraws a warning.
     pub warnings: BTreeMap<String, Option<String>>,
@@ -181,6 +180,39 @@ pub struct Notices {
     pub slot_lag_bytes: Option<u64>,
     /// The fields of source partitions, in the order in which Java's worker would store them.
     pub field_orders: Vec<Vec<String>>,
+}
+
+// `Command` and `Event` are public and exhaustive, so these travel in the variants that exist.
+impl TopicInfo {
+    /// Tells a sink where an open partition begins, before its first record. It comes again, after
+    /// all puts were taken, if the topic was created again.
+    pub fn position(&self, partition: &TopicPartition, offset: i64) -> Command {
+        let partition = json!({"topic": *partition.topic, "partition": partition.partition});
+        let offset = json!({"offset": offset, "id": self.id, "partitions": self.partitions});
+        Command::Committed(vec![SourceOffset::new(partition, offset)])
+    }
+
+    pub(crate) fn of_position(offsets: &[SourceOffset]) -> Option<(TopicPartition, i64, Self)> {
+        let [SourceOffset { partition, offset: Some(offset) }] = offsets else { return None };
+        let partition = TopicPartition::new(
+            partition.get("topic")?.as_str()?,
+            partition.get("partition")?.as_i64()? as i32,
+        );
+        let topic = Self {
+            id: offset.get("id")?.as_str()?.to_owned(),
+            partitions: offset.get("partitions")?.as_u64()? as usize,
+        };
+        Some((partition, offset.get("offset")?.as_i64()?, topic))
+    }
+}
+
+impl Notices {
+    pub(crate) fn into_event(self) -> Event {
+        Event::Retrying(Error {
+            notices: Some(Box::new(self)),
+            ..Error::retriable("The status has changed.")
+        })
+    }
 }
 
 /// The counter of records that were dropped on request.

@@ -229,7 +229,7 @@ impl Run {
                     self.fail(scope, Error::failed("The plugin has stopped by itself."));
                 }
             }
-            (Event::Notices(notices), phase) => {
+            (Event::Retrying(Error { notices: Some(notices), .. }), phase) => {
                 notices.warnings.iter().for_each(|(subject, text)| scope.warn(subject, text.as_deref()));
                 notices.counts.into_iter().for_each(|(name, increment)| scope.counters.add(name, increment));
                 scope.counters.slot_lag_bytes = notices.slot_lag_bytes.or(scope.counters.slot_lag_bytes);

@@ -126,7 +126,7 @@ fn converted(error: registry::Error) -> Error {
         ErrorKind::Setting | ErrorKind::Denied => crate::ErrorKind::Setting,
         _ => crate::ErrorKind::Record,
     };
-    Error { kind, message: error.message, key: error.key }
+    Error { kind, message: error.message, key: error.key, notices: None }
 }
 
 fn definition(format: Format) -> ConfigDef {

@@ -100,7 +100,9 @@ impl Instance {
 }
 
 fn take_notices(context: &Context) -> Option<Event> {
-    Some(std::mem::take(&mut *context.notices())).filter(|it| *it != Notices::default()).map(Event::Notices)
+    Some(std::mem::take(&mut *context.notices()))
+        .filter(|it| *it != Notices::default())
+        .map(Notices::into_event)
 }
 
 /// The first event, and what goes on running after it.

@@ -297,7 +297,9 @@ impl Running for SinkPipeline {
                 self.act_on_requests(events)?;
                 events.push(Event::Opened);
             }
-            Command::Position(partition, offset, topic) => {
+            Command::Committed(offsets)
+                if let Some((partition, offset, topic)) = TopicInfo::of_position(&offsets) =>
+            {
                 self.begin_at(partition, offset, &topic)?;
                 self.act_on_requests(events)?;
             }

@@ -225,7 +225,7 @@ impl Running for SourcePipeline {
                 self.paused_call_ms = self.is_paused.then_some(now_ms + PAUSED_CALL_INTERVAL_MS);
                 Ok(())
             }
-            Command::Released => {
+            Command::Flush => {
                 if let Some(receipt) = self.unacknowledged.get_mut(self.released) {
                     self.unacknowledged_bytes -= take(&mut receipt.bytes);
                     self.released += 1;

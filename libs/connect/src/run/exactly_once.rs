@@ -156,7 +156,7 @@ impl ExactlyOnceSource {
             Policy::Connector => {
                 while let Some(sent) = sent.pop_front_if(|sent| is_short_of_credit && sent.outstanding == 0) {
                     self.released.push(sent);
-                    scope.command(Command::Released);
+                    scope.command(Command::Flush);
                 }
             }
             Policy::Interval(ms)

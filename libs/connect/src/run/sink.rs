@@ -222,11 +222,7 @@ impl Sink {
                 self.consumer.session().cluster().topics.get(&place.0).map_or(0, |it| it.partitions.len());
             // As in Java, the position at which a task begins is not committed.
             self.committed.entry(partition.clone()).or_insert(offset);
-            scope.command(Command::Position(
-                partition.clone(),
-                offset,
-                TopicInfo { id: id.to_string(), partitions },
-            ));
+            scope.command(TopicInfo { id: id.to_string(), partitions }.position(partition, offset));
             false
         });
     }

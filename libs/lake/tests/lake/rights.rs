@@ -57,9 +57,7 @@ fn a_table_needs_read_on_its_topic_and_a_change_write() {
             ask(&lake, &format!("add {topic} --user admin --password admin")).ok();
         }
         assert!(ask(&lake, "list").err.contains("log in with the password or token"));
-        assert!(
-            ask(&lake, "remove orders --user reader --password secret").err.contains("Write")
-        );
+        assert!(ask(&lake, "remove orders --user reader --password secret").err.contains("Write"));
         let list = ask(&lake, "list --user reader --password secret").ok();
         assert!(list.contains("kafka.orders") && !list.contains("salaries"), "{list}");
 

@@ -16,6 +16,8 @@ use crate::{Error, Result, Type, select};
 
 /// Records of further schemas are matched with the columns of these.
 const VERSIONS_MAX: usize = 256;
+/// Large longs begin as ids do. After so many, the registry is asked for only one in so many.
+const REFUSED_MAX: usize = 32;
 /// The columns of Connect's envelope.
 pub(super) const ENVELOPE: [&str; 2] = ["SCHEMA", "PAYLOAD"];
 
@@ -35,6 +37,10 @@ pub(super) struct Part {
     /// Those that have a schema, or are JSON objects.
     structured: usize,
     texts: usize,
+    /// Those that seem to name a schema, and cannot be read by it.
+    refused: usize,
+    /// Of all shapes.
+    fields: usize,
     /// The length that all have.
     length: Option<usize>,
     /// That of the last one with a schema.
@@ -48,6 +54,9 @@ pub(super) struct Part {
     versions: Vec<(i32, Schema, Needs)>,
     names: Names,
 }
+
+/// `Source` promises this. A panic can leave only caches of schemas half filled.
+impl std::panic::RefUnwindSafe for Observed {}
 
 /// Sources are equal by their columns.
 impl PartialEq for Observed {
@@ -150,20 +159,26 @@ impl Part {
         self.length = Some(bytes.len()).filter(|length| self.count == 0 || self.length == Some(*length));
         self.count += 1;
         self.texts += usize::from(topic::plain_text(bytes).is_some());
+        let id = topic::schema_id(bytes, headers, is_key);
+        if id.is_some()
+            && self.refused > REFUSED_MAX + self.structured
+            && !self.count.is_multiple_of(REFUSED_MAX)
+        {
+            return Ok(());
+        }
         match self.read(bytes, headers) {
             Some(Ok(decoded)) => {
-                let id = if let Some(SchemaId::Id(id)) = topic::schema_id(bytes, headers, is_key) {
-                    id
-                } else {
-                    i32::MAX
-                };
+                let id = if let Some(SchemaId::Id(id)) = id { id } else { i32::MAX };
                 self.add_decoded(&decoded, id, may_mix);
             }
             Some(Err(topic::Error::Registry(cause))) => return Err(cause),
             None if !is_key && let Some(json @ Json::Object(_)) = parse(bytes) => {
-                self.json.add(&json, 0, may_mix);
+                self.json.add(&json, 0, may_mix, &mut self.fields);
             }
-            _ => return Ok(()),
+            other => {
+                self.refused += usize::from(other.is_some());
+                return Ok(());
+            }
         }
         self.structured += 1;
         Ok(())
@@ -175,12 +190,21 @@ impl Part {
         if (decoded.schema.is_none() || decoded.has_unread)
             && let Some(json) = decoded.json.as_deref().and_then(parse)
         {
-            if is_envelope || decoded.has_unread { &mut self.strays } else { &mut self.json }
-                .add(&json, 0, may_mix);
+            if is_envelope || decoded.has_unread { &mut self.strays } else { &mut self.json }.add(
+                &json,
+                0,
+                may_mix,
+                &mut self.fields,
+            );
         }
         let known = self.versions.iter().position(|(_, known, _)| Some(known) == decoded.schema.as_ref());
         if let (Origin::Envelope(text), None) = (decoded.origin, known) {
-            self.envelope.get_or_insert_default().add(&parse(text).unwrap_or_default(), 1, true);
+            self.envelope.get_or_insert_default().add(
+                &parse(text).unwrap_or_default(),
+                1,
+                true,
+                &mut self.fields,
+            );
         }
         let Some(schema) = &decoded.schema else { return };
 

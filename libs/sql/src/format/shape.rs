@@ -13,6 +13,8 @@ use crate::{Type, Value};
 const FIELDS_MAX: usize = 200;
 /// Records with more distinct names than this are shown as text.
 const COLUMNS_MAX: usize = 2000;
+/// At all levels together. Further ones are only in `ROWVAL`.
+const ALL_FIELDS_MAX: usize = 100_000;
 /// JSON that is nested more deeply is shown as text.
 const LEVELS_MAX: usize = 16;
 /// The digits of a decimal whose sample has fewer. The records that were not seen may have more.
@@ -54,8 +56,8 @@ pub(super) struct Digits {
 }
 
 impl Shape {
-    /// Without `may_mix`, a value of another kind changes nothing.
-    pub(super) fn add(&mut self, json: &Json, level: usize, may_mix: bool) {
+    /// Without `may_mix`, a value of another kind changes nothing. `count` has the fields so far.
+    pub(super) fn add(&mut self, json: &Json, level: usize, may_mix: bool, count: &mut usize) {
         if matches!(self, Shape::Null) {
             *self = match json {
                 Json::Null => Shape::Null,
@@ -81,11 +83,18 @@ impl Shape {
             }
             (Shape::Quoted(_) | Shape::String, Json::String(_)) => *self = Shape::String,
             (Shape::Array(shape), Json::Array(elements)) => {
-                elements.iter().for_each(|it| shape.add(it, level + 1, may_mix));
+                elements.iter().for_each(|it| shape.add(it, level + 1, may_mix, count));
             }
             (Shape::Object(fields), Json::Object(members)) => {
                 for (name, value) in members.iter().filter(|(name, _)| !name.is_empty()) {
-                    fields.entry(name.clone()).or_default().add(value, level + 1, may_mix);
+                    if *count < ALL_FIELDS_MAX && !fields.contains_key(name) {
+                        fields.insert(name.clone(), Shape::Null);
+                        *count += 1;
+                    }
+                    fields
+                        .get_mut(name)
+                        .into_iter()
+                        .for_each(|shape| shape.add(value, level + 1, may_mix, count));
                 }
                 if fields.len() > if level == 0 { COLUMNS_MAX } else { FIELDS_MAX } {
                     *self = Shape::Map;

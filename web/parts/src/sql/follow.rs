@@ -132,7 +132,7 @@ impl Push {
             let mut source = cx.source(&relation.name, scan)?;
             source.name.clone_from(&relation.name.text);
             first.get_or_insert_with(|| (source.name.clone(), source.topic.clone()));
-            catalog.declare(source);
+            catalog.declare(source.for_query(query));
         }
         let (own, settings, now_ms, seed) =
             (query.clone(), cx.settings.clone(), cx.now.wall, cx.rng.next_u64());

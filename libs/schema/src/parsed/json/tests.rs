@@ -177,7 +177,7 @@ fn patterns_are_those_of_ecma_262() {
     ];
     let fits = |draft: &str, keywords: &str, value: &str| {
         let schema = parse(&format!("{{'$schema':'http://json-schema.org/{draft}/schema',{keywords}}}"), &[]);
-        schema.unwrap().json().unwrap().validate(&Json::parse(&value.replace('\'', "\"")).unwrap())
+        schema.unwrap().json().unwrap().validate(&Json::parse(value.replace('\'', "\"")).unwrap())
     };
     for draft in ["draft-07", "draft/2020-12"] {
         for (keywords, good, bad) in cases {

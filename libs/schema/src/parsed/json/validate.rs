@@ -134,7 +134,7 @@ impl Rewriter<'_> {
 
     fn replace_patterns(&self, keywords: &mut Map<String, Value>) {
         match keywords.get("format").and_then(Value::as_str) {
-            // Formats are asserted for the sake of patterns, but in these drafts they only annotate.
+            // Formats are asserted for patterns, but in these drafts they only annotate.
             Some(_) if self.draft >= Draft::V2019 => _ = keywords.remove("format"),
             Some("regex") => keywords["format"] = patterns::REGEX_FORMAT.into(),
             _ => {}
