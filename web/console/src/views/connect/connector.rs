@@ -88,7 +88,7 @@ fn failures(connector: &Connector) -> Html {
         let name = job_name(job);
         all([
             headline(Tone::Warn, t!("{name} 경고", "{name} has warnings"), ""),
-            block(&job.warnings.join("\n")),
+            block(job.warnings.join("\n")),
         ])
     };
     let warned = connector.jobs.iter().filter(|job| !job.warnings.is_empty()).take(TRACES_MAX);
