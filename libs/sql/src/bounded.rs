@@ -4,37 +4,41 @@
 //! their order. It gives each record to [`Plan::push`], and calls [`Plan::end_scan`] at the end of
 //! each scan. After either it takes the rows that are ready from [`Plan::next_row`].
 //!
-//! Only the last scan flows through the query. The others are held in the tables of their joins.
-//! Expressions have the standard [`Rules`](crate::expression::Rules).
+//! A plan is a tree of operators, each of which asks its input for the next row. The right sides of
+//! joins, and the results of subqueries, are first read into tables, one stage after another. Then
+//! the rows of the last scans flow through the tree. Expressions have the standard
+//! [`Rules`](crate::expression::Rules).
 
-mod groups;
 mod infer;
 mod input;
-mod join;
+mod key;
 mod memory;
-mod output;
+mod operator;
 mod planner;
 mod seek;
+mod subquery;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 
-use self::groups::Groups;
 pub use self::infer::{Sample, infer, infer_from};
 pub use self::input::Input;
 use self::input::Reader;
-use self::join::Join;
-use self::memory::Memory;
 #[doc(hidden)]
 pub use self::memory::MemoryPool;
-use self::output::Output;
+use self::memory::{Account, Memory};
+use self::operator::{Run, Stage, Stop, Tree};
 pub use self::seek::Scan;
 use crate::catalog::Source;
-use crate::expression::{Context, Expression};
+use crate::expression::Context;
 use crate::format::RawRecord;
-use crate::select::Explosion;
-use crate::syntax::{Query, quoted};
-use crate::{Error, Result, Type, Value};
+use crate::functions::SessionFacts;
+use crate::syntax::{Query, Select, quoted};
+use crate::{Result, Type, Value};
+
+/// Further rows of one record are made when these have been taken.
+const READY_ROWS_MAX: usize = 2;
 
 /// The surroundings of one run of a query.
 #[derive(Clone, Copy, Debug)]
@@ -100,62 +104,64 @@ impl Report {
 #[derive(Debug)]
 pub struct Plan {
     columns: Vec<(String, Type)>,
+    /// For each column, whether it is a key of its stream or table.
+    keys: Vec<bool>,
     scans: Vec<Scan>,
-    /// One for each scan. Each but the last fills the join of the same position.
+    /// By the positions of their inputs.
     readers: Vec<Reader>,
-    joins: Vec<Join>,
+    stages: VecDeque<Stage>,
+    root: Tree,
     /// The position of the scan that is being fed.
     scanning: usize,
-    /// With joins, the columns of all relations side by side.
-    joined: Vec<Value>,
-    rest: Rest,
+    /// The input whose next row is waited for.
+    wanted: Option<usize>,
     has_ended: bool,
-    report: Report,
-}
-
-/// The steps behind the joins.
-#[derive(Debug)]
-struct Rest {
-    filters: Vec<Expression>,
-    explosion: Option<Explosion>,
-    groups: Option<Groups>,
-    output: Output,
-    run: Run,
-}
-
-/// The state that all steps share.
-#[derive(Debug)]
-struct Run {
+    ready: VecDeque<Vec<Value>>,
+    ready_account: Account,
     context: Context,
-    memory: Memory,
-    is_cancelled: Arc<AtomicBool>,
+    memory: Arc<Memory>,
+    report: Report,
 }
 
 impl Plan {
     /// `inputs` has one entry for each of [`Query::relations`].
     pub fn new(query: &Query, inputs: Vec<Input>, options: Options) -> Result<Plan> {
-        let mut plan = planner::plan(query, inputs, options)?;
-        if plan.scans.is_empty() {
-            plan.rest.push(&[])?;
-        }
-        Ok(plan)
+        Plan::of(&query.into(), inputs, options)
+    }
+
+    /// The same for any bounded query, with an entry for each of [`Select::relations`].
+    #[doc(hidden)]
+    pub fn of(select: &Select, inputs: Vec<Input>, options: Options) -> Result<Plan> {
+        planner::plan(select, inputs, options)
     }
 
     /// Also counts the query's memory in a pool.
     #[doc(hidden)]
     pub fn share_memory(&mut self, pool: Arc<MemoryPool>) {
-        self.rest.run.memory.pool = Some((pool, 0));
+        _ = self.memory.pool.set(pool);
+    }
+
+    /// For `CURRENT_USER` and its like.
+    #[doc(hidden)]
+    pub fn set_session(&mut self, facts: Arc<SessionFacts>) {
+        self.context.session = Some(facts);
     }
 
     /// Once another thread sets this flag, the query fails at its next row.
     #[doc(hidden)]
     pub fn cancellation(&self) -> Arc<AtomicBool> {
-        Arc::clone(&self.rest.run.is_cancelled)
+        Arc::clone(&self.memory.is_cancelled)
     }
 
-    /// The names and types of the result. No name occurs twice.
+    /// The names and types of the result. In ksqlDB's dialect no name occurs twice.
     pub fn columns(&self) -> &[(String, Type)] {
         &self.columns
+    }
+
+    /// For each column, whether it is a key of a declared table, or a bound of its window.
+    #[doc(hidden)]
+    pub fn keys(&self) -> &[bool] {
+        &self.keys
     }
 
     /// The inputs in the order in which they are to be fed.
@@ -165,162 +171,103 @@ impl Plan {
 
     /// Takes a record of the current scan. Those of one partition come in their order.
     pub fn push(&mut self, record: &RawRecord<'_>) -> Result<()> {
-        let Some(reader) = self.readers.get_mut(self.scanning) else { return Ok(()) };
-        match reader.read(record, &mut self.rest.run, &mut self.report)? {
-            Some(row) => self.accept(row),
-            None => Ok(()),
-        }
+        self.feed(|reader, context, report| reader.read(record, context, report))
     }
 
     /// Takes a row of an input that was made by [`Input::rows`].
     pub fn push_row(&mut self, row: Vec<Value>) -> Result<()> {
-        match self.readers.get(self.scanning) {
-            Some(reader) if reader.admits(&row, &mut self.rest.run) => self.accept(row),
-            _ => Ok(()),
-        }
+        self.feed(|reader, context, _| Ok(reader.admits(&row, context).then_some(row)))
     }
 
     /// The current scan has had its last record.
     pub fn end_scan(&mut self) -> Result<()> {
-        // The rows of a table are known only now. Those of the last scan wait until they are asked
-        // for.
-        while self.scanning < self.joins.len() && self.release_row()? {}
+        if let Some(scan) = self.scans.get(self.scanning) {
+            (self.readers[scan.input].has_ended, self.wanted) = (true, None);
+        }
         self.scanning += 1;
         Ok(())
     }
 
     /// The next row of the result. `None` asks for more records, or after the last scan is the end.
     pub fn next_row(&mut self) -> Result<Option<Vec<Value>>> {
-        loop {
-            self.rest.run.check_cancellation()?;
-            if let Some(row) = self.rest.output.take(&mut self.rest.run) {
-                return Ok(Some(row));
-            }
-            if self.scanning < self.scans.len() || self.has_ended || self.is_satisfied() {
-                return Ok(None);
-            }
-            self.conclude()?;
-        }
+        self.advance(1)?;
+        Ok(self.ready.pop_front().inspect(|row| self.ready_account.release(row)))
     }
 
     /// Whether `LIMIT` is reached, so that no further record can change the result.
     pub fn is_satisfied(&self) -> bool {
-        self.rest.output.is_full()
+        self.has_ended
+    }
+
+    /// The same for the records of the current scan, as after the `LIMIT` of a subquery.
+    #[doc(hidden)]
+    pub fn is_scan_satisfied(&self) -> bool {
+        self.has_ended
+            || self
+                .wanted
+                .zip(self.scans.get(self.scanning))
+                .is_some_and(|(wanted, scan)| wanted != scan.input)
     }
 
     /// The undeclared topics by the positions of their inputs, with columns for all records so far.
     #[doc(hidden)]
     pub fn guesses(&self) -> impl Iterator<Item = (usize, Source)> {
-        let observed = self
-            .scans
+        self.readers
             .iter()
-            .zip(&self.readers)
-            .filter_map(|(scan, it)| Some((scan.input, it.observed.as_deref()?)));
-        observed.map(|(input, observed)| (input, observed.clone().into_source()))
+            .enumerate()
+            .filter_map(|(input, it)| Some((input, it.observed.as_deref()?.clone().into_source())))
     }
 
     /// A sentence for each field of the query that is text since its values are of several kinds.
     #[doc(hidden)]
-    pub fn mixed_fields(&self, query: &Query) -> Vec<String> {
+    pub fn mixed_fields(&self, select: &Select) -> Vec<String> {
         let names =
             self.readers.iter().filter_map(|reader| reader.observed.as_deref()).flat_map(|it| it.mixed());
-        names
-            .filter(|name| query.names(name))
+        std::collections::BTreeSet::from_iter(names)
+            .into_iter()
+            .filter(|name| select.names(name))
             .map(|name| format!("{} has values of several kinds, so it is compared as text.", quoted(name)))
             .collect()
     }
 
     /// The faults so far.
     pub fn report(&self) -> Report {
-        let context = &self.rest.run.context;
-        let first_error = context.first_error().unwrap_or_default().to_owned();
-        Report { errors: context.error_count, first_error, ..self.report.clone() }
+        let first_error = self.context.first_error().unwrap_or_default().to_owned();
+        Report { errors: self.context.error_count, first_error, ..self.report.clone() }
     }
 
-    /// Takes a row of the current scan, or of the last one if all have ended.
-    fn accept(&mut self, row: Vec<Value>) -> Result<()> {
-        let (Some(last), false) = (self.readers.last(), self.joins.is_empty()) else {
-            return self.rest.push(&row);
-        };
-        if let Some(join) = self.joins.get_mut(self.scanning) {
-            return join.hold(row, &mut self.joined, &mut self.rest.run);
+    fn feed(
+        &mut self,
+        read: impl FnOnce(&mut Reader, &mut Context, &mut Report) -> Result<Option<Vec<Value>>>,
+    ) -> Result<()> {
+        self.advance(usize::MAX)?;
+        if let Some(input) = self.wanted.filter(|_| !self.is_scan_satisfied()) {
+            self.context.pairs = 0;
+            let reader = &mut self.readers[input];
+            reader.row = read(reader, &mut self.context, &mut self.report)?;
+            self.wanted.take_if(|_| reader.row.is_some());
         }
-        last.place(row, &mut self.joined);
-        join::probe(&mut self.joins, &mut self.joined, &mut self.rest)
+        self.advance(READY_ROWS_MAX)
     }
 
-    /// Passes on one row of a table, if one is left.
-    fn release_row(&mut self) -> Result<bool> {
-        let position = self.scanning.min(self.joins.len());
-        match self.readers.get_mut(position).and_then(|reader| reader.release(&mut self.rest.run)) {
-            Some(row) => self.accept(row).map(|()| true),
-            None => Ok(false),
-        }
-    }
-
-    /// One step of the work behind the last scan.
-    fn conclude(&mut self) -> Result<()> {
-        if self.release_row()? || join::release_unmatched(&mut self.joins, &mut self.joined, &mut self.rest)?
-        {
-            return Ok(());
-        }
-        let Rest { groups, output, run, .. } = &mut self.rest;
-        match groups.as_mut().and_then(|groups| groups.release(run)) {
-            Some(row) => output.push(&row, run),
-            None => {
-                output.end();
-                self.has_ended = true;
-                Ok(())
+    /// Computes until so many rows are ready, or a record is needed.
+    fn advance(&mut self, rows: usize) -> Result<()> {
+        let mut run = Run { context: &mut self.context, readers: &mut self.readers, memory: &self.memory };
+        while self.wanted.is_none() && !self.has_ended && self.ready.len() < rows {
+            let mut row = Vec::new();
+            let next = match self.stages.front_mut() {
+                Some(stage) => stage.fill(&mut run).map(|()| false),
+                None => self.root.next(&mut row, &mut run),
+            };
+            match next {
+                Ok(true) => self.ready_account.hold(&row).map(|()| self.ready.push_back(row))?,
+                Ok(false) => self.has_ended = self.stages.pop_front().is_none(),
+                Err(Stop::Wants(input)) => self.wanted = Some(input),
+                Err(Stop::Failed(error)) => return Err(error),
             }
         }
+        run.check()
     }
-}
-
-impl Rest {
-    fn push(&mut self, row: &[Value]) -> Result<()> {
-        let Rest { filters, explosion, groups, output, run } = self;
-        if !run.all_hold(filters, row) {
-            return Ok(());
-        }
-        let exploded = explosion.as_ref().map(|explosion| explosion.rows(row, &mut run.context));
-        let mut pass = |row: &[Value]| {
-            run.check_cancellation()?;
-            match groups {
-                Some(groups) => groups.push(row, run),
-                None => output.push(row, run),
-            }
-        };
-        match exploded {
-            Some(mut rows) => rows.try_for_each(|row| pass(&row)),
-            None => pass(row),
-        }
-    }
-}
-
-impl Run {
-    fn check_cancellation(&self) -> Result<()> {
-        if self.is_cancelled.load(Ordering::Relaxed) {
-            Err(Error::invalid("The query was cancelled."))
-        } else {
-            Ok(())
-        }
-    }
-
-    fn all_hold(&mut self, conditions: &[Expression], row: &[Value]) -> bool {
-        conditions.iter().all(|condition| condition.holds(row, &mut self.context))
-    }
-
-    /// Replaces `key` by the values of some expressions, such that equal numbers are equal keys.
-    fn key(&mut self, expressions: &[Expression], row: &[Value], key: &mut Vec<Value>) {
-        key.clear();
-        key.extend(
-            expressions.iter().map(|expression| unsigned_zero(expression.evaluate(row, &mut self.context))),
-        );
-    }
-}
-
-fn unsigned_zero(value: Value) -> Value {
-    if value.as_f64() == Some(0.0) { Value::Float64(0.0) } else { value }
 }
 
 #[cfg(test)]

@@ -7,6 +7,21 @@ use unicode_width::UnicodeWidthChar;
 /// Characters of a long line that are shown on each side of the place of an error.
 const CONTEXT_CHARS: usize = 60;
 
+/// PostgreSQL's codes of errors, by which its drivers choose their exceptions.
+pub(crate) mod state {
+    pub(crate) const CARDINALITY: &str = "21000";
+    pub(crate) const DATA: &str = "22000";
+    pub(crate) const OUT_OF_RANGE: &str = "22003";
+    pub(crate) const INVALID_TIME: &str = "22007";
+    pub(crate) const DIVISION_BY_ZERO: &str = "22012";
+    pub(crate) const INVALID_TEXT: &str = "22P02";
+    pub(crate) const AMBIGUOUS_COLUMN: &str = "42702";
+    pub(crate) const UNDEFINED_COLUMN: &str = "42703";
+    pub(crate) const GROUPING: &str = "42803";
+    pub(crate) const UNDEFINED_FUNCTION: &str = "42883";
+    pub(crate) const UNDEFINED_TABLE: &str = "42P01";
+}
+
 /// The result of reading or planning a statement.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -60,12 +75,19 @@ struct Details {
     message: String,
     span: Option<Span>,
     is_unknown_function: bool,
+    state: Option<&'static str>,
 }
 
 impl Error {
     /// An error without a place. The message is one or more sentences.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Error {
-        Error(Box::new(Details { kind, message: message.into(), span: None, is_unknown_function: false }))
+        Error(Box::new(Details {
+            kind,
+            message: message.into(),
+            span: None,
+            is_unknown_function: false,
+            state: None,
+        }))
     }
 
     /// An error of the kind [`ErrorKind::Invalid`].
@@ -87,7 +109,18 @@ impl Error {
     pub(crate) fn unknown_function<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Error {
         let mut error = Error::unknown("function", name, known);
         error.0.is_unknown_function = true;
-        error
+        error.with_state(state::UNDEFINED_FUNCTION)
+    }
+
+    pub(crate) fn with_state(mut self, state: &'static str) -> Error {
+        self.0.state = Some(state);
+        self
+    }
+
+    /// PostgreSQL's SQLSTATE, where that says more than the kind.
+    #[doc(hidden)]
+    pub fn state(&self) -> Option<&'static str> {
+        self.0.state
     }
 
     pub(crate) fn is_unknown_function(&self) -> bool {

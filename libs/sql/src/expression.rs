@@ -8,7 +8,9 @@ mod cast;
 mod common_type;
 mod compile;
 mod evaluate;
+mod extension;
 mod like;
+mod postgres;
 mod predicate;
 mod scope;
 
@@ -16,12 +18,17 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+pub(crate) use self::arithmetic::quotient;
 pub use self::cast::{coerce, fit_decimal};
 pub(crate) use self::cast::{round_decimal, trim};
-pub(crate) use self::common_type::widen;
+pub(crate) use self::common_type::{standard_type, widen};
 pub(crate) use self::compile::Compiler;
 pub(crate) use self::evaluate::{Frame, Node, Operation};
+pub(crate) use self::extension::Subquery;
+pub(crate) use self::postgres::to_text;
 pub use self::scope::{Column, Rules, Scope};
+use crate::error::state;
+use crate::functions::SessionFacts;
 use crate::syntax::Expr;
 use crate::{Error, Result, Type, Value, values};
 
@@ -83,7 +90,7 @@ impl Expression {
         }
         context.spent_bytes = 0;
         self.0.root.evaluate(&Frame::new(row), context).unwrap_or_else(|failure| {
-            context.report(|| format!("{}: {}", self.0.text, failure.0));
+            context.note(failure.within(&self.0.text));
             Cow::Owned(Value::Null)
         })
     }
@@ -97,6 +104,15 @@ pub struct Context {
     /// How much the states of aggregates have grown, in bytes.
     pub(crate) retained_bytes: isize,
     pub(crate) error_count: u64,
+    /// Values are cast and written as in PostgreSQL, and the first error ends the query.
+    pub(crate) is_postgres: bool,
+    /// The error that ends a bounded query.
+    pub(crate) fatal: Option<Error>,
+    /// The values of the enclosing queries that subqueries read, by their slots.
+    pub(crate) outer: Vec<Value>,
+    /// The pairs that the current row of a bounded query has been tried in.
+    pub(crate) pairs: u64,
+    pub(crate) session: Option<Arc<SessionFacts>>,
     random_state: u64,
     spent_bytes: usize,
     errors: Vec<String>,
@@ -111,6 +127,11 @@ impl Context {
             offset: 0,
             retained_bytes: 0,
             error_count: 0,
+            is_postgres: false,
+            fatal: None,
+            outer: Vec::new(),
+            pairs: 0,
+            session: None,
             random_state: seed,
             spent_bytes: 0,
             errors,
@@ -139,6 +160,14 @@ impl Context {
         }
     }
 
+    fn note(&mut self, failure: Failure) {
+        if self.is_postgres {
+            self.fatal.get_or_insert_with(|| failure.into_error());
+        } else {
+            self.report(|| failure.0);
+        }
+    }
+
     pub(crate) fn random(&mut self) -> u64 {
         let bits = twox_hash::XxHash64::oneshot(self.random_state, b"");
         self.random_state = bits.wrapping_add(1);
@@ -160,13 +189,23 @@ impl Context {
     }
 }
 
-/// Why an expression has no value for a row: a phrase without a full stop.
+/// Why an expression has no value for a row: a phrase without a full stop, and its SQLSTATE.
 #[derive(Debug)]
-pub(crate) struct Failure(pub String);
+pub(crate) struct Failure(pub String, pub &'static str);
+
+impl Failure {
+    pub(crate) fn within(self, place: &str) -> Failure {
+        Failure(format!("{place}: {}", self.0), self.1)
+    }
+
+    pub(crate) fn into_error(self) -> Error {
+        Error::invalid(self.0 + ".").with_state(self.1)
+    }
+}
 
 impl<E: std::error::Error> From<E> for Failure {
     fn from(error: E) -> Failure {
-        Failure(error.to_string().chars().take(300).collect())
+        Failure(error.to_string().chars().take(300).collect(), state::DATA)
     }
 }
 
@@ -174,7 +213,12 @@ pub(crate) type Outcome = Result<Value, Failure>;
 
 #[cold]
 pub(crate) fn fail<T>(reason: impl Into<String>) -> Result<T, Failure> {
-    Err(Failure(reason.into()))
+    Err(Failure(reason.into(), state::DATA))
+}
+
+#[cold]
+pub(crate) fn out_of_range() -> Failure {
+    Failure("the result is too large for its type".into(), state::OUT_OF_RANGE)
 }
 
 /// The value of an expression without columns, as a value of a column's type: for `INSERT VALUES`.

@@ -18,7 +18,10 @@ mod json;
 mod math;
 mod overload;
 mod pattern;
+mod postgres;
 mod regex;
+mod session;
+mod standard;
 mod text;
 mod time;
 mod url;
@@ -26,8 +29,10 @@ mod url;
 pub use self::aggregate::Aggregate;
 use self::aggregate::{Binding, Method};
 use self::call::Call;
-pub(crate) use self::call::{BoundCall, compile_call, compile_table_call};
+pub(crate) use self::call::{BoundCall, call_with, compile_call, compile_table_call};
 use self::pattern::Overload;
+#[doc(hidden)]
+pub use self::session::SessionFacts;
 use crate::expression::Outcome;
 use crate::{Result, Type};
 
@@ -41,16 +46,24 @@ const TABLE: &[&[Function]] = &[
     time::FUNCTIONS,
     json::FUNCTIONS,
     url::FUNCTIONS,
+    aggregate::BOUNDED,
+    standard::arrays::FUNCTIONS,
+    standard::json::FUNCTIONS,
+    standard::text::FUNCTIONS,
+    standard::time::FUNCTIONS,
 ];
 
 /// The names that other databases have for some functions.
+#[rustfmt::skip]
 const ALIASES: &[(&str, &str)] = &[
-    ("CEILING", "CEIL"),
-    ("LENGTH", "LEN"),
-    ("LOWER", "LCASE"),
-    ("POW", "POWER"),
-    ("SUBSTR", "SUBSTRING"),
-    ("UPPER", "UCASE"),
+    ("ARRAY_TO_JSON", "TO_JSON"), ("CARDINALITY", "ARRAY_LENGTH"), ("CEILING", "CEIL"),
+    ("CHARACTER_LENGTH", "LEN"), ("CHAR_LENGTH", "LEN"), ("CORR", "CORRELATION"),
+    ("CURRENT_TIMESTAMP", "NOW"), ("DATEDIFF", "DATE_DIFF"), ("EVERY", "BOOL_AND"),
+    ("GEN_RANDOM_UUID", "UUID"), ("LENGTH", "LEN"), ("LOWER", "LCASE"), ("MAX_BY", "ARG_MAX"),
+    ("MIN_BY", "ARG_MIN"), ("POW", "POWER"), ("QUANTILE_CONT", "PERCENTILE_CONT"),
+    ("QUANTILE_DISC", "PERCENTILE_DISC"), ("ROW_TO_JSON", "TO_JSON"), ("STDDEV", "STDDEV_SAMPLE"),
+    ("SUBSTR", "SUBSTRING"), ("TIME_BUCKET", "DATE_BIN"), ("TO_JSONB", "TO_JSON"), ("UNNEST", "EXPLODE"),
+    ("UPPER", "UCASE"), ("VARIANCE", "VAR_SAMP"),
 ];
 
 /// From the narrowest, since the standard rules take the first overload that fits.
@@ -101,14 +114,24 @@ pub fn all() -> impl Iterator<Item = &'static Function> + Clone {
 
 /// The function of this name, in any case.
 pub fn find(name: &str) -> Option<&'static Function> {
-    let name =
-        ALIASES.iter().find(|(alias, _)| alias.eq_ignore_ascii_case(name)).map_or(name, |(_, own)| own);
-    all().find(|function| function.name.eq_ignore_ascii_case(name))
+    find_in(name, false)
+}
+
+/// The operators, and the functions that only tools call, are found but not listed.
+fn find_in(name: &str, is_postgres: bool) -> Option<&'static Function> {
+    let name = name.to_ascii_uppercase().replace("JSONB_", "JSON_");
+    let name = ALIASES.iter().find(|(alias, _)| *alias == name).map_or(&*name, |(_, own)| own);
+    let own = [postgres::FUNCTIONS, aggregate::POSTGRES].into_iter().flatten().filter(|_| is_postgres);
+    own.chain(all())
+        .chain(standard::time::OPERATORS)
+        .chain(session::FUNCTIONS)
+        .find(|function| function.name == name)
 }
 
 /// Whether this is the name of an aggregate function.
 pub fn is_aggregate(name: &str) -> bool {
-    find(name).is_some_and(|function| function.kind() == Kind::Aggregate)
+    name == crate::syntax::extension::AGGREGATE
+        || find(name).is_some_and(|function| function.kind() == Kind::Aggregate)
 }
 
 /// Whether this is the name of a table function.

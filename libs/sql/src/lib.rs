@@ -30,6 +30,8 @@ pub mod values;
 
 pub use error::{Error, ErrorKind, Result, Span};
 pub use ottla_schema::Value;
+#[doc(hidden)]
+pub use types::Label;
 pub use types::{MAX_PRECISION, Type};
 
 /// The commands of the binary.

@@ -90,7 +90,7 @@ pub fn expand(
     Ok(columns)
 }
 
-fn check_count(count: usize, things: &str) -> Result<()> {
+pub(crate) fn check_count(count: usize, things: &str) -> Result<()> {
     let error =
         || Error::new(ErrorKind::Limit, format!("A query has at most {MAX_COLUMNS} {things} (MAX_COLUMNS)."));
     if count > MAX_COLUMNS { Err(error()) } else { Ok(()) }
@@ -120,7 +120,7 @@ fn field_names(base: &Expr, scope: &Scope) -> Result<Vec<String>> {
 }
 
 /// The outermost calls of some kind of function, qualified, each once.
-fn calls<'a>(
+pub(crate) fn calls<'a>(
     scope: &Scope,
     outputs: impl IntoIterator<Item = &'a Expr>,
     is_wanted: fn(&str) -> bool,
@@ -186,7 +186,7 @@ pub struct Explosion {
     /// For the outputs. Its row has the input's columns, then a value of each function.
     pub scope: Scope,
     /// Each gives an array.
-    functions: Vec<Expression>,
+    pub(crate) functions: Vec<Expression>,
 }
 
 impl Explosion {
@@ -219,12 +219,31 @@ impl Explosion {
 
     /// As [`Explosion::rows`], without a copy of the input's columns in each.
     pub fn results(&self, row: &[Value], context: &mut Context) -> impl Iterator<Item = Vec<Value>> + use<> {
-        let results = self.functions.iter().map(|function| match function.evaluate(row, context) {
-            Value::Array(values) => values.into_iter(),
-            _ => Vec::new().into_iter(),
-        });
-        let mut results: Vec<_> = results.collect();
-        let count = results.iter().map(ExactSizeIterator::len).max().unwrap_or(0);
-        (0..count).map(move |_| results.iter_mut().map(|values| values.next().unwrap_or_default()).collect())
+        explode(&self.functions, row, context)
+    }
+}
+
+/// The values of table functions, side by side.
+pub(crate) fn explode(functions: &[Expression], row: &[Value], context: &mut Context) -> Exploded {
+    Exploded(
+        functions
+            .iter()
+            .map(|function| match function.evaluate(row, context) {
+                Value::Array(values) => values.into_iter(),
+                _ => Vec::new().into_iter(),
+            })
+            .collect(),
+    )
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Exploded(Vec<std::vec::IntoIter<Value>>);
+
+impl Iterator for Exploded {
+    type Item = Vec<Value>;
+
+    fn next(&mut self) -> Option<Vec<Value>> {
+        let has_more = self.0.iter().any(|values| values.len() > 0);
+        has_more.then(|| self.0.iter_mut().map(|values| values.next().unwrap_or_default()).collect())
     }
 }

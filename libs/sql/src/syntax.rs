@@ -5,11 +5,13 @@
 //! as SQL that parses to an equal node.
 
 mod expr;
+pub(crate) mod extension;
 mod lexer;
 mod parser;
 mod print;
 mod query;
 mod script;
+pub(crate) mod select;
 mod statement;
 
 pub use expr::*;
@@ -20,6 +22,8 @@ pub use parser::{
 pub use print::{quoted, quoted_text};
 pub use query::*;
 pub use script::{Piece, split, substitute};
+#[doc(hidden)]
+pub use select::{Dialect, Select};
 pub use statement::*;
 
 #[cfg(test)]

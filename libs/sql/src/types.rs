@@ -1,9 +1,12 @@
 //! SQL's types, and their schemas in Connect's data model.
 
+mod label;
+
 use std::fmt;
 
 use ottla_schema::{Logical, Schema};
 
+pub use self::label::Label;
 use crate::{Error, ErrorKind, Result, syntax};
 
 /// The most digits that a `DECIMAL` may have.
@@ -69,6 +72,7 @@ impl Type {
     /// The name without parameters, such as `ARRAY`.
     pub fn name(&self) -> &'static str {
         match self {
+            _ if let Some(label) = self.label() => label.name(),
             Type::Boolean => "BOOLEAN",
             Type::Integer => "INTEGER",
             Type::BigInt => "BIGINT",
@@ -92,12 +96,12 @@ impl Type {
 
     /// DATE, TIME or TIMESTAMP.
     pub fn is_time(&self) -> bool {
-        matches!(self, Type::Date | Type::Time | Type::Timestamp)
+        matches!(self.base(), Type::Date | Type::Time | Type::Timestamp)
     }
 
     /// No ARRAY, MAP or STRUCT.
     pub fn is_primitive(&self) -> bool {
-        !matches!(self, Type::Array(_) | Type::Map(..) | Type::Struct(_))
+        !matches!(self, Type::Array(_) | Type::Map(..) | Type::Struct(_)) || self.label().is_some()
     }
 
     /// A number widens to those of a higher rank without a cast.
@@ -123,7 +127,7 @@ impl Type {
 
     /// The optional schema of this type, without names.
     pub fn schema(&self) -> Schema {
-        let schema = match self {
+        let schema = match self.base() {
             Type::Boolean => Schema::boolean(),
             Type::Integer => Schema::int32(),
             Type::BigInt => Schema::int64(),
@@ -228,6 +232,7 @@ impl fmt::Display for Type {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())?;
         match self {
+            _ if self.label().is_some() || *self == Type::NUMERIC => return Ok(()),
             Type::Decimal { precision, scale } => return write!(f, "({precision}, {scale})"),
             Type::Array(element) => f.write_str("<").and_then(|()| element.fmt(f))?,
             Type::Map(key, value) => {

@@ -1,5 +1,8 @@
 //! Values as text, their order, and their size.
 
+mod interval;
+#[doc(hidden)]
+pub mod postgres;
 mod time;
 
 use std::cmp::Ordering;
@@ -11,10 +14,12 @@ use ottla_schema::json::Writer;
 use ottla_schema::topic::{Exact, instant};
 use ottla_schema::{decimal, java};
 
-pub(crate) use self::time::DAY_MS;
+#[doc(hidden)]
+pub use self::interval::Interval;
+pub(crate) use self::time::{DAY_MS, civil, epoch_ms};
 pub use self::time::{date_text, parse_date, parse_time, parse_timestamp, time_text, timestamp_text};
 use crate::types::MAX_PRECISION;
-use crate::{Type, Value};
+use crate::{Label, Type, Value};
 
 /// In nanoseconds since 1970.
 const FOUR_DIGIT_YEARS: std::ops::Range<i128> = -62_167_219_200_000_000_000..253_402_300_800_000_000_000;
@@ -23,6 +28,7 @@ const FOUR_DIGIT_YEARS: std::ops::Range<i128> = -62_167_219_200_000_000_000..253
 pub fn text(value: &Value, ty: &Type) -> String {
     let list = |items: &mut dyn Iterator<Item = String>| items.collect::<Vec<_>>().join(", ");
     match (value, ty) {
+        (Value::Struct(_), _) if ty.is(Label::Interval) => Interval::of(value).to_string(),
         (Value::Array(elements), Type::Array(ty)) => {
             format!("[{}]", list(&mut elements.iter().map(|e| text(e, ty))))
         }
@@ -66,6 +72,8 @@ pub fn write(out: &mut Writer, value: &Value, ty: &Type) {
         (Value::Int64(number), _) => out.integer(*number),
         (Value::Float64(number), _) => out.double(*number),
         (Value::Decimal(number), _) => out.raw(&java::plain_decimal(number)),
+        (Value::String(json), _) if ty.is(Label::Json) => out.raw(json),
+        (Value::Struct(_), _) if ty.is(Label::Interval) => out.string(&text(value, ty)),
         (Value::String(text), _) => out.string(text),
         (Value::Array(elements), Type::Array(ty)) => {
             out.begin_array();
@@ -146,6 +154,17 @@ pub fn order(left: &Value, right: &Value) -> Ordering {
             first.unwrap_or_else(|| a.len().cmp(&b.len()))
         }
         _ => left.is_null().cmp(&right.is_null()),
+    }
+}
+
+/// Whether two values of one type are not distinct. Unlike `==`, it takes 1.0 for 1.00.
+pub(crate) fn are_alike(left: &Value, right: &Value) -> bool {
+    match (left, right) {
+        (Value::Decimal(_) | Value::Float64(_), _) => order(left, right).is_eq(),
+        (Value::Array(a), Value::Array(b)) | (Value::Struct(a), Value::Struct(b)) => {
+            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| are_alike(a, b))
+        }
+        _ => left == right,
     }
 }
 

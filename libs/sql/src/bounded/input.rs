@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use indexmap::IndexMap;
 
-use super::{Report, Run};
-use crate::catalog::{Role, Source, WINDOW_BOUNDS};
-use crate::expression::{Column, Expression};
+use super::Report;
+use super::memory::Account;
+use crate::catalog::{PSEUDO_COLUMNS, Role, Source};
+use crate::expression::{Context, Expression};
 use crate::format::{Observed, RawRecord, Reading, Registry, RowReader};
 use crate::syntax::{Query, SourceKind};
 use crate::{Error, Result, Type, Value};
@@ -64,9 +65,9 @@ impl Input {
         Input { records: Some(records), ..self }
     }
 
-    pub(super) fn for_query(mut self, query: &Query) -> Input {
+    pub(super) fn for_block(mut self, query: &Query, names: impl Fn(&str) -> bool) -> Input {
         if let Origin::Records(source, ..) = &mut self.origin {
-            *source = source.clone().for_query(query);
+            *source = source.clone().for_block(query, names);
         }
         self
     }
@@ -76,41 +77,40 @@ impl Input {
     }
 
     /// The columns of a row.
-    pub(super) fn columns(&self, qualifier: &str) -> Vec<Column> {
-        let fields = match &self.origin {
+    pub(super) fn columns(&self, is_postgres: bool) -> Vec<(String, Type)> {
+        match &self.origin {
+            Origin::Records(source, ..) if is_postgres => source
+                .postgres_columns()
+                .into_iter()
+                .chain(source.fields().split_off(source.columns.len()))
+                .collect(),
             Origin::Records(source, ..) => source.fields(),
             Origin::Rows(columns) => columns.clone(),
-        };
-        let is_unlisted = |name: &str| self.as_source().is_some_and(|source| !source.is_listed(name));
-        fields
-            .into_iter()
-            .map(|(name, ty)| Column { hidden: is_unlisted(&name), ..Column::new(Some(qualifier), name, ty) })
-            .collect()
+        }
     }
 
-    /// The names that `*` stands for: the key, the bounds of its window, and the rest.
-    pub(super) fn starred(&self) -> Vec<&str> {
+    /// The positions that `*` stands for: the key with the bounds of its window, and the rest.
+    pub(super) fn starred(&self) -> [Vec<usize>; 2] {
         let source = match &self.origin {
             Origin::Records(source, ..) => source,
-            Origin::Rows(columns) => return columns.iter().map(|(name, _)| name.as_str()).collect(),
+            Origin::Rows(columns) => return [Vec::new(), (0..columns.len()).collect()],
         };
-        let (keys, others) = source.columns.iter().partition::<Vec<_>, _>(|column| column.role == Role::Key);
-        let bounds = source.window.iter().flat_map(|_| WINDOW_BOUNDS);
-        keys.iter()
-            .map(|key| key.name.as_str())
-            .chain(bounds)
-            .chain(others.iter().map(|it| it.name.as_str()).filter(|name| source.is_listed(name)))
-            .collect()
+        let listed = (0..source.columns.len()).filter(|at| source.is_listed(&source.columns[*at].name));
+        let (mut keys, others) = listed.partition::<Vec<_>, _>(|at| source.columns[*at].role == Role::Key);
+        keys.extend(source.columns.len() + PSEUDO_COLUMNS.len()..source.fields().len());
+        [keys, others]
     }
 }
 
 /// Turns the records of an input into rows that pass its filters.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Reader {
     decoder: Option<(RowReader, String, Meaning)>,
     filters: Vec<Expression>,
-    /// The position of its first column in a joined row.
-    start: usize,
+    /// The row that waits for its operator.
+    pub row: Option<Vec<Value>>,
+    pub has_ended: bool,
+    account: Account,
     /// Of a table, the latest row of each key so far.
     latest: IndexMap<Vec<Value>, Latest>,
     released: usize,
@@ -128,7 +128,12 @@ struct Latest {
 }
 
 impl Reader {
-    pub(super) fn new(input: Input, used: &[bool], filters: Vec<Expression>, start: usize) -> Result<Reader> {
+    pub(super) fn new(
+        input: Input,
+        used: &[bool],
+        filters: Vec<Expression>,
+        account: Account,
+    ) -> Result<Reader> {
         let observed = input.as_source().and_then(|source| source.observed.clone());
         let decoder = match input.origin {
             Origin::Records(source, registry, meaning) => {
@@ -142,14 +147,14 @@ impl Reader {
             }
             Origin::Rows(_) => None,
         };
-        Ok(Reader { decoder, filters, start, latest: IndexMap::new(), released: 0, observed, may_mix: false })
+        Ok(Reader { decoder, filters, account, observed, ..Reader::default() })
     }
 
     /// The row of a record, unless it has none, is filtered out, or may yet be replaced.
     pub(super) fn read(
         &mut self,
         record: &RawRecord<'_>,
-        run: &mut Run,
+        context: &mut Context,
         report: &mut Report,
     ) -> Result<Option<Vec<Value>>> {
         let Some((decoder, topic, meaning)) = &self.decoder else { return Ok(None) };
@@ -178,56 +183,42 @@ impl Reader {
             Arc::make_mut(observed).add(record, self.may_mix)?;
         }
         count(&mut report.unfit, reading.unfit, &mut report.first_unfit, place);
-        let is_row = (!reading.is_tombstone || *meaning == Meaning::Record) && self.admits(&row, run);
+        let is_row = (!reading.is_tombstone || *meaning == Meaning::Record) && self.admits(&row, context);
         match meaning {
-            Meaning::Update => {
-                self.update(reading, record.partition, is_row.then_some(row), run).map(|()| None)
-            }
+            Meaning::Update => self.update(reading, record.partition, is_row.then_some(row)).map(|()| None),
             _ => Ok(is_row.then_some(row)),
         }
     }
 
-    pub(super) fn admits(&self, row: &[Value], run: &mut Run) -> bool {
-        run.all_hold(&self.filters, row)
+    pub(super) fn admits(&self, row: &[Value], context: &mut Context) -> bool {
+        self.filters.iter().all(|filter| filter.holds(row, context))
     }
 
     /// A row that is filtered out deletes its key, as a tombstone does. Should a key be in two
     /// partitions, time decides.
-    fn update(
-        &mut self,
-        reading: Reading,
-        partition: i32,
-        row: Option<Vec<Value>>,
-        run: &mut Run,
-    ) -> Result<()> {
-        const HOLDER: &str = "the rows of a table";
+    fn update(&mut self, reading: Reading, partition: i32, row: Option<Vec<Value>>) -> Result<()> {
         let Reading { mut key, window, timestamp_ms, .. } = reading;
         key.extend(window.into_iter().flat_map(|(start, end)| [start.into(), end.into()]));
         match self.latest.get(&key) {
             Some(old) if old.partition != partition && old.timestamp_ms > timestamp_ms => return Ok(()),
-            Some(old) => [&key, &old.row].into_iter().for_each(|held| run.memory.release(held)),
+            Some(old) => [&key, &old.row].into_iter().for_each(|held| self.account.release(held)),
             None => {}
         }
         let Some(row) = row else {
             self.latest.swap_remove(&key);
             return Ok(());
         };
-        run.memory.hold(&key, HOLDER).and_then(|()| run.memory.hold(&row, HOLDER))?;
+        self.account.hold(&key).and_then(|()| self.account.hold(&row))?;
         self.latest.insert(key, Latest { partition, timestamp_ms, row });
         Ok(())
     }
 
     /// The next row of a table whose scan has ended.
-    pub(super) fn release(&mut self, run: &mut Run) -> Option<Vec<Value>> {
+    pub(super) fn release(&mut self) -> Option<Vec<Value>> {
         let row = std::mem::take(&mut self.latest.get_index_mut(self.released)?.1.row);
         self.released += 1;
-        run.memory.release(&row);
+        self.account.release(&row);
         Some(row)
-    }
-
-    /// Moves a row to its columns of a joined row.
-    pub(super) fn place(&self, row: Vec<Value>, joined: &mut [Value]) {
-        joined[self.start..].iter_mut().zip(row).for_each(|(column, value)| *column = value);
     }
 }
 

@@ -1,19 +1,31 @@
 //! The account of the memory that a query holds.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use crate::{Error, ErrorKind, Result, Value, values};
 
 /// What a row costs beside its values: its vector, its slot in a table, and the table's spare room.
 const ROW_BYTES: usize = 96;
 
-#[derive(Debug)]
+/// The limits of one query.
+#[derive(Debug, Default)]
 pub(super) struct Memory {
-    used_bytes: usize,
+    used_bytes: AtomicUsize,
     bytes_max: usize,
-    /// With the bytes that this query has taken from it. It returns them only at its end.
-    pub pool: Option<(Arc<MemoryPool>, usize)>,
+    pub pool: OnceLock<Arc<MemoryPool>>,
+    /// The query returns these to the pool only at its end.
+    taken_bytes: AtomicUsize,
+    pub is_cancelled: Arc<AtomicBool>,
+}
+
+/// The share of one operator, until that is dropped. A clone is empty.
+#[derive(Debug, Default)]
+pub(super) struct Account {
+    memory: Arc<Memory>,
+    /// Names the operator, for the error.
+    holder: &'static str,
+    bytes: usize,
 }
 
 /// The memory that all bounded queries of a server share.
@@ -37,53 +49,89 @@ impl MemoryPool {
     }
 }
 
-impl Drop for Memory {
-    fn drop(&mut self) {
-        if let Some((pool, taken)) = &self.pool {
-            pool.0.fetch_add(*taken, Ordering::Relaxed);
-        }
-    }
-}
-
 impl Memory {
-    pub(super) fn new(bytes_max: usize) -> Memory {
-        Memory { used_bytes: 0, bytes_max, pool: None }
+    pub(super) fn new(bytes_max: usize) -> Arc<Memory> {
+        let (used_bytes, pool, taken_bytes, is_cancelled) = Default::default();
+        Arc::new(Memory { used_bytes, bytes_max, pool, taken_bytes, is_cancelled })
     }
 
-    /// `holder` names the step, for the error.
-    pub(super) fn hold(&mut self, row: &[Value], holder: &str) -> Result<()> {
-        self.grow(weight(row) as isize, holder)
-    }
-
-    pub(super) fn grow(&mut self, bytes: isize, holder: &str) -> Result<()> {
-        self.used_bytes = self.used_bytes.saturating_add_signed(bytes);
-        self.check(0, holder)
+    pub(super) fn account(self: &Arc<Self>, holder: &'static str) -> Account {
+        Account { memory: Arc::clone(self), holder, bytes: 0 }
     }
 
     /// Whether there is room for so many bytes more.
-    pub(super) fn check(&mut self, bytes: usize, holder: &str) -> Result<()> {
-        let needed = self.used_bytes.saturating_add(bytes);
+    pub(super) fn check(&self, bytes: usize, holder: &str) -> Result<()> {
+        let (needed, taken) = (
+            self.used_bytes.load(Ordering::Relaxed).saturating_add(bytes),
+            self.taken_bytes.load(Ordering::Relaxed),
+        );
         if needed <= self.bytes_max {
-            if let Some((pool, taken)) =
-                self.pool.as_mut().filter(|(_, taken)| needed > taken + MemoryPool::OWN_BYTES)
-            {
-                *taken += pool.take(needed - *taken)?;
+            if let Some(pool) = self.pool.get().filter(|_| needed > taken + MemoryPool::OWN_BYTES) {
+                self.taken_bytes.fetch_add(pool.take(needed - taken)?, Ordering::Relaxed);
             }
             return Ok(());
         }
         let message = format!(
             "The query needs more than {} bytes of memory, for {holder}. Narrow it with WHERE or LIMIT, or raise the \
-             limit: --memory of ottla sql, ottla.sql.query.memory.bytes of a server.",
+             limit: --memory of ottla sql, ottla.sql.query.memory.bytes of a server. For heavy analysis, put the \
+             topic into the lake (ottla lake add) and query it with DuckDB or Spark.",
             self.bytes_max
         );
         Err(Error::new(ErrorKind::Limit, message))
     }
 
-    pub(super) fn release(&mut self, row: &[Value]) {
-        self.used_bytes = self.used_bytes.saturating_sub(weight(row));
+    /// The share of the limit that a cache may take.
+    pub(super) fn cache_bytes(&self) -> usize {
+        self.bytes_max / 64
     }
 }
 
-fn weight(row: &[Value]) -> usize {
-    ROW_BYTES + row.iter().map(values::weight).sum::<usize>()
+impl Drop for Memory {
+    fn drop(&mut self) {
+        self.pool.get().map(|pool| pool.0.fetch_add(*self.taken_bytes.get_mut(), Ordering::Relaxed));
+    }
+}
+
+impl Account {
+    pub(super) fn hold(&mut self, row: &[Value]) -> Result<()> {
+        self.grow((ROW_BYTES + weight(row)) as isize)
+    }
+
+    pub(super) fn release(&mut self, row: &[Value]) {
+        self.set(self.bytes.saturating_sub(ROW_BYTES + weight(row)));
+    }
+
+    pub(super) fn grow(&mut self, bytes: isize) -> Result<()> {
+        self.set(self.bytes.saturating_add_signed(bytes));
+        self.memory.check(0, self.holder)
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// One thread at a time runs a query.
+    pub(super) fn set(&mut self, bytes: usize) {
+        let used = &self.memory.used_bytes;
+        used.store(
+            used.load(Ordering::Relaxed) - std::mem::replace(&mut self.bytes, bytes) + bytes,
+            Ordering::Relaxed,
+        );
+    }
+}
+
+impl Clone for Account {
+    fn clone(&self) -> Self {
+        self.memory.account(self.holder)
+    }
+}
+
+impl Drop for Account {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+pub(super) fn weight(row: &[Value]) -> usize {
+    row.iter().map(values::weight).sum()
 }

@@ -1,210 +1,351 @@
-//! From a query to its plan: the order of the scans, the place of each condition, and the columns
-//! that are read.
+//! From a query to its plan, block by block. There is no search for the cheapest plan.
 
+mod from;
+mod joins;
+mod names;
 mod selection;
+mod windows;
 
-use std::ops::Range;
+use std::collections::VecDeque;
+use std::sync::Arc;
 
-use self::selection::Selection;
-use super::groups::Groups;
+use self::names::{Enclosing, Namespace};
 use super::input::Reader;
-use super::join::Join;
 use super::memory::Memory;
-use super::{Input, Options, Plan, Report, Rest, Run, Scan};
-use crate::expression::{Context, Expression, Scope, widen};
-use crate::syntax::{self, Comparison, Expr, ExprKind, JoinKind, Query};
-use crate::{Error, Result, Value};
+use super::operator::join::{Replay, SharedTable};
+use super::operator::sets::{Chain, Distinct, Pairing};
+use super::operator::{Filter, Project, Stage, Tree, Values};
+use super::{Input, Options, Plan, Report, Scan};
+use crate::expression::{Column, Context, Expression, Scope, standard_type};
+use crate::syntax::select::{Block, SetOperator};
+use crate::syntax::{Dialect, Expr, Select};
+use crate::{Error, Label, Result, Type, Value, select};
 
-/// An input, as the query names it.
-struct Relation {
-    input: Input,
-    qualifier: String,
-    /// Its own columns, and their place among those of all relations.
+struct Planner<'a> {
+    select: &'a Select,
+    inputs: Vec<Input>,
+    /// Those of `ROWVAL`, `ROWBYTES` and `ROWHEADERS` that the query names.
+    raw_columns: Vec<&'static str>,
+    now_ms: i64,
+    /// Without columns. It has the rules and the subqueries.
     scope: Scope,
-    columns: Range<usize>,
-    /// An outer join may fill its columns with NULL, so `WHERE` cannot be applied before that.
-    is_optional: bool,
-    /// The parts of `WHERE` that name no other relation.
-    conditions: Vec<Expr>,
+    memory: Arc<Memory>,
+    readers: Vec<Reader>,
+    stages: VecDeque<Stage>,
+    /// Those of the stages.
+    scans: Vec<Scan>,
+    /// The queries of `WITH`.
+    named: Vec<Option<Planned>>,
+    /// The queries around the block that is being planned, the outermost first.
+    enclosing: Vec<Enclosing>,
+    /// The type of each value that a subquery reads from an enclosing query.
+    slots: Vec<Type>,
+    /// The slots that the blocks being planned have read, and do not fill themselves.
+    read_slots: Vec<usize>,
+    copied_nodes: usize,
 }
 
-pub(super) fn plan(query: &Query, inputs: Vec<Input>, options: Options) -> Result<Plan> {
-    check(query, inputs.len())?;
-    let (mut relations, scope) = relations(query, inputs)?;
-    let Selection { columns, filter, explosion, grouping, output, mut used } =
-        Selection::new(query, &scope, &relations)?;
+/// Operators, with the scans that feed them in their order.
+#[derive(Clone)]
+struct Flow {
+    tree: Tree,
+    scans: Vec<Scan>,
+}
 
-    let mut filters = Vec::new();
-    for condition in filter.iter().flat_map(Expr::conjuncts) {
-        let compiled = scope.compile_condition(condition, "WHERE")?;
-        used.extend(compiled.columns());
-        let has_all =
-            |relation: &&mut Relation| !relation.is_optional && reads_only(&compiled, &relation.columns);
-        // A condition without columns may be random, and is then to be drawn for each joined row.
-        match relations.iter_mut().find(has_all).filter(|_| !compiled.columns().is_empty()) {
-            Some(relation) => relation.conditions.push(scope.qualify(condition)?),
-            None => filters.push(compiled),
-        }
-    }
+/// A block. If it reads values of an enclosing query, it has no scans and can run again and again.
+#[derive(Clone)]
+struct Planned {
+    flow: Flow,
+    names: Vec<String>,
+    /// A bare NULL has none.
+    types: Vec<Option<Type>>,
+    keys: Vec<bool>,
+    /// About how many rows it has.
+    rows: u64,
+}
 
-    // The rows of the larger of the first two relations flow through the joins.
-    let is_swapped = matches!(&relations[..], [a, b, ..] if a.input.records.zip(b.input.records).is_some_and(|(a, b)| a < b));
-    let mut joins = Vec::new();
-    let mut order: Vec<usize> = (1..relations.len()).chain((!relations.is_empty()).then_some(0)).collect();
-    for (index, clause) in query.joins.iter().enumerate() {
-        let join = join(clause, &relations[..index + 2], is_swapped && index == 0)?;
-        used.extend(
-            [&join.held_keys, &join.probing_keys, &join.conditions]
-                .into_iter()
-                .flatten()
-                .flat_map(Expression::columns),
-        );
-        joins.push(join);
+pub(super) fn plan(select: &Select, inputs: Vec<Input>, options: Options) -> Result<Plan> {
+    if select.queries().any(|query| query.emit.is_some()) || inputs.len() != select.inputs.len() {
+        return Err(Error::invalid("A bounded query has no EMIT, and one input for each relation."));
     }
-    if is_swapped {
-        order.swap(0, relations.len() - 1);
-    }
-    joins.iter_mut().for_each(|join| join.used = used.range(join.columns.clone()).copied().collect());
-
-    let (mut scans, mut readers) = (Vec::new(), Vec::new());
-    for index in order {
-        let Relation { input, scope, columns, conditions, .. } = &relations[index];
-        let filters = conditions.iter().map(|condition| scope.compile(condition)).collect::<Result<_>>()?;
-        let used: Vec<bool> = columns.clone().map(|column| used.contains(&column)).collect();
-        scans.push(Scan::new(index, input.as_source(), scope, conditions, options.now_ms));
-        let mut reader = Reader::new(input.clone(), &used, filters, columns.start)?;
-        reader.may_mix = only_lists(query);
-        readers.push(reader);
-    }
-    let run = Run {
-        context: Context::new(options.now_ms, options.seed),
+    let (stages, scans, named, enclosing, slots, read_slots) = Default::default();
+    let mut planner = Planner {
+        select,
+        readers: inputs.iter().map(|_| Reader::default()).collect(),
+        inputs,
+        raw_columns: ["ROWVAL", "ROWBYTES", "ROWHEADERS"]
+            .into_iter()
+            .filter(|name| select.names(name))
+            .collect(),
+        now_ms: options.now_ms,
+        scope: empty_scope(select.dialect),
         memory: Memory::new(options.memory_bytes_max),
-        is_cancelled: std::sync::Arc::default(),
-    };
-    let rest = Rest { filters, explosion, groups: grouping.map(Groups::new), output, run };
-    let joined = vec![Value::Null; scope.columns().len()];
-    Ok(Plan {
-        columns,
+        stages,
         scans,
-        readers,
-        joins,
-        scanning: 0,
-        joined,
-        rest,
-        has_ended: false,
-        report: Report::default(),
-    })
-}
-
-fn only_lists(query: &Query) -> bool {
-    let is_computed = |item: &syntax::SelectItem| match item {
-        syntax::SelectItem::Single { expr, .. } => {
-            !matches!(expr.kind, ExprKind::Column { .. } | ExprKind::Field { .. })
-        }
-        _ => false,
+        named,
+        enclosing,
+        slots,
+        read_slots,
+        copied_nodes: 0,
     };
-    query.order_by.is_empty() && !query.select.iter().any(is_computed)
+    for query in &select.named {
+        let mut planned = (query.uses > 0).then(|| planner.block(query.block)).transpose()?;
+        // Each use has to see the same rows.
+        planned
+            .iter_mut()
+            .filter(|_| query.uses > 1)
+            .for_each(|it| planner.hold(it, "a query of WITH that is used twice"));
+        planner.named.push(planned);
+    }
+    let result = planner.block(select.blocks.len() - 1)?;
+    planner.finish(result, options.seed)
 }
 
-fn check(query: &Query, inputs: usize) -> Result<()> {
-    if let Some(window) = query.window {
-        let message = "WINDOW needs EMIT CHANGES. Without it, group by a time such as ROWTIME / 60000.";
-        return Err(Error::invalid(message).at(window.span));
+impl Planner<'_> {
+    fn is_postgres(&self) -> bool {
+        self.scope.rules.is_postgres
     }
-    if let Some(within) = query.joins.iter().find_map(|join| join.within) {
-        let message = "WITHIN needs EMIT CHANGES. Without it, compare the two ROWTIMEs in ON.";
-        return Err(Error::invalid(message).at(within.span));
+
+    fn finish(self, mut result: Planned, seed: u64) -> Result<Plan> {
+        let is_postgres = self.is_postgres();
+        let shown = |ty: &Type| match ty {
+            _ if ty.label().is_some_and(Label::is_id) => Type::String,
+            _ if is_postgres => ty.clone(),
+            _ => ty.unlabelled(),
+        };
+        let types: Vec<_> = result.types.iter().map(|ty| ty.as_ref().map(shown)).collect();
+        result.convert(&types)?;
+        // A name that is repeated gets a number, since a row may become a JSON object.
+        let (mut free, mut seen) =
+            (select::Names::new(result.names.iter().map(String::as_str)), std::collections::BTreeSet::new());
+        let columns = result.names.iter().zip(types).map(|(name, ty)| match ty.unwrap_or(Type::String) {
+            ty if is_postgres => (name.clone(), ty),
+            ty => (if seen.insert(name) { name.clone() } else { free.numbered(name) }, ty.with_precisions()),
+        });
+        let mut context = Context::new(self.now_ms, seed);
+        (context.is_postgres, context.outer) = (is_postgres, vec![Value::Null; self.slots.len()]);
+        Ok(Plan {
+            columns: columns.collect(),
+            keys: result.keys,
+            scans: [self.scans, result.flow.scans].concat(),
+            readers: self.readers,
+            stages: self.stages,
+            root: result.flow.tree,
+            scanning: 0,
+            wanted: None,
+            has_ended: matches!(self.select.blocks.last(), Some(Block::Select(query, _)) if query.limit() == Ok(Some(0))),
+            ready: VecDeque::new(),
+            ready_account: self.memory.account("the rows of its result"),
+            context,
+            memory: self.memory,
+            report: Report::default(),
+        })
     }
-    if let Some(key) = query.partition_by.first() {
-        return Err(Error::invalid("PARTITION BY needs a query that writes a topic.").at(key.span));
+
+    fn block(&mut self, mut block: usize) -> Result<Planned> {
+        let (start, mut operations) = (self.read_slots.len(), Vec::new());
+        let mut planned = loop {
+            match &self.select.blocks[block] {
+                Block::Select(query, clauses) => break self.selection(query, clauses)?,
+                Block::Values(rows) => break self.values(rows)?,
+                &Block::Set { operator, is_all, sides, span } => {
+                    operations.push((operator, is_all, sides[1], span));
+                    block = sides[0];
+                }
+            }
+        };
+        for (operator, is_all, right, span) in operations.into_iter().rev() {
+            let mut sides = [planned, self.block(right)?];
+            if self.read_slots.len() > start {
+                sides
+                    .iter_mut()
+                    .filter(|side| !side.flow.scans.is_empty())
+                    .for_each(|side| self.hold(side, "the rows of a subquery"));
+            }
+            planned = self.set_operation(operator, is_all, sides).map_err(|error| error.at(span))?;
+        }
+        Ok(planned)
     }
-    match query.emit.is_none() && inputs == query.relations().count() {
-        true => Ok(()),
-        false => Err(Error::invalid("A bounded query has no EMIT, and one input for each relation.")),
+
+    fn values(&mut self, rows: &[Vec<Expr>]) -> Result<Planned> {
+        let (space, mut types, mut bound) =
+            (Namespace::new(&self.scope).into(), vec![None; rows[0].len()], Vec::new());
+        select::check_count(types.len(), "columns")?;
+        for row in rows {
+            let row = self.bind_all(row, &space, &[])?;
+            let own: Vec<_> = compile(&self.scope, &row)?.iter().map(|it| it.ty().cloned()).collect();
+            types = self.common_types(&types, &own).map_err(|error| error.at(row[0].span))?;
+            bound.push(row);
+        }
+        let compiled = |row: &Vec<Expr>| {
+            row.iter()
+                .zip(&types)
+                .map(|(it, ty)| self.scope.compile_as(it, ty.as_ref().unwrap_or(&Type::String)))
+                .collect()
+        };
+        let flow = Flow::new(Box::new(Values(bound.iter().map(compiled).collect::<Result<_>>()?)));
+        let names = (1..=types.len()).map(|number| self.label(&format!("COLUMN{number}"))).collect();
+        Ok(Planned { flow, names, types, keys: Vec::new(), rows: rows.len() as u64 })
+    }
+
+    fn set_operation(
+        &self,
+        operator: SetOperator,
+        is_all: bool,
+        [mut left, mut right]: [Planned; 2],
+    ) -> Result<Planned> {
+        let types = self.common_types(&left.types, &right.types)?;
+        left.convert(&types).and_then(|()| right.convert(&types))?;
+        let distinct = |tree| if is_all { tree } else { self.distinct(tree, (0..types.len()).collect()) };
+        let (first, second) = (left.flow, right.flow);
+        let flow = if operator == SetOperator::Union {
+            Flow {
+                tree: distinct(Box::new(Chain([first.tree, second.tree].into()))),
+                scans: [first.scans, second.scans].concat(),
+            }
+        } else {
+            let (keeps_paired, account) =
+                (operator == SetOperator::Intersect, self.memory.account("INTERSECT or EXCEPT"));
+            let pairing = Pairing {
+                left: distinct(first.tree),
+                right: Some(second.tree),
+                keeps_paired,
+                counts: Default::default(),
+                account,
+            };
+            Flow { tree: Box::new(pairing), scans: [second.scans, first.scans].concat() }
+        };
+        Ok(Planned {
+            flow,
+            types,
+            keys: Vec::new(),
+            rows: left.rows.saturating_add(right.rows),
+            names: left.names,
+        })
+    }
+
+    fn common_types(&self, left: &[Option<Type>], right: &[Option<Type>]) -> Result<Vec<Option<Type>>> {
+        if left.len() != right.len() {
+            return Err(Error::invalid(format!(
+                "Rows of {} and of {} columns cannot be combined.",
+                left.len(),
+                right.len()
+            )));
+        }
+        let common = |(left, right): (&Option<Type>, &Option<Type>)| match left.as_ref().zip(right.as_ref()) {
+            None => Ok(left.clone().or(right.clone())),
+            Some((left, right)) => match standard_type(left, right) {
+                Some(Type::Decimal { .. }) if self.is_postgres() => Ok(Some(Type::NUMERIC)),
+                None => Err(Error::invalid(format!(
+                    "{left:#} and {right:#} have no common type. Cast one of them."
+                ))),
+                common => Ok(common),
+            },
+        };
+        left.iter().zip(right).map(common).collect()
+    }
+
+    fn distinct(&self, input: Tree, columns: Vec<usize>) -> Tree {
+        Box::new(Distinct {
+            input,
+            columns,
+            seen: Default::default(),
+            account: self.memory.account("DISTINCT"),
+        })
+    }
+
+    /// Reads a flow into a table before anything that is planned later.
+    fn stage(
+        &mut self,
+        flow: Flow,
+        keys: Vec<Expression>,
+        kept: Vec<usize>,
+        holder: &'static str,
+    ) -> SharedTable {
+        let stage = Stage::new(flow.tree, keys, kept, self.memory.account(holder));
+        let table = Arc::clone(&stage.result);
+        self.scans.extend(flow.scans);
+        self.stages.push_back(stage);
+        table
+    }
+
+    /// Makes a block one that can be read any number of times.
+    fn hold(&mut self, planned: &mut Planned, holder: &'static str) {
+        let table = self.stage(planned.flow.clone(), Vec::new(), (0..planned.types.len()).collect(), holder);
+        planned.flow = Flow::new(Box::new(Replay(table, 0)));
+    }
+
+    /// A name of ours, in the dialect's case.
+    fn label(&self, name: &str) -> String {
+        if self.is_postgres() { name.to_lowercase() } else { name.to_owned() }
+    }
+
+    /// The value of `LIMIT`, `OFFSET` or an edge of a frame.
+    fn constant(&self, expr: &Expr) -> Result<Value> {
+        if expr.walk().any(|it| it.extension().is_some()) {
+            return Err(Error::not_built("A subquery as a count").at(expr.span));
+        }
+        let mut context = Context::new(self.now_ms, 0);
+        context.is_postgres = true;
+        let value = self.scope.compile(expr)?.evaluate(&[], &mut context);
+        context.fatal.map_or(Ok(value), Err)
+    }
+
+    fn count(&self, expr: Option<&Expr>) -> Result<Option<u64>> {
+        let Some(expr) = expr else { return Ok(None) };
+        let count = self.constant(&expr.clone().cast(Type::BigInt))?.as_i64().map(u64::try_from).transpose();
+        count.map_err(|_| Error::invalid("A count of rows is a whole number, 0 or more.").at(expr.span))
     }
 }
 
-fn scope_of<'a>(relations: impl IntoIterator<Item = &'a Relation>) -> Scope {
+impl Flow {
+    fn new(tree: Tree) -> Self {
+        Self { tree, scans: Vec::new() }
+    }
+}
+
+impl Planned {
+    fn convert(&mut self, types: &[Option<Type>]) -> Result<()> {
+        if self.types.iter().zip(types).any(|(own, wanted)| own.is_some() && own != wanted) {
+            self.flow.tree = Project::tree(self.flow.tree.clone(), conversions(&self.types, types)?);
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn empty_scope(dialect: Dialect) -> Scope {
     let mut scope = Scope::default();
-    scope.rules.is_standard = true;
-    for column in relations.into_iter().flat_map(|relation| relation.input.columns(&relation.qualifier)) {
-        scope.push(column);
-    }
+    (scope.rules.is_standard, scope.rules.is_postgres) = (true, dialect == Dialect::Postgres);
     scope
 }
 
-/// With the scope of their joined row.
-fn relations(query: &Query, inputs: Vec<Input>) -> Result<(Vec<Relation>, Scope)> {
-    let mut relations: Vec<Relation> = Vec::new();
-    for (index, (named, input)) in query.relations().zip(inputs).enumerate() {
-        let qualifier = named.qualifier();
-        if relations.iter().any(|earlier| earlier.qualifier == qualifier.text) {
-            return Err(Error::invalid(format!("The query has {qualifier} twice. Give each an alias."))
-                .at(qualifier.span));
-        }
-        let is_optional = query.joins.iter().enumerate().any(|(position, join)| match join.kind {
-            JoinKind::Inner => false,
-            JoinKind::Left => index == position + 1,
-            JoinKind::Right => index <= position,
-            JoinKind::Full => index <= position + 1,
-        });
-        let start = relations.last().map_or(0, |earlier| earlier.columns.end);
-        let (qualifier, scope, conditions) = (qualifier.text.clone(), Scope::default(), Vec::new());
-        let mut relation = Relation {
-            input: input.for_query(query),
-            qualifier,
-            scope,
-            columns: start..start,
-            is_optional,
-            conditions,
-        };
-        relation.scope = scope_of([&relation]);
-        relation.columns.end += relation.scope.columns().len();
-        relations.push(relation);
-    }
-    let scope = scope_of(&relations);
-    Ok((relations, scope))
-}
-
-fn reads_only(expression: &Expression, columns: &Range<usize>) -> bool {
-    expression.columns().iter().all(|column| columns.contains(column))
-}
-
-/// Joins the last of the relations to the others. It is the one that is held, unless `is_swapped`.
-fn join(clause: &syntax::Join, relations: &[Relation], is_swapped: bool) -> Result<Join> {
-    let scope = scope_of(relations);
-    let right = relations[relations.len() - 1].columns.clone();
-    let mut sides = [(0..right.start, JoinKind::Left), (right, JoinKind::Right)];
-    if is_swapped {
-        sides.reverse();
-    }
-    let [keeps_probing, keeps_held] =
-        sides.each_ref().map(|(_, kind)| [*kind, JoinKind::Full].contains(&clause.kind));
-    let [(probing, _), (held, _)] = sides;
-    let mut join = Join { columns: held, keeps_held, keeps_probing, ..Join::default() };
-    for condition in clause.on.conjuncts() {
-        let compiled = scope.compile_condition(condition, "ON")?;
-        match &equality(condition, &scope)? {
-            Some([a, b] | [b, a]) if reads_only(a, &probing) && reads_only(b, &join.columns) => {
-                join.probing_keys.push(a.clone());
-                join.held_keys.push(b.clone());
-            }
-            _ => join.conditions.push(compiled),
-        }
-    }
-    Ok(join)
-}
-
-/// The two sides of `a = b` in one type, if both read columns.
-fn equality(condition: &Expr, scope: &Scope) -> Result<Option<[Expression; 2]>> {
-    let ExprKind::Compare { operator: Comparison::Equal, left, right } = &condition.kind else {
-        return Ok(None);
+/// The columns of a row in other types.
+pub(super) fn conversions(from: &[Option<Type>], to: &[Option<Type>]) -> Result<Vec<Expression>> {
+    let mut scope = empty_scope(Dialect::Ksql);
+    let convert = |(from, to): (&Option<Type>, &Option<Type>)| {
+        let (name, to) = (format!("COLUMN{}", scope.columns().len() + 1), to.clone().unwrap_or(Type::String));
+        scope.push(Column::new(None, &name, from.clone().unwrap_or_else(|| to.clone())));
+        scope.compile(&Expr::column(None, &name).cast(to))
     };
-    let sides = [scope.compile(left)?, scope.compile(right)?];
-    match sides[0].ty().zip(sides[1].ty()).and_then(|(left, right)| widen(left, right)) {
-        Some(ty) if sides.iter().all(|side| !side.columns().is_empty()) => {
-            Ok(Some([scope.compile_as(left, &ty)?, scope.compile_as(right, &ty)?]))
-        }
-        _ => Ok(None),
-    }
+    from.iter().zip(to).map(convert).collect()
+}
+
+fn compile<'a>(scope: &Scope, exprs: impl IntoIterator<Item = &'a Expr>) -> Result<Vec<Expression>> {
+    exprs.into_iter().map(|expr| scope.compile(expr)).collect()
+}
+
+fn conditions<'a>(
+    scope: &Scope,
+    exprs: impl IntoIterator<Item = &'a Expr>,
+    clause: &str,
+) -> Result<Vec<Expression>> {
+    exprs.into_iter().map(|expr| scope.compile_condition(expr, clause)).collect()
+}
+
+fn columns_of<'a>(expressions: impl IntoIterator<Item = &'a Expression>) -> impl Iterator<Item = usize> {
+    expressions.into_iter().flat_map(Expression::columns).copied()
+}
+
+fn filtered(input: Tree, conditions: Vec<Expression>) -> Tree {
+    if conditions.is_empty() { input } else { Box::new(Filter(input, conditions.into())) }
 }

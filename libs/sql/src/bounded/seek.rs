@@ -83,8 +83,17 @@ fn constant(expr: &Expr, is_time: bool, scope: &Scope, now_ms: i64) -> Option<i6
     if let ExprKind::Literal(Literal::String(text)) = &expr.kind {
         return crate::values::parse_timestamp(text).filter(|_| is_time).or_else(|| text.parse().ok());
     }
-    let is_random = |expr: &Expr| matches!(&expr.kind, ExprKind::Call { name, .. } if name.text == "RANDOM" || name.text == "UUID");
-    let compiled =
-        scope.compile(expr).ok().filter(|it| it.columns().is_empty() && !expr.walk().any(is_random))?;
-    Value::as_i64(&compiled.evaluate(&[], &mut Context::new(now_ms, 0)))
+    let is_known = !expr.is_random() && expr.walk().all(|it| it.extension().is_none());
+    let mut context = Context::new(now_ms, 0);
+    context.is_postgres = scope.rules.is_postgres;
+    match scope
+        .compile(expr)
+        .ok()
+        .filter(|it| is_known && it.columns().is_empty())?
+        .evaluate(&[], &mut context)
+    {
+        Value::Timestamp(ms) => Some(ms),
+        Value::Date(days) => Some(i64::from(days) * crate::values::DAY_MS),
+        value => value.as_i64(),
+    }
 }

@@ -138,7 +138,12 @@ impl Source {
     /// stored.
     #[doc(hidden)]
     #[must_use]
-    pub fn for_query(mut self, query: &Query) -> Self {
+    pub fn for_query(self, query: &Query) -> Self {
+        self.for_block(query, |name| query.names(name))
+    }
+
+    /// The same for a block of a query, whose subqueries may name them too.
+    pub(crate) fn for_block(mut self, query: &Query, names: impl Fn(&str) -> bool) -> Self {
         self.is_starred = query.select.iter().any(|item| matches!(item, SelectItem::All { .. }));
         let header = Type::Struct(vec![("KEY".into(), Type::String), ("VALUE".into(), Type::Bytes)]);
         // `Role` has no variant for the raw value, which is no field of the value's format.
@@ -148,13 +153,48 @@ impl Source {
             ("ROWBYTES", Type::Bytes, raw),
             ("ROWHEADERS", Type::array(header), Role::Headers),
         ] {
-            if query.names(name) && !self.columns.iter().any(|column| column.name.eq_ignore_ascii_case(name))
-            {
+            if names(name) && !self.columns.iter().any(|column| column.name.eq_ignore_ascii_case(name)) {
                 self.columns.push(Column::new(name, ty, role));
                 self.unlisted += 1;
             }
         }
         self
+    }
+
+    /// The columns as the clients of PostgreSQL know them: fields of a topic as they are written in
+    /// its records, and names that were declared without quotes in lower case.
+    #[doc(hidden)]
+    pub fn postgres_columns(&self) -> Vec<(String, Type)> {
+        fn respelt(ty: &Type, written: Option<&Type>) -> Type {
+            match (ty, written) {
+                (Type::Array(ty), Some(Type::Array(written))) => Type::array(respelt(ty, Some(written))),
+                (Type::Map(key, ty), Some(Type::Map(_, written))) => {
+                    Type::map((**key).clone(), respelt(ty, Some(written)))
+                }
+                (Type::Array(ty), _) => Type::array(respelt(ty, None)),
+                (Type::Map(key, ty), _) => Type::map((**key).clone(), respelt(ty, None)),
+                (Type::Struct(fields), _) => {
+                    Type::Struct(fields.iter().map(|(name, ty)| field(name, ty, written, None)).collect())
+                }
+                _ => ty.clone(),
+            }
+        }
+        fn field(name: &str, ty: &Type, parent: Option<&Type>, otherwise: Option<&Type>) -> (String, Type) {
+            let fields = if let Some(Type::Struct(fields)) = parent { &fields[..] } else { &[] };
+            match fields
+                .iter()
+                .find(|it| it.0 == name)
+                .or_else(|| fields.iter().find(|it| it.0.to_uppercase() == name))
+            {
+                Some((name, written)) => (name.clone(), respelt(ty, Some(written))),
+                None => (crate::values::postgres::name(name), respelt(ty, otherwise)),
+            }
+        }
+        let column = |Column { name, ty, role }: &Column| {
+            let written = self.observed.as_ref().and_then(|it| it.written(*role == Role::Key));
+            field(name, ty, written.filter(|_| *role == Role::Value), written)
+        };
+        self.columns.iter().map(column).collect()
     }
 
     /// Whether `*` has the column.

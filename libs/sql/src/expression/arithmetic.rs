@@ -7,9 +7,10 @@
 use bigdecimal::num_bigint::BigInt;
 use bigdecimal::{BigDecimal, Zero};
 
-use super::{Context, Frame, Node, Operation, Outcome, fail, round_decimal};
+use super::{Context, Failure, Frame, Node, Operation, Outcome, Rules, fail, out_of_range, round_decimal};
+use crate::error::state;
 use crate::syntax::Arithmetic;
-use crate::{Error, Result, Type, Value, values};
+use crate::{Error, MAX_PRECISION, Result, Type, Value, values};
 
 #[derive(Debug)]
 pub(crate) struct Calculation {
@@ -19,36 +20,42 @@ pub(crate) struct Calculation {
     is_standard: bool,
 }
 
-pub(super) fn compile(operator: Arithmetic, operands: [Node; 2], is_standard: bool) -> Result<Node> {
-    let [left, right] = &operands;
+pub(super) fn compile(operator: Arithmetic, operands: [Node; 2], rules: Rules) -> Result<Node> {
+    let ([left, right], is_standard) = (&operands, rules.is_standard);
     let types = match (&left.ty, &right.ty) {
         (Some(left), Some(right)) => Some((left, right)),
         (Some(only), None) | (None, Some(only)) if is_standard => Some((only, only)),
         _ => None,
     };
     let ty = match types {
-        Some((Type::String, Type::String)) if operator == Arithmetic::Add => {
+        Some((Type::String, Type::String)) if operator == Arithmetic::Add && !rules.is_postgres => {
             return Ok(Node::new(Operation::Concat(operands.into(), is_standard), Type::String));
         }
-        Some((left, right)) if left.is_number() && right.is_number() => result_type(operator, left, right)?,
+        Some((left, right)) if left.is_number() && right.is_number() => {
+            result_type(operator, left, right, rules.is_postgres)?
+        }
         _ => {
             let (left, right) = (left.type_text(), right.type_text());
             return Err(Error::invalid(format!(
                 "There is no operator {left} {operator} {right}. Cast an operand."
-            )));
+            ))
+            .with_state(state::UNDEFINED_FUNCTION));
         }
     };
     let calculation = Calculation { operator, operands, ty: ty.clone(), is_standard };
     Ok(Node::new(Operation::Arithmetic(Box::new(calculation)), ty))
 }
 
-fn result_type(operator: Arithmetic, left: &Type, right: &Type) -> Result<Type> {
+fn result_type(operator: Arithmetic, left: &Type, right: &Type, is_postgres: bool) -> Result<Type> {
     let wider = if left.number_rank() < right.number_rank() { right } else { left };
     let (Type::Decimal { .. }, Some((left_precision, left_scale)), Some((right_precision, right_scale))) =
         (wider, left.digits(), right.digits())
     else {
         return Ok(wider.clone());
     };
+    if is_postgres || [left, right].contains(&&Type::NUMERIC) {
+        return Ok(Type::NUMERIC);
+    }
     let (left_whole, right_whole) = (left_precision - left_scale, right_precision - right_scale);
     let (whole, scale) = match operator {
         Arithmetic::Add | Arithmetic::Subtract => {
@@ -65,7 +72,17 @@ impl Calculation {
     pub(super) fn evaluate(&self, frame: &Frame<'_>, context: &mut Context) -> Outcome {
         let [left, right] = &self.operands;
         let (left, right) = (left.evaluate(frame, context)?, right.evaluate(frame, context)?);
-        self.apply(&left, &right).unwrap_or_else(|| null(self.is_standard))
+        let result = self.apply(&left, &right).unwrap_or_else(|| null(self.is_standard))?;
+        match result {
+            Value::Float64(number) if !number.is_finite() && context.is_postgres => {
+                match [left, right].map(|it| values::to_double(&it).filter(|it| it.is_finite())) {
+                    [Some(_), Some(0.0)] => by_zero(),
+                    [Some(_), Some(_)] => Err(out_of_range()),
+                    _ => Ok(result),
+                }
+            }
+            _ => Ok(result),
+        }
     }
 
     /// `None` if an operand is NULL.
@@ -94,7 +111,7 @@ impl Calculation {
             Arithmetic::Add => left.overflowing_add(right),
             Arithmetic::Subtract => left.overflowing_sub(right),
             Arithmetic::Multiply => left.overflowing_mul(right),
-            _ if right == 0 => return fail("division by zero"),
+            _ if right == 0 => return by_zero(),
             Arithmetic::Divide => left.overflowing_div(right),
             Arithmetic::Modulus => (left.wrapping_rem(right), false),
         };
@@ -103,38 +120,74 @@ impl Calculation {
                 Ok(Value::Int32(number as i32))
             }
             Type::BigInt if !self.is_standard || !has_wrapped => Ok(Value::Int64(number)),
-            _ => fail(format!("the result is too large for the type {}", self.ty)),
+            _ => {
+                Err(Failure(format!("the result is too large for the type {}", self.ty), state::OUT_OF_RANGE))
+            }
         }
     }
 
     fn decimals(&self, left: BigDecimal, right: &BigDecimal, scale: i64) -> Outcome {
+        let scale = match self.operator {
+            _ if self.ty != Type::NUMERIC => scale,
+            Arithmetic::Divide if !right.is_zero() => return within_limit(quotient(&left, right)),
+            Arithmetic::Multiply => left.fractional_digit_count() + right.fractional_digit_count(),
+            _ => left.fractional_digit_count().max(right.fractional_digit_count()),
+        };
         let number = match self.operator {
             Arithmetic::Add => left + right,
             Arithmetic::Subtract => left - right,
             Arithmetic::Multiply => left * right,
-            _ if right.is_zero() => return fail("division by zero"),
+            _ if right.is_zero() => return by_zero(),
             Arithmetic::Modulus => left % right,
             Arithmetic::Divide => {
-                // One digit more than the scale decides the rounding.
-                let (divisor, divisor_scale) = right.as_bigint_and_exponent();
-                let dividend: BigInt =
-                    left.with_scale(scale + 1 + divisor_scale).into_bigint_and_exponent().0;
-                let quotient = round_decimal(&BigDecimal::new(dividend / divisor, scale + 1), scale);
+                let quotient = divide(&left, right, scale);
                 if !self.is_standard && &quotient * right != left {
                     return fail(format!("the quotient has more than {scale} digits behind the point"));
                 }
                 quotient
             }
         };
-        Ok(number.with_scale(scale).into())
+        if self.ty == Type::NUMERIC {
+            within_limit(number.with_scale(scale))
+        } else {
+            Ok(number.with_scale(scale).into())
+        }
     }
+}
+
+fn divide(left: &BigDecimal, right: &BigDecimal, scale: i64) -> BigDecimal {
+    // One digit more than the scale decides the rounding.
+    let (divisor, divisor_scale) = right.as_bigint_and_exponent();
+    let dividend: BigInt = left.with_scale(scale + 1 + divisor_scale).into_bigint_and_exponent().0;
+    round_decimal(&BigDecimal::new(dividend / divisor, scale + 1), scale)
+}
+
+/// With PostgreSQL's scale: at least 16 significant digits, counted in groups of four.
+pub(crate) fn quotient(left: &BigDecimal, right: &BigDecimal) -> BigDecimal {
+    let [(left_weight, left_group), (right_weight, right_group)] = [left, right].map(|number| {
+        let weight = if number.is_zero() {
+            0
+        } else {
+            (number.digits() as i64 - number.fractional_digit_count() - 1).div_euclid(4)
+        };
+        (weight, number.abs().with_scale(-4 * weight).into_bigint_and_exponent().0)
+    });
+    let scale = 16 - 4 * (left_weight - right_weight - i64::from(left_group <= right_group));
+    divide(left, right, scale.max(left.fractional_digit_count()).max(right.fractional_digit_count()).max(0))
+}
+
+fn within_limit(number: BigDecimal) -> Outcome {
+    let digits = number.digits().max(number.fractional_digit_count().unsigned_abs());
+    if digits > MAX_PRECISION.into() { Err(out_of_range()) } else { Ok(number.into()) }
+}
+
+fn by_zero() -> Outcome {
+    Err(Failure("division by zero".into(), state::DIVISION_BY_ZERO))
 }
 
 pub(super) fn negate(value: &Value, is_standard: bool) -> Outcome {
     match value {
-        Value::Int32(i32::MIN) | Value::Int64(i64::MIN) if is_standard => {
-            fail("the result is too large for its type")
-        }
+        Value::Int32(i32::MIN) | Value::Int64(i64::MIN) if is_standard => Err(out_of_range()),
         Value::Int32(number) => Ok(number.wrapping_neg().into()),
         Value::Int64(number) => Ok(number.wrapping_neg().into()),
         Value::Float64(number) => Ok((-number).into()),

@@ -5,10 +5,12 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use bigdecimal::num_bigint::BigInt;
 use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive, Zero};
 use ottla_schema::java;
+use ottla_schema::json::Json;
 
-use super::{Outcome, fail};
-use crate::values::{self, DAY_MS};
-use crate::{Error, Result, Type, Value};
+use super::{Failure, Outcome, fail};
+use crate::error::state;
+use crate::values::{self, DAY_MS, Interval, postgres};
+use crate::{Error, Label, Result, Type, Value};
 
 /// As Java's decoder, which needs no padding.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
@@ -34,8 +36,9 @@ pub(super) fn check(from: Option<&Type>, to: &Type) -> Result<()> {
 }
 
 fn can_cast(from: &Type, to: &Type) -> bool {
-    match (from, to) {
-        _ if from == to || (from.is_number() && to.is_number()) => true,
+    match (from.base(), to.base()) {
+        _ if to.is(Label::Json) => true,
+        (from, to) if from == to || (from.is_number() && to.is_number()) => true,
         (_, Type::String) => *from != Type::Bytes,
         (Type::String, _) => to.is_primitive(),
         (Type::Timestamp, Type::Date | Type::Time) | (Type::Date, Type::Timestamp) => true,
@@ -43,6 +46,7 @@ fn can_cast(from: &Type, to: &Type) -> bool {
         (Type::Map(from_key, from), Type::Map(to_key, to)) => {
             can_cast(from_key, to_key) && can_cast(from, to)
         }
+        _ if from.is(Label::Interval) || to.is(Label::Interval) => false,
         (Type::Struct(from), Type::Struct(to)) => {
             to.iter().all(|(name, to)| from.iter().all(|(field, from)| field != name || can_cast(from, to)))
         }
@@ -53,7 +57,10 @@ fn can_cast(from: &Type, to: &Type) -> bool {
 /// The types have passed [`check`].
 pub(super) fn cast(value: &Value, from: &Type, to: &Type) -> Outcome {
     convert(value, from, to, &|value, from, to| {
-        let converted = match (value, to) {
+        let converted = match (value, to.base()) {
+            (Value::String(text), _) if to.label().is_some() => parse(text, to),
+            _ if to.is(Label::Json) => Some(postgres::json(value, from).into()),
+            _ if from.base() == to.base() => Some(value.clone()),
             (Value::String(text), Type::Boolean) => Some((parse_boolean(trim(text)) == Some(true)).into()),
             (Value::String(text), Type::Decimal { .. }) => {
                 values::parse_decimal(trim(text)).and_then(|number| cast_number(&number.into(), to))
@@ -67,16 +74,24 @@ pub(super) fn cast(value: &Value, from: &Type, to: &Type) -> Outcome {
             (Value::String(text), _) => parse(text, to),
             // ksqlDB's text of a TIME has no milliseconds.
             (Value::Time(ms), Type::String) => Some(values::time_text(ms - ms % 1000).into()),
-            (_, Type::String) if from.is_primitive() => Some(values::primitive_text(value).into()),
+            (_, Type::String) if from.is_primitive() => Some(values::text(value, from).into()),
             (_, Type::String) => Some(java::to_string(Some(&from.schema()), value).into()),
             (Value::Timestamp(ms), Type::Date) => i32::try_from(ms.div_euclid(DAY_MS)).ok().map(Value::Date),
             (Value::Timestamp(ms), Type::Time) => Some(Value::Time(ms.rem_euclid(DAY_MS) as i32)),
             (Value::Date(days), Type::Timestamp) => Some(Value::Timestamp(i64::from(*days) * DAY_MS)),
-            _ => cast_number(value, to),
+            (_, to) => cast_number(value, to),
         };
-        converted
-            .map_or_else(|| fail(format!("{} is no {to:#}", java::quoted(&values::text(value, from)))), Ok)
+        converted.ok_or_else(|| mismatch(value, from, to))
     })
+}
+
+pub(super) fn mismatch(value: &Value, from: &Type, to: &Type) -> Failure {
+    let state = match to {
+        _ if from.is_number() => state::OUT_OF_RANGE,
+        _ if to.is_time() => state::INVALID_TIME,
+        _ => state::INVALID_TEXT,
+    };
+    Failure(format!("{} is no {to:#}", java::quoted(&values::text(value, from))), state)
 }
 
 /// A value as one of a column's type, if nothing of it is lost. Fields are matched by name.
@@ -98,7 +113,7 @@ fn convert(value: &Value, from: &Type, to: &Type, leaf: &dyn Fn(&Value, &Type, &
             }
             Value::Map(if from_key == to_key { converted } else { java::hash_map(converted) })
         }
-        (Value::Struct(values), Type::Struct(from), Type::Struct(to)) => {
+        (Value::Struct(values), Type::Struct(from), whole @ Type::Struct(to)) if whole.label().is_none() => {
             let fields = to.iter().map(|(name, to)| {
                 match from.iter().zip(values).find(|((field, _), _)| field == name) {
                     Some(((_, from), value)) => convert(value, from, to, leaf),
@@ -124,6 +139,7 @@ fn cast_number(value: &Value, to: &Type) -> Option<Value> {
         (Value::Float64(number), Type::BigInt) => (*number as i64).into(),
         (_, Type::Integer) => (low_bits()? as i32).into(),
         (_, Type::BigInt) => (low_bits()? as i64).into(),
+        (_, Type::Decimal { precision: 0, .. }) => values::to_decimal(value)?.into(),
         (_, &Type::Decimal { precision, scale }) => {
             let number = match value {
                 Value::Float64(number) => {
@@ -153,6 +169,9 @@ pub(crate) fn round_decimal(number: &BigDecimal, scale: i64) -> BigDecimal {
 
 /// The same number at the scale of `DECIMAL(precision, scale)`, if that type holds it exactly.
 pub fn fit_decimal(number: BigDecimal, precision: u32, scale: u32) -> Option<BigDecimal> {
+    if (Type::Decimal { precision, scale }) == Type::NUMERIC {
+        return Some(number);
+    }
     let is_at_scale = number.fractional_digit_count() == i64::from(scale);
     let number =
         if is_at_scale { number } else { ottla_schema::decimal::rescale(&number, scale.into()).ok()? };
@@ -205,7 +224,9 @@ pub(crate) fn trim(text: &str) -> &str {
 /// The value of a primitive type that a text spells exactly.
 pub(super) fn parse(text: &str, to: &Type) -> Option<Value> {
     let trimmed = trim(text);
-    Some(match *to {
+    Some(match *to.base() {
+        _ if to.is(Label::Interval) => Interval::parse(trimmed)?.into(),
+        _ if to.is(Label::Json) => postgres::json_text(&Json::parse(text).ok()?).into(),
         Type::String => text.into(),
         Type::Boolean => parse_boolean(trimmed)?.into(),
         Type::Integer => trimmed.parse::<i32>().ok()?.into(),

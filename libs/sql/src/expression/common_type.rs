@@ -3,8 +3,9 @@
 use bigdecimal::BigDecimal;
 
 use super::{Node, Operation, cast};
+use crate::error::state;
 use crate::syntax::quoted_text;
-use crate::{Error, Result, Type, Value, values};
+use crate::{Error, Label, Result, Type, Value, values};
 
 /// The narrowest type of a decimal literal. There is a digit before the point.
 pub(super) fn decimal_type(number: &BigDecimal) -> Result<Type> {
@@ -22,12 +23,24 @@ pub(crate) fn widen(left: &Type, right: &Type) -> Option<Type> {
             else {
                 return Some(wider.clone());
             };
+            if left.0 == 0 || right.0 == 0 {
+                return Some(Type::NUMERIC);
+            }
             let scale = left.1.max(right.1);
             Type::decimal((left.0 - left.1).max(right.0 - right.1) + scale, scale).ok()?
         }
-        (Type::String, other) | (other, Type::String) if other.is_time() || *other == Type::Bytes => {
+        (Type::String, other) | (other, Type::String)
+            if other.is_time() || *other == Type::Bytes || other.label().is_some() =>
+        {
             other.clone()
         }
+        (Type::Date | Type::Timestamp, other) | (other, Type::Date | Type::Timestamp)
+            if other.is(Label::Zoned) =>
+        {
+            other.clone()
+        }
+        _ if left.base().is_number() && right.base().is_number() => Type::BigInt,
+        _ if left.label().or(right.label()).is_some() => return None,
         (Type::Array(left), Type::Array(right)) => Type::array(widen(left, right)?),
         (Type::Map(left_key, left), Type::Map(right_key, right)) => {
             Type::map(widen(left_key, right_key)?, widen(left, right)?)
@@ -37,6 +50,14 @@ pub(crate) fn widen(left: &Type, right: &Type) -> Option<Type> {
         }
         _ => return None,
     })
+}
+
+/// As [`widen`], by the standard rules.
+pub(crate) fn standard_type(left: &Type, right: &Type) -> Option<Type> {
+    match (left, right) {
+        (Type::Date, Type::Timestamp) | (Type::Timestamp, Type::Date) => Some(Type::Timestamp),
+        _ => widen(left, right),
+    }
 }
 
 /// The fields of the later struct, then those that only the earlier has.
@@ -121,7 +142,10 @@ fn number_type(text: &str) -> Option<Type> {
 fn literal(text: &str, ty: &Type) -> Result<Node> {
     match cast::parse(text, ty) {
         Some(value) => Ok(Node::new(Operation::Constant(value), ty.clone())),
-        None => Err(Error::invalid(format!("{} is no {ty:#}.", quoted_text(text)))),
+        None => {
+            Err(Error::invalid(format!("{} is no {ty:#}.", quoted_text(text)))
+                .with_state(state::INVALID_TEXT))
+        }
     }
 }
 
@@ -143,7 +167,7 @@ pub(super) fn unify_results(
     let mut common: Option<Type> = None;
     for ty in nodes.iter().filter_map(|node| node.ty.as_ref()) {
         let so_far = common.as_ref().unwrap_or(ty);
-        let widened = widen(so_far, ty).filter(|_| is_standard || so_far == ty).ok_or_else(|| {
+        let widened = standard_type(so_far, ty).filter(|_| is_standard || so_far == ty).ok_or_else(|| {
             Error::invalid(format!(
                 "The results of {of} have the types {so_far:#} and {ty:#}. Cast one of them."
             ))

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::common_type::{decimal_type, unify, unify_results};
+use super::common_type::{decimal_type, parse_literal, unify, unify_results};
 use super::predicate::Test;
-use super::{Expression, Node, Operation, Scope, arithmetic, cast};
-use crate::functions;
+use super::{Context, Expression, Frame, Node, Operation, Scope, arithmetic, cast, postgres};
 use crate::syntax::{Arithmetic, Comparison, Expr, ExprKind, Literal, Name};
 use crate::{Error, Result, Type, Value};
+use crate::{Label, functions};
 
 pub(crate) struct Compiler<'a> {
     pub scope: &'a Scope,
@@ -34,7 +34,27 @@ impl<'a> Compiler<'a> {
     ) -> Result<Expression> {
         let mut compiler = Compiler::new(scope);
         let root = root(&mut compiler, &scope.qualify(expr)?).map_err(|error| error.at(expr.span))?;
+        compiler.check_storable(&root).map_err(|error| error.at(expr.span))?;
         Ok(Expression::new(root, compiler.columns, expr))
+    }
+
+    /// The values of a running query go to stores and topics.
+    pub(crate) fn check_storable(&self, node: &Node) -> Result<()> {
+        match &node.ty {
+            Some(ty) if !self.is_standard() && *ty != ty.unlabelled() => Err(Error::invalid(format!(
+                "A running query cannot store the type {ty:#}. Cast it to STRING."
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// In a running query, times have no zone and JSON is a string.
+    pub(crate) fn own_type(&self, ty: &Type) -> Type {
+        if self.is_standard() { ty } else { ty.base() }.clone()
+    }
+
+    pub(crate) fn is_postgres(&self) -> bool {
+        self.scope.rules.is_postgres
     }
 
     /// The positions of the columns that were named.
@@ -75,6 +95,14 @@ impl<'a> Compiler<'a> {
             ExprKind::Array(elements) => self.array(elements),
             ExprKind::Map(entries) => self.map(entries),
             ExprKind::Struct(fields) => self.structure(fields),
+            ExprKind::Call { name, .. } if name.text.starts_with(|it: char| it.is_ascii_lowercase()) => {
+                self.extension(expr)
+            }
+            ExprKind::Call { name, arguments, .. }
+                if let ("JSON_GET" | "JSON_GET_TEXT", [base, key]) = (&*name.text, &arguments[..]) =>
+            {
+                self.member(&name.text, base, key)
+            }
             ExprKind::Call { name, arguments, distinct } => {
                 functions::compile_call(self, name, arguments, *distinct)
             }
@@ -118,7 +146,7 @@ impl<'a> Compiler<'a> {
 
     fn field(&mut self, base: &Expr, name: &Name) -> Result<Node> {
         let node = self.node(base)?;
-        let Some(Type::Struct(fields)) = &node.ty else {
+        let Some(Type::Struct(fields)) = node.ty.as_ref().filter(|ty| !ty.is_primitive()) else {
             let hint = if matches!(node.ty, Some(Type::Map(..))) { " Write map['key']." } else { "" };
             return Err(Error::invalid(format!(
                 "Only a STRUCT has fields, but {base} is {}.{hint}",
@@ -164,6 +192,7 @@ impl<'a> Compiler<'a> {
         let node = self.node(value)?;
         match node.ty.clone().filter(Type::is_number) {
             Some(ty) => Ok(Node::new(Operation::Negate(Box::new(node), self.is_standard()), ty)),
+            None if node.is(Label::Interval) => functions::call_with(self, "-", vec![node]),
             None => {
                 Err(Error::invalid(format!("Only a number has a sign, but this is {}.", node.type_text())))
             }
@@ -172,7 +201,24 @@ impl<'a> Compiler<'a> {
 
     fn arithmetic(&mut self, operator: Arithmetic, left: &Expr, right: &Expr) -> Result<Node> {
         let operands = [self.node(left)?, self.node(right)?];
-        arithmetic::compile(operator, operands, self.is_standard())
+        self.calculation(operator, operands)
+    }
+
+    fn calculation(&mut self, operator: Arithmetic, mut operands: [Node; 2]) -> Result<Node> {
+        let are_texts =
+            operator == Arithmetic::Subtract && operands.iter().all(|it| it.ty == Some(Type::String));
+        let has_time = are_texts || operands.iter().any(|it| it.ty.as_ref().is_some_and(Type::is_time));
+        if operator != Arithmetic::Modulus
+            && (has_time && self.is_standard() || operands.iter().any(|it| it.is(Label::Interval)))
+        {
+            return functions::call_with(self, &operator.to_string(), operands.into());
+        }
+        for side in [0, 1].into_iter().filter(|_| self.is_postgres()) {
+            if let Some((text, ty)) = operands[side].as_text().zip(operands[1 - side].ty.as_ref()) {
+                operands[side] = parse_literal(text, ty)?;
+            }
+        }
+        arithmetic::compile(operator, operands, self.scope.rules)
     }
 
     fn concat(&mut self, parts: &[Expr]) -> Result<Node> {
@@ -180,9 +226,35 @@ impl<'a> Compiler<'a> {
             return functions::compile_call(self, &Name::new("CONCAT"), parts, false);
         }
         let parts = self.nodes(parts)?;
+        self.concatenation(parts)
+    }
+
+    fn concatenation(&mut self, parts: Vec<Node>) -> Result<Node> {
+        if self.is_postgres() && parts.iter().any(|part| matches!(part.ty, Some(Type::Array(_)))) {
+            let array = |part: Node| match part.ty.clone().filter(|ty| !matches!(ty, Type::Array(_))) {
+                Some(_) if part.as_text().is_some_and(|it| it.starts_with('{')) => {
+                    Err(Error::invalid("Cast this text to the array's type."))
+                }
+                Some(ty) => Ok(Node::new(Operation::Array(vec![part]), Type::array(ty))),
+                None => Ok(part),
+            };
+            return functions::call_with(
+                self,
+                "ARRAY_CAT",
+                parts.into_iter().map(array).collect::<Result<_>>()?,
+            );
+        } else if parts.iter().any(|part| {
+            part.is(Label::Json)
+                || (self.is_postgres() && part.ty.as_ref().is_some_and(|ty| !ty.is_primitive()))
+        }) {
+            return Err(Error::not_built("|| of JSON"));
+        }
         let ty =
             if parts.iter().any(|part| part.ty == Some(Type::Bytes)) { Type::Bytes } else { Type::String };
-        let parts = parts.into_iter().map(|part| part.converted(&ty)).collect::<Result<_>>()?;
+        let parts = parts
+            .into_iter()
+            .map(|part| if self.is_postgres() { self.cast_node(part, &ty) } else { part.converted(&ty) })
+            .collect::<Result<_>>()?;
         Ok(Node::new(Operation::Concat(parts, true), ty))
     }
 
@@ -202,16 +274,71 @@ impl<'a> Compiler<'a> {
         }
         let results = self.nodes(branches.iter().map(|(_, then)| then).chain(otherwise))?;
         let (results, ty) = unify_results(results, self.is_standard(), "CASE")?;
-        let ty =
-            ty.ok_or_else(|| Error::invalid("All results of this CASE are NULL. Cast one to a type."))?;
+        let ty = ty
+            .or(self.is_postgres().then_some(Type::String))
+            .ok_or_else(|| Error::invalid("All results of this CASE are NULL. Cast one to a type."))?;
         let subject = subject.unwrap_or(Node::new(Operation::Constant(true.into()), Type::Boolean));
         Ok(Node::new(Operation::Case { subject: Box::new(subject), conditions, results }, ty))
     }
 
     fn cast(&mut self, value: &Expr, to: &Type) -> Result<Node> {
-        let node = self.node(value)?;
-        cast::check(node.ty.as_ref(), to)?;
-        Ok(Node::new(Operation::Cast(Box::new(node), self.is_standard()), to.clone()))
+        if self.is_standard() && value.kind == ExprKind::Array(Vec::new()) && matches!(to, Type::Array(_)) {
+            return Ok(Node::new(Operation::Array(Vec::new()), to.clone()));
+        }
+        self.node(value).and_then(|node| self.cast_node(node, to))
+    }
+
+    pub(super) fn cast_node(&mut self, node: Node, to: &Type) -> Result<Node> {
+        let named =
+            |ty: &Type, other: &Type| ty.label().filter(|label| label.is_id() && *other == Type::String);
+        if let Some(label) = node.ty.as_ref().and_then(|from| named(from, to).or(named(to, from))) {
+            return functions::call_with(self, label.name(), vec![node]);
+        }
+        (if self.is_postgres() { postgres::check } else { cast::check })(node.ty.as_ref(), to)?;
+        let is_time_literal =
+            node.as_text().is_some() && (self.is_standard() && to.is_time() || to.is(Label::Interval));
+        let node = Node::new(Operation::Cast(Box::new(node), self.is_standard()), self.own_type(to));
+        // The text is then read once, and not for each row.
+        let mut context = Context { is_postgres: self.is_postgres(), ..Context::new(0, 0) };
+        match is_time_literal.then(|| node.evaluate_or_null(&Frame::new(&[]), &mut context).into_owned()) {
+            Some(Value::Null) if to.is(Label::Interval) => {
+                Err(Error::invalid("Expected an interval such as '1 day 2 hours'."))
+            }
+            None | Some(Value::Null) => Ok(node),
+            Some(value) => Ok(Node::new(Operation::Constant(value), to.clone())),
+        }
+    }
+
+    /// `base->'key'` and `base->>'key'`. A struct that has the field need not be written as JSON
+    /// first.
+    fn member(&mut self, function: &str, base: &Expr, key: &Expr) -> Result<Node> {
+        let (base, key) = (self.node(base)?, self.node(key)?);
+        let found = match (&base.ty, key.as_text(), key.as_constant().and_then(Value::as_i64)) {
+            (Some(Type::Struct(fields)), Some(name), _) => {
+                let is_it = |(known, _): &(String, Type)| {
+                    known == name
+                        || (known.eq_ignore_ascii_case(name) && !fields.iter().any(|it| it.0 == name))
+                };
+                fields
+                    .iter()
+                    .position(is_it)
+                    .filter(|_| !base.is(Label::Json))
+                    .map(|index| (index, fields[index].1.clone()))
+            }
+            (Some(Type::Array(element)), _, Some(index)) => {
+                usize::try_from(index).ok().map(|index| (index, (**element).clone()))
+            }
+            _ => None,
+        };
+        let Some((index, ty)) = found else { return functions::call_with(self, function, vec![base, key]) };
+        let (is_primitive, field) =
+            (ty.is_primitive(), Node::new(Operation::Field(Box::new(base), index), ty));
+        match (function, is_primitive) {
+            ("JSON_GET", true) => functions::call_with(self, "TO_JSON", vec![field]),
+            ("JSON_GET", false) => Ok(field),
+            (_, true) => self.cast_node(field, &Type::String),
+            (_, false) => field.converted(&Label::Json.ty())?.converted(&Type::String),
+        }
     }
 
     /// Values with their common type.

@@ -1,14 +1,15 @@
 //! The typed tree, and its value for a row.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use ottla_schema::java;
 
 use super::arithmetic::{self, Calculation};
 use super::predicate::{Predicate, Test};
-use super::{Context, Failure, Outcome, cast, fail};
+use super::{Context, Failure, Outcome, Subquery, cast, fail, postgres};
 use crate::functions::BoundCall;
-use crate::{Result, Type, Value, values};
+use crate::{Label, Result, Type, Value, values};
 
 static NULL: Value = Value::Null;
 
@@ -46,6 +47,11 @@ pub(crate) enum Operation {
     Map(Vec<Node>, Vec<Node>),
     Struct(Vec<Node>),
     Call(Box<BoundCall>),
+    /// A value that cannot be cast is NULL, and that is no error.
+    TryCast(Box<Node>),
+    /// A slot of [`Context::outer`].
+    Outer(usize),
+    Subquery(Arc<dyn Subquery>, Vec<Node>),
 }
 
 /// The values that names stand for.
@@ -72,6 +78,10 @@ impl Node {
 
     pub(crate) fn type_text(&self) -> String {
         self.ty.as_ref().map_or("NULL".to_owned(), |ty| format!("{ty:#}"))
+    }
+
+    pub(crate) fn is(&self, label: Label) -> bool {
+        self.ty.as_ref().is_some_and(|ty| ty.is(label))
     }
 
     pub(crate) fn as_constant(&self) -> Option<&Value> {
@@ -121,6 +131,11 @@ impl Node {
             Operation::Struct(fields) => each(fields, frame, context).map(Value::Struct),
             Operation::Map(keys, values) => map(keys, values, frame, context),
             Operation::Call(call) => call.evaluate(frame, context),
+            Operation::TryCast(value) => value
+                .evaluate(frame, context)
+                .map(|it| self.cast_value(value, &it, true, context).unwrap_or_default()),
+            Operation::Outer(slot) => Ok(context.outer.get(*slot).cloned().unwrap_or_default()),
+            Operation::Subquery(subquery, arguments) => ask(&**subquery, arguments, frame, context),
         };
         made.map(Cow::Owned)
     }
@@ -131,14 +146,27 @@ impl Node {
     }
 
     fn cast(&self, value: &Node, is_standard: bool, frame: &Frame<'_>, context: &mut Context) -> Outcome {
-        let evaluated = value.evaluate(frame, context)?;
+        self.cast_value(value, &*value.evaluate(frame, context)?, is_standard, context)
+    }
+
+    fn cast_value(
+        &self,
+        value: &Node,
+        evaluated: &Value,
+        is_standard: bool,
+        context: &mut Context,
+    ) -> Outcome {
         let Some((from, to)) = value.ty.as_ref().zip(self.ty.as_ref()) else { return Ok(Value::Null) };
-        let cast = cast::cast(&evaluated, from, to)?;
+
+        if is_standard && context.is_postgres {
+            return context.keep(Cow::Owned(postgres::cast(evaluated, from, to)?));
+        }
+        let cast = cast::cast(evaluated, from, to)?;
         if is_standard
             && from.is_number()
-            && cast.as_i64().is_some_and(|it| cast::whole(&evaluated) != Some(it))
+            && cast.as_i64().is_some_and(|it| cast::whole(evaluated) != Some(it))
         {
-            return fail(format!("{} is too large for the type {to}", values::text(&evaluated, from)));
+            return fail(format!("{} is too large for the type {to}", values::text(evaluated, from)));
         }
         context.keep(Cow::Owned(cast))
     }
@@ -161,9 +189,19 @@ impl Node {
     }
 }
 
+fn ask(subquery: &dyn Subquery, arguments: &[Node], frame: &Frame<'_>, context: &mut Context) -> Outcome {
+    let (arguments, spent_bytes) = (each(arguments, frame, context)?, context.spent_bytes);
+    let value = subquery
+        .evaluate(arguments, context)
+        .map_err(|error| context.fatal = Some(error))
+        .unwrap_or_default();
+    context.spent_bytes = spent_bytes;
+    context.keep(Cow::Owned(value))
+}
+
 fn or_null<T: Default>(outcome: Result<T, Failure>, context: &mut Context) -> T {
     outcome.unwrap_or_else(|failure| {
-        context.report(|| failure.0);
+        context.note(failure);
         T::default()
     })
 }
@@ -181,7 +219,7 @@ fn part<'a>(
 
 fn field<'a>(base: &'a Node, index: usize, frame: &Frame<'a>, context: &mut Context) -> Evaluated<'a> {
     Ok(part(base.evaluate(frame, context)?, |base| match base {
-        Value::Struct(fields) => fields.get(index),
+        Value::Struct(parts) | Value::Array(parts) => parts.get(index),
         _ => None,
     }))
 }
@@ -191,7 +229,7 @@ fn subscript<'a>([base, key]: &'a [Node; 2], frame: &Frame<'a>, context: &mut Co
     let (base, key) = (base.evaluate(frame, context)?, key.evaluate(frame, context)?);
     Ok(part(base, |base| match base {
         Value::Array(elements) => {
-            let index = key.as_i64()?;
+            let index = key.as_i64().filter(|index| *index > 0 || !context.is_postgres)?;
             elements.get(
                 usize::try_from(if index < 0 { elements.len() as i64 + index } else { index - 1 }).ok()?,
             )

@@ -11,8 +11,9 @@ use ottla_schema::topic::instant;
 use super::common_type::{parse_literal, unify};
 use super::like::Like;
 use super::{Compiler, Context, Failure, Frame, Node, Operation, cast, fail};
+use crate::error::state;
 use crate::syntax::{Comparison, Expr, ExprKind};
-use crate::{Error, Result, Type, Value, values};
+use crate::{Error, Label, Result, Type, Value, functions, values};
 
 /// The columns of the type BIGINT that can be compared with the text of a timestamp.
 const TIME_COLUMNS: [&str; 3] = ["ROWTIME", "WINDOWSTART", "WINDOWEND"];
@@ -29,6 +30,8 @@ pub(crate) enum Predicate {
     Logic(Vec<Node>, bool),
     Not(Node),
     IsNull(Node),
+    /// Whether any element of an array passes the test, or with the flag, all do.
+    Quantified(Node, Test, bool),
 }
 
 /// The operator and the right side of a comparison.
@@ -36,7 +39,7 @@ pub(crate) enum Predicate {
 pub(crate) struct Test {
     operator: Comparison,
     right: Node,
-    /// The type of time that the left side is, as a string, read as.
+    /// The type of time that the left side is read as, if it is a string or an interval.
     left_as: Option<Type>,
     /// Both sides are text, and may be ISO times.
     may_be_instants: bool,
@@ -75,7 +78,9 @@ impl Compiler<'_> {
     pub(super) fn compare(&mut self, operator: Comparison, left: &Expr, right: &Expr) -> Result<Node> {
         // A literal takes the type of the other side, which is simplest with the literal on the
         // right.
-        if matches!(left.kind, ExprKind::Literal(_)) && !matches!(right.kind, ExprKind::Literal(_)) {
+        if (matches!(left.kind, ExprKind::Literal(_)) && !matches!(right.kind, ExprKind::Literal(_)))
+            || (self.is_standard() && is_time_column(right))
+        {
             return self.tests(right, &[(operator.flipped(), left)]);
         }
         self.tests(left, &[(operator, right)])
@@ -101,10 +106,19 @@ impl Compiler<'_> {
         right: &Expr,
     ) -> Result<Test> {
         let node = self.node(right)?;
-        let is_time_column =
-            matches!(&left.kind, ExprKind::Column { name, .. } if TIME_COLUMNS.contains(&&*name.text));
+        let is_time_column = is_time_column(left);
         let node = match (&subject.ty, node.as_text()) {
             (Some(Type::BigInt), Some(text)) if is_time_column => epoch_ms(text),
+            (Some(Type::BigInt), _)
+                if is_time_column && self.is_standard() && node.ty.as_ref().is_some_and(Type::is_time) =>
+            {
+                functions::call_with(self, "UNIX_TIMESTAMP", vec![node])
+            }
+            (Some(ty @ (Type::Array(_) | Type::Boolean | Type::Bytes | Type::Date)), Some(_))
+                if self.is_postgres() =>
+            {
+                self.cast_node(node, ty)
+            }
             (Some(ty), Some(text)) if self.is_standard() && *ty != Type::String => parse_literal(text, ty),
             _ => Ok(node),
         };
@@ -112,7 +126,17 @@ impl Compiler<'_> {
     }
 
     pub(super) fn membership(&mut self, value: &Expr, list: &[Expr]) -> Result<Node> {
-        let (mut nodes, _) = unify(self.nodes([value].into_iter().chain(list))?)?;
+        let (mut nodes, ty) = unify(self.nodes([value].into_iter().chain(list))?)?;
+        // Equal values of these types need not have equal hashes.
+        if let Some(ty) = ty.filter(|ty| *ty == Type::NUMERIC || ty.is(Label::Interval)) {
+            let value = nodes.remove(0);
+            return self.each_element(
+                value,
+                Comparison::Equal,
+                false,
+                Node::new(Operation::Array(nodes), Type::array(ty)),
+            );
+        }
         if self.is_standard()
             && matches!(value.kind, ExprKind::Column { .. })
             && nodes[1..].iter().all(|node| node.as_text().and_then(instant).is_some())
@@ -133,6 +157,32 @@ impl Compiler<'_> {
         self.predicate(Predicate::In(nodes.remove(0), constants, others))
     }
 
+    pub(super) fn quantified(
+        &mut self,
+        value: &Expr,
+        operator: Comparison,
+        is_all: bool,
+        array: &Expr,
+    ) -> Result<Node> {
+        let (value, mut array) = (self.node(value)?, self.node(array)?);
+        if array.ty.as_ref().is_none_or(|ty| *ty == Type::String) {
+            array = self.cast_node(array, &Type::array(value.ty.clone().unwrap_or(Type::String)))?;
+        }
+        self.each_element(value, operator, is_all, array)
+    }
+
+    fn each_element(&self, value: Node, operator: Comparison, is_all: bool, array: Node) -> Result<Node> {
+        let Some(Type::Array(ty)) = &array.ty else {
+            return Err(Error::invalid(format!(
+                "ANY and ALL take an ARRAY or a subquery, but this is {}.",
+                array.type_text()
+            )));
+        };
+        let test =
+            Test::new(&Node { ty: Some((**ty).clone()), ..Node::NULL }, operator.flipped(), value, true)?;
+        self.predicate(Predicate::Quantified(array, test, is_all))
+    }
+
     pub(super) fn like(&mut self, value: &Expr, pattern: &Expr, escape: Option<char>) -> Result<Node> {
         let mut text = |expr: &Expr| match self.node(expr)? {
             node if node.ty.as_ref().is_none_or(|ty| *ty == Type::String) => Ok(node),
@@ -143,6 +193,10 @@ impl Compiler<'_> {
         let constant = pattern.as_text().and_then(|text| Like::new(text, escape).ok());
         self.predicate(Predicate::Like(value, pattern, escape, constant))
     }
+}
+
+fn is_time_column(expr: &Expr) -> bool {
+    matches!(&expr.kind, ExprKind::Column { name, .. } if TIME_COLUMNS.contains(&&*name.text))
 }
 
 fn epoch_ms(text: &str) -> Result<Node> {
@@ -166,7 +220,13 @@ impl Test {
         };
         let is_equality = matches!(operator, Equal | NotEqual | Distinct | NotDistinct);
         let (mut left_as, mut right_as) = (None, None);
+        let are_intervals = left_type.is(Label::Interval) && right_type.is(Label::Interval);
+        if !is_equality && left_type.is(Label::Json) {
+            return Err(Error::not_built("The order of JSON values"));
+        }
+        let (left_type, right_type) = (left_type.base(), right_type.base());
         match (left_type, right_type) {
+            _ if are_intervals => left_as = Some(left_type.clone()),
             (Type::Double, _) if right_type.is_number() => right_as = Some(Type::Double),
             _ if left_type.is_number() && right_type.is_number() => {}
             (Type::String, Type::Date) if is_standard => left_as = Some(Type::Timestamp),
@@ -183,7 +243,8 @@ impl Test {
             _ => {
                 return Err(Error::invalid(format!(
                     "{left_type:#} and {right_type:#} cannot be compared by {operator}."
-                )));
+                ))
+                .with_state(state::UNDEFINED_FUNCTION));
             }
         }
         let may_be_instants = is_standard
@@ -213,6 +274,9 @@ impl Test {
                 .then_some(are_alike == (self.operator == NotDistinct)));
         }
         let order = match &self.left_as {
+            Some(ty) if ty.is(Label::Interval) => {
+                Some(values::Interval::of(left).length_us().cmp(&values::Interval::of(&right).length_us()))
+            }
             Some(ty) => compare(&cast::cast(left, &Type::String, ty)?, &right),
             None if self.may_be_instants => Some(values::standard_order(left, &right)),
             None => compare(left, &right),
@@ -270,6 +334,7 @@ impl Predicate {
             }
             Predicate::Logic(operands, decisive) => logic(operands, *decisive, is_standard, frame, context)?,
             Predicate::Not(value) => value.evaluate(frame, context)?.as_bool().map(|truth| !truth),
+            Predicate::Quantified(array, test, is_all) => quantified(array, test, *is_all, frame, context)?,
             Predicate::IsNull(value) => Some(value.evaluate(frame, context)?.is_null()),
         };
         match self {
@@ -290,6 +355,25 @@ fn all_pass(
     for test in tests {
         match test.passes(&subject, frame, context)? {
             Some(false) => return Ok(Some(false)),
+            passes => truth = truth.and(passes),
+        }
+    }
+    Ok(truth)
+}
+
+fn quantified(
+    array: &Node,
+    test: &Test,
+    is_all: bool,
+    frame: &Frame<'_>,
+    context: &mut Context,
+) -> Result<Option<bool>, Failure> {
+    let Value::Array(elements) = &*array.evaluate(frame, context)? else { return Ok(None) };
+    let mut truth = Some(is_all);
+    for element in elements {
+        context.spend(1)?;
+        match test.passes(element, frame, context)? {
+            Some(passes) if passes != is_all => return Ok(Some(passes)),
             passes => truth = truth.and(passes),
         }
     }

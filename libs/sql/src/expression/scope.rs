@@ -1,8 +1,9 @@
 //! The columns that an expression can name.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
-use super::{Compiler, Expression};
+use super::{Compiler, Expression, Subquery};
+use crate::error::state;
 use crate::syntax::{Expr, ExprKind, Name, quoted};
 use crate::{Error, Result, Type};
 
@@ -49,6 +50,8 @@ pub struct Rules {
     pub collect_list_limit: Option<usize>,
     /// `ksql.functions.collect_set.limit`
     pub collect_set_limit: Option<usize>,
+    /// PostgreSQL's functions, casts and numbers, on top of the standard rules.
+    pub(crate) is_postgres: bool,
 }
 
 /// The columns of a row, in their order.
@@ -59,11 +62,18 @@ pub struct Scope {
     columns: Vec<Column>,
     /// Of a group: the scope of its rows, in which the computed columns were qualified.
     input: Option<Arc<Scope>>,
+    /// Of the whole statement.
+    pub(crate) subqueries: Arc<Mutex<Vec<Arc<dyn Subquery>>>>,
 }
 
 impl Scope {
     pub(crate) fn of_groups(input: &Scope) -> Scope {
-        Scope { rules: input.rules, columns: Vec::new(), input: Some(Arc::new(input.clone())) }
+        Scope {
+            rules: input.rules,
+            columns: Vec::new(),
+            input: Some(Arc::new(input.clone())),
+            subqueries: input.subqueries.clone(),
+        }
     }
 
     /// Adds a column, and gives its position.
@@ -89,13 +99,16 @@ impl Scope {
             (Some((index, _)), _) | (_, [(index, _)]) => Ok(*index),
             (_, []) => {
                 let known = candidates().map(|(_, column)| column.name.as_str());
-                Err(Error::unknown("column", &name.text, known).at(name.span))
+                Err(Error::unknown("column", &name.text, known)
+                    .with_state(state::UNDEFINED_COLUMN)
+                    .at(name.span))
             }
             (_, all) => {
                 let spelt =
                     all.iter().map(|(_, column)| Expr::column(column.source.as_deref(), &column.name));
                 let spelt: Vec<String> = spelt.map(|expr| expr.to_string()).collect();
                 Err(Error::invalid(format!("The column {name} is ambiguous. Write {}.", spelt.join(" or ")))
+                    .with_state(state::AMBIGUOUS_COLUMN)
                     .at(name.span))
             }
         }
@@ -116,7 +129,7 @@ impl Scope {
                         "The fields of a STRUCT are reached by an arrow: {name}->FIELD."
                     ));
                 }
-                Error::unknown("source", &name.text, sources())
+                Error::unknown("source", &name.text, sources()).with_state(state::UNDEFINED_TABLE)
             })
             .map_err(|error| error.at(name.span))
     }
@@ -167,7 +180,8 @@ impl Scope {
             Some(_) => Error::invalid(format!(
                 "The column {} is neither in GROUP BY nor inside an aggregate function.",
                 quoted(&name.text)
-            )),
+            ))
+            .with_state(state::GROUPING),
             None => error,
         })
     }

@@ -53,6 +53,8 @@ pub(super) struct Part {
     /// The oldest first, by their ids.
     versions: Vec<(i32, Schema, Needs)>,
     names: Names,
+    /// The concluded type, with its fields in their own case.
+    written: Option<Type>,
 }
 
 /// `Source` promises this. A panic can leave only caches of schemas half filled.
@@ -91,6 +93,10 @@ impl Observed {
     /// The fields that have values of several kinds.
     pub(crate) fn mixed(&self) -> Vec<&str> {
         self.value.json.mixed()
+    }
+
+    pub(crate) fn written(&self, is_key: bool) -> Option<&Type> {
+        if is_key { &self.key } else { &self.value }.written.as_ref()
     }
 
     pub(crate) fn into_source(mut self) -> Source {
@@ -240,6 +246,7 @@ impl Part {
         let ty = if self.has_envelopes() { ty.map(wide) } else { ty };
         match (ty.or(self.format.map(|_| self.json.ty())), self.length) {
             (Some(ty), _) if self.structured * 2 >= self.count => {
+                self.written = Some(ty.clone());
                 (self.format.unwrap_or(Format::Json), folded(ty))
             }
             _ if self.texts * 2 >= self.count => (Format::Kafka, Type::String),

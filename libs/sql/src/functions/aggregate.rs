@@ -1,5 +1,6 @@
 //! Aggregate functions. The state of each is a plain value, so that a store can hold it.
 
+mod bounded;
 mod distinct;
 mod kept;
 mod sums;
@@ -10,15 +11,19 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::sync::Arc;
 
+pub(super) use self::bounded::{BOUNDED, POSTGRES};
 use self::distinct::CountDistinct;
 use self::kept::{ByOffset, Collect, Extreme, Tally, Top};
 use self::sums::{Count, Moments, Statistic, Sum};
 use super::{Category, Code, Form, Function, NUMBERS, ORDERED, overload};
 use crate::expression::{Compiler, Context, Expression, Failure, Node, Operation, Rules, Scope, fail};
-use crate::syntax::{Expr, ExprKind};
+use crate::syntax::extension::Extension;
+use crate::syntax::{Expr, ExprKind, Order};
 use crate::{Error, Result, Type, Value};
 
 const AGGREGATE: Category = Category("AGGREGATE");
+const COMPARED: &[&str] =
+    &["INTEGER", "BIGINT", "DECIMAL", "DOUBLE", "STRING", "BYTES", "DATE", "TIME", "TIMESTAMP", "INTERVAL"];
 
 const fn form(signature: &'static str, code: fn(&mut Binding<'_>) -> Result<Box<dyn Method>>) -> Form {
     Form { signature, each: &[""], code: Code::Aggregate(code), takes_null: true, result: None }
@@ -61,9 +66,9 @@ pub(super) const FUNCTIONS: &[Function] = &[
     AGGREGATE.function("LATEST_BY_OFFSET", "The last value, or the last n. NULL is ignored unless that is turned off.",
         by_offset!(true)),
     AGGREGATE.function("MAX", "The greatest value.",
-        &[form("value # -> #", |it| Ok(Box::new(Extreme(Greater, it.rules.is_standard)))).each(ORDERED)]),
+        &[form("value # -> #", |it| Ok(Box::new(Extreme(Greater, it.rules.is_standard)))).each(COMPARED)]),
     AGGREGATE.function("MIN", "The least value.",
-        &[form("value # -> #", |it| Ok(Box::new(Extreme(Less, it.rules.is_standard)))).each(ORDERED)]),
+        &[form("value # -> #", |it| Ok(Box::new(Extreme(Less, it.rules.is_standard)))).each(COMPARED)]),
     AGGREGATE.function("STDDEV_SAMP",
         "In a bounded query the same as STDDEV_SAMPLE. In a running query its square, as in ksqlDB.",
         &[form("x DOUBLE -> DOUBLE", |binding| {
@@ -85,12 +90,15 @@ pub(super) const FUNCTIONS: &[Function] = &[
 pub struct Aggregate {
     name: &'static str,
     /// The arguments as one value: TRUE for none, and a struct for several.
-    input: Expression,
+    pub(crate) input: Expression,
     method: Arc<dyn Method>,
     ty: Type,
     state_type: Type,
     /// Each distinct input is to be added once. Only the standard rules allow this.
     pub(crate) is_distinct: bool,
+    /// `FILTER` and `ORDER BY` of a bounded query, whose planner compiles them.
+    pub(crate) filter: Option<Expr>,
+    pub(crate) order: Vec<Order>,
 }
 
 /// A call whose overload is chosen. The code of the function takes its constants, and may
@@ -140,7 +148,8 @@ pub(super) trait Method: Debug + Send + Sync {
     /// A method whose state grows says so in [`Context::retained_bytes`].
     fn add(&self, state: &mut Value, input: &Value, context: &mut Context) -> Result<(), Failure>;
 
-    fn merge(&self, state: &mut Value, other: Value);
+    /// Only sessions are merged, and bounded queries have none.
+    fn merge(&self, _: &mut Value, _: Value) {}
 
     fn can_undo(&self) -> bool {
         false
@@ -162,6 +171,13 @@ impl Aggregate {
     }
 
     fn bind(scope: &Scope, call: &Expr) -> Result<Aggregate> {
+        if let Some(Extension::Aggregate(call)) = call.extension() {
+            return Ok(Aggregate {
+                filter: call.filter.clone(),
+                order: call.order.clone(),
+                ..Aggregate::bind(scope, &call.bare())?
+            });
+        }
         let ExprKind::Call { name, arguments, distinct } = &call.kind else {
             return Err(Error::invalid("Expected an aggregate function."));
         };
@@ -170,12 +186,17 @@ impl Aggregate {
                 "Only a bounded query has DISTINCT. Use COUNT_DISTINCT or COLLECT_SET.",
             ));
         }
-        let (function, mut compiler) = (overload::function(name)?, Compiler::new(scope));
+        let mut compiler = Compiler::new(scope);
+        let function = overload::function(&compiler, name)?;
+        if !scope.rules.is_standard && BOUNDED.iter().any(|it| it.name == function.name) {
+            return Err(Error::not_built(format_args!("In a running query, {}", function.name)));
+        }
         let overload::Resolved { form, mut arguments, ty, .. } =
             overload::resolve(&mut compiler, function, arguments)?;
         let Code::Aggregate(bind) = form.code else {
             return Err(Error::invalid("Expected an aggregate function."));
         };
+        arguments.iter().try_for_each(|argument| compiler.check_storable(argument))?;
         let (name, rules) = (function.name, scope.rules);
         let mut binding =
             Binding { name, arguments: &mut arguments, rules, ty, state_type: None, is_distinct: *distinct };
@@ -195,6 +216,8 @@ impl Aggregate {
             ty,
             state_type,
             is_distinct,
+            filter: None,
+            order: Vec::new(),
         })
     }
 

@@ -5,7 +5,8 @@ use std::borrow::Cow;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::{Code, Function, Kind, overload};
-use crate::expression::{Compiler, Context, Failure, Frame, Node, Operation, Outcome};
+use crate::error::state;
+use crate::expression::{Compiler, Context, Failure, Frame, Node, Operation, Outcome, fail};
 use crate::syntax::{Expr, ExprKind, Name};
 use crate::{Error, Result, Type, Value, values};
 
@@ -29,7 +30,7 @@ pub(crate) fn compile_call(
     arguments: &[Expr],
     distinct: bool,
 ) -> Result<Node> {
-    let function = overload::function(name)?;
+    let function = overload::function(compiler, name)?;
     let misuse = match function.kind() {
         Kind::Scalar if !distinct => return bind(compiler, function, arguments),
         Kind::Scalar => "is no aggregate function, so it takes no DISTINCT",
@@ -39,22 +40,36 @@ pub(crate) fn compile_call(
         }
         Kind::Table => "is a table function. It may stand in the select list, and not inside another",
     };
-    Err(Error::invalid(format!("{} {misuse}.", function.name)))
+    Err(Error::invalid(format!("{} {misuse}.", function.name)).with_state(state::GROUPING))
 }
 
 /// The node has the type of one value of the function, but gives the array of all.
 pub(crate) fn compile_table_call(compiler: &mut Compiler<'_>, call: &Expr) -> Result<Node> {
     match &call.kind {
         ExprKind::Call { name, arguments, distinct: false } => {
-            bind(compiler, overload::function(name)?, arguments)
+            bind(compiler, overload::function(compiler, name)?, arguments)
         }
         _ => compiler.node(call),
     }
 }
 
 fn bind(compiler: &mut Compiler<'_>, function: &Function, arguments: &[Expr]) -> Result<Node> {
-    let overload::Resolved { form, arguments, lambdas, ty } =
-        overload::resolve(compiler, function, arguments)?;
+    node(function, overload::resolve(compiler, function, arguments)?)
+}
+
+/// A call that an operator or a cast stands for.
+pub(crate) fn call_with(compiler: &mut Compiler<'_>, name: &str, arguments: Vec<Node>) -> Result<Node> {
+    let function = overload::function(compiler, &Name::new(name))?;
+    node(
+        function,
+        overload::bind(compiler, function, arguments.into_iter().map(overload::Argument::Value).collect())?,
+    )
+}
+
+fn node(
+    function: &Function,
+    overload::Resolved { form, arguments, lambdas, ty }: overload::Resolved,
+) -> Result<Node> {
     let Code::Scalar(code) = form.code else { return Err(Error::invalid("Expected a scalar function.")) };
     let prepared = arguments.iter().map(|_| Prepared::default()).collect();
     let call =
@@ -78,7 +93,11 @@ impl BoundCall {
             return Ok(Value::Null);
         }
         let outcome = (self.code)(&mut Call { bound: self, values: &values, frame, context });
-        let value = outcome.map_err(|failure| Failure(format!("{}: {}", self.name, failure.0)))?;
+        let value = outcome.map_err(|failure| failure.within(self.name))?;
+        let is_finite = |value: &Value| value.as_f64().is_none_or(f64::is_finite);
+        if context.is_postgres && !is_finite(&value) && values.iter().all(|it| is_finite(it)) {
+            return fail(format!("{}: an argument is out of range", self.name));
+        }
         context.keep(Cow::Owned(value))
     }
 }
@@ -160,7 +179,16 @@ impl<'a> Call<'a> {
         index: usize,
         make: impl FnOnce(&str) -> Result<T, E>,
     ) -> Result<Arc<T>, Failure> {
-        let text = self.text(index);
+        self.prepared_of(index, self.text(index), make)
+    }
+
+    /// The same for a text that is made of several arguments.
+    pub(super) fn prepared_of<T: Any + Send + Sync, E: std::error::Error>(
+        &self,
+        index: usize,
+        text: &str,
+        make: impl FnOnce(&str) -> Result<T, E>,
+    ) -> Result<Arc<T>, Failure> {
         let mut latest = self.bound.prepared[index].lock().unwrap_or_else(PoisonError::into_inner);
         let known = latest.as_ref().filter(|(known, _)| known == text);
         if let Some(made) = known.and_then(|(_, made)| Arc::clone(made).downcast().ok()) {

@@ -45,6 +45,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
     real!("ATAN", "The arc tangent, in radians.", f64::atan),
     MATH.function("ATAN2", "The angle of the point (x, y), in radians.",
         &[form("y DOUBLE, x DOUBLE -> DOUBLE", |call| Ok(call.double(0).atan2(call.double(1)).into()))]),
+    MATH.function("BITAND", "The bits that both numbers have, also written x & y.",
+        &[form("x BIGINT, y BIGINT -> BIGINT", |call| Ok((call.integer(0) & call.integer(1)).into()))]),
     real!("CBRT", "The cube root.", f64::cbrt),
     MATH.function("CEIL", "The least whole number that is not less.",
         &[form("x # -> #", |call| whole(call, f64::ceil, RoundingMode::Ceiling)).each(NUMBERS)]),
@@ -64,6 +66,13 @@ pub(super) const FUNCTIONS: &[Function] = &[
         form("x DOUBLE -> DOUBLE", |call| Ok(call.double(0).ln().into())),
         form("base DOUBLE, x DOUBLE -> DOUBLE", log),
     ]),
+    real!("LOG10", "The logarithm to the base 10.", f64::log10),
+    real!("LOG2", "The logarithm to the base 2.", f64::log2),
+    MATH.function("MOD", "The remainder, with the sign of x.",
+        &[form("x BIGINT, y BIGINT -> BIGINT", |call| match call.integer(1) {
+            0 => fail("division by zero"),
+            divisor => Ok(call.integer(0).wrapping_rem(divisor).into()),
+        })]),
     MATH.function("PI", "3.141592653589793.", &[form("-> DOUBLE", |_| Ok(std::f64::consts::PI.into()))]),
     MATH.function("POWER", "The base to the power of the exponent.",
         &[form("base DOUBLE, exponent DOUBLE -> DOUBLE", |call| Ok(call.double(0).powf(call.double(1)).into()))]),
@@ -81,13 +90,21 @@ pub(super) const FUNCTIONS: &[Function] = &[
     real!("TAN", "The tangent of an angle in radians.", f64::tan),
     real!("TANH", "The hyperbolic tangent.", f64::tanh),
     MATH.function("TRUNC", "The number cut off behind so many places, or behind the point.", rounding!(trunc)),
+    MATH.function("WIDTH_BUCKET", "The number of x's bucket among so many equal ones: 0 below them, count + 1 above.",
+        &[form("x DOUBLE, low DOUBLE, high DOUBLE, count INTEGER -> INTEGER", |call| {
+            let [x, low, high, count] = [0, 1, 2, 3].map(|index| call.double(index));
+            if count < 1.0 || low == high {
+                return fail("there are no buckets");
+            }
+            Ok((((count * (x - low) / (high - low)).floor().clamp(-1.0, count) + 1.0) as i32).into())
+        })]),
 
     CONDITIONAL.function("COALESCE", "The first argument that is not NULL.",
         &[form("first T, others T... -> T", coalesce).takes_null()]),
     CONDITIONAL.function("IFNULL", "The value, or the alternative if the value is NULL.",
         &[form("value T, alternative T -> T", coalesce).takes_null()]),
     CONDITIONAL.function("NULLIF", "NULL if the two are equal, else the first.", &[form("value T, other T -> T", |call| {
-        Ok((call.value(0) != call.value(1)).then(|| call.value(0).clone()).into())
+        Ok((!values::are_alike(call.value(0), call.value(1))).then(|| call.value(0).clone()).into())
     }).takes_null()]),
 
     OTHER.function("AS_VALUE", "The key column itself. In a select list it puts a copy into the record's value.",
@@ -130,13 +147,17 @@ fn to_places(call: &Call<'_>, mode: fn(&BigDecimal) -> RoundingMode) -> Outcome 
     let places = call.integer(1).clamp(-i64::from(MAX_PRECISION) - 1, MAX_PRECISION.into());
     let scale = number.fractional_digit_count();
     let rounded = number.with_scale_round(places.min(scale), mode(&number));
-    let rounded = Value::from(rounded.with_scale(if call.count() > 1 { scale } else { 0 }));
+    let rounded = Value::from(rounded.with_scale(if call.count() > 1 && *call.ty(0) != Type::NUMERIC {
+        scale
+    } else {
+        places.max(0)
+    }));
     Ok(if call.value(0).as_f64().is_some() { values::to_double(&rounded).into() } else { rounded })
 }
 
 fn whole_decimal(arguments: &[Option<Type>]) -> Result<Type> {
     let (precision, scale) = arguments[0].as_ref().and_then(Type::digits).unwrap_or_default();
-    Type::decimal((precision - scale).max(1), 0)
+    if precision == 0 { Ok(Type::NUMERIC) } else { Type::decimal((precision - scale).max(1), 0) }
 }
 
 pub(super) fn greatest<'a>(values: impl Iterator<Item = &'a Value>) -> Value {

@@ -2,9 +2,10 @@
 
 use super::pattern::{Fit, Letters, Overload, Pattern};
 use super::{Form, Function};
+use crate::error::state;
 use crate::expression::{Compiler, Node, Operation, widen};
 use crate::syntax::{Expr, ExprKind, Name};
-use crate::{Error, Result, Type};
+use crate::{Error, Label, Result, Type};
 
 /// The signatures that an error lists.
 const LISTED_MAX: usize = 10;
@@ -19,15 +20,16 @@ pub(super) struct Resolved {
 }
 
 /// The body of a lambda is compiled when the overload has given its parameters their types.
-enum Argument<'a> {
+pub(super) enum Argument<'a> {
     Value(Node),
     Unit(i64),
     Lambda(&'a [Name], &'a Expr),
 }
 
-pub(super) fn function(name: &Name) -> Result<&'static Function> {
+pub(super) fn function(compiler: &Compiler<'_>, name: &Name) -> Result<&'static Function> {
     let known = || super::all().map(|function| function.name);
-    super::find(&name.text).ok_or_else(|| Error::unknown_function(&name.text, known()).at(name.span))
+    super::find_in(&name.text, compiler.is_postgres())
+        .ok_or_else(|| Error::unknown_function(&name.text, known()).at(name.span))
 }
 
 pub(super) fn resolve(compiler: &mut Compiler<'_>, function: &Function, exprs: &[Expr]) -> Result<Resolved> {
@@ -42,8 +44,15 @@ pub(super) fn resolve(compiler: &mut Compiler<'_>, function: &Function, exprs: &
     bind(compiler, function, arguments)
 }
 
-fn bind(compiler: &mut Compiler<'_>, function: &Function, arguments: Vec<Argument<'_>>) -> Result<Resolved> {
-    let (overload, mut letters) = choose(function, &arguments, compiler.is_standard())?;
+pub(super) fn bind(
+    compiler: &mut Compiler<'_>,
+    function: &Function,
+    arguments: Vec<Argument<'_>>,
+) -> Result<Resolved> {
+    let is_operator = function.name.len() == 1;
+    let (overload, mut letters) = choose(function, &arguments, compiler.is_standard() || is_operator)?;
+    let is_zoned =
+        arguments.iter().any(|argument| matches!(argument, Argument::Value(node) if node.is(Label::Zoned)));
     let lambdas = arguments.iter().filter(|argument| matches!(argument, Argument::Lambda(..))).count();
     let mut nodes = Vec::new();
     for (pattern, argument) in overload.patterns(arguments.len()).into_iter().flatten().zip(arguments) {
@@ -59,7 +68,10 @@ fn bind(compiler: &mut Compiler<'_>, function: &Function, arguments: Vec<Argumen
             (Argument::Lambda(..), _) => Node::NULL,
         });
     }
-    let ty = result_type(function, &overload, &nodes, &letters)?;
+    let ty = match result_type(function, &overload, &nodes, &letters)? {
+        Type::Timestamp if is_zoned && overload.form.result.is_none() => Label::Zoned.ty(),
+        ty => compiler.own_type(&ty),
+    };
     Ok(Resolved { form: overload.form, arguments: nodes, lambdas, ty })
 }
 
@@ -83,7 +95,8 @@ fn lambda_result(body: Node, pattern: &Pattern, letters: &mut Letters) -> Result
 
 fn convert(node: Node, pattern: &Pattern, letters: &Letters) -> Result<Node> {
     let ty = match (pattern, &node.ty) {
-        (Pattern::Exact(Type::Integer), Some(Type::BigInt)) => None,
+        (Pattern::Exact(Type::Integer), Some(Type::BigInt))
+        | (Pattern::Decimal, Some(Type::Decimal { .. })) => None,
         (Pattern::Decimal, Some(ty)) => {
             ty.digits().map(|(precision, scale)| Type::decimal(precision, scale)).transpose()?
         }
@@ -139,7 +152,7 @@ fn choose(function: &Function, arguments: &[Argument<'_>], is_standard: bool) ->
             signature.parameters.iter().map(|(name, ty)| format!("{name} {ty}")).collect();
         message += &format!("\n  {}({})", function.name, parameters.join(", "));
     }
-    Err(Error::invalid(message))
+    Err(Error::invalid(message).with_state(state::UNDEFINED_FUNCTION))
 }
 
 fn accept(overload: &Overload, arguments: &[Argument<'_>], fit: Fit) -> Option<Letters> {

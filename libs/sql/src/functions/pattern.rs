@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{Form, Signature};
-use crate::expression::widen;
-use crate::{Type, syntax};
+use crate::expression::{standard_type, widen};
+use crate::{Label, Type, syntax};
 
 /// The types that the letters of a signature stand for.
 pub(super) type Letters = BTreeMap<char, Type>;
@@ -126,6 +126,8 @@ impl Pattern {
             }
             "DECIMAL" => Pattern::Decimal,
             "ANY" => Pattern::Any,
+            "NUMERIC" => Pattern::Exact(Type::NUMERIC),
+            _ if let Some(label) = Label::named(name) => Pattern::Exact(label.ty()),
             "UNIT" => Pattern::Unit,
             _ if let Ok(letter) = name.parse() => Pattern::Letter(letter),
             _ => Pattern::Exact(syntax::parse_type(name).expect("a test reads every signature")),
@@ -137,12 +139,19 @@ impl Pattern {
             (Pattern::Any, _) | (Pattern::Decimal, Type::Decimal { .. }) => true,
             (Pattern::Decimal, _) => fit > Fit::Exact && ty.digits().is_some(),
             (Pattern::Exact(Type::Integer), Type::BigInt) => fit == Fit::Standard,
+            (Pattern::Exact(Type::Timestamp), Type::Date) => fit == Fit::Standard,
+            (Pattern::Exact(exact), _)
+                if fit > Fit::Exact
+                    && (exact == ty.base() || (exact.is(Label::Json) && !ty.is_primitive())) =>
+            {
+                true
+            }
             (Pattern::Exact(exact), _) => {
                 exact == ty || (fit > Fit::Exact && widen(ty, exact).as_ref() == Some(exact))
             }
             (Pattern::Letter(letter), _) => {
                 let bound = letters.entry(*letter).or_insert_with(|| ty.clone());
-                let common = widen(bound, ty).filter(|_| bound == ty || fit == Fit::Standard);
+                let common = standard_type(bound, ty).filter(|_| bound == ty || fit == Fit::Standard);
                 common.map(|common| *bound = common).is_some()
             }
             (Pattern::Array(pattern), Type::Array(element)) => pattern.accepts(element, fit, letters),

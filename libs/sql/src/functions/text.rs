@@ -65,10 +65,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     TEXT.function("MASK_LEFT", "As MASK, only for the first characters.", masking!(|before, _, count| before < count)),
     TEXT.function("MASK_RIGHT", "As MASK, only for the last characters.", masking!(|_, behind, count| behind < count)),
     TEXT.function("REPLACE", "The text with each occurrence of the old part replaced.",
-        &[form("text STRING, old STRING, new STRING -> STRING", |call| {
-            call.context.spend(call.text(0).matches(call.text(1)).count().saturating_mul(call.text(2).len()))?;
-            Ok(call.text(0).replace(call.text(1), call.text(2)).into())
-        })]),
+        &[form("text STRING, old STRING, new STRING -> STRING", replace)]),
     TEXT.function("RPAD", "The text cut to a length, or filled up to it at the right.",
         &[form("text #, length INTEGER, padding # -> #", |call| pad(call, false)).each(SEQUENCES)]),
     TEXT.function("SPLIT", "The parts between the delimiters. An empty delimiter gives each character.",
@@ -121,6 +118,11 @@ fn unescape(text: &str) -> Option<String> {
     String::from_utf16(&units.collect::<Option<Vec<_>>>()?).ok()
 }
 
+pub(super) fn replace(call: &mut Call<'_>) -> Outcome {
+    call.context.spend(call.text(0).matches(call.text(1)).count().saturating_mul(call.text(2).len()))?;
+    Ok(call.text(0).replace(call.text(1), call.text(2)).into())
+}
+
 fn concat_ws(call: &mut Call<'_>) -> Outcome {
     if call.value(0).is_null() || call.count() < 2 { Ok(Value::Null) } else { join(call, call.bytes(0), 1) }
 }
@@ -161,8 +163,11 @@ fn instr(call: &mut Call<'_>) -> Outcome {
     Ok(found.map_or(0, |at| at as i32 + 1).into())
 }
 
-fn pad(call: &mut Call<'_>, is_left: bool) -> Outcome {
-    let (text, padding) = (Units::of(call, 0), Units::of(call, 2));
+pub(super) fn pad(call: &mut Call<'_>, is_left: bool) -> Outcome {
+    let (text, padding) = (
+        Units::of(call, 0),
+        if call.count() > 2 { Units::of(call, 2) } else { Units { bytes: b" ", is_text: true } },
+    );
     let (Ok(length), false) = (usize::try_from(call.integer(1)), padding.bytes.is_empty()) else {
         return Ok(Value::Null);
     };

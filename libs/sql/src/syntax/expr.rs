@@ -223,6 +223,51 @@ impl Expr {
         Expr::new(ExprKind::Column { source: source.map(Name::new), name: Name::new(name) })
     }
 
+    pub(crate) fn call(name: &str, arguments: Vec<Expr>) -> Expr {
+        Expr::new(ExprKind::Call { name: Name::new(name), arguments, distinct: false })
+    }
+
+    pub(crate) fn text(text: &str) -> Expr {
+        Expr::new(ExprKind::Literal(Literal::String(text.to_owned())))
+    }
+
+    pub(crate) fn flag(flag: bool) -> Expr {
+        Expr::new(ExprKind::Literal(Literal::Boolean(flag)))
+    }
+
+    pub(crate) fn number(number: usize) -> Expr {
+        Expr::new(ExprKind::Literal(Literal::Integer(number as i64)))
+    }
+
+    pub(crate) fn cast(self, to: Type) -> Expr {
+        Expr { span: self.span, kind: ExprKind::Cast { value: Box::new(self), to } }
+    }
+
+    pub(crate) fn compared(self, operator: Comparison, right: Expr) -> Expr {
+        Expr {
+            span: self.span,
+            kind: ExprKind::Compare { operator, left: Box::new(self), right: Box::new(right) },
+        }
+    }
+
+    /// The name and the arguments of a call.
+    pub(crate) fn as_call(&self) -> Option<(&str, &[Expr])> {
+        if let ExprKind::Call { name, arguments, .. } = &self.kind {
+            Some((&name.text, arguments))
+        } else {
+            None
+        }
+    }
+
+    pub(crate) fn is_named(&self, wanted: &str) -> bool {
+        matches!(&self.kind, ExprKind::Column { name, .. } | ExprKind::Field { name, .. } if name.text.eq_ignore_ascii_case(wanted))
+    }
+
+    /// Whether it may have another value each time.
+    pub(crate) fn is_random(&self) -> bool {
+        self.walk().any(|expr| matches!(expr.as_call(), Some(("RANDOM" | "UUID" | "GEN_RANDOM_UUID", _))))
+    }
+
     /// The direct operands, from left to right.
     pub fn operands(&self) -> Vec<&Expr> {
         operands!(&self.kind, iter,)

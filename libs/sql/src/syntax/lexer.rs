@@ -35,8 +35,8 @@ pub const KEYWORDS: &[&str] = &[
 
 /// Longer symbols first.
 const SYMBOLS: &[&str] = &[
-    "<>", "!=", "<=", ">=", "||", ":=", "::", "->", "=>", "=", "<", ">", "+", "-", "*", "/", "%", "(", ")",
-    "[", "]", ",", ".", ";",
+    "->>", "#>>", "!~*", "#>", "!~", "~*", "@>", "<@", "&&", "~", "^", "?", "&", "<>", "!=", "<=", ">=",
+    "||", ":=", "::", "->", "=>", "=", "<", ">", "+", "-", "*", "/", "%", "(", ")", "[", "]", ",", ".", ";",
 ];
 
 #[derive(Clone, Debug, PartialEq)]
@@ -46,6 +46,8 @@ pub(super) enum Kind {
     /// A name in backticks or double quotes.
     Quoted(String),
     String(String),
+    /// `E'a\n'`, with its escapes resolved.
+    Escaped(String),
     Integer,
     Decimal,
     Double,
@@ -111,6 +113,7 @@ fn token(text: &str, first: char) -> (Kind, usize) {
         '/' if text.starts_with("/*") => (Kind::Unclosed("comment"), text.len()),
         '$' if digits(&text[1..]) > 0 => (Kind::Parameter, 1 + digits(&text[1..])),
         '$' if let Some(name) = variable(text) => (Kind::Variable, name.len() + 3),
+        'e' | 'E' if text[1..].starts_with('\'') => escaped(text),
         '0'..='9' => number(text),
         '.' if digits(&text[1..]) > 0 => number(text),
         _ if first.is_alphabetic() || first == '_' => word(text),
@@ -140,6 +143,24 @@ fn quoted(text: &str, quote: char) -> Option<(String, usize)> {
         content.push(quote);
         rest = behind;
     }
+}
+
+/// A string with backslashes. Those that are followed by a number are not taken.
+fn escaped(text: &str) -> (Kind, usize) {
+    let (mut content, mut letters, mut is_known) = (String::new(), text[2..].chars(), true);
+    while let Some(letter) = letters.next() {
+        if letter == '\'' && !letters.as_str().starts_with('\'') {
+            return (
+                if is_known { Kind::Escaped(content) } else { Kind::Unknown },
+                text.len() - letters.as_str().len(),
+            );
+        }
+        let escape = matches!(letter, '\\' | '\'').then(|| letters.next()).flatten();
+        is_known &= !matches!(escape, Some('0'..='7' | 'x' | 'u' | 'U'));
+        let control = "nrtbf".chars().zip("\n\r\t\x08\x0c".chars()).find(|(name, _)| Some(*name) == escape);
+        content.push(control.map(|(_, control)| control).or(escape).unwrap_or(letter));
+    }
+    (Kind::Unclosed("string"), text.len())
 }
 
 fn digits(text: &str) -> usize {

@@ -1,14 +1,18 @@
 //! A parser by recursive descent: the cursor over the tokens, names, literals and types.
 
+mod block;
+mod call;
 mod expression;
+mod from;
 mod query;
 mod statement;
+mod types;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::query::MAX_COLUMNS;
 use super::lexer::{self, Kind, Token, is_reserved};
-use super::{Expr, Literal, Name, Statement, TimeUnit};
+use super::{Dialect, Expr, Literal, Name, Select, Statement, TimeUnit};
 use crate::{Error, ErrorKind, Result, Span, Type};
 
 /// How deep expressions and types may be nested. Each operator of a chain such as `a + b + c`
@@ -20,6 +24,9 @@ pub const MAX_STATEMENT_BYTES: usize = 1 << 20;
 /// The types of `CREATE TYPE`, by name.
 pub type CustomTypes = BTreeMap<String, Type>;
 
+/// In any other name with a dot, the dot is a part of the topic's name.
+const SCHEMAS: [&str; 3] = ["INFORMATION_SCHEMA", "PG_CATALOG", "PUBLIC"];
+
 /// The reserved words that give a `SELECT` its structure.
 #[rustfmt::skip]
 const STRUCTURAL: &[&str] = &[
@@ -28,40 +35,34 @@ const STRUCTURAL: &[&str] = &[
     "WHERE", "WINDOW", "WITHIN",
 ];
 
-const PRIMITIVES: &[(&str, Type)] = &[
-    ("BOOLEAN", Type::Boolean),
-    ("INT", Type::Integer),
-    ("INTEGER", Type::Integer),
-    ("BIGINT", Type::BigInt),
-    ("DOUBLE", Type::Double),
-    ("STRING", Type::String),
-    ("VARCHAR", Type::String),
-    ("BYTES", Type::Bytes),
-    ("DATE", Type::Date),
-    ("TIME", Type::Time),
-    ("TIMESTAMP", Type::Timestamp),
-];
-
-/// The names that PostgreSQL's drivers write in the casts of their parameters.
-const POSTGRES: &[(&str, Type)] = &[
-    ("BOOL", Type::Boolean),
-    ("INT2", Type::Integer),
-    ("INT4", Type::Integer),
-    ("SMALLINT", Type::Integer),
-    ("INT8", Type::BigInt),
-    ("FLOAT", Type::Double),
-    ("FLOAT4", Type::Double),
-    ("FLOAT8", Type::Double),
-    ("TEXT", Type::String),
-    ("TIMESTAMPTZ", Type::Timestamp),
-];
-
 /// Reads one statement, with or without its semicolon.
 pub fn parse(text: &str, types: &CustomTypes) -> Result<Statement> {
     Parser::whole(text, types, |parser| {
         let statement = parser.statement()?;
         parser.eat(";");
         Ok(statement)
+    })
+}
+
+pub(super) fn parse_select(
+    text: &str,
+    types: &CustomTypes,
+    dialect: Dialect,
+) -> Result<Option<(Select, bool)>> {
+    Parser::whole(text, types, |parser| {
+        let is_explained = parser.eat("EXPLAIN");
+        let is_emit =
+            |at| parser.is(at, "EMIT") && (parser.is(at + 1, "CHANGES") || parser.is(at + 1, "FINAL"));
+        if !(parser.is_query(0) || parser.is(0, "(") || parser.is(0, "TABLE"))
+            || (0..parser.tokens.len()).any(is_emit)
+        {
+            parser.position = parser.tokens.len() - 1;
+            return Ok(None);
+        }
+        (parser.is_select, parser.is_bounded, parser.select.dialect) = (true, true, dialect);
+        parser.block()?;
+        parser.eat(";");
+        Ok(Some((std::mem::take(&mut parser.select), is_explained)))
     })
 }
 
@@ -100,6 +101,13 @@ struct Parser<'a> {
     bare_alias: Option<usize>,
     /// A plain `SELECT` may read a topic, whose fields were not named with ksqlDB's words in mind.
     is_select: bool,
+    /// The statement may have subqueries and the other forms of `extension`.
+    is_bounded: bool,
+    select: Select,
+    /// The queries of `WITH` that a name can stand for here.
+    visible: Vec<usize>,
+    /// The blocks and relations so far.
+    size: usize,
     recursion: usize,
     /// The height of the highest tree that the expression being read contains so far.
     height: usize,
@@ -127,6 +135,10 @@ impl<'a> Parser<'a> {
             tried: Vec::new(),
             bare_alias: None,
             is_select: false,
+            is_bounded: false,
+            select: Select::default(),
+            visible: Vec::new(),
+            size: 0,
             recursion: 0,
             height: 0,
             variables: Vec::new(),
@@ -134,6 +146,32 @@ impl<'a> Parser<'a> {
         };
         let read = read(&mut parser)?;
         if *parser.kind() == Kind::End { Ok(read) } else { Err(parser.expected("the end of the statement")) }
+    }
+
+    fn is_postgres(&self) -> bool {
+        self.select.dialect == Dialect::Postgres
+    }
+
+    /// Refuses a feature in a running query.
+    fn need_bounded(&self, feature: &str) -> Result<()> {
+        if self.is_bounded {
+            Ok(())
+        } else {
+            Err(Error::not_built(format_args!("In a running query, {feature}")).at(self.span()))
+        }
+    }
+
+    fn is_string(&self, ahead: usize) -> bool {
+        matches!(self.token(ahead).kind, Kind::String(_) | Kind::Escaped(_))
+    }
+
+    fn is_schema(&self) -> bool {
+        matches!(self.kind(), Kind::Word(text) | Kind::Quoted(text) if self.is(1, ".") && SCHEMAS.contains(&&*text.to_uppercase()))
+    }
+
+    /// Passes `pg_catalog.` before the name of a function, a type or a table's column.
+    fn skip_schema(&mut self) {
+        self.position += if self.is_schema() { 2 } else { 0 };
     }
 
     fn token(&self, ahead: usize) -> &Token {
@@ -302,6 +340,9 @@ impl<'a> Parser<'a> {
     /// A name in a place where no keyword can stand.
     fn word(&mut self) -> Result<Name> {
         match self.kind().clone() {
+            Kind::Word(_) if self.is_postgres() => {
+                Ok(Name { text: self.raw().to_lowercase(), span: self.advance() })
+            }
             Kind::Word(text) | Kind::Quoted(text) if !text.is_empty() => {
                 Ok(Name { text, span: self.advance() })
             }
@@ -345,7 +386,7 @@ impl<'a> Parser<'a> {
     }
 
     fn string(&mut self) -> Result<String> {
-        let Kind::String(text) = self.kind().clone() else {
+        let (Kind::String(text) | Kind::Escaped(text)) = self.kind().clone() else {
             return Err(self.expected("a string in single quotes"));
         };
         self.advance();
@@ -368,7 +409,7 @@ impl<'a> Parser<'a> {
             return self.number().map(Some);
         }
         let literal = match self.kind() {
-            Kind::String(text) => Literal::String(text.clone()),
+            Kind::String(text) | Kind::Escaped(text) => Literal::String(text.clone()),
             _ if self.is(0, "NULL") => Literal::Null,
             _ if self.is(0, "TRUE") => Literal::Boolean(true),
             _ if self.is(0, "FALSE") => Literal::Boolean(false),
@@ -389,6 +430,7 @@ impl<'a> Parser<'a> {
             }
             Kind::Integer => (text.parse().ok().map(Literal::Integer), "BIGINT"),
             Kind::Decimal => (decimal(), "DECIMAL"),
+            _ if self.is_postgres() => (decimal(), "DECIMAL"),
             _ => (text.parse().ok().filter(|number: &f64| number.is_finite()).map(Literal::Double), "DOUBLE"),
         };
         self.advance();
@@ -421,76 +463,6 @@ impl<'a> Parser<'a> {
         count
             .checked_mul(unit.ms())
             .ok_or_else(|| Error::invalid("The duration is too long.").at(self.since(start)))
-    }
-
-    fn ty(&mut self) -> Result<Type> {
-        let start = self.span();
-        let mut ty = self.nested(Self::base_type)?;
-        while self.eat("ARRAY") {
-            ty = Type::array(ty).bounded().map_err(|error| error.at(self.since(start)))?;
-        }
-        if self.recursion > 0 && ty.is_primitive() {
-            Ok(ty)
-        } else {
-            ty.bounded().map_err(|error| error.at(start))
-        }
-    }
-
-    fn base_type(&mut self) -> Result<Type> {
-        let start = self.span();
-        let ty = if self.eat_all(&["ARRAY", "<"]) {
-            Type::array(self.ty()?)
-        } else if self.eat_all(&["MAP", "<"]) {
-            let key = self.ty()?;
-            self.expect(",")?;
-            Type::map(key, self.ty()?)
-        } else if self.eat_all(&["STRUCT", "<>"]) {
-            return Ok(Type::Struct(Vec::new()));
-        } else if self.eat_all(&["STRUCT", "<"]) {
-            let fields = self.list_until(">", |parser| Ok((parser.name()?, parser.ty()?)))?;
-            distinct("field", fields.iter().map(|(name, _)| name))?;
-            return Ok(Type::Struct(fields.into_iter().map(|(name, ty)| (name.text, ty)).collect()));
-        } else if self.eat("DECIMAL") {
-            self.expect("(")?;
-            let precision = self.count()?;
-            self.expect(",")?;
-            let scale = self.count()?;
-            self.expect(")")?;
-            return Type::decimal(precision, scale).map_err(|error| error.at(self.since(start)));
-        } else {
-            return self.named_type();
-        };
-        self.expect(">")?;
-        Ok(ty)
-    }
-
-    fn named_type(&mut self) -> Result<Type> {
-        if !self.is_name(0) {
-            return Err(self.expected("a type"));
-        }
-        let name = self.name()?;
-        // ksqlDB ignores the parameters of VARCHAR(20) and VARCHAR(STRING).
-        if self.is(0, "(") {
-            self.parenthesised(|parser| if parser.eat("STRING") { Ok(0) } else { parser.count::<u32>() })?;
-        }
-        let primitive = PRIMITIVES.iter().find(|(known, _)| known.eq_ignore_ascii_case(&name.text));
-        if let Some((_, ty)) = primitive {
-            return Ok(ty.clone());
-        }
-        let Some(custom) = self.types.get(&name.text).or_else(|| self.types.get(&name.text.to_uppercase()))
-        else {
-            if let Some((_, ty)) = POSTGRES.iter().find(|(known, _)| self.is_select && *known == name.text) {
-                return Ok(ty.clone());
-            }
-            let known = PRIMITIVES.iter().map(|(name, _)| *name).chain(self.types.keys().map(String::as_str));
-            return Err(Error::unknown("type", &name.text, known).at(name.span));
-        };
-        self.custom_parts += custom.size_and_depth().0;
-        if self.custom_parts > MAX_STATEMENT_BYTES / 8 {
-            let message = "With its custom types spelt out, the statement is beyond MAX_STATEMENT_BYTES.";
-            return Err(Error::new(ErrorKind::Limit, message).at(name.span));
-        }
-        Ok(custom.clone())
     }
 }
 

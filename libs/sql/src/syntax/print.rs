@@ -21,6 +21,7 @@ pub(super) enum Precedence {
     Concat,
     Sum,
     Product,
+    Power,
     Sign,
     Postfix,
 }
@@ -194,6 +195,10 @@ impl Expr {
                     "STRUCT({})",
                     separated(all, ", ", |(name, value), f| write!(f, "{name} := {value}"))
                 )
+            }
+            // Only messages show the forms of bounded queries.
+            ExprKind::Call { name, .. } if name.text.starts_with(|it: char| it.is_ascii_lowercase()) => {
+                f.write_str("(…)")
             }
             ExprKind::Call { name, arguments, .. } if arguments.is_empty() && name.text == "COUNT" => {
                 f.write_str("COUNT(*)")

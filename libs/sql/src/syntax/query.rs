@@ -4,6 +4,10 @@
 use super::{Expr, ExprKind, Name};
 use crate::{Error, Result, Span};
 
+/// The columns that the stores of a table lack.
+pub(super) const RECORD_COLUMNS: [&str; 5] =
+    ["ROWOFFSET", "ROWPARTITION", "ROWVAL", "ROWBYTES", "ROWHEADERS"];
+
 /// A `SELECT`. Only a bounded query may have `distinct`, `order_by`, `offset`, or no `from`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Query {
@@ -115,19 +119,13 @@ impl Query {
     /// Whether it names such a column or field, in any case.
     #[doc(hidden)]
     pub fn names(&self, wanted: &str) -> bool {
-        let is_it = |expr: &Expr| match &expr.kind {
-            ExprKind::Column { name, .. } | ExprKind::Field { name, .. } => {
-                name.text.eq_ignore_ascii_case(wanted)
-            }
-            _ => false,
-        };
-        self.clone().expressions_mut().any(|expr| expr.walk().any(is_it))
+        self.clone().expressions_mut().any(|expr| expr.walk().any(|it| it.is_named(wanted)))
     }
 
     /// Whether it needs more of a table's records than its stores keep.
     #[doc(hidden)]
     pub fn needs_records(&self) -> bool {
-        ["ROWOFFSET", "ROWPARTITION", "ROWVAL", "ROWBYTES", "ROWHEADERS"].iter().any(|name| self.names(name))
+        RECORD_COLUMNS.iter().any(|name| self.names(name))
     }
 
     /// The relation of `FROM`, then those of the joins.

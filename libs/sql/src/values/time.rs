@@ -1,6 +1,6 @@
 //! Dates and times in the notation of ISO 8601, in UTC.
 
-use jiff::civil::Date;
+use jiff::civil::{Date, DateTime};
 use jiff::tz::Offset;
 use ottla_schema::time_pattern::Zone;
 
@@ -8,6 +8,14 @@ pub(crate) const DAY_MS: i64 = 86_400_000;
 const EPOCH: Date = Date::constant(1970, 1, 1);
 /// The calendar repeats after 400 years.
 const CYCLE_DAYS: i64 = 146_097;
+
+pub(crate) fn civil(epoch_ms: i64) -> Result<DateTime, jiff::Error> {
+    Ok(Offset::UTC.to_datetime(jiff::Timestamp::from_millisecond(epoch_ms)?))
+}
+
+pub(crate) fn epoch_ms(time: impl Into<DateTime>) -> i64 {
+    time.into().duration_since(EPOCH.into()).as_nanos().div_euclid(1_000_000) as i64
+}
 
 /// `2020-05-26`
 pub fn date_text(epoch_days: i32) -> String {

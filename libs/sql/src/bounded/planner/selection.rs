@@ -1,111 +1,240 @@
-//! The select list, and the clauses that may refer to it by alias or by position.
+//! One `SELECT`: its list, the clauses that may refer to that by alias or position, and its groups.
 
 use std::collections::BTreeSet;
 
-use super::Relation;
-use crate::bounded::output::{Output, SortKey};
-use crate::expression::{Expression, Scope};
-use crate::functions::is_aggregate;
+use super::from::Relations;
+use super::{Planned, Planner, columns_of, compile, conditions, filtered};
+use crate::bounded::key::SortKey;
+use crate::bounded::operator::groups::{Call, Groups, Rule};
+use crate::bounded::operator::sets::Sort;
+use crate::bounded::operator::{Explode, Limit, Project};
+use crate::expression::{Column, Scope};
+use crate::functions::{Aggregate, is_aggregate};
 use crate::select::{self, Explosion, Grouping, Names};
-use crate::syntax::{Expr, ExprKind, Literal, Name, Query};
-use crate::{Error, Result, Type};
+use crate::syntax::extension::{Extension, Use};
+use crate::syntax::select::{Block, Clauses};
+use crate::syntax::{Expr, ExprKind, Literal, Name, Query, SelectItem};
+use crate::values::postgres;
+use crate::{Error, Label, Result, Type};
 
-pub(super) struct Selection {
-    pub columns: Vec<(String, Type)>,
-    /// `WHERE`, without aliases.
-    pub filter: Option<Expr>,
-    pub explosion: Option<Explosion>,
-    pub grouping: Option<Grouping>,
-    pub output: Output,
-    /// The columns of the joined row that all this reads, but for `filter`.
-    pub used: BTreeSet<usize>,
-}
-
-/// The named expressions of the select list.
-struct List<'a> {
+/// The clauses of a `SELECT`, with all names resolved.
+struct Bound {
     items: Vec<(String, Expr)>,
-    scope: &'a Scope,
-    aliased_nodes: usize,
+    /// Those of the items, then those that only `ORDER BY` and `DISTINCT ON` have.
+    exprs: Vec<Expr>,
+    filter: Vec<Expr>,
+    keys: Vec<Expr>,
+    having: Vec<Expr>,
+    qualify: Vec<Expr>,
+    windows: Vec<(Name, Expr)>,
+    order: Vec<SortKey>,
+    distinct_on: Vec<usize>,
 }
 
-impl Selection {
-    pub(super) fn new(query: &Query, scope: &Scope, relations: &[Relation]) -> Result<Selection> {
-        let mut list = List::new(query, scope, relations)?;
-        let filter = query.filter.as_ref().map(|filter| list.without_aliases(filter)).transpose()?;
-        let having = query.having.as_ref().map(|having| list.without_aliases(having)).transpose()?;
-        let keys = query.group_by.iter().map(|key| list.key(key)).collect::<Result<Vec<_>>>()?;
-        let (exprs, order) = list.with_sort_keys(query)?;
+impl Planner<'_> {
+    pub(super) fn selection(&mut self, query: &Query, clauses: &Clauses) -> Result<Planned> {
+        check(query)?;
+        let start = self.read_slots.len();
+        let from = self.relations(query, &clauses.from)?;
+        let bound = self.bind_clauses(query, clauses, &from)?;
+        let mut planned = self.project(&from, &bound, clauses, self.read_slots.len() > start)?;
+        let (skipped, left) = (
+            self.count(query.offset.as_ref())?.unwrap_or(0),
+            self.count(query.limit.as_ref())?.unwrap_or(u64::MAX),
+        );
+        let (mut input, width) = (planned.flow.tree, bound.items.len());
+        if query.distinct {
+            input = self.distinct(input, (0..width).collect());
+        }
+        if !bound.order.is_empty() {
+            let wanted = if bound.distinct_on.is_empty() { left.saturating_add(skipped) } else { u64::MAX };
+            input = Sort::tree(input, bound.order, wanted, self.memory.account("ORDER BY"));
+        }
+        if !bound.distinct_on.is_empty() {
+            input = self.distinct(input, bound.distinct_on);
+        }
+        (planned.flow.tree, planned.rows) =
+            (Box::new(Limit { input, skipped, left, width }), planned.rows.min(left));
+        Ok(planned)
+    }
 
-        let explosion = Explosion::new(scope, exprs.iter().chain(&keys))?;
-        let exploded = explosion.as_ref().map_or(scope, |explosion| &explosion.scope);
-        let is_call =
-            |expr: &Expr| matches!(&expr.kind, ExprKind::Call { name, .. } if is_aggregate(&name.text));
-        let has_groups =
-            !keys.is_empty() || having.is_some() || exprs.iter().flat_map(Expr::walk).any(is_call);
-        let grouping =
-            has_groups.then(|| Grouping::new(exploded, &keys, exprs.iter().chain(&having))).transpose()?;
-
-        let last = grouping.as_ref().map_or(exploded, |grouping| &grouping.scope);
-        let output = Output {
-            having: having
+    fn bind_clauses(&mut self, query: &Query, clauses: &Clauses, from: &Relations) -> Result<Bound> {
+        let (items, space) = (self.items(query, from)?, &from.space);
+        let mut bound = Bound {
+            exprs: items.iter().map(|(_, expr)| expr.clone()).collect(),
+            filter: self.bind_all(&query.filter, space, &items)?,
+            having: self.bind_all(&query.having, space, &items)?,
+            qualify: self.bind_all(&clauses.qualify, space, &items)?,
+            windows: clauses
+                .windows
                 .iter()
-                .map(|having| last.compile_condition(having, "HAVING"))
+                .map(|(name, it)| Ok((name.clone(), self.bind(it, space, &[])?)))
                 .collect::<Result<_>>()?,
-            columns: exprs.iter().map(|expr| last.compile(expr)).collect::<Result<_>>()?,
-            width: list.items.len(),
-            is_distinct: query.distinct,
-            order: order.into(),
-            offset: query.offset()?.unwrap_or(0),
-            limit: query.limit()?,
-            ..Output::default()
+            keys: Vec::new(),
+            order: Vec::new(),
+            distinct_on: Vec::new(),
+            items,
         };
-        let mut used: BTreeSet<usize> = explosion.iter().flat_map(Explosion::columns).collect();
-        used.extend(
-            grouping
-                .as_ref()
-                .map_or(&output.columns, |grouping| &grouping.keys)
-                .iter()
-                .flat_map(Expression::columns),
-        );
-        used.extend(
-            grouping
-                .iter()
-                .flat_map(|grouping| &grouping.aggregates)
-                .flat_map(|aggregate| aggregate.columns()),
-        );
-        Ok(Selection { columns: list.columns(&output.columns), filter, explosion, grouping, output, used })
+        for key in &query.group_by {
+            bound.keys.push(match bound.numbered(key)? {
+                Some(position) => {
+                    self.count_copy(&bound.exprs[position]).map(|()| bound.exprs[position].clone())?
+                }
+                None => self.bind(key, space, &bound.items)?,
+            });
+        }
+        for order in &query.order_by {
+            let column = self.column(&mut bound, &order.expr, from)?;
+            if query.distinct && column >= bound.items.len() {
+                return Err(Error::invalid("With DISTINCT, ORDER BY takes only columns of the select list.")
+                    .at(order.expr.span));
+            }
+            bound.order.push(SortKey::new(column, order));
+        }
+        bound.distinct_on = clauses
+            .distinct_on
+            .iter()
+            .map(|key| self.column(&mut bound, key, from))
+            .collect::<Result<_>>()?;
+        Ok(bound)
+    }
+
+    fn items(&mut self, query: &Query, from: &Relations) -> Result<Vec<(String, Expr)>> {
+        let (mut names, mut items) = (Names::new(from.names()), query.select.clone());
+        for item in &mut items {
+            if let SelectItem::Single { expr, alias: alias @ None } = item {
+                *alias = Some(Name::new(if self.is_postgres() {
+                    self.postgres_name(expr).unwrap_or_else(|weak| weak)
+                } else {
+                    names.for_expr(expr)
+                }));
+            }
+            if let SelectItem::Single { expr, .. } | SelectItem::Fields(expr) = item {
+                *expr = self.bind(expr, &from.space, &[])?;
+            }
+        }
+        select::expand(&items, &from.space.scope, |source| from.starred(source), &mut names)
+    }
+
+    /// The name that PostgreSQL gives a column. An enclosing cast replaces one that is an `Err`.
+    fn postgres_name(&self, expr: &Expr) -> Result<String, String> {
+        match (&expr.kind, expr.extension()) {
+            (ExprKind::Column { name, .. } | ExprKind::Field { name, .. }, _) => Ok(name.text.clone()),
+            (_, Some(Extension::Aggregate(call) | Extension::Over(call, _))) => {
+                Ok(call.name.text.to_lowercase())
+            }
+            (_, Some(Extension::Subquery(Use::Exists, ..))) => Ok("exists".into()),
+            (ExprKind::Array(_), _) | (_, Some(Extension::Subquery(Use::Array, ..))) => Ok("array".into()),
+            (_, Some(Extension::Subquery(Use::Scalar, block, _)))
+                if let Block::Select(query, _) = &self.select.blocks[block]
+                    && let [SelectItem::Single { expr, alias }] = &query.select[..] =>
+            {
+                alias.as_ref().map_or_else(|| self.postgres_name(expr), |alias| Ok(alias.text.clone()))
+            }
+            // The calls that operators stand for have no place in the text.
+            (ExprKind::Call { name, .. }, None)
+                if name.span.end > 0 || matches!(&*name.text, "EXTRACT" | "TIMEZONE") =>
+            {
+                Ok(name.text.to_lowercase())
+            }
+            (ExprKind::Subscript { base, .. }, _) => self.postgres_name(base),
+            (ExprKind::Cast { value, to }, _) => self.postgres_name(value).map_err(|_| {
+                postgres::TYPES
+                    .iter()
+                    .find(|it| [it.0, it.1].contains(&postgres::type_id(to)))
+                    .map_or("", |it| it.2)
+                    .into()
+            }),
+            (ExprKind::Case { otherwise, .. }, _) => {
+                otherwise.as_ref().and_then(|it| self.postgres_name(it).ok()).ok_or("case".into())
+            }
+            _ => Err("?column?".into()),
+        }
+    }
+
+    /// The position of a key among the expressions. Here a bare name is first of all that of an
+    /// item.
+    fn column(&mut self, bound: &mut Bound, key: &Expr, from: &Relations) -> Result<usize> {
+        let named = match &key.kind {
+            ExprKind::Column { source: None, name } => self
+                .scope
+                .matching(&name.text, bound.items.iter().enumerate(), |(_, (name, _))| name)
+                .first()
+                .map(|it| it.0),
+            _ => bound.numbered(key)?,
+        };
+        if let Some(position) = named {
+            return Ok(position);
+        }
+        let expr = self.bind(key, &from.space, &bound.items)?;
+        Ok(bound.exprs.iter().position(|known| *known == expr).unwrap_or_else(|| {
+            bound.exprs.push(expr);
+            bound.exprs.len() - 1
+        }))
+    }
+
+    /// All up to the select list. Each step is compiled first, since it tells the columns to be
+    /// read.
+    fn project(
+        &mut self,
+        from: &Relations,
+        bound: &Bound,
+        clauses: &Clauses,
+        is_correlated: bool,
+    ) -> Result<Planned> {
+        let explosion = Explosion::new(&from.space.scope, bound.exprs.iter().chain(&bound.keys))?;
+        let mut scope = explosion.as_ref().map_or(&from.space.scope, |explosion| &explosion.scope).clone();
+        let groups = bound.groups(&mut scope, &clauses.grouping_sets)?;
+        let having = conditions(&scope, &bound.having, "HAVING")?;
+        let mut windows =
+            self.windows(&mut scope, bound.exprs.iter().chain(&bound.qualify), &bound.windows)?;
+        if explosion.is_some() && windows.is_some() && groups.is_none() {
+            return Err(Error::not_built("A table function beside OVER"));
+        }
+        let (qualify, columns) =
+            (conditions(&scope, &bound.qualify, "QUALIFY")?, compile(&scope, &bound.exprs)?);
+        if bound.order.iter().any(|key| columns[key.column].ty().is_some_and(|ty| ty.is(Label::Json))) {
+            return Err(Error::not_built("The order of JSON values"));
+        }
+        let mut used: BTreeSet<_> = columns_of(qualify.iter().chain(&columns)).collect();
+        windows.iter_mut().for_each(|windows| windows.keep(&mut used));
+        if let Some(Rule { keys, calls, .. }) = &groups {
+            used = columns_of(
+                calls
+                    .iter()
+                    .flat_map(|it| it.filter.iter().chain(&it.keys).chain([&it.aggregate.input]))
+                    .chain(keys),
+            )
+            .collect();
+        }
+        used.extend(explosion.iter().flat_map(Explosion::columns));
+
+        let mut flow = self.joins(from, &bound.filter, used, is_correlated)?;
+        let mut rows = from.relations.iter().map(|it| it.rows).max().unwrap_or(1);
+        if let Some(Explosion { functions, .. }) = explosion {
+            flow.tree = Box::new(Explode {
+                input: flow.tree,
+                width: from.space.scope.columns().len(),
+                functions,
+                left: Default::default(),
+            });
+        }
+        if let Some(rule) = groups {
+            // Groups are in memory anyway, so a join had better hold them than a topic.
+            (flow.tree, rows) =
+                (filtered(Groups::tree(flow.tree, rule, self.memory.account("its groups")), having), 1);
+        }
+        if let Some(windows) = windows {
+            flow.tree = windows.tree(flow.tree, self.memory.account("OVER"));
+        }
+        let types = columns[..bound.items.len()].iter().map(|column| column.ty().cloned()).collect();
+        flow.tree = Project::tree(filtered(flow.tree, qualify), columns);
+        let (names, keys) = bound.items.iter().map(|(name, expr)| (name.clone(), from.is_key(expr))).unzip();
+        Ok(Planned { flow, names, types, keys, rows })
     }
 }
 
-impl<'a> List<'a> {
-    fn new(query: &Query, scope: &'a Scope, relations: &[Relation]) -> Result<List<'a>> {
-        let star = |source: Option<&Name>| {
-            starred(source.map(|source| scope.source(source)).transpose()?, relations)
-        };
-        let mut names = Names::new(
-            scope.columns().iter().filter(|column| !column.hidden).map(|column| column.name.as_str()),
-        );
-        Ok(List { items: select::expand(&query.select, scope, star, &mut names)?, scope, aliased_nodes: 0 })
-    }
-
-    /// A name that is repeated gets a number, since a row may become a JSON object.
-    fn columns(&self, compiled: &[Expression]) -> Vec<(String, Type)> {
-        let (mut names, mut seen) =
-            (Names::new(self.items.iter().map(|(name, _)| name.as_str())), BTreeSet::new());
-        let columns = self.items.iter().zip(compiled).map(|((name, _), compiled)| {
-            let name = if seen.insert(name) { name.clone() } else { names.numbered(name) };
-            (name, compiled.ty().cloned().unwrap_or(Type::String))
-        });
-        columns.collect()
-    }
-
-    /// The position of the item that an expression is the name of.
-    fn named(&self, expr: &Expr) -> Option<usize> {
-        let ExprKind::Column { source: None, name } = &expr.kind else { return None };
-        let found = self.scope.matching(&name.text, self.items.iter().enumerate(), |(_, (name, _))| name);
-        found.first().map(|(position, _)| *position)
-    }
-
+impl Bound {
     /// The position of the item that an expression is the number of.
     fn numbered(&self, expr: &Expr) -> Result<Option<usize>> {
         let ExprKind::Literal(Literal::Integer(number)) = expr.kind else { return Ok(None) };
@@ -115,73 +244,74 @@ impl<'a> List<'a> {
         }
     }
 
-    /// A column of a relation goes before an alias of the same name.
-    fn without_aliases(&mut self, expr: &Expr) -> Result<Expr> {
-        let mut replaced = expr.clone();
-        let mut pending = vec![&mut replaced];
-        while let Some(expr) = pending.pop() {
-            let Some(position) = self.named(expr).filter(|_| self.scope.qualify(expr).is_err()) else {
-                pending.extend(expr.operands_mut());
-                continue;
-            };
-            self.aliased_nodes += self.items[position].1.walk().count();
-            select::check_copies(self.aliased_nodes, expr)?;
-            expr.clone_from(&self.items[position].1);
+    /// If the query has groups, the scope becomes theirs.
+    fn groups(&self, scope: &mut Scope, sets: &[Vec<usize>]) -> Result<Option<Rule>> {
+        let outputs = || {
+            self.exprs
+                .iter()
+                .chain(&self.having)
+                .chain(&self.qualify)
+                .chain(self.windows.iter().map(|it| &it.1))
+        };
+        let calls = select::calls(scope, outputs(), is_aggregate)?;
+        if self.keys.is_empty() && sets.is_empty() && self.having.is_empty() && calls.is_empty() {
+            return Ok(None);
         }
-        replaced.check_depth()?;
-        Ok(replaced)
-    }
-
-    fn key(&mut self, expr: &Expr) -> Result<Expr> {
-        match self.numbered(expr)? {
-            Some(position) => self.without_aliases(&self.items[position].1.clone()),
-            None => self.without_aliases(expr),
+        let is_outer = |call: &&Expr| {
+            call.walk().any(Expr::is_outer)
+                && !call.walk().any(|it| matches!(it.kind, ExprKind::Column { .. }))
+        };
+        if let Some(call) = calls.iter().find(is_outer) {
+            return Err(Error::not_built("An aggregate of only an enclosing query's columns").at(call.span));
         }
-    }
-
-    /// The expressions of the list and those that only `ORDER BY` has, and the keys among them.
-    /// Here a bare name is first of all that of an item.
-    fn with_sort_keys(&mut self, query: &Query) -> Result<(Vec<Expr>, Vec<SortKey>)> {
-        let mut exprs =
-            self.items.iter().map(|(_, expr)| self.scope.qualify(expr)).collect::<Result<Vec<_>>>()?;
-        let mut keys = Vec::new();
-        for order in &query.order_by {
-            let column = match self.numbered(&order.expr)?.or_else(|| self.named(&order.expr)) {
-                Some(position) => position,
-                None => {
-                    let expr = self.scope.qualify(&self.without_aliases(&order.expr)?)?;
-                    exprs.iter().position(|known| *known == expr).unwrap_or_else(|| {
-                        exprs.push(expr);
-                        exprs.len() - 1
-                    })
-                }
-            };
-            if query.distinct && column >= self.items.len() {
-                return Err(Error::invalid("With DISTINCT, ORDER BY takes only columns of the select list.")
-                    .at(order.expr.span));
-            }
-            keys.push(SortKey { column, descending: order.descending, nulls_first: order.nulls_first });
+        let Grouping { keys, aggregates, scope: mut grouped } = Grouping::new(scope, &self.keys, outputs())?;
+        // The outputs find a key that is repeated at its first place.
+        let position = |expr: &Expr| {
+            self.keys
+                .iter()
+                .position(|key| key == expr)
+                .ok_or_else(|| Error::invalid("GROUPING takes keys of GROUP BY.").at(expr.span))
+        };
+        let firsts = self.keys.iter().map(position).collect::<Result<Vec<_>>>()?;
+        let mut masks = vec![vec![sets.is_empty(); keys.len()]; sets.len().max(1)];
+        masks
+            .iter_mut()
+            .zip(sets)
+            .for_each(|(mask, set)| set.iter().for_each(|key| mask[firsts[*key]] = true));
+        let mut groupings = Vec::new();
+        for call in select::calls(scope, outputs(), |name| name == "GROUPING")? {
+            groupings.push(call.operands().into_iter().map(position).collect::<Result<_>>()?);
+            grouped.push(Column::new(None, "", Type::Integer).computed(call));
         }
-        Ok((exprs, keys))
+        let call = |aggregate: Aggregate| {
+            Ok(Call {
+                filter: conditions(scope, &aggregate.filter, "FILTER")?,
+                keys: compile(scope, aggregate.order.iter().map(|key| &key.expr))?,
+                order: aggregate
+                    .order
+                    .iter()
+                    .enumerate()
+                    .map(|(column, key)| SortKey::new(column, key))
+                    .collect(),
+                aggregate,
+            })
+        };
+        let calls = aggregates.into_iter().map(call).collect::<Result<_>>()?;
+        *scope = grouped;
+        Ok(Some(Rule { keys, calls, sets: masks, groupings }))
     }
 }
 
-/// The columns of `*` or `source.*`. One whose name two relations have gets its relation's in
-/// front.
-fn starred(source: Option<&str>, relations: &[Relation]) -> Result<Vec<(String, Expr)>> {
-    let chosen = relations.iter().filter(|relation| source.is_none_or(|source| source == relation.qualifier));
-    let all: Vec<(&str, &str)> = chosen
-        .flat_map(|relation| relation.input.starred().into_iter().map(|name| (&*relation.qualifier, name)))
-        .collect();
-    if all.is_empty() {
-        return Err(Error::invalid("* needs a FROM."));
+fn check(query: &Query) -> Result<()> {
+    if let Some(window) = query.window {
+        let message = "WINDOW needs EMIT CHANGES. Without it, group by a time such as ROWTIME / 60000.";
+        return Err(Error::invalid(message).at(window.span));
     }
-    let mut seen = BTreeSet::new();
-    let repeated: BTreeSet<&str> =
-        all.iter().map(|(_, name)| *name).filter(|name| !seen.insert(*name)).collect();
-    let columns = all.iter().map(|(source, name)| {
-        let label = if repeated.contains(name) { format!("{source}_{name}") } else { (*name).to_owned() };
-        (label, Expr::column(Some(source), name))
-    });
-    Ok(columns.collect())
+    if let Some(within) = query.joins.iter().find_map(|join| join.within) {
+        let message = "WITHIN needs EMIT CHANGES. Without it, compare the two ROWTIMEs in ON.";
+        return Err(Error::invalid(message).at(within.span));
+    }
+    query.partition_by.first().map_or(Ok(()), |key| {
+        Err(Error::invalid("PARTITION BY needs a query that writes a topic.").at(key.span))
+    })
 }

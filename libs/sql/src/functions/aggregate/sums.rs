@@ -49,7 +49,7 @@ impl Sum {
         let is_standard = binding.rules.is_standard;
         match &mut binding.ty {
             Type::Integer if is_standard => binding.ty = Type::BigInt,
-            Type::Decimal { precision, .. } if is_standard => {
+            Type::Decimal { precision: precision @ 1.., .. } if is_standard => {
                 *precision = (*precision + 19).min(MAX_PRECISION);
             }
             _ => {}
@@ -124,6 +124,8 @@ pub(super) enum Statistic {
     /// Its state is the count, the sum, and the sum of the squared distances from the mean.
     Variance,
     Deviation,
+    PopulationVariance,
+    PopulationDeviation,
     /// Its state is the count, and the sums of x, y, x², y² and xy.
     Correlation,
 }
@@ -171,8 +173,8 @@ impl Method for Moments {
     fn initial(&self) -> Value {
         let count = match self.statistic {
             Statistic::Mean => 2,
-            Statistic::Variance | Statistic::Deviation => 3,
             Statistic::Correlation => 6,
+            _ => 3,
         };
         Value::Array(vec![Value::Float64(0.0); count])
     }
@@ -206,9 +208,11 @@ impl Method for Moments {
             Statistic::Mean => (count > 0.0).then(|| x / count),
             Statistic::Variance => (count > 1.0).then(|| y / (count - 1.0)),
             Statistic::Deviation => (count > 1.0).then(|| (y / (count - 1.0)).sqrt()),
+            Statistic::PopulationVariance => (count > 0.0).then(|| y / count),
+            Statistic::PopulationDeviation => (count > 0.0).then(|| (y / count).sqrt()),
             Statistic::Correlation => {
                 Some((count * xy - x * y) / ((count * xx - x * x) * (count * yy - y * y)).sqrt())
-                    .filter(|_| count > 0.0 || !self.is_standard)
+                    .filter(|it| !it.is_nan() || !self.is_standard)
             }
         };
         result.or((!self.is_standard).then_some(0.0)).into()

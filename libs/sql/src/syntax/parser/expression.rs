@@ -1,9 +1,12 @@
 //! Expressions, by the precedence of their operators.
 
 use super::{MAX_DEPTH, Parser, distinct, too_deep};
+use crate::syntax::extension::{Extension, Use};
 use crate::syntax::lexer::Kind;
 use crate::syntax::print::Precedence;
+use crate::syntax::select::Block;
 use crate::syntax::{Arithmetic, Comparison, Expr, ExprKind, Literal, Name};
+use crate::types::Label;
 use crate::{Error, Result, Span, Type};
 
 const COMPARISONS: &[(&str, Comparison)] = &[
@@ -19,8 +22,20 @@ const SUMS: &[(&str, Arithmetic)] = &[("+", Arithmetic::Add), ("-", Arithmetic::
 const PRODUCTS: &[(&str, Arithmetic)] =
     &[("*", Arithmetic::Multiply), ("/", Arithmetic::Divide), ("%", Arithmetic::Modulus)];
 
-/// The functions whose first argument is a unit of time.
-const WITH_UNIT: [&str; 6] = ["DATEADD", "DATESUB", "TIMEADD", "TIMESUB", "TIMESTAMPADD", "TIMESTAMPSUB"];
+/// PostgreSQL's operators that bind as `||` does, by the functions that they stand for.
+const OTHERS: &[(&str, &str)] = &[
+    ("~", "REGEXP_LIKE"),
+    ("~*", "REGEXP_LIKE"),
+    ("!~", "REGEXP_LIKE"),
+    ("!~*", "REGEXP_LIKE"),
+    ("@>", "CONTAINS_ALL"),
+    ("<@", "CONTAINS_ALL"),
+    ("&&", "CONTAINS_ANY"),
+    ("?", "JSON_HAS_KEY"),
+    ("&", "BITAND"),
+    ("#>", "JSON_EXTRACT_PATH"),
+    ("#>>", "JSON_EXTRACT_PATH_TEXT"),
+];
 
 impl Parser<'_> {
     pub(super) fn expression(&mut self) -> Result<Expr> {
@@ -32,7 +47,7 @@ impl Parser<'_> {
         self.operators(Precedence::Concat)
     }
 
-    fn boxed(&mut self, lowest: Precedence) -> Result<Box<Expr>> {
+    pub(super) fn boxed(&mut self, lowest: Precedence) -> Result<Box<Expr>> {
         self.operators(lowest).map(Box::new)
     }
 
@@ -48,6 +63,13 @@ impl Parser<'_> {
                     Precedence::Or | Precedence::And => parser.logic(left, precedence),
                     Precedence::Predicate => parser.predicate(Box::new(left), start),
                     Precedence::Postfix => parser.postfix(Box::new(left)),
+                    Precedence::Power => {
+                        parser.advance();
+                        parser
+                            .operators(Precedence::Sign)
+                            .map(|right| Expr::call("POWER", vec![left, right]).kind)
+                    }
+                    Precedence::Concat if !parser.is(0, "||") => parser.other_operator(left),
                     _ => parser.binary(left, precedence),
                 };
                 left = parser.node(kind?, start)?;
@@ -58,7 +80,7 @@ impl Parser<'_> {
         expr
     }
 
-    fn node(&mut self, kind: ExprKind, start: Span) -> Result<Expr> {
+    pub(super) fn node(&mut self, kind: ExprKind, start: Span) -> Result<Expr> {
         self.height += 1;
         if self.height > MAX_DEPTH {
             Err(too_deep(self.span()))
@@ -80,12 +102,24 @@ impl Parser<'_> {
             "IS" | "NOT" | "BETWEEN" | "IN" | "LIKE" | "=" | "<>" | "!=" | "<" | "<=" | ">" | ">=" => {
                 Precedence::Predicate
             }
-            "||" => Precedence::Concat,
+            "ILIKE"
+                if self.is_name(1)
+                    || self.is_string(1)
+                    || self.is(1, "(")
+                    || self.token(1).kind == Kind::Parameter =>
+            {
+                Precedence::Predicate
+            }
+            "OPERATOR" if self.is(1, "(") => Precedence::Concat,
+            _ if text == "||" || OTHERS.iter().any(|(symbol, _)| *symbol == text) => Precedence::Concat,
+            "^" => Precedence::Power,
+            "." if self.is_bounded => Precedence::Postfix,
+            "COLLATE" if self.is_bounded && self.is_name(1) => Precedence::Postfix,
             "+" | "-" => Precedence::Sum,
             "*" | "/" | "%" => Precedence::Product,
             "->" if !self.is(1, "*") => Precedence::Postfix,
             "AT" if self.is(1, "TIME") => Precedence::Postfix,
-            "[" | "::" => Precedence::Postfix,
+            "[" | "::" | "->>" => Precedence::Postfix,
             _ => return None,
         })
     }
@@ -102,7 +136,7 @@ impl Parser<'_> {
     fn binary(&mut self, left: Expr, precedence: Precedence) -> Result<ExprKind> {
         let (operator, right) = match precedence {
             Precedence::Sum => (self.choose(SUMS), Precedence::Product),
-            _ => (self.choose(PRODUCTS), Precedence::Sign),
+            _ => (self.choose(PRODUCTS), Precedence::Power),
         };
         if let Some(operator) = operator {
             return Ok(ExprKind::Arithmetic { operator, left: Box::new(left), right: self.boxed(right)? });
@@ -114,17 +148,94 @@ impl Parser<'_> {
         Ok(ExprKind::Concat(arguments))
     }
 
+    fn other_operator(&mut self, left: Expr) -> Result<ExprKind> {
+        let is_spelt_out = self.eat_all(&["OPERATOR", "("]);
+        self.skip_schema();
+        let (symbol, function) =
+            (self.raw(), self.choose(OTHERS).ok_or_else(|| self.expected("an operator such as ~"))?);
+        if is_spelt_out {
+            self.expect(")")?;
+        }
+        let right = self.operators(Precedence::Sum)?;
+        self.height += 1;
+        let call = Expr::call(
+            function,
+            match symbol {
+                "<@" => vec![right, left],
+                "~*" | "!~*" => vec![left, right, Expr::text("i")],
+                "#>" | "#>>" => vec![left, right.cast(Type::array(Type::String))],
+                _ => vec![left, right],
+            },
+        );
+        Ok(if symbol.starts_with('!') { ExprKind::Not(Box::new(call)) } else { call.kind })
+    }
+
+    fn comparison(&mut self, left: Expr, operator: Comparison) -> Result<ExprKind> {
+        if self.is(1, "(")
+            && let Some(is_all) = self.choose(&[("ANY", false), ("SOME", false), ("ALL", true)])
+        {
+            return self.quantified(left, operator, is_all);
+        }
+        let right = self.value()?;
+        match (left.extension(), right.extension(), operator) {
+            (
+                Some(Extension::Row(left)),
+                Some(Extension::Row(right)),
+                Comparison::Equal | Comparison::NotEqual,
+            ) if left.len() == right.len() => {
+                let pairs =
+                    left.into_iter().zip(right).map(|(left, right)| left.compared(operator, right)).collect();
+                Ok(if operator == Comparison::Equal { ExprKind::And(pairs) } else { ExprKind::Or(pairs) })
+            }
+            _ => Ok(left.compared(operator, right).kind),
+        }
+    }
+
+    fn quantified(&mut self, value: Expr, operator: Comparison, is_all: bool) -> Result<ExprKind> {
+        self.need_bounded("ANY or ALL")?;
+        self.height += 1;
+        let array = match (self.is_subquery(), operator, is_all) {
+            (true, Comparison::Equal, false) => return self.is_in(value),
+            (true, Comparison::NotEqual, true) => {
+                return Ok(ExprKind::Not(Box::new(Expr::new(self.is_in(value)?))));
+            }
+            (true, ..) => Expr::new(self.subquery_as(Use::Extremes, Vec::new())?),
+            (false, ..) => self.operand(Precedence::Or)?,
+        };
+        Ok(Expr::from(Extension::Quantified(value, operator, is_all, array)).kind)
+    }
+
+    fn subquery_as(&mut self, usage: Use, values: Vec<Expr>) -> Result<ExprKind> {
+        Ok(Expr::from(Extension::Subquery(usage, self.subquery()?, values)).kind)
+    }
+
+    fn is_in(&mut self, value: Expr) -> Result<ExprKind> {
+        if self.is_subquery() {
+            return self.subquery_as(Use::In, row_values(value));
+        }
+        let list = self.parenthesised(Self::expression)?;
+        let Some(Extension::Row(values)) = value.extension() else {
+            return Ok(ExprKind::In { value: Box::new(value), list });
+        };
+        let block = self.add(Block::Values(list.into_iter().map(row_values).collect()))?;
+        Ok(Expr::from(Extension::Subquery(Use::In, block, values)).kind)
+    }
+
     fn predicate(&mut self, value: Box<Expr>, start: Span) -> Result<ExprKind> {
         if let Some(operator) = self.choose(COMPARISONS) {
-            return Ok(ExprKind::Compare { operator, left: value, right: self.boxed(Precedence::Concat)? });
+            return self.comparison(*value, operator);
         }
         let (is, not) = (self.eat("IS"), self.eat("NOT"));
         let kind = if is && self.eat("DISTINCT") {
             self.expect("FROM")?;
             let operator = if not { Comparison::NotDistinct } else { Comparison::Distinct };
             return Ok(ExprKind::Compare { operator, left: value, right: self.boxed(Precedence::Concat)? });
+        } else if is && let Some(truth) = self.choose(&[("TRUE", true), ("FALSE", false)]) {
+            value.compared(Comparison::NotDistinct, Expr::flag(truth)).kind
         } else if is {
-            self.expect("NULL")?;
+            if !self.eat("UNKNOWN") {
+                self.expect("NULL")?;
+            }
             ExprKind::IsNull(value)
         } else {
             self.membership(value)?
@@ -138,10 +249,19 @@ impl Parser<'_> {
             self.expect("AND")?;
             Ok(ExprKind::Between { value, low, high: self.boxed(Precedence::Concat)? })
         } else if self.eat("IN") {
-            Ok(ExprKind::In { value, list: self.parenthesised(Self::expression)? })
-        } else if self.eat("LIKE") {
-            let pattern = self.boxed(Precedence::Concat)?;
-            Ok(ExprKind::Like { value, pattern, escape: self.clause("ESCAPE", Self::escape)? })
+            self.is_in(*value)
+        } else if let Some(ignores_case) = self.choose(&[("LIKE", false), ("ILIKE", true)]) {
+            let folded = |text: Box<Expr>| {
+                if ignores_case { Box::new(Expr::call("LCASE", vec![*text])) } else { text }
+            };
+            let (value, pattern) = (folded(value), folded(self.boxed(Precedence::Concat)?));
+            self.height += usize::from(ignores_case);
+            let escape = self.clause("ESCAPE", Self::escape)?.or(self.is_postgres().then_some('\\'));
+            Ok(ExprKind::Like {
+                value,
+                pattern,
+                escape: escape.map(|it| if ignores_case { it.to_ascii_lowercase() } else { it }),
+            })
         } else {
             Err(self.expected("BETWEEN, IN or LIKE"))
         }
@@ -153,16 +273,35 @@ impl Parser<'_> {
     }
 
     fn postfix(&mut self, base: Box<Expr>) -> Result<ExprKind> {
-        if self.eat("->") {
+        let has_name = matches!(self.token(1).kind, Kind::Word(_) | Kind::Quoted(_));
+        if self.eat(".") || (has_name && self.eat("->")) {
             Ok(ExprKind::Field { base, name: self.member()? })
+        } else if let Some(function) = self.choose(&[("->", "JSON_GET"), ("->>", "JSON_GET_TEXT")]) {
+            Ok(Expr::call(function, vec![*base, self.nested(|parser| parser.operand(Precedence::Postfix))?])
+                .kind)
+        } else if self.eat("COLLATE") {
+            self.skip_schema();
+            let name = self.name()?;
+            let is_binary = ["DEFAULT", "C", "POSIX"].contains(&&*name.text.to_uppercase());
+            if is_binary {
+                Ok(base.kind)
+            } else {
+                Err(Error::not_built("A collation other than \"C\"").at(name.span))
+            }
+        } else if self.is_bounded && self.eat_all(&["AT", "TIME", "ZONE"]) {
+            Ok(Expr::call(
+                "TIMEZONE",
+                vec![self.nested(|parser| parser.operand(Precedence::Postfix))?, *base],
+            )
+            .kind)
         } else if self.eat("::") {
-            Ok(ExprKind::Cast { value: base, to: self.ty()? })
+            self.cast_to(*base)
         } else if self.eat("[") {
             let index = self.boxed(Precedence::Concat)?;
             self.expect("]")?;
             Ok(ExprKind::Subscript { base, index })
         } else {
-            Err(Error::invalid("There is no AT TIME ZONE. Use CONVERT_TZ.").at(self.span()))
+            Err(Error::invalid("A running query has no AT TIME ZONE. Use CONVERT_TZ.").at(self.span()))
         }
     }
 
@@ -175,9 +314,14 @@ impl Parser<'_> {
         let start = self.span();
         let kind = if let Some(literal) = self.literal()? {
             Ok(ExprKind::Literal(literal))
+        } else if self.is_subquery() {
+            self.subquery_as(Use::Scalar, Vec::new())
         } else if self.eat("(") {
             let inner = self.expression()?;
-            return self.expect(")").map(|()| inner);
+            if !(self.is_bounded && self.eat(",")) {
+                return self.expect(")").map(|()| inner);
+            }
+            self.row(inner)
         } else if self.eat("+") {
             return self.operators(Precedence::Sign);
         } else if self.eat("-") {
@@ -190,9 +334,25 @@ impl Parser<'_> {
         self.node(kind?, start)
     }
 
+    fn row(&mut self, first: Expr) -> Result<ExprKind> {
+        let others = self.list_until(")", Self::expression)?;
+        Ok(Expr::from(Extension::Row([first].into_iter().chain(others).collect())).kind)
+    }
+
     fn construction(&mut self) -> Result<ExprKind> {
+        if self.is(3, "(") || self.is(3, ".") {
+            self.skip_schema();
+        }
         if self.eat("CASE") {
             self.case()
+        } else if self.is(1, "(")
+            && let Some(usage) = self.choose(&[("EXISTS", Use::Exists), ("ARRAY", Use::Array)])
+        {
+            self.subquery_as(usage, Vec::new())
+        } else if self.is(1, "(") && self.eat("TRY_CAST") {
+            self.try_cast()
+        } else if (self.is_string(1) || self.is_number(1)) && self.eat("INTERVAL") {
+            self.interval()
         } else if self.eat("CAST") {
             self.cast()
         } else if self.eat_all(&["ARRAY", "["]) {
@@ -201,7 +361,7 @@ impl Parser<'_> {
             self.list_until(")", |parser| Ok((parser.expression()?, parser.assigned()?))).map(ExprKind::Map)
         } else if self.eat_all(&["STRUCT", "("]) {
             self.structure()
-        } else if self.is_name(0) && self.is(1, "(") {
+        } else if (self.is_name(0) || self.is(0, "LEFT") || self.is(0, "RIGHT")) && self.is(1, "(") {
             self.call()
         } else {
             self.reference()
@@ -223,13 +383,39 @@ impl Parser<'_> {
         self.expect("(")?;
         let value = self.boxed(Precedence::Or)?;
         self.expect("AS")?;
-        let to = self.ty()?;
-        self.expect(")")?;
-        Ok(ExprKind::Cast { value, to })
+        let cast = self.cast_to(*value)?;
+        self.expect(")").map(|()| cast)
+    }
+
+    /// In a running query any cast that fails gives NULL.
+    fn try_cast(&mut self) -> Result<ExprKind> {
+        Ok(match self.cast()? {
+            ExprKind::Cast { value, to } if self.is_bounded => {
+                Expr::from(Extension::TryCast(*value, to)).kind
+            }
+            cast => cast,
+        })
+    }
+
+    /// `'1 day 2 hours'`, `'3' MONTH` or `5 MINUTES`
+    fn interval(&mut self) -> Result<ExprKind> {
+        let mut text = if self.is_string(0) { self.string()? } else { self.count::<u64>()?.to_string() };
+        if matches!(self.kind(), Kind::Word(word) if word.len() > 2 && crate::values::Interval::of_unit(word).is_some())
+        {
+            if text.trim().parse::<i64>().is_err() {
+                return Err(Error::invalid("Before a unit, an INTERVAL is a whole number.").at(self.span()));
+            }
+            text = format!("{text} {}", self.word()?.text);
+            if self.is(0, "(") {
+                self.parenthesised(Self::count::<u8>)?;
+            }
+        }
+        self.height += 1;
+        Ok(Expr::text(&text).cast(Label::Interval.ty()).kind)
     }
 
     fn case(&mut self) -> Result<ExprKind> {
-        let operand = if self.is(0, "WHEN") { None } else { Some(self.boxed(Precedence::Concat)?) };
+        let operand = if self.is(0, "WHEN") { None } else { Some(self.boxed(Precedence::Or)?) };
         let mut branches = Vec::new();
         while branches.is_empty() || self.is(0, "WHEN") {
             self.expect("WHEN")?;
@@ -244,7 +430,8 @@ impl Parser<'_> {
 
     fn reference(&mut self) -> Result<ExprKind> {
         if self.is(0, "SELECT") {
-            return Err(Error::not_built("A subquery").at(self.span()));
+            return Err(Error::new(crate::ErrorKind::Syntax, "A subquery stands in parentheses of its own.")
+                .at(self.span()));
         }
         if *self.kind() == Kind::Parameter {
             let number = self.raw()[1..].parse::<std::num::NonZeroU16>();
@@ -255,77 +442,24 @@ impl Parser<'_> {
         if !self.is_name(0) {
             return Err(self.expected("an expression"));
         }
+        let is_time = ["DATE", "TIME", "TIMESTAMP", "TIMESTAMPTZ"].iter().any(|name| self.is(0, name));
+        if is_time && (self.is_string(1) || (self.is(3, "ZONE") && !self.is(1, "AT") && self.is_string(4))) {
+            let (to, start) = (self.ty()?, self.span());
+            let text = ExprKind::Literal(Literal::String(self.string()?));
+            return Ok(self.node(text, start)?.cast(to).kind);
+        }
         let name = self.name()?;
         if self.eat(".") {
             return Ok(ExprKind::Column { source: Some(name), name: self.member()? });
-        }
-        let typed = [Type::Date, Type::Time, Type::Timestamp].into_iter().find(|ty| ty.name() == name.text);
-        if let (Some(to), Kind::String(_)) = (typed, self.kind()) {
-            let start = self.span();
-            let text = ExprKind::Literal(Literal::String(self.string()?));
-            return Ok(ExprKind::Cast { value: Box::new(self.node(text, start)?), to });
         }
         Ok(match self.variables.contains(&name.text) {
             true => ExprKind::Variable(name),
             false => ExprKind::Column { source: None, name },
         })
     }
+}
 
-    fn call(&mut self) -> Result<ExprKind> {
-        let mut name = self.name()?;
-        name.text = name.text.to_uppercase();
-        self.expect("(")?;
-        let distinct = self.eat("DISTINCT");
-        let mut takes_unit = WITH_UNIT.contains(&name.text.as_str());
-        let arguments = match !distinct && self.eat_all(&["*", ")"]) {
-            true => Vec::new(),
-            false => self.list_until(")", |parser| parser.argument(std::mem::take(&mut takes_unit)))?,
-        };
-        if self.is(0, "OVER") && self.is(1, "(") {
-            return Err(Error::not_built("OVER").at(self.span()));
-        }
-        Ok(ExprKind::Call { name, arguments, distinct })
-    }
-
-    fn argument(&mut self, is_unit: bool) -> Result<Expr> {
-        let span = self.span();
-        if is_unit && let Some(unit) = self.unit() {
-            self.height = self.height.max(1);
-            return Ok(Expr { kind: ExprKind::Unit(unit), span });
-        }
-        if self.is_lambda() { self.lambda() } else { self.expression() }
-    }
-
-    fn is_lambda(&self) -> bool {
-        if !self.is(0, "(") {
-            return self.is(1, "=>");
-        }
-        let last =
-            (1..).step_by(2).find(|&ahead| !self.is_name(ahead) || !self.is(ahead + 1, ",")).unwrap_or(1);
-        self.is(last + 1, ")") && self.is(last + 2, "=>")
-    }
-
-    fn lambda(&mut self) -> Result<Expr> {
-        let start = self.span();
-        let parameters = if self.is(0, "(") { self.parenthesised(Self::name)? } else { vec![self.name()?] };
-        if parameters.len() > 3 {
-            return Err(Error::invalid("A lambda has at most three parameters.").at(self.since(start)));
-        }
-        self.expect("=>")?;
-        let outer_variables = self.variables.len();
-        for parameter in &parameters {
-            if self.variables.contains(&parameter.text) {
-                return Err(
-                    Error::invalid(format!("The name {parameter} is taken by a lambda.")).at(parameter.span)
-                );
-            }
-            self.variables.push(parameter.text.clone());
-        }
-        let outer_height = std::mem::take(&mut self.height);
-        let body = self.boxed(Precedence::Or)?;
-        self.variables.truncate(outer_variables);
-        let lambda = self.node(ExprKind::Lambda { parameters, body }, start);
-        self.height = self.height.max(outer_height);
-        lambda
-    }
+/// The values of `(a, b)`, or any other expression alone.
+pub(super) fn row_values(expr: Expr) -> Vec<Expr> {
+    if let Some(Extension::Row(values)) = expr.extension() { values } else { vec![expr] }
 }

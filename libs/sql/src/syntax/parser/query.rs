@@ -2,66 +2,189 @@
 
 use super::Parser;
 use crate::syntax::lexer::{Kind, is_reserved};
-use crate::syntax::{
-    Emit, Expr, ExprKind, Join, JoinKind, Literal, Name, Order, Query, Relation, SelectItem, Window,
-    WindowKind, Within,
-};
+use crate::syntax::select::Clauses;
+use crate::syntax::{Emit, Expr, ExprKind, Literal, Name, Order, Query, SelectItem, Window, WindowKind};
 use crate::{Error, ErrorKind, Result};
 
-/// The most relations of one query. A row passes each join in a call of its own.
-const MAX_RELATIONS: usize = 32;
 /// The most entries of a select list, GROUP BY or ORDER BY. They are compared with each other.
 pub const MAX_COLUMNS: usize = 4096;
 
-/// In any other name with a dot, the dot is a part of the topic's name.
-const SCHEMAS: [&str; 3] = ["INFORMATION_SCHEMA", "PG_CATALOG", "PUBLIC"];
+/// The most grouping sets of one query. Each row is added to a group of each.
+const MAX_GROUPING_SETS: usize = 256;
 
 impl Parser<'_> {
+    /// A `SELECT` in ksqlDB's grammar.
     pub(super) fn query(&mut self) -> Result<Query> {
-        let start = self.span();
-        self.expect("SELECT")?;
-        let distinct = self.eat("DISTINCT");
-        let select = self.list(Self::select_item)?;
-        let from = self.clause("FROM", Self::relation)?;
-        let mut query = Query {
-            distinct,
-            select,
-            joins: if from.is_some() { self.joins()? } else { Vec::new() },
-            from,
-            window: self.clause("WINDOW", Self::window)?,
-            filter: self.clause("WHERE", Self::expression)?,
-            group_by: self.clause("GROUP", Self::keys)?.unwrap_or_default(),
-            partition_by: self.clause("PARTITION", Self::keys)?.unwrap_or_default(),
-            having: self.clause("HAVING", Self::expression)?,
-            emit: self.clause("EMIT", Self::emit)?,
-            order_by: self.clause("ORDER", Self::order_by)?.unwrap_or_default(),
-            offset: self.clause("OFFSET", Self::row_count)?,
-            limit: self.clause("LIMIT", Self::row_count)?,
-            span: start,
-        };
-        if query.offset.is_none() {
-            query.offset = self.clause("OFFSET", Self::row_count)?;
-        }
+        let (mut query, _) = self.select()?;
+        self.order_and_limit(&mut query)?;
         if self.is_set_operation() {
-            return Err(Error::not_built(self.raw().to_uppercase()).at(self.span()));
+            self.need_bounded(&self.raw().to_uppercase())?;
         }
-        query.span = self.since(start);
-        if query.select.len().max(query.group_by.len()).max(query.order_by.len()) > MAX_COLUMNS {
-            let message = format!("A clause has at most {MAX_COLUMNS} expressions (MAX_COLUMNS).");
-            return Err(Error::new(ErrorKind::Limit, message).at(start));
+        Ok(*query)
+    }
+
+    /// All that comes before `ORDER BY`.
+    pub(super) fn select(&mut self) -> Result<(Box<Query>, Clauses)> {
+        let (mut query, mut clauses) = (self.star(), Clauses::default());
+        if self.is_bounded && self.eat("TABLE") {
+            return self.relations(&mut query, &mut clauses.from).map(|()| (query, clauses));
         }
-        Ok(query)
+        self.expect("SELECT")?;
+        if self.eat_all(&["DISTINCT", "ON"]) {
+            self.need_bounded("DISTINCT ON")?;
+            clauses.distinct_on = self.parenthesised(Self::expression)?;
+        }
+        query.distinct = !(self.is_postgres() && self.eat("ALL")) && self.eat("DISTINCT");
+        query.select = self.list(Self::select_item)?;
+        self.clause("FROM", |parser| parser.relations(&mut query, &mut clauses.from))?;
+        if !self.is(2, "AS") {
+            query.window = self.clause("WINDOW", Self::window)?;
+        }
+        query.filter = self.clause("WHERE", Self::expression)?;
+        if self.is_bounded && self.eat("GROUP") {
+            clauses.grouping_sets = self.group_by(&mut query.group_by)?;
+        } else {
+            query.group_by = self.clause("GROUP", Self::keys)?.unwrap_or_default();
+        }
+        query.partition_by = self.clause("PARTITION", Self::keys)?.unwrap_or_default();
+        query.having = self.clause("HAVING", Self::expression)?;
+        if self.is_bounded {
+            let named =
+                |it: &mut Self| Ok((it.name()?, it.expect("AS").and_then(|()| it.window_spec())?.write()));
+            clauses.windows = self.clause("WINDOW", |parser| parser.list(named))?.unwrap_or_default();
+            clauses.qualify = self.clause("QUALIFY", Self::expression)?;
+        }
+        query.emit = self.clause("EMIT", Self::emit)?;
+        self.check_count(
+            query
+                .select
+                .len()
+                .max(query.group_by.len())
+                .max(clauses.distinct_on.len())
+                .max(clauses.windows.len()),
+        )?;
+        Ok((query, clauses))
+    }
+
+    /// `SELECT *`, at the current token.
+    pub(super) fn star(&self) -> Box<Query> {
+        let (span, (from, joins, window, filter, group_by, partition_by)) = (self.span(), Default::default());
+        let (select, (having, emit, order_by, limit, offset)) =
+            (vec![SelectItem::All { source: None, span }], Default::default());
+        Box::new(Query {
+            distinct: false,
+            select,
+            from,
+            joins,
+            window,
+            filter,
+            group_by,
+            partition_by,
+            having,
+            emit,
+            order_by,
+            limit,
+            offset,
+            span,
+        })
+    }
+
+    pub(super) fn order_and_limit(&mut self, query: &mut Query) -> Result<()> {
+        let offset =
+            |parser: &mut Self| parser.row_count().inspect(|_| _ = parser.eat("ROWS") || parser.eat("ROW"));
+        query.order_by = self.order_by()?;
+        query.offset = self.clause("OFFSET", offset)?;
+        if self.eat_all(&["FETCH", "FIRST"]) || self.eat_all(&["FETCH", "NEXT"]) {
+            query.limit =
+                Some(if self.eat("ROW") || self.eat("ROWS") { Expr::number(1) } else { offset(self)? });
+            self.expect("ONLY")?;
+        } else if !self.eat_all(&["LIMIT", "ALL"]) {
+            query.limit = self.clause("LIMIT", Self::row_count)?;
+        }
+        if query.offset.is_none() {
+            query.offset = self.clause("OFFSET", offset)?;
+        }
+        query.span = self.since(query.span);
+        self.check_count(query.order_by.len())
+    }
+
+    fn check_count(&self, count: usize) -> Result<()> {
+        let message = || format!("A clause has at most {MAX_COLUMNS} expressions (MAX_COLUMNS).");
+        if count > MAX_COLUMNS {
+            Err(Error::new(ErrorKind::Limit, message()).at(self.span()))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Adds the keys, and gives the grouping sets if there are several.
+    fn group_by(&mut self, keys: &mut Vec<Expr>) -> Result<Vec<Vec<usize>>> {
+        self.expect("BY")?;
+        let mut sets = vec![Vec::new()];
+        for factor in self.list(|parser| parser.grouping_sets(keys))? {
+            self.check_sets(sets.len() * factor.len())?;
+            sets = sets.iter().flat_map(|set| factor.iter().map(|more| [&set[..], more].concat())).collect();
+        }
+        Ok(if sets.len() > 1 || keys.is_empty() { sets } else { Vec::new() })
+    }
+
+    fn grouping_sets(&mut self, keys: &mut Vec<Expr>) -> Result<Vec<Vec<usize>>> {
+        if self.eat_all(&["GROUPING", "SETS"]) {
+            let mut count = 0;
+            let sets = self.parenthesised(|parser| {
+                let sets = parser.nested(|parser| parser.grouping_sets(keys))?;
+                count += sets.len();
+                parser.check_sets(count).map(|()| sets)
+            });
+            return Ok(sets?.concat());
+        }
+        let mut set = |parser: &mut Self| {
+            let start = keys.len();
+            if !parser.eat_all(&["(", ")"]) {
+                keys.extend(super::expression::row_values(parser.expression()?));
+            }
+            parser.check_count(keys.len()).map(|()| Vec::from_iter(start..keys.len()))
+        };
+        let Some(is_cube) =
+            self.is(1, "(").then(|| self.choose(&[("CUBE", true), ("ROLLUP", false)])).flatten()
+        else {
+            return Ok(vec![set(self)?]);
+        };
+        let mut sets = vec![Vec::new()];
+        for more in self.parenthesised(set)? {
+            let wider: Vec<_> = sets
+                .iter()
+                .take(if is_cube { usize::MAX } else { 1 })
+                .map(|set| [&set[..], &more].concat())
+                .collect();
+            sets.splice(..0, wider);
+            self.check_sets(sets.len())?;
+        }
+        Ok(sets)
+    }
+
+    fn check_sets(&self, count: usize) -> Result<()> {
+        let message =
+            || format!("A query has at most {MAX_GROUPING_SETS} grouping sets (MAX_GROUPING_SETS).");
+        if count > MAX_GROUPING_SETS {
+            Err(Error::new(ErrorKind::Limit, message()).at(self.span()))
+        } else {
+            Ok(())
+        }
     }
 
     fn is_set_operation(&self) -> bool {
         ["UNION", "INTERSECT", "EXCEPT"].iter().any(|word| self.is(0, word))
-            && (self.is(1, "SELECT") || self.is(1, "ALL"))
+            && ["SELECT", "ALL", "DISTINCT", "VALUES", "TABLE", "("].iter().any(|word| self.is(1, word))
     }
 
     fn select_item(&mut self) -> Result<SelectItem> {
         let start = self.span();
         if self.eat("*") {
             return Ok(SelectItem::All { source: None, span: start });
+        }
+        if self.is(3, ".") && self.is(4, "*") {
+            self.skip_schema();
         }
         if self.is(1, ".") && self.is(2, "*") {
             let source = Some(self.name()?);
@@ -75,7 +198,7 @@ impl Parser<'_> {
         Ok(SelectItem::Single { expr, alias: self.alias()? })
     }
 
-    fn alias(&mut self) -> Result<Option<Name>> {
+    pub(super) fn alias(&mut self) -> Result<Option<Name>> {
         if self.eat("AS") {
             return self.member().map(Some);
         }
@@ -85,7 +208,13 @@ impl Parser<'_> {
                 "ORDER" | "PARTITION" => !self.is(1, "BY"),
                 "EMIT" => !matches!(&self.token(1).kind, Kind::Word(next) if !is_reserved(next)),
                 "OFFSET" => !self.is_number(1) && self.token(1).kind != Kind::Parameter,
-                "CROSS" | "NATURAL" => !self.is(1, "JOIN"),
+                "CROSS" => !self.is(1, "JOIN"),
+                "NATURAL" => !["JOIN", "INNER", "LEFT", "RIGHT", "FULL"].iter().any(|word| self.is(1, word)),
+                "FETCH" => !self.is(1, "FIRST") && !self.is(1, "NEXT"),
+                "QUALIFY" => !self.is_bounded || !(self.is(1, "(") || self.is_name(1) && !self.is(2, "BY")),
+                "LEFT" | "RIGHT" | "FULL" | "OUTER" | "WITH" | "INTO" => false,
+                "ISNULL" | "NOTNULL" | "FOR" if self.is_postgres() => false,
+                _ if self.is_postgres() => self.is_name(0) && !self.is_set_operation() && word != "USING",
                 "USING" => !self.is(1, "("),
                 _ => !is_reserved(word) && !self.is_set_operation(),
             },
@@ -96,71 +225,6 @@ impl Parser<'_> {
         }
         self.bare_alias = Some(self.position);
         self.name().map(Some)
-    }
-
-    fn relation(&mut self) -> Result<Relation> {
-        if self.is(0, "(") && self.is(1, "SELECT") {
-            return Err(Error::not_built("A subquery").at(self.token(1).span));
-        }
-        if !self.is_select {
-            return Ok(Relation { schema: None, name: self.source_name()?, alias: self.alias()? });
-        }
-        let is_schema = matches!(self.kind(), Kind::Word(text) | Kind::Quoted(text)
-            if self.is(1, ".") && SCHEMAS.contains(&text.to_uppercase().as_str()));
-        let schema = if is_schema { Some(self.word()?) } else { None };
-        if is_schema {
-            self.advance();
-        }
-        let is_bare = matches!(self.kind(), Kind::Word(_));
-        if is_bare && !self.is_name(0) && !self.is(1, "-") {
-            return Err(self.expected("the name of a topic, stream or table"));
-        }
-        let mut name = self.topic_name()?;
-        if is_bare {
-            name.text = name.text.to_uppercase();
-        }
-        Ok(Relation { schema, name, alias: self.alias()? })
-    }
-
-    fn joins(&mut self) -> Result<Vec<Join>> {
-        use JoinKind::*;
-        let mut joins = Vec::new();
-        loop {
-            let start = self.span();
-            if self.is(0, ",") || self.is(0, "CROSS") || self.is(0, "NATURAL") {
-                return Err(Error::not_built("A join without ON").at(start));
-            }
-            let kind = self.choose(&[("INNER", Inner), ("LEFT", Left), ("RIGHT", Right), ("FULL", Full)]);
-            if kind.is_some_and(|kind| kind != Inner) {
-                self.eat("OUTER");
-            }
-            if !self.eat("JOIN") {
-                return if kind.is_none() { Ok(joins) } else { Err(self.expected("JOIN")) };
-            }
-            if joins.len() + 1 == MAX_RELATIONS {
-                let message = format!("A query joins at most {MAX_RELATIONS} sources (MAX_RELATIONS).");
-                return Err(Error::new(ErrorKind::Limit, message).at(start));
-            }
-            let (relation, within) = (self.relation()?, self.clause("WITHIN", Self::within)?);
-            self.expect("ON")?;
-            let on = self.expression()?;
-            joins.push(Join { kind: kind.unwrap_or(Inner), relation, within, on, span: self.since(start) });
-        }
-    }
-
-    fn within(&mut self) -> Result<Within> {
-        let start = self.span();
-        let has_two = self.eat("(");
-        let before_ms = self.duration_ms()?;
-        let mut after_ms = before_ms;
-        if has_two {
-            self.expect(",")?;
-            after_ms = self.duration_ms()?;
-            self.expect(")")?;
-        }
-        let grace_ms =
-            self.clause("GRACE", |parser| parser.expect("PERIOD").and_then(|()| parser.duration_ms()))?;
-        Ok(Within { before_ms, after_ms, grace_ms, span: self.since(start) })
     }
 
     fn window(&mut self) -> Result<Window> {
@@ -225,7 +289,10 @@ impl Parser<'_> {
         emit.ok_or_else(|| self.expected("CHANGES or FINAL"))
     }
 
-    fn order_by(&mut self) -> Result<Vec<Order>> {
+    pub(super) fn order_by(&mut self) -> Result<Vec<Order>> {
+        if !self.eat("ORDER") {
+            return Ok(Vec::new());
+        }
         self.expect("BY")?;
         self.list(|parser| {
             let expr = parser.expression()?;
@@ -235,12 +302,16 @@ impl Parser<'_> {
                     .choose(&[("FIRST", true), ("LAST", false)])
                     .ok_or_else(|| parser.expected("FIRST or LAST"))
             })?;
-            Ok(Order { expr, descending, nulls_first: nulls_first.unwrap_or(false) })
+            Ok(Order {
+                expr,
+                descending,
+                nulls_first: nulls_first.unwrap_or(descending && parser.is_postgres()),
+            })
         })
     }
 
     fn row_count(&mut self) -> Result<Expr> {
-        if *self.kind() == Kind::Parameter {
+        if self.is_bounded || *self.kind() == Kind::Parameter {
             return self.value();
         }
         let span = self.span();

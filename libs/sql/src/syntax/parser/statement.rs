@@ -17,7 +17,7 @@ impl Parser<'_> {
             return Ok(Statement::Query(Box::new(self.query()?)));
         }
         if self.is(0, "WITH") {
-            return Err(Error::not_built("A subquery").at(self.span()));
+            self.need_bounded("WITH")?;
         }
         self.tried.push("SELECT");
         let readers: &[(&str, fn(&mut Self) -> Result<Statement>)] = &[

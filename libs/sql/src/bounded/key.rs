@@ -1,0 +1,73 @@
+//! The keys by which rows are grouped, joined and sorted.
+
+use std::cmp::Ordering;
+use std::hash::{Hash, Hasher};
+
+use crate::expression::{Context, Expression};
+use crate::syntax::Order;
+use crate::{Value, values};
+
+/// Equal numbers are one key, whatever their scale or the sign of their zero.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Key(pub Vec<Value>);
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SortKey {
+    pub column: usize,
+    pub descending: bool,
+    pub nulls_first: bool,
+}
+
+impl Key {
+    /// Keeps its allocation.
+    pub(super) fn set(&mut self, expressions: &[Expression], row: &[Value], context: &mut Context) {
+        self.0.clear();
+        self.0.extend(expressions.iter().map(|expression| expression.evaluate(row, context)));
+    }
+
+    pub(super) fn has_null(&self) -> bool {
+        self.0.iter().any(Value::is_null)
+    }
+}
+
+impl PartialEq for Key {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.len() == other.0.len() && self.0.iter().zip(&other.0).all(|(a, b)| values::are_alike(a, b))
+    }
+}
+
+impl Eq for Key {}
+
+impl Hash for Key {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        fn hash(values: &[Value], hasher: &mut impl Hasher) {
+            for value in values {
+                match value {
+                    Value::Float64(number) if *number == 0.0 || number.is_nan() => {}
+                    Value::Decimal(number) => number.hash(hasher),
+                    Value::Array(parts) | Value::Struct(parts) => hash(parts, hasher),
+                    _ => value.hash(hasher),
+                }
+            }
+        }
+        hash(&self.0, hasher);
+    }
+}
+
+impl SortKey {
+    pub(super) fn new(column: usize, order: &Order) -> Self {
+        Self { column, descending: order.descending, nulls_first: order.nulls_first }
+    }
+
+    pub(super) fn compare(self, left: &Value, right: &Value) -> Ordering {
+        let is_reversed = if left.is_null() || right.is_null() { self.nulls_first } else { self.descending };
+        if is_reversed { values::standard_order(right, left) } else { values::standard_order(left, right) }
+    }
+}
+
+pub(super) fn compare(keys: &[SortKey], left: &[Value], right: &[Value]) -> Ordering {
+    keys.iter()
+        .map(|key| key.compare(&left[key.column], &right[key.column]))
+        .find(|order| order.is_ne())
+        .unwrap_or(Ordering::Equal)
+}

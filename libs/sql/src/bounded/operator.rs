@@ -1,0 +1,222 @@
+//! The operators of a plan, and those of them that hold no rows.
+
+pub(super) mod groups;
+pub(super) mod join;
+pub(super) mod sets;
+pub(super) mod window;
+
+use std::collections::VecDeque;
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+pub(super) use self::join::Stage;
+use super::input::Reader;
+use super::memory::Memory;
+use crate::expression::{Context, Expression};
+use crate::select::{Exploded, explode};
+use crate::{Error, ErrorKind, Result, Value, values};
+
+/// The pairs that one row may be tried in, over all joins, subqueries and frames. Those without an
+/// equality multiply them, and a page has no other thread to cancel its query.
+const MAX_PAIRS_PER_ROW: u64 = 50_000_000;
+
+/// Why an operator has no row for now.
+pub(super) enum Stop {
+    /// The next record of this input is needed. The same call is then made again.
+    Wants(usize),
+    Failed(Error),
+}
+
+/// False at the end, and from then on.
+pub(super) type Next = Result<bool, Stop>;
+
+pub(super) trait Operator: Debug + Send + Sync + Fork {
+    /// Puts the next row into `row`. Joins and table functions write only their own columns, so the
+    /// operators up to the next [`Project`] have to pass them the same row again.
+    fn next(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Next;
+}
+
+/// An operator with all below it. A correlated subquery runs a fresh clone for each outer row.
+pub(super) type Tree = Box<dyn Operator>;
+
+pub(super) trait Fork {
+    fn fork(&self) -> Tree;
+}
+
+/// The state that all operators share.
+pub(super) struct Run<'a> {
+    pub context: &'a mut Context,
+    pub readers: &'a mut [Reader],
+    pub memory: &'a Memory,
+}
+
+impl Run<'_> {
+    pub(super) fn check(&self) -> Result<()> {
+        match &self.context.fatal {
+            Some(error) => Err(error.clone()),
+            None if self.memory.is_cancelled.load(Ordering::Relaxed) => {
+                Err(Error::invalid("The query was cancelled."))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Counts a turn of a loop that the size of the input does not bound.
+    pub(super) fn count_pair(&mut self) -> Result<()> {
+        self.context.pairs += 1;
+        let message =
+            || format!("A row is joined with more than {MAX_PAIRS_PER_ROW} others (MAX_PAIRS_PER_ROW).");
+        if self.context.pairs > MAX_PAIRS_PER_ROW {
+            Err(Error::new(ErrorKind::Limit, message()))
+        } else {
+            self.check()
+        }
+    }
+
+    fn all_hold(&mut self, conditions: &[Expression], row: &[Value]) -> bool {
+        conditions.iter().all(|condition| condition.holds(row, self.context))
+    }
+
+    /// One row may be too large, so the account is kept value by value.
+    fn evaluate(&mut self, columns: &[Expression], input: &[Value], row: &mut Vec<Value>) -> Result<()> {
+        let mut bytes = 0;
+        row.clear();
+        row.reserve_exact(columns.len());
+        for column in columns {
+            let value = column.evaluate(input, self.context);
+            bytes += values::weight(&value);
+            if bytes > 1 << 16 {
+                self.memory.check(bytes, "one row")?;
+            }
+            row.push(value);
+        }
+        self.check()
+    }
+}
+
+/// The rows of an input.
+#[derive(Clone, Debug)]
+pub(super) struct Read(pub usize);
+
+impl Operator for Read {
+    fn next(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Next {
+        let reader = &mut run.readers[self.0];
+        let next = match reader.row.take() {
+            None if reader.has_ended => reader.release(),
+            None => return Err(Stop::Wants(self.0)),
+            next => next,
+        };
+        Ok(next.map(|next| *row = next).is_some())
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Values(pub VecDeque<Vec<Expression>>);
+
+impl Operator for Values {
+    fn next(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Next {
+        Ok(self.0.pop_front().map(|columns| run.evaluate(&columns, &[], row)).transpose()?.is_some())
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Filter(pub Tree, pub Arc<[Expression]>);
+
+impl Operator for Filter {
+    fn next(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Next {
+        while self.0.next(row, run)? {
+            if run.all_hold(&self.1, row) {
+                return Ok(true);
+            }
+            run.check()?;
+        }
+        Ok(false)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Project {
+    input: Tree,
+    columns: Arc<[Expression]>,
+    row: Vec<Value>,
+}
+
+impl Project {
+    pub(super) fn tree(input: Tree, columns: Vec<Expression>) -> Tree {
+        Box::new(Self { input, columns: columns.into(), row: Vec::new() })
+    }
+}
+
+impl Operator for Project {
+    fn next(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Next {
+        Ok(self.input.next(&mut self.row, run)?
+            && run.evaluate(&self.columns, &self.row, row).map(|()| true)?)
+    }
+}
+
+/// Appends the values of the table functions in a select list.
+#[derive(Clone, Debug)]
+pub(super) struct Explode {
+    pub input: Tree,
+    pub width: usize,
+    pub functions: Vec<Expression>,
+    pub left: Exploded,
+}
+
+impl Operator for Explode {
+    fn next(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Next {
+        loop {
+            run.count_pair()?;
+            row.truncate(self.width);
+            if let Some(values) = self.left.next() {
+                row.extend(values);
+                return Ok(true);
+            } else if !self.input.next(row, run)? {
+                return Ok(false);
+            }
+            self.left = explode(&self.functions, row, run.context);
+        }
+    }
+}
+
+/// `OFFSET` and `LIMIT`. It also cuts off the columns that only `ORDER BY` has needed.
+#[derive(Clone, Debug)]
+pub(super) struct Limit {
+    pub input: Tree,
+    pub skipped: u64,
+    pub left: u64,
+    pub width: usize,
+}
+
+impl Operator for Limit {
+    fn next(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Next {
+        while self.left > 0 && self.input.next(row, run)? {
+            if self.skipped == 0 {
+                self.left -= 1;
+                row.truncate(self.width);
+                return Ok(true);
+            }
+            self.skipped -= 1;
+        }
+        Ok(false)
+    }
+}
+
+impl<T: Operator + Clone + 'static> Fork for T {
+    fn fork(&self) -> Tree {
+        Box::new(self.clone())
+    }
+}
+
+impl Clone for Tree {
+    fn clone(&self) -> Self {
+        self.fork()
+    }
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Failed(error)
+    }
+}

@@ -1,0 +1,182 @@
+//! `GROUP BY`, and aggregates of all rows.
+
+use std::sync::Arc;
+
+use indexmap::{IndexMap, IndexSet};
+
+use super::{Next, Operator, Run, Tree};
+use crate::bounded::key::{Key, SortKey, compare};
+use crate::bounded::memory::Account;
+use crate::expression::Expression;
+use crate::functions::Aggregate;
+use crate::{Result, Value};
+
+/// Its rows have the keys, the results of the aggregates, and the values of `GROUPING(…)`.
+#[derive(Clone, Debug)]
+pub(in crate::bounded) struct Groups {
+    input: Option<Tree>,
+    rule: Arc<Rule>,
+    /// The states of the aggregates by key, in the order of each group's first row. Of several
+    /// grouping sets, a key ends with the position of its own.
+    states: IndexMap<Key, Vec<Value>>,
+    /// The inputs that aggregates with DISTINCT have had, with the positions of group and
+    /// aggregate.
+    seen: IndexSet<(usize, usize, Key)>,
+    row: Vec<Value>,
+    key: Key,
+    released: usize,
+    account: Account,
+}
+
+#[derive(Debug)]
+pub(in crate::bounded) struct Rule {
+    pub keys: Vec<Expression>,
+    pub calls: Vec<Call>,
+    /// For each grouping set, whether it has each key.
+    pub sets: Vec<Vec<bool>>,
+    /// For each `GROUPING(…)`, the positions of its keys.
+    pub groupings: Vec<Vec<usize>>,
+}
+
+/// With `ORDER BY`, its state is the list of its inputs, each behind its keys.
+#[derive(Debug)]
+pub(in crate::bounded) struct Call {
+    pub aggregate: Aggregate,
+    pub filter: Vec<Expression>,
+    pub keys: Vec<Expression>,
+    pub order: Vec<SortKey>,
+}
+
+impl Groups {
+    pub(in crate::bounded) fn tree(input: Tree, rule: Rule, account: Account) -> Tree {
+        let (states, seen, row, key) = Default::default();
+        Box::new(Self {
+            input: Some(input),
+            rule: Arc::new(rule),
+            states,
+            seen,
+            row,
+            key,
+            released: 0,
+            account,
+        })
+    }
+
+    /// The position of the current key's group in a grouping set.
+    fn group(&mut self, set: usize) -> Result<usize> {
+        let of_set = (self.rule.sets.len() > 1).then(|| {
+            let values = self
+                .key
+                .0
+                .iter()
+                .zip(&self.rule.sets[set])
+                .map(|(value, is_kept)| is_kept.then(|| value.clone()).into());
+            Key(values.chain([Value::Int64(set as i64)]).collect())
+        });
+        let key = of_set.as_ref().unwrap_or(&self.key);
+        if let Some(group) = self.states.get_index_of(key) {
+            return Ok(group);
+        }
+        let initial = |call: &Call| {
+            if call.order.is_empty() { call.aggregate.initial() } else { Value::Array(Vec::new()) }
+        };
+        let states: Vec<_> = self.rule.calls.iter().map(initial).collect();
+        self.account.hold(&key.0).and_then(|()| self.account.hold(&states))?;
+        Ok(self.states.insert_full(key.clone(), states).0)
+    }
+
+    fn add(&mut self, group: usize, run: &mut Run<'_>) -> Result<()> {
+        for (position, (call, state)) in self.rule.calls.iter().zip(&mut self.states[group]).enumerate() {
+            if !run.all_hold(&call.filter, &self.row) {
+                continue;
+            }
+            let input = call.aggregate.input(&self.row, run.context);
+            if call.aggregate.is_distinct {
+                if !self.seen.insert((group, position, Key(vec![(*input).clone()]))) {
+                    continue;
+                }
+                self.account.hold(std::slice::from_ref(&input))?;
+            }
+            if let (Value::Array(inputs), false) = (&mut *state, call.order.is_empty()) {
+                let keys = call.keys.iter().map(|key| key.evaluate(&self.row, run.context));
+                let entry: Vec<_> = keys.chain([input.into_owned()]).collect();
+                self.account.hold(&entry)?;
+                inputs.push(entry.into());
+            } else {
+                add(&call.aggregate, state, &input, &mut self.account, run)?;
+            }
+        }
+        run.check()
+    }
+
+    fn release(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Result<bool> {
+        let Some((Key(key), states)) = self.states.get_index_mut(self.released) else { return Ok(false) };
+        let (key, set) = key.split_at(self.rule.keys.len());
+        self.released += 1;
+        key.clone_into(row);
+        for (call, mut state) in self.rule.calls.iter().zip(std::mem::take(states)) {
+            if !call.order.is_empty()
+                && let Value::Array(inputs) = std::mem::replace(&mut state, call.aggregate.initial())
+            {
+                let mut inputs: Vec<_> = inputs
+                    .into_iter()
+                    .filter_map(|it| if let Value::Array(entry) = it { Some(entry) } else { None })
+                    .collect();
+                inputs.sort_by(|a, b| compare(&call.order, a, b));
+                for entry in inputs {
+                    self.account.release(&entry);
+                    add(&call.aggregate, &mut state, &entry[call.keys.len()], &mut self.account, run)?;
+                }
+            }
+            self.account.grow(-(state.weight() as isize))?;
+            row.push(call.aggregate.result(&state));
+        }
+        let set = &self.rule.sets[set.first().and_then(Value::as_i64).unwrap_or(0) as usize];
+        row.extend(
+            self.rule
+                .groupings
+                .iter()
+                .map(|keys| Value::Int32(keys.iter().fold(0, |bits, key| bits << 1 | i32::from(!set[*key])))),
+        );
+        Ok(true)
+    }
+}
+
+impl Operator for Groups {
+    fn next(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Next {
+        while let Some(input) = &mut self.input
+            && input.next(&mut self.row, run)?
+        {
+            self.key.set(&self.rule.keys, &self.row, run.context);
+            (0..self.rule.sets.len())
+                .try_for_each(|set| self.group(set).and_then(|group| self.add(group, run)))?;
+        }
+        if self.input.take().is_some() {
+            // A set without keys has one group, even of no rows.
+            self.key.0.resize(self.rule.keys.len(), Value::Null);
+            for set in 0..self.rule.sets.len() {
+                if !self.rule.sets[set].contains(&true) {
+                    self.group(set)?;
+                }
+            }
+        }
+        Ok(self.release(row, run)?)
+    }
+}
+
+/// A sum without one of its terms would be wrong, and not merely NULL, so a failure ends the query.
+pub(super) fn add(
+    aggregate: &Aggregate,
+    state: &mut Value,
+    input: &Value,
+    account: &mut Account,
+    run: &mut Run<'_>,
+) -> Result<()> {
+    aggregate
+        .add_input(state, input, run.context)
+        .map_err(|failure| failure.within(aggregate.name()).into_error())?;
+    match std::mem::take(&mut run.context.retained_bytes) {
+        0 => Ok(()),
+        bytes => account.grow(bytes),
+    }
+}

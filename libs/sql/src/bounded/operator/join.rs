@@ -1,0 +1,244 @@
+//! Hash joins. One side is held by its key, and the rows of the other look for their matches.
+//!
+//! All joins of a `SELECT` work on one row, in which each relation has its own columns.
+
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
+
+use indexmap::IndexMap;
+
+use super::{Next, Operator, Run, Stop, Tree};
+use crate::Value;
+use crate::bounded::key::Key;
+use crate::bounded::memory::{Account, weight};
+use crate::expression::Expression;
+
+/// Rows by their keys. It is filled before any operator that reads it is asked for a row.
+pub(in crate::bounded) type SharedTable = Arc<OnceLock<Table>>;
+
+#[derive(Debug, Default)]
+pub(in crate::bounded) struct Table {
+    width: usize,
+    values: Vec<Value>,
+    /// The first and the last row of each key.
+    ends: IndexMap<Key, (usize, usize)>,
+    /// For each row, the next with its key.
+    links: Vec<Option<usize>>,
+    account: Account,
+}
+
+/// Reads a tree into a table.
+#[derive(Debug)]
+pub(in crate::bounded) struct Stage {
+    input: Tree,
+    keys: Vec<Expression>,
+    /// The columns that the table keeps.
+    kept: Vec<usize>,
+    table: Table,
+    pub result: SharedTable,
+}
+
+impl Stage {
+    pub(in crate::bounded) fn new(
+        input: Tree,
+        keys: Vec<Expression>,
+        kept: Vec<usize>,
+        account: Account,
+    ) -> Self {
+        Self {
+            table: Table { width: kept.len(), account, ..Table::default() },
+            input,
+            keys,
+            kept,
+            result: Arc::default(),
+        }
+    }
+
+    pub(in crate::bounded) fn fill(&mut self, run: &mut Run<'_>) -> Result<(), Stop> {
+        let (Table { values, ends, links, account, .. }, mut row, mut key) =
+            (&mut self.table, Vec::new(), Key::default());
+        while self.input.next(&mut row, run)? {
+            key.set(&self.keys, &row, run.context);
+            let (position, start) = (links.len(), values.len());
+            if let Some((_, last)) = ends.get_mut(&key) {
+                links[std::mem::replace(last, position)] = Some(position);
+            } else if !key.has_null() {
+                account.hold(&key.0)?;
+                ends.insert(key.clone(), (position, position));
+            }
+            links.push(None);
+            values.extend(self.kept.iter().map(|column| std::mem::take(&mut row[*column])));
+            account.grow((weight(&values[start..]) + size_of::<Option<usize>>()) as isize)?;
+        }
+        _ = self.result.set(std::mem::take(&mut self.table));
+        Ok(())
+    }
+}
+
+impl Table {
+    fn row(&self, position: usize) -> &[Value] {
+        &self.values[position * self.width..][..self.width]
+    }
+}
+
+fn filled(table: &SharedTable) -> &Table {
+    table.get().expect("a stage comes before the operators that read its table")
+}
+
+/// The rows of a table, from this one on.
+#[derive(Clone, Debug)]
+pub(in crate::bounded) struct Replay(pub SharedTable, pub usize);
+
+impl Operator for Replay {
+    fn next(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Next {
+        let table = filled(&self.0);
+        if self.1 == table.links.len() {
+            return Ok(false);
+        }
+        table.row(self.1).clone_into(row);
+        self.1 += 1;
+        Ok(run.count_pair().map(|()| true)?)
+    }
+}
+
+/// Moves the rows of the first relation to its columns of the joined row.
+#[derive(Clone, Debug)]
+pub(in crate::bounded) struct Widen {
+    pub input: Tree,
+    pub start: usize,
+    pub width: usize,
+}
+
+impl Operator for Widen {
+    fn next(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Next {
+        let mut own = Vec::new();
+        row.resize(self.width, Value::Null);
+        let has_row = self.input.next(&mut own, run)?;
+        row[self.start..].iter_mut().zip(own).for_each(|(column, value)| *column = value);
+        Ok(has_row)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(in crate::bounded) struct Join {
+    input: Tree,
+    rule: Arc<Rule>,
+    key: Key,
+    /// The next candidate for the current row: in a table, or among `elements`.
+    position: Option<usize>,
+    elements: Vec<Value>,
+    /// The current row has had no match, and is kept all the same.
+    is_owed: bool,
+    /// For each held row, if those without a match are kept.
+    matched: Vec<bool>,
+    /// The held rows that were looked at for having no match.
+    released: usize,
+}
+
+#[derive(Debug)]
+pub(in crate::bounded) struct Rule {
+    pub side: Side,
+    /// The columns of the joined relation in the row.
+    pub columns: Range<usize>,
+    pub conditions: Vec<Expression>,
+    /// Whether a row without a match is a row of the result.
+    pub keeps_probing: bool,
+    pub keeps_held: bool,
+}
+
+#[derive(Debug)]
+pub(in crate::bounded) enum Side {
+    /// With the key that a row looks for, and the columns that the table's values go to.
+    Held { table: SharedTable, keys: Vec<Expression>, columns: Vec<usize> },
+    /// An array for each row, from a table function or a lateral subquery. A column behind those of
+    /// an element gets its number.
+    Elements { array: Expression, are_rows: bool },
+}
+
+impl Join {
+    pub(in crate::bounded) fn tree(input: Tree, rule: Rule) -> Tree {
+        let (key, position, elements, is_owed, matched, released) = Default::default();
+        Box::new(Self { input, rule: Arc::new(rule), key, position, elements, is_owed, matched, released })
+    }
+
+    fn look_up(&mut self, row: &[Value], run: &mut Run<'_>) {
+        self.is_owed = self.rule.keeps_probing;
+        self.position = match &self.rule.side {
+            Side::Held { table, keys, .. } => {
+                self.key.set(keys, row, run.context);
+                filled(table).ends.get(&self.key).map(|(first, _)| *first)
+            }
+            Side::Elements { array, .. } => {
+                self.elements = if let Value::Array(elements) = array.evaluate(row, run.context) {
+                    elements
+                } else {
+                    Vec::new()
+                };
+                (!self.elements.is_empty()).then_some(0)
+            }
+        };
+    }
+
+    /// Writes a candidate into the row, and gives the next.
+    fn place(&mut self, position: usize, row: &mut [Value]) -> Option<usize> {
+        match &self.rule.side {
+            Side::Held { table, columns, .. } => {
+                let table = filled(table);
+                columns
+                    .iter()
+                    .zip(table.row(position))
+                    .for_each(|(column, value)| row[*column].clone_from(value));
+                table.links[position]
+            }
+            Side::Elements { are_rows, .. } => {
+                let values = match std::mem::take(&mut self.elements[position]) {
+                    Value::Struct(values) if *are_rows => values,
+                    value => vec![value],
+                };
+                let values = values.into_iter().chain([Value::Int64(position as i64 + 1)]);
+                row[self.rule.columns.clone()]
+                    .iter_mut()
+                    .zip(values)
+                    .for_each(|(column, value)| *column = value);
+                Some(position + 1).filter(|next| *next < self.elements.len())
+            }
+        }
+    }
+
+    fn release_unmatched(&mut self, row: &mut [Value]) -> bool {
+        let Some(position) = (self.released..self.matched.len()).find(|position| !self.matched[*position])
+        else {
+            return false;
+        };
+        self.released = position + 1;
+        row.fill(Value::Null);
+        self.place(position, row);
+        true
+    }
+}
+
+impl Operator for Join {
+    fn next(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Next {
+        if let (Side::Held { table, .. }, true) = (&self.rule.side, self.rule.keeps_held) {
+            self.matched.resize(filled(table).links.len(), false);
+        }
+        loop {
+            while let Some(position) = self.position {
+                run.count_pair()?;
+                self.position = self.place(position, row);
+                if run.all_hold(&self.rule.conditions, row) {
+                    self.matched.get_mut(position).into_iter().for_each(|is_matched| *is_matched = true);
+                    self.is_owed = false;
+                    return Ok(true);
+                }
+            }
+            if std::mem::take(&mut self.is_owed) {
+                row[self.rule.columns.clone()].fill(Value::Null);
+                return Ok(true);
+            } else if self.released > 0 || !self.input.next(row, run)? {
+                return Ok(self.release_unmatched(row));
+            }
+            self.look_up(row, run);
+        }
+    }
+}

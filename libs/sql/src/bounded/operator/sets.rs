@@ -1,0 +1,121 @@
+//! The operators on whole rows: `DISTINCT`, `ORDER BY` and the set operations.
+
+use std::collections::VecDeque;
+
+use indexmap::{IndexMap, IndexSet};
+
+use super::{Next, Operator, Run, Tree};
+use crate::Value;
+use crate::bounded::key::{Key, SortKey, compare};
+use crate::bounded::memory::Account;
+
+/// The first row with each value of some columns.
+#[derive(Clone, Debug)]
+pub(in crate::bounded) struct Distinct {
+    pub input: Tree,
+    pub columns: Vec<usize>,
+    pub seen: IndexSet<Key>,
+    pub account: Account,
+}
+
+impl Operator for Distinct {
+    fn next(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Next {
+        while self.input.next(row, run)? {
+            if let (index, true) =
+                self.seen.insert_full(Key(self.columns.iter().map(|at| row[*at].clone()).collect()))
+            {
+                return Ok(self.account.hold(&self.seen[index].0).map(|()| true)?);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Rows that are equal by the keys stay in the order of their arrival.
+#[derive(Clone, Debug)]
+pub(in crate::bounded) struct Sort {
+    input: Option<Tree>,
+    keys: Vec<SortKey>,
+    /// The rows that `OFFSET` passes over and `LIMIT` gives.
+    wanted: usize,
+    rows: VecDeque<Vec<Value>>,
+    /// The first `wanted` rows are in order, so a row behind their last can be dropped at once.
+    is_cut: bool,
+    account: Account,
+}
+
+impl Sort {
+    pub(in crate::bounded) fn tree(input: Tree, keys: Vec<SortKey>, wanted: u64, account: Account) -> Tree {
+        let wanted = usize::try_from(wanted.max(1)).unwrap_or(usize::MAX);
+        Box::new(Self { input: Some(input), keys, wanted, rows: VecDeque::new(), is_cut: false, account })
+    }
+
+    fn cut(&mut self) {
+        self.rows.make_contiguous().sort_by(|a, b| compare(&self.keys, a, b));
+        self.rows.drain(self.wanted.min(self.rows.len())..).for_each(|row| self.account.release(&row));
+        self.is_cut = true;
+    }
+}
+
+impl Operator for Sort {
+    fn next(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Next {
+        while let Some(input) = &mut self.input {
+            if !input.next(row, run)? {
+                self.input = None;
+            } else if !self.is_cut || compare(&self.keys, row, &self.rows[self.wanted - 1]).is_lt() {
+                self.account.hold(row)?;
+                self.rows.push_back(std::mem::take(row));
+            }
+            if self.input.is_none() || self.rows.len() > self.wanted.saturating_add(self.wanted / 8) {
+                self.cut();
+            }
+        }
+        Ok(self.rows.pop_front().inspect(|next| self.account.release(next)).map(|next| *row = next).is_some())
+    }
+}
+
+/// `UNION ALL`
+#[derive(Clone, Debug)]
+pub(in crate::bounded) struct Chain(pub VecDeque<Tree>);
+
+impl Operator for Chain {
+    fn next(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Next {
+        while let Some(first) = self.0.front_mut()
+            && !first.next(row, run)?
+        {
+            self.0.pop_front();
+        }
+        Ok(!self.0.is_empty())
+    }
+}
+
+/// `INTERSECT ALL` or `EXCEPT ALL`: each row of the right side is paired with at most one of the
+/// left.
+#[derive(Clone, Debug)]
+pub(in crate::bounded) struct Pairing {
+    pub left: Tree,
+    pub right: Option<Tree>,
+    pub keeps_paired: bool,
+    pub counts: IndexMap<Key, u64>,
+    pub account: Account,
+}
+
+impl Operator for Pairing {
+    fn next(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Next {
+        while let Some(right) = &mut self.right
+            && right.next(row, run)?
+        {
+            if *self.counts.entry(Key(row.clone())).and_modify(|count| *count += 1).or_insert(1) == 1 {
+                self.account.hold(row)?;
+            }
+        }
+        self.right = None;
+        while self.left.next(row, run)? {
+            let partner = self.counts.get_mut(&Key(row.clone())).filter(|count| **count > 0);
+            if partner.map(|count| *count -= 1).is_some() == self.keeps_paired {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

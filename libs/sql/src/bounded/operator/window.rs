@@ -1,0 +1,206 @@
+//! `OVER`: all rows are held, and sorted once for each function.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use indexmap::IndexSet;
+
+use super::{Next, Operator, Run, Tree, groups};
+use crate::bounded::key::{Key, SortKey, compare};
+use crate::bounded::memory::Account;
+use crate::functions::Aggregate;
+use crate::{Error, Result, Value};
+
+/// The rows of its input have the columns that are still needed, and the functions' operands.
+#[derive(Clone, Debug)]
+pub(in crate::bounded) struct Window {
+    pub input: Option<Tree>,
+    pub calls: Arc<[Call]>,
+    /// Its own rows have `width` columns, and then the results. These columns are filled, each from
+    /// one of the input.
+    pub kept: Vec<(usize, usize)>,
+    pub width: usize,
+    pub rows: Vec<Vec<Value>>,
+    pub account: Account,
+}
+
+#[derive(Debug)]
+pub(in crate::bounded) struct Call {
+    pub function: Function,
+    /// Columns of the input, as all positions here are.
+    pub arguments: Vec<usize>,
+    pub partition: Vec<SortKey>,
+    pub order: Vec<SortKey>,
+    pub frame: [Edge; 2],
+}
+
+#[derive(Clone, Debug)]
+pub(in crate::bounded) enum Function {
+    RowNumber,
+    Rank,
+    DenseRank,
+    PercentRank,
+    CumeDist,
+    Ntile,
+    /// `LEAD` is 1, and `LAG` -1.
+    Shift(i64),
+    Nth,
+    Last,
+    /// Its arguments are its input and its filter.
+    Aggregate(Box<Aggregate>),
+}
+
+/// The start or the end of a frame.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::bounded) enum Edge {
+    /// So many rows behind the current one.
+    Rows(i64),
+    /// So many groups of peers behind the current one's.
+    Groups(i64),
+    /// Where the key has the value of this column.
+    Value(usize),
+}
+
+/// The rows of one partition, in order.
+struct Partition<'a> {
+    call: &'a Call,
+    rows: &'a [Vec<Value>],
+    /// The start of each group of peers, and the end of the last.
+    starts: Vec<usize>,
+    /// The frame that the aggregate has so far, its state and its result.
+    covered: Option<(Range<usize>, Value, Value)>,
+    seen: IndexSet<Key>,
+    account: Account,
+}
+
+impl Operator for Window {
+    fn next(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Next {
+        while let Some(input) = &mut self.input
+            && input.next(row, run)?
+        {
+            self.account.hold(row)?;
+            row.reserve_exact(self.calls.len());
+            self.rows.push(std::mem::take(row));
+        }
+        if self.input.take().is_some() {
+            Arc::clone(&self.calls).iter().try_for_each(|call| self.compute(call, run))?;
+            self.rows.reverse();
+        }
+        let Some(mut held) = self.rows.pop() else { return Ok(false) };
+        self.account.release(&held);
+        row.resize(self.width, Value::Null);
+        row.extend(held.drain(held.len() - self.calls.len()..));
+        self.kept.iter().for_each(|(column, from)| row[*column] = std::mem::take(&mut held[*from]));
+        Ok(true)
+    }
+}
+
+impl Window {
+    /// Appends the function's value to each row.
+    fn compute(&mut self, call: &Call, run: &mut Run<'_>) -> Result<()> {
+        self.rows.sort_by(|a, b| compare(&call.partition, a, b).then_with(|| compare(&call.order, a, b)));
+        for rows in self.rows.chunk_by_mut(|a, b| compare(&call.partition, a, b).is_eq()) {
+            let is_start = |at: &usize| {
+                *at == 0 || *at == rows.len() || compare(&call.order, &rows[at - 1], &rows[*at]).is_ne()
+            };
+            let starts = (0..=rows.len()).filter(is_start).collect();
+            let mut partition = Partition {
+                call,
+                rows,
+                starts,
+                covered: None,
+                seen: IndexSet::new(),
+                account: self.account.clone(),
+            };
+            let results = (0..rows.len()).map(|at| {
+                let value = partition.value(at, run)?;
+                self.account.grow(value.weight() as isize).map(|()| value)
+            });
+            let results = results.collect::<Result<Vec<_>>>()?;
+            rows.iter_mut().zip(results).for_each(|(row, result)| row.push(result));
+        }
+        Ok(())
+    }
+}
+
+impl Partition<'_> {
+    fn value(&mut self, at: usize, run: &mut Run<'_>) -> Result<Value> {
+        let (call, rows, group) =
+            (self.call, self.rows, self.starts.partition_point(|start| *start <= at) - 1);
+        let argument = |index: usize| call.arguments.get(index).map(|column| &rows[at][*column]);
+        let of_row = |at: usize| rows[at][call.arguments[0]].clone();
+        let count = |index| match argument(index).map_or(Some(1), Value::as_i64) {
+            Some(..=0) => Err(Error::invalid("The count of NTILE and NTH_VALUE is 1 or more.")),
+            count => Ok(count.map(|count| usize::try_from(count).unwrap_or(usize::MAX))),
+        };
+        let ordinal = |before: usize| Value::Int64(before as i64 + 1);
+        let mut frame = self.edge(at, group, 0)..self.edge(at, group, 1);
+        Ok(match &call.function {
+            Function::RowNumber => ordinal(at),
+            Function::Rank => ordinal(self.starts[group]),
+            Function::DenseRank => ordinal(group),
+            Function::PercentRank => (self.starts[group] as f64 / (rows.len() - 1).max(1) as f64).into(),
+            Function::CumeDist => (self.starts[group + 1] as f64 / rows.len() as f64).into(),
+            // The first tiles have one row more than the others.
+            Function::Ntile => count(0)?
+                .map(|tiles| (rows.len() / tiles, rows.len() % tiles))
+                .map(|(size, larger)| {
+                    ordinal(if at < larger * (size + 1) { at / (size + 1) } else { (at - larger) / size })
+                })
+                .into(),
+            Function::Shift(sign) => argument(1)
+                .map_or(Some(1), Value::as_i64)
+                .and_then(|distance| {
+                    let other =
+                        usize::try_from(distance.saturating_mul(*sign).saturating_add(at as i64)).ok();
+                    other.filter(|other| *other < rows.len()).map(of_row).or_else(|| argument(2).cloned())
+                })
+                .into(),
+            Function::Nth => count(1)?.and_then(|n| frame.nth(n - 1)).map(of_row).into(),
+            Function::Last => frame.next_back().map(of_row).into(),
+            Function::Aggregate(aggregate) => self.aggregate(aggregate, frame, run)?,
+        })
+    }
+
+    /// `side` is 0 for the first row of the frame, and 1 for the row behind its last.
+    fn edge(&self, at: usize, group: usize, side: usize) -> usize {
+        let moved = |from: usize, by: i64, max: usize| {
+            by.saturating_add((from + side) as i64).clamp(0, max as i64) as usize
+        };
+        match self.call.frame[side] {
+            Edge::Rows(by) => moved(at, by, self.rows.len()),
+            Edge::Groups(by) => self.starts[moved(group, by, self.starts.len() - 1)],
+            Edge::Value(column) => {
+                let key = self.call.order[0];
+                self.rows.partition_point(|row| {
+                    (key.compare(&row[key.column], &self.rows[at][column]) as i8) < side as i8
+                })
+            }
+        }
+    }
+
+    /// A frame that only grows adds its new rows. Any other is summed up anew.
+    fn aggregate(&mut self, aggregate: &Aggregate, frame: Range<usize>, run: &mut Run<'_>) -> Result<Value> {
+        let (from, mut state) = match self.covered.take_if(|(covered, ..)| *covered != frame) {
+            _ if let Some((.., result)) = &self.covered => return Ok(result.clone()),
+            Some((covered, state, _)) if covered.start == frame.start && covered.end < frame.end => {
+                (covered.end.max(frame.start), state)
+            }
+            _ => {
+                self.seen.clear();
+                self.account.set(0);
+                (frame.start, aggregate.initial())
+            }
+        };
+        for row in self.rows.get(from..frame.end).unwrap_or_default() {
+            run.count_pair()?;
+            let input = &row[self.call.arguments[0]];
+            let passes = self.call.arguments.get(1).is_none_or(|filter| row[*filter].as_bool() == Some(true));
+            if passes && (!aggregate.is_distinct || self.seen.insert(Key(vec![input.clone()]))) {
+                groups::add(aggregate, &mut state, input, &mut self.account, run)?;
+            }
+        }
+        let result = aggregate.result(&state);
+        Ok(self.covered.insert((frame, state, result)).2.clone())
+    }
+}

@@ -1,0 +1,269 @@
+//! The relations of a `FROM`, and the names of their columns.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::Rc;
+
+use super::names::{Namespace, as_table_function};
+use super::{Flow, Planned, Planner};
+use crate::bounded::Input;
+use crate::catalog::is_reserved;
+use crate::expression::{Column, Compiler, Expression, Scope};
+use crate::syntax::extension::Use;
+use crate::syntax::select::{FromItem, Origin};
+use crate::syntax::{Comparison, Expr, ExprKind, JoinKind, Name, Query, SourceKind};
+use crate::{Error, Result, Type, functions};
+
+pub(super) struct Relations {
+    pub space: Rc<Namespace>,
+    pub relations: Vec<Relation>,
+    /// The columns of `*`.
+    star: Vec<(String, Expr)>,
+}
+
+pub(super) struct Relation {
+    qualifier: String,
+    pub source: Source,
+    /// Its own columns, and their place among those of all relations.
+    pub scope: Scope,
+    pub columns: Range<usize>,
+    star: Vec<(String, Expr)>,
+    /// So many columns of `star` are the key of a table.
+    keys: usize,
+    pub rows: u64,
+    /// How it is joined to the relations before it.
+    pub kind: JoinKind,
+    pub on: Vec<Expr>,
+}
+
+pub(super) enum Source {
+    Input(usize, Box<Input>),
+    Block(Flow),
+    /// It has other rows for each row before it.
+    Elements {
+        array: Expression,
+        are_rows: bool,
+    },
+}
+
+/// With its columns, and about how many rows it has.
+type Opened = (Source, Vec<(String, Type)>, u64);
+
+impl Planner<'_> {
+    pub(super) fn relations(&mut self, query: &Query, items: &[FromItem]) -> Result<Relations> {
+        let mut from = Relations {
+            space: Rc::new(Namespace::new(&self.scope)),
+            relations: Vec::new(),
+            star: Vec::new(),
+        };
+        for (index, (named, item)) in query.relations().zip(items).enumerate() {
+            let (qualifier, join) =
+                (named.qualifier(), index.checked_sub(1).map(|index| &query.joins[index]));
+            if from.relations.iter().any(|earlier| earlier.qualifier == qualifier.text) {
+                return Err(Error::invalid(format!("The query has {qualifier} twice. Give each an alias."))
+                    .at(qualifier.span));
+            }
+            let mut opened = self.open(query, &item.origin, qualifier, &from.space)?;
+            let mut relation = self.relation(qualifier, &item.columns, &mut opened.1, opened.0, opened.2)?;
+            relation.kind = join.map_or(JoinKind::Inner, |join| join.kind);
+            if matches!(
+                (&relation.source, relation.kind),
+                (Source::Elements { .. }, JoinKind::Right | JoinKind::Full)
+            ) {
+                return Err(Error::not_built("A RIGHT or FULL join with a function or a lateral subquery")
+                    .at(qualifier.span));
+            }
+            from.add(relation, item.using.as_deref())?;
+            from.relations[index].on.extend(self.bind_all(join.map(|join| &join.on), &from.space, &[])?);
+        }
+        Ok(from)
+    }
+
+    fn open(
+        &mut self,
+        query: &Query,
+        origin: &Origin,
+        qualifier: &Name,
+        space: &Rc<Namespace>,
+    ) -> Result<Opened> {
+        let columns = |it: &Planned| {
+            it.names
+                .iter()
+                .cloned()
+                .zip(it.types.iter().map(|ty| ty.clone().unwrap_or(Type::String)))
+                .collect::<Vec<_>>()
+        };
+        Ok(match *origin {
+            Origin::Input(position) => {
+                let input =
+                    self.inputs[position].clone().for_block(query, |name| self.raw_columns.contains(&name));
+                let (columns, rows) = (input.columns(self.is_postgres()), input.records.unwrap_or(0));
+                (Source::Input(position, Box::new(input)), columns, rows)
+            }
+            Origin::Named(position) => {
+                let planned =
+                    self.named[position].clone().expect("a query of WITH is planned before its uses");
+                let mut columns = columns(&planned);
+                rename(
+                    &mut columns,
+                    &Vec::from_iter(0..planned.types.len()),
+                    &self.select.named[position].columns,
+                )?;
+                (Source::Block(planned.flow), columns, planned.rows)
+            }
+            Origin::Block { block, is_lateral } => {
+                let seen = if is_lateral { Rc::clone(space) } else { Rc::new(Namespace::new(&self.scope)) };
+                let (planned, outer) = self.within(&seen, block)?;
+                let columns = columns(&planned);
+                if outer.is_empty() {
+                    return Ok((Source::Block(planned.flow), columns, planned.rows));
+                }
+                let array = space.scope.compile(&self.subquery(Use::Rows, planned, outer, Vec::new()))?;
+                (Source::Elements { array, are_rows: true }, columns, 0)
+            }
+            Origin::Function { ref call, has_ordinality } => {
+                let mut opened = self.function(call, qualifier, space)?;
+                opened.1.extend(has_ordinality.then(|| (self.label("ORDINALITY"), Type::BigInt)));
+                opened
+            }
+        })
+    }
+
+    /// Any other than a table function gives one row.
+    fn function(&mut self, call: &Expr, qualifier: &Name, space: &Rc<Namespace>) -> Result<Opened> {
+        let mut call = self.bind(call, space, &[])?;
+        as_table_function(&mut call);
+        if !call.as_call().is_some_and(|(name, _)| functions::is_table_function(name)) {
+            call = Expr::call("EXPLODE", vec![Expr::new(ExprKind::Array(vec![call]))]);
+        }
+        let array = Compiler::run(&space.scope, &call, functions::compile_table_call)?;
+        let columns = match (array.ty().cloned().unwrap_or(Type::String), call.as_call()) {
+            (Type::Struct(fields), Some(("JSON_EACH_TEXT" | "JSONB_EACH_TEXT", _))) => {
+                fields.into_iter().map(|(name, ty)| (self.label(&name), ty)).collect()
+            }
+            (ty, _) => vec![(qualifier.text.clone(), ty)],
+        };
+        Ok((Source::Elements { array, are_rows: columns.len() > 1 }, columns, 0))
+    }
+
+    fn relation(
+        &self,
+        qualifier: &Name,
+        names: &[Name],
+        columns: &mut [(String, Type)],
+        source: Source,
+        rows: u64,
+    ) -> Result<Relation> {
+        let (starred, keys, declared) = match &source {
+            Source::Input(_, input) => {
+                let is_table = input.as_source().is_some_and(|it| it.kind == SourceKind::Table);
+                (input.starred().concat(), if is_table { input.starred()[0].len() } else { 0 }, true)
+            }
+            _ => ((0..columns.len()).collect(), 0, false),
+        };
+        rename(columns, &starred, names)?;
+        let (mut scope, counts) = (self.scope.clone(), counts(columns));
+        for (position, (name, ty)) in columns.iter().enumerate() {
+            // Only `*` reaches two columns of one name.
+            let name = if counts[&**name] > 1 { format!("{name}:{position}") } else { name.clone() };
+            scope.push(Column::new(Some(&qualifier.text), name, ty.clone()));
+        }
+        let label =
+            |name: &String| if declared && is_reserved(name) { self.label(name) } else { name.clone() };
+        let star = starred
+            .iter()
+            .map(|at| {
+                (label(&columns[*at].0), Expr::column(Some(&qualifier.text), &scope.columns()[*at].name))
+            })
+            .collect();
+        Ok(Relation {
+            qualifier: qualifier.text.clone(),
+            source,
+            columns: 0..0,
+            scope,
+            star,
+            keys,
+            rows,
+            kind: JoinKind::Inner,
+            on: Vec::new(),
+        })
+    }
+}
+
+impl Relations {
+    fn add(&mut self, mut relation: Relation, using: Option<&[Name]>) -> Result<()> {
+        let shared = self.star.iter().filter(|(name, _)| relation.star.iter().any(|it| it.0 == *name));
+        let names = match using {
+            Some([]) => shared.map(|(name, _)| Name::new(name)).collect(),
+            _ => using.unwrap_or_default().to_vec(),
+        };
+        self.star.extend(relation.star.clone());
+        let space = Rc::make_mut(&mut self.space);
+        for name in names.iter().rev() {
+            let (left, right) = (space.find(None, name)?, Namespace::new(&relation.scope).find(None, name)?);
+            self.star.retain(|(_, expr)| *expr != left && *expr != right);
+            relation.on.push(left.clone().compared(Comparison::Equal, right.clone()));
+            let merged = match relation.kind {
+                JoinKind::Inner | JoinKind::Left => left,
+                JoinKind::Right => right,
+                JoinKind::Full => Expr::call("COALESCE", vec![left, right]),
+            };
+            self.star.insert(0, (name.text.clone(), merged.clone()));
+            space.merged.push((name.text.clone(), merged));
+        }
+        let start = space.scope.columns().len();
+        relation.scope.columns().iter().for_each(|column| _ = space.scope.push(column.clone()));
+        relation.columns = start..space.scope.columns().len();
+        // `unnest(items) item` is a relation and its one column, so `item.name` is a field of that.
+        if let (Source::Elements { .. }, [(name, column), ..]) = (&relation.source, &relation.star[..])
+            && *name == relation.qualifier
+        {
+            space.elements.push((name.clone(), column.clone()));
+        }
+        self.relations.push(relation);
+        Ok(())
+    }
+
+    /// The columns of `*` or `source.*`. In ksqlDB, one whose name two relations have gets its
+    /// relation's in front.
+    pub(super) fn starred(&self, source: Option<&Name>) -> Result<Vec<(String, Expr)>> {
+        let source = source.map(|source| self.space.scope.source(source)).transpose()?;
+        let star =
+            self.relations.iter().find(|it| Some(&*it.qualifier) == source).map_or(&self.star, |it| &it.star);
+        if star.is_empty() {
+            return Err(Error::invalid("* needs a FROM."));
+        }
+        let counts = counts(star);
+        let label = |name: &String, expr: &Expr| match &expr.kind {
+            ExprKind::Column { source: Some(source), .. }
+                if counts[&**name] > 1 && !self.space.scope.rules.is_postgres =>
+            {
+                format!("{}_{name}", source.text)
+            }
+            _ => name.clone(),
+        };
+        Ok(star.iter().map(|(name, expr)| (label(name, expr), expr.clone())).collect())
+    }
+
+    /// The names that a generated one has to avoid.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.star.iter().map(|(name, _)| &**name)
+    }
+
+    pub(super) fn is_key(&self, expr: &Expr) -> bool {
+        matches!(&self.relations[..], [only] if only.star[..only.keys].iter().any(|(_, key)| key == expr))
+    }
+}
+
+fn counts<T>(columns: &[(String, T)]) -> BTreeMap<&str, usize> {
+    let mut counts = BTreeMap::new();
+    columns.iter().for_each(|(name, _)| *counts.entry(&**name).or_default() += 1);
+    counts
+}
+
+fn rename(columns: &mut [(String, Type)], positions: &[usize], names: &[Name]) -> Result<()> {
+    positions.iter().zip(names).for_each(|(at, name)| columns[*at].0.clone_from(&name.text));
+    names
+        .get(positions.len())
+        .map_or(Ok(()), |name| Err(Error::invalid("There are more names than columns.").at(name.span)))
+}

@@ -1,0 +1,297 @@
+//! The order of the joins, the place of each condition, and the columns that are read.
+//!
+//! The largest relation flows, and the others are held. A condition applies as early as its
+//! relations are there, and an equality becomes the key of a held relation.
+
+use std::collections::BTreeSet;
+
+use super::from::{Relation, Relations, Source};
+use super::{Flow, Planner, columns_of, conditions, filtered};
+use crate::Result;
+use crate::bounded::Scan;
+use crate::bounded::input::Reader;
+use crate::bounded::operator::join::{Join, Rule, Side, Widen};
+use crate::bounded::operator::{Read, Values};
+use crate::expression::{Expression, Scope, standard_type};
+use crate::syntax::{Comparison, Expr, ExprKind, JoinKind, Query, SelectItem};
+
+/// In a set of relations by their bits, this one stands for the enclosing queries.
+const OUTER: u64 = 1 << 63;
+
+/// A part of `WHERE` or `ON`.
+struct Condition {
+    expr: Expr,
+    compiled: Expression,
+    relations: u64,
+    /// Of an equality, the relations of each side.
+    sides: Option<[u64; 2]>,
+    /// It is drawn for each joined row, or is costly.
+    is_late: bool,
+}
+
+/// Joins one relation to those before it.
+#[derive(Default)]
+struct Step {
+    relation: usize,
+    keeps_probing: bool,
+    keeps_held: bool,
+    /// On the rows of the relation alone, on the pairs, and on the result.
+    own: Vec<Condition>,
+    on: Vec<Condition>,
+    after: Vec<Condition>,
+    held_keys: Vec<Expression>,
+    probing_keys: Vec<Expression>,
+}
+
+impl Planner<'_> {
+    /// `used` has the columns that are needed behind the joins. A correlated block holds all its
+    /// relations.
+    pub(super) fn joins(
+        &mut self,
+        from: &Relations,
+        filter: &[Expr],
+        mut used: BTreeSet<usize>,
+        is_correlated: bool,
+    ) -> Result<Flow> {
+        let (scope, one_row) = (&from.space.scope, || Box::new(Values([Vec::new()].into())));
+        if from.relations.is_empty() {
+            return Ok(Flow::new(filtered(one_row(), conditions(scope, filter, "WHERE")?)));
+        }
+        let mut steps = steps(from, filter, is_correlated)?;
+        let flows = !is_correlated && !from.relations[steps[0].relation].is_lateral();
+        for step in
+            steps.iter_mut().skip(flows.into()).filter(|step| !from.relations[step.relation].is_lateral())
+        {
+            step.take_keys(scope, &from.relations[step.relation].scope)?;
+        }
+        for step in &steps {
+            used.extend(columns_of(
+                step.on.iter().chain(&step.after).map(|it| &it.compiled).chain(&step.probing_keys),
+            ));
+            if let Source::Elements { array, .. } = &from.relations[step.relation].source {
+                used.extend(array.columns());
+            }
+        }
+        let width = scope.columns().len();
+        let mut flow = Flow::new(Box::new(Widen { input: one_row(), start: 0, width }));
+        for (position, step) in steps.into_iter().enumerate() {
+            let relation = &from.relations[step.relation];
+            let [on, after] =
+                [&step.on, &step.after].map(|all| all.iter().map(|it| it.compiled.clone()).collect());
+            let columns: Vec<_> = used.range(relation.columns.clone()).copied().collect();
+            let kept: Vec<_> = columns.iter().map(|column| column - relation.columns.start).collect();
+            let side = match &relation.source {
+                Source::Elements { array, are_rows } => {
+                    Side::Elements { array: array.clone(), are_rows: *are_rows }
+                }
+                _ if position == 0 && flows => {
+                    flow = self.read(relation, &step, &kept)?;
+                    if from.relations.len() > 1 {
+                        flow.tree =
+                            Box::new(Widen { input: flow.tree, start: relation.columns.start, width });
+                    }
+                    flow.tree = filtered(filtered(flow.tree, on), after);
+                    continue;
+                }
+                _ => {
+                    let (rows, holder) = (
+                        self.read(relation, &step, &kept)?,
+                        if is_correlated { "the rows of a subquery" } else { "the right side of a join" },
+                    );
+                    Side::Held {
+                        table: self.stage(rows, step.held_keys, kept, holder),
+                        keys: step.probing_keys,
+                        columns,
+                    }
+                }
+            };
+            let rule = Rule {
+                side,
+                columns: relation.columns.clone(),
+                conditions: on,
+                keeps_probing: step.keeps_probing,
+                keeps_held: step.keeps_held,
+            };
+            flow.tree = filtered(Join::tree(flow.tree, rule), after);
+        }
+        Ok(flow)
+    }
+
+    /// The rows of a relation that pass its own conditions.
+    fn read(&mut self, relation: &Relation, step: &Step, kept: &[usize]) -> Result<Flow> {
+        let exprs: Vec<_> = step.own.iter().map(|it| it.expr.clone()).collect();
+        let filters = conditions(&relation.scope, &exprs, "WHERE")?;
+        let (position, input) = match &relation.source {
+            Source::Input(position, input) => (*position, &**input),
+            Source::Block(Flow { tree, scans }) => {
+                return Ok(Flow { tree: filtered(tree.clone(), filters), scans: scans.clone() });
+            }
+            Source::Elements { .. } => unreachable!("a lateral relation has no rows of its own"),
+        };
+        let mut used = vec![false; relation.columns.len()];
+        columns_of(filters.iter().chain(&step.held_keys))
+            .chain(kept.iter().copied())
+            .for_each(|column| used[column] = true);
+        self.readers[position] =
+            Reader::new(input.clone(), &used, filters, self.memory.account("the rows of a table"))?;
+        self.readers[position].may_mix = self.select.queries().all(only_lists);
+        let scan = Scan::new(position, input.as_source(), &relation.scope, &exprs, self.now_ms);
+        Ok(Flow { tree: Box::new(Read(position)), scans: vec![scan] })
+    }
+}
+
+fn only_lists(query: &Query) -> bool {
+    let is_computed = |item: &SelectItem| matches!(item, SelectItem::Single { expr, .. } if !matches!(expr.kind, ExprKind::Column { .. } | ExprKind::Field { .. }));
+    query.order_by.is_empty() && !query.select.iter().any(is_computed)
+}
+
+fn steps(from: &Relations, filter: &[Expr], is_correlated: bool) -> Result<Vec<Step>> {
+    let all = &from.relations;
+    let mut steps = Vec::new();
+    for (relation, it) in all.iter().enumerate() {
+        let [keeps_probing, keeps_held] =
+            [JoinKind::Left, JoinKind::Right].map(|kind| [kind, JoinKind::Full].contains(&it.kind));
+        steps.push(Step {
+            relation,
+            keeps_probing,
+            keeps_held,
+            on: split(from, &it.on, "ON")?,
+            ..Step::default()
+        });
+    }
+    // No outer join fills these relations with NULL, so `WHERE` can be applied as they are read.
+    let mut filter = split(from, filter, "WHERE")?;
+    for index in 0..steps.len() {
+        if !steps[index].keeps_probing
+            && !steps[index + 1..].iter().any(|later| later.keeps_held)
+            && !all[index].is_lateral()
+        {
+            steps[index].own.extend(filter.extract_if(.., |it| it.is_only_of(index)));
+        }
+    }
+    if let [first, second, ..] = &mut steps[..]
+        && !second.is_inner()
+        && !is_correlated
+        && all[0].rows < all[1].rows
+        && !all[0].is_lateral()
+    {
+        (first.relation, second.relation, second.keeps_probing, second.keeps_held) =
+            (1, 0, second.keeps_held, second.keeps_probing);
+        std::mem::swap(&mut first.own, &mut second.own);
+    }
+    // No condition passes a join that adds rows of its held side.
+    let (mut placed, mut rest) = (OUTER, steps.len());
+    for run in steps.chunk_by_mut(|_, next| !next.keeps_held) {
+        rest -= run.len();
+        let mut pool: Vec<_> = run
+            .iter_mut()
+            .filter(|step| step.is_inner())
+            .flat_map(|step| std::mem::take(&mut step.on))
+            .collect();
+        pool.extend(filter.extract_if(.., |_| rest == 0));
+        for index in 0..run.len() {
+            choose_next(&mut run[index..], all, &pool, placed);
+            let step = &mut run[index];
+            placed |= 1 << step.relation;
+            let ready = pool.extract_if(.., |it| !it.is_late && it.relations & !placed == 0);
+            if step.is_inner() {
+                step.on.extend(ready)
+            } else {
+                step.after.extend(ready)
+            }
+            if !step.keeps_held && !all[step.relation].is_lateral() {
+                step.own.extend(step.on.extract_if(.., |it| it.is_only_of(step.relation)));
+            }
+        }
+        run[run.len() - 1].after.extend(pool);
+    }
+    Ok(steps)
+}
+
+/// Of the inner joins in front, brings forward the largest that has a key.
+///
+/// A small relation is often reached by a column that is no key of it, which would multiply the
+/// rows.
+fn choose_next(steps: &mut [Step], all: &[Relation], pool: &[Condition], placed: u64) {
+    let movable = steps.iter().take_while(|step| step.is_inner() && !all[step.relation].is_lateral()).count();
+    let has_key = |relation: usize| {
+        pool.iter().any(|it| it.relations & !placed == 1 << relation && it.held_side(relation).is_some())
+    };
+    if let Some(best) =
+        (0..movable).rev().max_by_key(|at| (has_key(steps[*at].relation), all[steps[*at].relation].rows))
+    {
+        steps[..=best].rotate_right(1);
+    }
+}
+
+fn split(from: &Relations, exprs: &[Expr], clause: &str) -> Result<Vec<Condition>> {
+    let relations = |expr: &Expr, compiled: &Expression| {
+        let bit = |column: &usize| 1 << from.relations.partition_point(|it| it.columns.end <= *column);
+        compiled
+            .columns()
+            .iter()
+            .map(bit)
+            .fold(if expr.walk().any(Expr::is_outer) { OUTER } else { 0 }, |all, bit: u64| all | bit)
+    };
+    let condition = |expr: &Expr| {
+        let compiled = from.space.scope.compile_condition(expr, clause)?;
+        let side = |side| from.space.scope.compile(side).map_or(0, |compiled| relations(side, &compiled));
+        let sides = matches!(expr.kind, ExprKind::Compare { operator: Comparison::Equal, .. })
+            .then(|| [0, 1].map(|at| side(expr.operands()[at])));
+        let is_late = expr.is_random() || expr.walk().any(Expr::is_correlated_subquery);
+        Ok(Condition { relations: relations(expr, &compiled), expr: expr.clone(), compiled, sides, is_late })
+    };
+    let conjuncts = exprs.iter().flat_map(Expr::conjuncts).filter(|expr| **expr != Expr::flag(true));
+    conjuncts.flat_map(|expr| shared_conjuncts(expr).into_iter().chain([expr])).map(condition).collect()
+}
+
+/// The conditions that each branch of an OR has, which may be the key of a join.
+fn shared_conjuncts(expr: &Expr) -> Vec<&Expr> {
+    const CANDIDATES_MAX: usize = 32;
+    let ExprKind::Or(branches) = &expr.kind else { return Vec::new() };
+    let is_shared =
+        |it: &&Expr| !it.is_random() && branches.iter().all(|branch| branch.conjuncts().contains(it));
+    branches.iter().take(1).flat_map(Expr::conjuncts).take(CANDIDATES_MAX).filter(is_shared).collect()
+}
+
+impl Condition {
+    fn is_only_of(&self, relation: usize) -> bool {
+        !self.is_late && self.relations == 1 << relation
+    }
+
+    /// The side of an equality that reads this relation alone, if the other reads only others.
+    fn held_side(&self, relation: usize) -> Option<usize> {
+        let sides = self.sides.filter(|_| !self.is_late)?;
+        (0..2).find(|side| {
+            sides[*side] == 1 << relation && sides[1 - side] != 0 && sides[1 - side] & 1 << relation == 0
+        })
+    }
+}
+
+impl Step {
+    fn is_inner(&self) -> bool {
+        !self.keeps_probing && !self.keeps_held
+    }
+
+    fn take_keys(&mut self, joined: &Scope, own: &Scope) -> Result<()> {
+        for condition in std::mem::take(&mut self.on) {
+            if let Some(side) = condition.held_side(self.relation)
+                && let [held, probing] = [side, 1 - side].map(|at| condition.expr.operands()[at])
+                && let (Some(left), Some(right)) = (own.compile(held)?.ty(), joined.compile(probing)?.ty())
+                && let Some(ty) = standard_type(left, right)
+            {
+                self.held_keys.push(own.compile_as(held, &ty)?);
+                self.probing_keys.push(joined.compile_as(probing, &ty)?);
+            } else {
+                self.on.push(condition);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Relation {
+    fn is_lateral(&self) -> bool {
+        matches!(self.source, Source::Elements { .. })
+    }
+}

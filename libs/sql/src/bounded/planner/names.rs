@@ -1,0 +1,227 @@
+//! Gives each name in an expression its meaning, and plans the subqueries in it.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::{Arc, PoisonError};
+
+use super::{Planned, Planner};
+use crate::bounded::operator::Limit;
+use crate::bounded::subquery::Subquery;
+use crate::expression::Scope;
+use crate::syntax::extension::{Extension, Use};
+use crate::syntax::{Expr, ExprKind, Name};
+use crate::{ErrorKind, Result, Type, select};
+
+/// The functions that standard SQL writes without parentheses. A column of the name goes first.
+#[rustfmt::skip]
+const BARE_FUNCTIONS: [&str; 8] = [
+    "CURRENT_CATALOG", "CURRENT_DATE", "CURRENT_SCHEMA", "CURRENT_TIMESTAMP", "CURRENT_USER", "LOCALTIMESTAMP",
+    "SESSION_USER", "USER",
+];
+
+/// The columns of a `FROM`.
+#[derive(Clone)]
+pub(super) struct Namespace {
+    pub scope: Scope,
+    /// The columns of `USING`, each of which stands for those of two relations.
+    pub merged: Vec<(String, Expr)>,
+    /// The functions in `FROM` whose alias also names their value.
+    pub elements: Vec<(String, Expr)>,
+}
+
+pub(super) struct Enclosing {
+    space: Rc<Namespace>,
+    /// The values that the subquery reads of it, with their slots.
+    read: Vec<(usize, Expr)>,
+}
+
+impl Namespace {
+    pub(super) fn new(scope: &Scope) -> Self {
+        Self { scope: scope.clone(), merged: Vec::new(), elements: Vec::new() }
+    }
+
+    /// The qualified expression. `a.b` is also the field of a struct.
+    pub(super) fn find(&self, source: Option<&Name>, name: &Name) -> Result<Expr> {
+        match source {
+            None if let Some((_, merged)) =
+                self.scope.matching(&name.text, self.merged.iter(), |it| &it.0).last() =>
+            {
+                Ok(merged.clone())
+            }
+            Some(source)
+                if self.scope.source(source).is_err()
+                    && let Ok(base) = self.find(None, source) =>
+            {
+                Ok(Expr::new(ExprKind::Field { base: Box::new(base), name: name.clone() }))
+            }
+            _ => self
+                .scope
+                .qualify(&Expr::new(ExprKind::Column { source: source.cloned(), name: name.clone() }))
+                .or_else(|error| {
+                    let element =
+                        self.elements.iter().rfind(|(alias, _)| source.is_none_or(|it| it.text == *alias));
+                    match element.map(|(_, element)| element.clone()) {
+                        // PostgreSQL's name for the elements of a JSON array.
+                        Some(element)
+                            if name.text == "value"
+                                && self.scope.compile(&element)?.ty().is_some_and(Type::is_primitive) =>
+                        {
+                            Ok(element)
+                        }
+                        Some(base) if source.is_some() => {
+                            Ok(Expr::new(ExprKind::Field { base: Box::new(base), name: name.clone() }))
+                        }
+                        _ => Err(error),
+                    }
+                }),
+        }
+    }
+}
+
+impl Planner<'_> {
+    pub(super) fn bind_all<'e>(
+        &mut self,
+        exprs: impl IntoIterator<Item = &'e Expr>,
+        space: &Rc<Namespace>,
+        aliases: &[(String, Expr)],
+    ) -> Result<Vec<Expr>> {
+        exprs.into_iter().map(|expr| self.bind(expr, space, aliases)).collect()
+    }
+
+    pub(super) fn bind(
+        &mut self,
+        expr: &Expr,
+        space: &Rc<Namespace>,
+        aliases: &[(String, Expr)],
+    ) -> Result<Expr> {
+        let mut bound = expr.clone();
+        let mut pending = vec![&mut bound];
+        while let Some(expr) = pending.pop() {
+            if let ExprKind::Column { source, name } = &expr.kind {
+                expr.kind = self.resolve(source.as_ref(), name, space, aliases)?.kind;
+                self.count_copy(expr)?;
+            } else if let Some(Extension::Subquery(usage, block, sought)) = expr.extension() {
+                let (sought, (planned, outer)) =
+                    (self.bind_all(&sought, space, aliases)?, self.within(space, block)?);
+                expr.kind = self.subquery(usage, planned, outer, sought).kind;
+            } else {
+                if self.is_postgres() {
+                    as_table_function(expr);
+                }
+                pending.extend(expr.operands_mut().into_iter().rev());
+            }
+        }
+        bound.check_depth().map(|()| bound)
+    }
+
+    pub(super) fn count_copy(&mut self, expr: &Expr) -> Result<()> {
+        self.copied_nodes += expr.walk().count() - 1;
+        select::check_copies(self.copied_nodes, expr)
+    }
+
+    /// A column of this query, else one of an enclosing query, else an alias of the select list.
+    fn resolve(
+        &mut self,
+        source: Option<&Name>,
+        name: &Name,
+        space: &Namespace,
+        aliases: &[(String, Expr)],
+    ) -> Result<Expr> {
+        let look = |space: &Namespace| match space.find(source, name) {
+            Err(error)
+                if error.kind() == ErrorKind::Unknown
+                    && source.is_none_or(|it| space.scope.source(it).is_err()) =>
+            {
+                None
+            }
+            found => Some(found),
+        };
+        let own = look(space);
+        if own.is_none()
+            && let Some((found, outer)) =
+                self.enclosing.iter_mut().rev().find_map(|it| Some((look(&it.space)?, it)))
+        {
+            let found = found?;
+            let slot = outer
+                .read
+                .iter()
+                .find(|(_, known)| *known == found)
+                .map_or(self.slots.len(), |(slot, _)| *slot);
+            if slot == self.slots.len() {
+                self.slots.extend(outer.space.scope.compile(&found)?.ty().cloned());
+                outer.read.push((slot, found));
+            }
+            self.read_slots.push(slot);
+            return Ok(self.outer(slot));
+        }
+        let function = name.text.to_uppercase();
+        match (own, source) {
+            (Some(Ok(found)), _) => Ok(found),
+            (_, None)
+                if let Some((_, expr)) =
+                    space.scope.matching(&name.text, aliases.iter(), |it| &it.0).first() =>
+            {
+                Ok(expr.clone())
+            }
+            (None, None)
+                if BARE_FUNCTIONS.contains(&&*function) && (function != "USER" || self.is_postgres()) =>
+            {
+                Ok(Expr::call(&function, Vec::new()))
+            }
+            _ => space.find(source, name),
+        }
+    }
+
+    fn outer(&self, slot: usize) -> Expr {
+        Extension::Outer(slot, self.slots[slot].clone()).into()
+    }
+
+    /// Plans a block that sees these columns. Gives the values that it reads from outside too.
+    pub(super) fn within(
+        &mut self,
+        space: &Rc<Namespace>,
+        block: usize,
+    ) -> Result<(Planned, Vec<(usize, Expr)>)> {
+        let start = self.read_slots.len();
+        self.enclosing.push(Enclosing { space: Rc::clone(space), read: Vec::new() });
+        let planned = self.block(block)?;
+        let mut outer = self.enclosing.pop().map(|it| it.read).unwrap_or_default();
+        let further: BTreeSet<_> =
+            self.read_slots.drain(start..).filter(|slot| outer.iter().all(|(own, _)| own != slot)).collect();
+        outer.extend(further.iter().map(|slot| (*slot, self.outer(*slot))));
+        self.read_slots.extend(further);
+        Ok((planned, outer))
+    }
+
+    pub(super) fn subquery(
+        &mut self,
+        usage: Use,
+        mut planned: Planned,
+        outer: Vec<(usize, Expr)>,
+        sought: Vec<Expr>,
+    ) -> Expr {
+        let (input, width) = (planned.flow.tree, planned.types.len());
+        planned.flow.tree = match usage {
+            Use::Exists => Box::new(Limit { input, skipped: 0, left: 1, width }),
+            Use::Scalar => Box::new(Limit { input, skipped: 0, left: 2, width }),
+            Use::In | Use::Extremes if outer.is_empty() => self.distinct(input, (0..width).collect()),
+            _ => input,
+        };
+        if outer.is_empty() {
+            self.hold(&mut planned, "the rows of a subquery");
+        }
+        let (slots, arguments): (_, Vec<_>) = outer.into_iter().unzip();
+        let mut all = self.scope.subqueries.lock().unwrap_or_else(PoisonError::into_inner);
+        all.push(Arc::new(Subquery::new(usage, planned.flow.tree, planned.types, slots, &self.memory)));
+        Extension::Planned(all.len() - 1, [arguments, sought].concat()).into()
+    }
+}
+
+/// ksqlDB's `GENERATE_SERIES` gives an array, and PostgreSQL's gives rows.
+pub(super) fn as_table_function(call: &mut Expr) {
+    if let ExprKind::Call { name, .. } = &mut call.kind
+        && name.text == "GENERATE_SERIES"
+    {
+        name.text = "SERIES".into();
+    }
+}

@@ -1,0 +1,230 @@
+//! The functions with `OVER`, and their frames.
+
+use std::collections::BTreeSet;
+
+use super::{Planner, columns_of};
+use crate::bounded::key::SortKey;
+use crate::bounded::memory::Account;
+use crate::bounded::operator::window::{Call, Edge, Function, Window};
+use crate::bounded::operator::{Project, Tree};
+use crate::expression::{Column, Expression, Node, Operation, Scope, standard_type};
+use crate::functions::Aggregate;
+use crate::syntax::extension::{Bound, Extension, FilteredCall, OVER, Unit, WindowSpec};
+use crate::syntax::{Arithmetic, Expr, ExprKind, Name, Order};
+use crate::values::{self, Interval};
+use crate::{Error, Result, Type, select};
+
+/// The name of each function, and the least and the most arguments that it takes.
+const FUNCTIONS: &[(&str, Function, usize, usize)] = &[
+    ("ROW_NUMBER", Function::RowNumber, 0, 0),
+    ("RANK", Function::Rank, 0, 0),
+    ("DENSE_RANK", Function::DenseRank, 0, 0),
+    ("PERCENT_RANK", Function::PercentRank, 0, 0),
+    ("CUME_DIST", Function::CumeDist, 0, 0),
+    ("NTILE", Function::Ntile, 1, 1),
+    ("LAG", Function::Shift(-1), 1, 3),
+    ("LEAD", Function::Shift(1), 1, 3),
+    ("FIRST_VALUE", Function::Nth, 1, 1),
+    ("NTH_VALUE", Function::Nth, 2, 2),
+    ("LAST_VALUE", Function::Last, 1, 1),
+];
+
+pub(super) struct Windows {
+    /// That of the rows before the functions.
+    scope: Scope,
+    /// The values that are held of each row.
+    held: Vec<Expression>,
+    calls: Vec<Call>,
+    kept: Vec<(usize, usize)>,
+}
+
+impl Planner<'_> {
+    /// Adds a column to the scope for each function.
+    pub(super) fn windows<'e>(
+        &mut self,
+        scope: &mut Scope,
+        outputs: impl Iterator<Item = &'e Expr>,
+        named: &[(Name, Expr)],
+    ) -> Result<Option<Windows>> {
+        let mut windows =
+            Windows { scope: scope.clone(), held: Vec::new(), calls: Vec::new(), kept: Vec::new() };
+        for expr in select::calls(scope, outputs, |name| name == OVER)? {
+            let Some(Extension::Over(call, spec)) = expr.extension() else { continue };
+            let spec = self.complete(*spec, named)?;
+            let ty = self.add_call(&mut windows, *call, spec).map_err(|error| error.at(expr.span))?;
+            scope.push(Column::new(None, "", ty).computed(expr));
+        }
+        Ok((!windows.calls.is_empty()).then_some(windows))
+    }
+
+    /// With the clauses of the named windows that it adds to.
+    fn complete(&mut self, mut spec: WindowSpec, mut named: &[(Name, Expr)]) -> Result<WindowSpec> {
+        while let Some(name) = spec.base {
+            let unknown =
+                || Error::unknown("window", &name.text, named.iter().map(|it| &*it.0.text)).at(name.span);
+            let position = named.iter().position(|it| it.0 == name).ok_or_else(unknown)?;
+            self.count_copy(&named[position].1)?;
+            let base = WindowSpec::read(&named[position].1).unwrap_or_default();
+            if !spec.partition.is_empty() || (!spec.order.is_empty() && !base.order.is_empty()) {
+                return Err(Error::invalid("A window cannot replace a clause of the one that it names.")
+                    .at(name.span));
+            }
+            (spec, named) = (
+                WindowSpec {
+                    order: [base.order, spec.order].concat(),
+                    frame: spec.frame.or(base.frame),
+                    ..base
+                },
+                &named[..position],
+            );
+        }
+        Ok(spec)
+    }
+
+    fn add_call(&self, windows: &mut Windows, call: FilteredCall, spec: WindowSpec) -> Result<Type> {
+        let (function, arguments, ty) = function(&windows.scope, call)?;
+        let arguments = arguments.into_iter().map(|argument| windows.hold(argument)).collect();
+        let (unit, bounds) = spec.frame.unwrap_or((Unit::Range, [Bound::Unbounded, Bound::Current]));
+        let (mut order, mut frame, mut values) =
+            (spec.order, [Edge::Rows(i64::MIN), Edge::Rows(i64::MAX)], Vec::new());
+        for (side, bound) in bounds.into_iter().enumerate() {
+            let distance = match bound {
+                Bound::Unbounded => continue,
+                Bound::Current => 0,
+                Bound::Offset(offset, is_following) if unit == Unit::Range => {
+                    values.push((side, self.edge_value(&order, offset, is_following)?));
+                    continue;
+                }
+                Bound::Offset(offset, is_following) => {
+                    let count = self
+                        .count(Some(&offset))?
+                        .ok_or_else(|| Error::invalid("The offset of a frame is not NULL."))?;
+                    if is_following { count as i64 } else { -(count as i64) }
+                }
+            };
+            frame[side] = if unit == Unit::Rows { Edge::Rows(distance) } else { Edge::Groups(distance) };
+        }
+        // The key is compared with the edges, so all get one type.
+        if let Some(ty) = common_type(&windows.scope, values.iter().map(|(_, value)| value))? {
+            order[0].expr = order[0].expr.clone().cast(ty.clone());
+            for (side, value) in values {
+                frame[side] = Edge::Value(windows.hold(windows.scope.compile_as(&value, &ty)?));
+            }
+        }
+        let partition: Vec<_> = spec
+            .partition
+            .into_iter()
+            .map(|expr| Order { expr, descending: false, nulls_first: false })
+            .collect();
+        let (partition, order) = (windows.keys(&partition)?, windows.keys(&order)?);
+        windows.calls.push(Call { function, arguments, partition, order, frame });
+        Ok(ty)
+    }
+
+    /// The key, moved by an offset of `RANGE`.
+    fn edge_value(&self, order: &[Order], offset: Expr, is_following: bool) -> Result<Expr> {
+        let [key] = order else {
+            return Err(Error::invalid("RANGE with an offset needs one key in ORDER BY."));
+        };
+        let offset = if self.constant(&offset)?.as_str().is_some() {
+            offset.cast(crate::Label::Interval.ty())
+        } else {
+            offset
+        };
+        let value = self.constant(&offset)?;
+        if value.is_null()
+            || values::to_double(&value).is_some_and(|it| it < 0.0)
+            || Interval::of(&value).length_us() < 0
+        {
+            return Err(Error::invalid("The offset of a frame is 0 or more."));
+        }
+        let operator = if is_following == key.descending { Arithmetic::Subtract } else { Arithmetic::Add };
+        Ok(Expr::new(ExprKind::Arithmetic {
+            operator,
+            left: Box::new(key.expr.clone()),
+            right: Box::new(offset),
+        }))
+    }
+}
+
+/// With its arguments, and the type of its result.
+fn function(scope: &Scope, call: FilteredCall) -> Result<(Function, Vec<Expression>, Type)> {
+    if !call.order.is_empty() {
+        return Err(Error::not_built("ORDER BY among the arguments of a function with OVER"));
+    }
+    let Some((name, function, least, most)) = FUNCTIONS.iter().find(|it| it.0 == call.name.text) else {
+        let (filter, aggregate) =
+            (super::conditions(scope, &call.filter, "FILTER")?, Aggregate::new(scope, &call.bare())?);
+        let (arguments, ty) = ([vec![aggregate.input.clone()], filter].concat(), aggregate.ty().clone());
+        return Ok((Function::Aggregate(Box::new(aggregate)), arguments, ty));
+    };
+    if !(*least..=*most).contains(&call.arguments.len()) || call.distinct || call.filter.is_some() {
+        return Err(Error::invalid(format!(
+            "{name} takes from {least} to {most} arguments, and neither DISTINCT nor FILTER."
+        )));
+    }
+    let ty = match function {
+        Function::PercentRank | Function::CumeDist => Type::Double,
+        Function::Shift(_) | Function::Nth | Function::Last => {
+            common_type(scope, call.arguments.iter().step_by(2))?.unwrap_or(Type::String)
+        }
+        _ => Type::BigInt,
+    };
+    let arguments = call
+        .arguments
+        .iter()
+        .zip([&ty, &Type::BigInt, &ty])
+        .map(|(argument, ty)| scope.compile_as(argument, ty));
+    Ok((function.clone(), arguments.collect::<Result<_>>()?, ty))
+}
+
+fn common_type<'a>(scope: &Scope, exprs: impl Iterator<Item = &'a Expr>) -> Result<Option<Type>> {
+    super::compile(scope, exprs)?.iter().filter_map(Expression::ty).try_fold(
+        None,
+        |common: Option<Type>, ty| {
+            let common = common.as_ref().unwrap_or(ty);
+            standard_type(common, ty).map(Some).ok_or_else(|| {
+                Error::invalid(format!("{common:#} and {ty:#} have no common type. Cast one of them."))
+            })
+        },
+    )
+}
+
+impl Windows {
+    /// A column is held once.
+    fn hold(&mut self, value: Expression) -> usize {
+        self.held
+            .iter()
+            .position(|held| held.as_column().is_some() && held.as_column() == value.as_column())
+            .unwrap_or_else(|| {
+                self.held.push(value);
+                self.held.len() - 1
+            })
+    }
+
+    fn keys(&mut self, keys: &[Order]) -> Result<Vec<SortKey>> {
+        keys.iter().map(|key| Ok(SortKey::new(self.hold(self.scope.compile(&key.expr)?), key))).collect()
+    }
+
+    /// Holds the columns that are used behind the functions, and adds those that these use.
+    pub(super) fn keep(&mut self, used: &mut BTreeSet<usize>) {
+        for &column in used.range(..self.scope.columns().len()) {
+            let node = Node { operation: Operation::Column(column), ty: None };
+            let position = self.hold(Expression::new(node, [column].into(), &Expr::number(column)));
+            self.kept.push((column, position));
+        }
+        used.extend(columns_of(&self.held));
+    }
+
+    pub(super) fn tree(self, input: Tree, account: Account) -> Tree {
+        let (input, width) = (Some(Project::tree(input, self.held)), self.scope.columns().len());
+        Box::new(Window {
+            input,
+            calls: self.calls.into(),
+            kept: self.kept,
+            width,
+            rows: Vec::new(),
+            account,
+        })
+    }
+}

@@ -1,0 +1,157 @@
+//! A subquery in an expression: it runs once for each set of values that it reads from outside.
+//!
+//! All its relations are held by then, by the keys of its equalities, so a run looks at its matches
+//! only.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use indexmap::{IndexMap, IndexSet};
+
+use super::key::Key;
+use super::memory::{Account, Memory};
+use super::operator::{Project, Run, Stop, Tree};
+use super::planner::conversions;
+use crate::error::state;
+use crate::expression::{self, Context, Node, standard_type};
+use crate::syntax::extension::Use;
+use crate::values::{are_alike, standard_order};
+use crate::{Error, Result, Type, Value};
+
+#[derive(Debug)]
+pub(super) struct Subquery {
+    usage: Use,
+    /// Those of its first arguments. The values that `IN` looks for follow.
+    slots: Vec<usize>,
+    memory: Arc<Memory>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    tree: Tree,
+    types: Vec<Option<Type>>,
+    /// Of the latest runs.
+    results: IndexMap<Key, Outcome>,
+    account: Account,
+}
+
+#[derive(Debug)]
+enum Outcome {
+    Value(Value),
+    /// The rows without a NULL, and those with one.
+    Rows(Box<[IndexSet<Key>; 2]>),
+}
+
+impl Subquery {
+    pub(super) fn new(
+        usage: Use,
+        tree: Tree,
+        types: Vec<Option<Type>>,
+        slots: Vec<usize>,
+        memory: &Arc<Memory>,
+    ) -> Self {
+        let state = State {
+            tree,
+            types,
+            results: IndexMap::new(),
+            account: memory.account("the rows of a subquery"),
+        };
+        Self { usage, slots, memory: Arc::clone(memory), state: Mutex::new(state) }
+    }
+
+    fn run(&self, state: &mut State, run: &mut Run<'_>) -> Result<Outcome> {
+        let (mut tree, mut row, mut rows) = (state.tree.clone(), Vec::new(), Vec::new());
+        while tree.next(&mut row, run).map_err(|stop| match stop {
+            Stop::Failed(error) => error,
+            Stop::Wants(_) => unreachable!("a subquery reads only tables"),
+        })? {
+            state.account.hold(&row)?;
+            rows.push(std::mem::take(&mut row));
+        }
+        let (count, rows) = (rows.len(), rows.into_iter());
+        Ok(Outcome::Value(match self.usage {
+            Use::Scalar if count > 1 => {
+                return Err(Error::invalid("A subquery that stands for one value has given several rows.")
+                    .with_state(state::CARDINALITY));
+            }
+            Use::Scalar => rows.flatten().next().into(),
+            Use::Exists => (count > 0).into(),
+            Use::Array => Value::Array(rows.flatten().collect()),
+            Use::Rows => Value::Array(rows.map(Value::Struct).collect()),
+            Use::Extremes => {
+                let (nulls, mut values): (Vec<_>, Vec<_>) = rows.flatten().partition(Value::is_null);
+                values.sort_by(standard_order);
+                Value::Array(
+                    [values.first(), values.last(), nulls.first()].into_iter().flatten().cloned().collect(),
+                )
+            }
+            Use::In => {
+                return Ok(Outcome::Rows(Box::new(rows.map(Key).partition(|key| !key.has_null()).into())));
+            }
+        }))
+    }
+}
+
+impl expression::Subquery for Subquery {
+    fn bind(&self, arguments: &mut Vec<Node>) -> Result<Type> {
+        let state = &mut *self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let (sought, first) =
+            (arguments.split_off(self.slots.len()), state.types[0].clone().unwrap_or(Type::String));
+        if !matches!(self.usage, Use::Exists | Use::Rows) && state.types.len() != sought.len().max(1) {
+            return Err(Error::invalid(format!(
+                "The subquery has {} columns, where {} are needed.",
+                state.types.len(),
+                sought.len().max(1)
+            )));
+        }
+        let mut types = state.types.clone();
+        for (value, ty) in sought.into_iter().zip(&mut types) {
+            let own = ty.as_ref().or(value.ty.as_ref()).unwrap_or(&Type::String);
+            let common = standard_type(value.ty.as_ref().unwrap_or(own), own);
+            let common = common.ok_or_else(|| {
+                Error::invalid(format!("{} and {own:#} cannot be compared by IN.", value.type_text()))
+            })?;
+            arguments.push(value.converted(ty.insert(common))?);
+        }
+        if types != state.types {
+            (state.tree, state.types) =
+                (Project::tree(state.tree.clone(), conversions(&state.types, &types)?), types);
+        }
+        match self.usage {
+            Use::Scalar => Ok(first),
+            Use::Exists | Use::In => Ok(Type::Boolean),
+            Use::Array | Use::Extremes | Use::Rows => Type::array(first).bounded(),
+        }
+    }
+
+    fn evaluate(&self, mut arguments: Vec<Value>, context: &mut Context) -> Result<Value> {
+        let state = &mut *self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let (sought, key) = (Key(arguments.split_off(self.slots.len())), Key(arguments));
+        let mut run = Run { context, readers: &mut [], memory: &self.memory };
+        run.count_pair()?;
+        if !state.results.contains_key(&key) {
+            if state.account.bytes() > self.memory.cache_bytes() {
+                state.results.clear();
+                state.account.set(0);
+            }
+            self.slots
+                .iter()
+                .zip(&key.0)
+                .for_each(|(slot, value)| run.context.outer[*slot].clone_from(value));
+            state.account.hold(&key.0)?;
+            let outcome = self.run(state, &mut run)?;
+            state.results.insert(key.clone(), outcome);
+        }
+        let [whole, partial] = match &state.results[&key] {
+            Outcome::Value(value) => return Ok(value.clone()),
+            Outcome::Rows(rows) if rows[0].contains(&sought) => return Ok(true.into()),
+            Outcome::Rows(rows) => &**rows,
+        };
+        let may_be_equal = |row: &Key| {
+            row.0.iter().zip(&sought.0).all(|(a, b)| a.is_null() || b.is_null() || are_alike(a, b))
+        };
+        let is_unknown =
+            partial.iter().any(may_be_equal) || (sought.has_null() && whole.iter().any(may_be_equal));
+        Ok((!is_unknown).then_some(false).into())
+    }
+}

@@ -1,0 +1,73 @@
+//! The casts that PostgreSQL makes otherwise than ksqlDB.
+
+use super::{Outcome, cast};
+use crate::values::{self, postgres};
+use crate::{Result, Type, Value};
+
+pub(super) fn check(from: Option<&Type>, to: &Type) -> Result<()> {
+    match (from, to) {
+        (Some(Type::Boolean), Type::Integer)
+        | (Some(Type::Integer | Type::BigInt), Type::Boolean)
+        | (_, Type::String) => Ok(()),
+        (Some(Type::String), Type::Array(element)) if element.is_primitive() => Ok(()),
+        _ => cast::check(from, to),
+    }
+}
+
+pub(super) fn cast(value: &Value, from: &Type, to: &Type) -> Outcome {
+    let converted = match (value, from, to) {
+        _ if value.is_null() || from == to => Some(value.clone()),
+        (.., Type::String) => Some(to_text(value, from).into()),
+        (Value::Array(elements), Type::Array(from), Type::Array(to)) => return each(elements, from, to),
+        (Value::String(text), _, Type::Array(to)) => {
+            postgres::parse_array(text).map(|it| each(&it, &Type::String, to)).transpose()?
+        }
+        (Value::String(text), _, Type::Boolean) => match &*text.trim().to_lowercase() {
+            "1" | "on" => Some(true.into()),
+            "0" | "off" => Some(false.into()),
+            text => cast::parse(text, to),
+        },
+        (Value::String(text), _, Type::Double) => text.trim().parse::<f64>().ok().map(Value::from),
+        (Value::String(text), _, Type::Bytes) => match text.strip_prefix("\\x") {
+            Some(digits) => hex::decode(digits).ok().map(Value::from),
+            None => (!text.contains('\\')).then(|| text.as_bytes().to_vec().into()),
+        },
+        // A type without a zone ignores the offset in its text.
+        (Value::String(text), _, Type::Timestamp | Type::Date | Type::Time)
+            if let Some(colon) = text.find(':')
+                && let Some(zone) = text[colon..].find(['+', '-']) =>
+        {
+            return cast::cast(&text[..colon + zone].into(), from, to);
+        }
+        (Value::Boolean(flag), _, Type::Integer) => Some(i32::from(*flag).into()),
+        (.., Type::Boolean) => value.as_i64().map(|number| (number != 0).into()),
+        (Value::Float64(number), _, Type::Decimal { .. }) => {
+            let digits = values::parse_decimal(&format!("{number:.14e}")).map(|it| it.normalized());
+            let digits = digits.map(|it| it.with_scale(it.fractional_digit_count().max(0)));
+            digits.and_then(|digits| cast::cast(&digits.into(), &Type::NUMERIC, to).ok())
+        }
+        (.., Type::Integer | Type::BigInt) if from.is_number() => {
+            let whole = match value {
+                Value::Float64(number) => cast::whole(&number.round_ties_even().into()),
+                Value::Decimal(number) => cast::whole(&cast::round_decimal(number, 0).into()),
+                _ => value.as_i64(),
+            };
+            if *to == Type::BigInt {
+                whole.map(Value::from)
+            } else {
+                whole.and_then(|it| i32::try_from(it).ok()).map(Value::from)
+            }
+        }
+        _ => return cast::cast(value, from, to),
+    };
+    converted.ok_or_else(|| cast::mismatch(value, from, to))
+}
+
+/// As a cast to `text`.
+pub(crate) fn to_text(value: &Value, ty: &Type) -> String {
+    value.as_bool().map_or_else(|| postgres::text(value, ty), |flag| flag.to_string())
+}
+
+fn each(elements: &[Value], from: &Type, to: &Type) -> Outcome {
+    elements.iter().map(|element| cast(element, from, to)).collect::<Result<_, _>>().map(Value::Array)
+}

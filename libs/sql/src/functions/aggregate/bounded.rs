@@ -1,0 +1,209 @@
+//! The aggregates of standard SQL that only bounded queries have. Their states are never stored or
+//! merged.
+
+use std::cmp::Ordering::{self, Greater, Less};
+
+use super::kept::Extreme;
+use super::sums::{Moments, Statistic, Sum};
+use super::{AGGREGATE, Binding, Method, form, items, items_mut};
+use crate::expression::{Context, Failure, out_of_range, quotient};
+use crate::functions::{Category, Function};
+use crate::values::{self, Interval, postgres, standard_order};
+use crate::{Error, Result, Type, Value};
+
+const ONCE: Category = Category("AGGREGATE, BOUNDED");
+
+#[rustfmt::skip]
+pub(in crate::functions) const BOUNDED: &[Function] = &[
+    ONCE.function("ANY_VALUE", "One of the values that are not NULL.",
+        &[form("value T -> T", |_| Ok(Box::new(Extreme(Less, true))))]),
+    ONCE.function("ARG_MAX", "The value of the row with the greatest key.",
+        &[form("value T, key K -> T", |_| Ok(Box::new(ByKey(Greater))))]),
+    ONCE.function("ARG_MIN", "The value of the row with the least key.",
+        &[form("value T, key K -> T", |_| Ok(Box::new(ByKey(Less))))]),
+    ONCE.function("ARRAY_AGG", "All values, or NULL of no rows.",
+        &[form("value T -> ARRAY<T>", |it| gather(it, |_, all| all.to_vec().into()))]),
+    ONCE.function("BOOL_AND", "Whether all values are TRUE.",
+        &[form("value BOOLEAN -> BOOLEAN", |_| Ok(Box::new(Extreme(Less, true))))]),
+    ONCE.function("BOOL_OR", "Whether any value is TRUE.",
+        &[form("value BOOLEAN -> BOOLEAN", |_| Ok(Box::new(Extreme(Greater, true))))]),
+    ONCE.function("JSON_AGG", "All values as an array.",
+        &[form("value T -> JSON", |it| gather(it, |it, all| {
+            postgres::json(&all.to_vec().into(), &Type::array(it.ty.clone())).into()
+        }))]),
+    ONCE.function("JSON_OBJECT_AGG", "All values by their names.",
+        &[form("name STRING, value T -> JSON", |it| gather(it, |it, all| {
+            let entries = pairs(all).map(|(name, value)| (name.clone(), value.clone()));
+            postgres::json(&Value::Map(entries.collect()), &Type::map(Type::String, it.ty.clone())).into()
+        }))]),
+    ONCE.function("MEDIAN", "The middle value, or the mean of the two in the middle.",
+        &[form("x DOUBLE -> DOUBLE", |it| gather(it, Gather::continuous))]),
+    ONCE.function("MODE", "The most frequent value; of several, the first in order.",
+        &[form("value T, descending BOOLEAN? -> T", |it| ordered(it, Gather::mode))]),
+    ONCE.function("PERCENTILE_CONT", "The number below which this fraction of the values lies, interpolated.",
+        &[form("x DOUBLE, fraction DOUBLE, descending BOOLEAN? -> DOUBLE", |it| ordered(it, Gather::continuous))]),
+    ONCE.function("PERCENTILE_DISC", "The first value that this fraction of the values does not exceed.",
+        &[form("value T, fraction DOUBLE, descending BOOLEAN? -> T", |it| ordered(it, Gather::discrete))]),
+    ONCE.function("STDDEV_POP", "The standard deviation of a population.",
+        &[form("x DOUBLE -> DOUBLE", |it| Moments::bind(it, Statistic::PopulationDeviation))]),
+    ONCE.function("STRING_AGG", "The texts that are not NULL, with a delimiter between them.",
+        &[form("text STRING, delimiter STRING -> STRING", |it| gather(it, |_, all| {
+            let texts = pairs(all).flat_map(|(text, delimiter)| [delimiter, text]).skip(1);
+            pairs(all).next().map(|_| texts.filter_map(Value::as_str).collect::<String>()).into()
+        }))]),
+    ONCE.function("VAR_POP", "The variance of a population.",
+        &[form("x DOUBLE -> DOUBLE", |it| Moments::bind(it, Statistic::PopulationVariance))]),
+    ONCE.function("VAR_SAMP", "The variance of a sample.",
+        &[form("x DOUBLE -> DOUBLE", |it| Moments::bind(it, Statistic::Variance))]),
+];
+
+#[rustfmt::skip]
+pub(in crate::functions) const POSTGRES: &[Function] = &[
+    AGGREGATE.function("AVG", "The mean, which is exact for exact numbers.", &[
+        form("x # -> NUMERIC", |_| Ok(Box::new(Exact { is_mean: true }))).each(&["INTEGER", "BIGINT", "DECIMAL"]),
+        form("x DOUBLE -> DOUBLE", |it| Moments::bind(it, Statistic::Mean)),
+        form("length INTERVAL -> INTERVAL", |_| Ok(Box::new(Exact { is_mean: true }))),
+    ]),
+    AGGREGATE.function("SUM", "The sum, which does not overflow.", &[
+        form("x # -> #", Sum::bind).each(&["INTEGER", "DOUBLE"]),
+        form("x # -> NUMERIC", |_| Ok(Box::new(Exact { is_mean: false }))).each(&["BIGINT", "DECIMAL"]),
+        form("length INTERVAL -> INTERVAL", |_| Ok(Box::new(Exact { is_mean: false }))),
+    ]),
+];
+
+/// Its state is all inputs.
+#[derive(Debug)]
+struct Gather {
+    finish: fn(&Gather, &[Value]) -> Value,
+    /// Of the last argument.
+    ty: Type,
+    fraction: f64,
+    is_descending: bool,
+}
+
+fn gather(binding: &Binding<'_>, finish: fn(&Gather, &[Value]) -> Value) -> Result<Box<dyn Method>> {
+    let ty = binding.arguments.last().and_then(|node| node.ty.clone()).unwrap_or(Type::String);
+    Ok(Box::new(Gather { finish, ty, fraction: 0.5, is_descending: false }))
+}
+
+fn ordered(binding: &mut Binding<'_>, finish: fn(&Gather, &[Value]) -> Value) -> Result<Box<dyn Method>> {
+    let mut method = Gather { finish, ty: binding.input_type(), fraction: 0.5, is_descending: false };
+    for argument in binding.arguments.drain(1..) {
+        match argument.as_constant() {
+            Some(Value::Boolean(flag)) => method.is_descending = *flag,
+            Some(Value::Float64(fraction @ 0.0..=1.0)) => method.fraction = *fraction,
+            _ => return Err(Error::invalid("The fraction is a literal from 0 to 1.")),
+        }
+    }
+    Ok(Box::new(method))
+}
+
+/// Without those whose first value is NULL.
+fn pairs(all: &[Value]) -> impl Iterator<Item = (&Value, &Value)> {
+    all.iter().filter_map(|pair| items(pair).first().filter(|it| !it.is_null()).zip(items(pair).get(1)))
+}
+
+impl Gather {
+    fn sorted<'a>(&self, all: &'a [Value]) -> Vec<&'a Value> {
+        let mut values: Vec<_> = all.iter().filter(|value| !value.is_null()).collect();
+        values.sort_by(|a, b| if self.is_descending { standard_order(b, a) } else { standard_order(a, b) });
+        values
+    }
+
+    fn continuous(&self, all: &[Value]) -> Value {
+        let values = self.sorted(all);
+        let position = self.fraction * values.len().saturating_sub(1) as f64;
+        let [low, high] = [position.floor(), position.ceil()].map(|at| values.get(at as usize)?.as_f64());
+        low.zip(high).map(|(low, high)| low + (high - low) * position.fract()).into()
+    }
+
+    fn discrete(&self, all: &[Value]) -> Value {
+        let values = self.sorted(all);
+        values
+            .get(((self.fraction * values.len() as f64).ceil() as usize).saturating_sub(1))
+            .copied()
+            .cloned()
+            .into()
+    }
+
+    fn mode(&self, all: &[Value]) -> Value {
+        self.sorted(all)
+            .chunk_by(|a, b| values::are_alike(a, b))
+            .rev()
+            .max_by_key(|run| run.len())
+            .map(|run| run[0].clone())
+            .into()
+    }
+}
+
+impl Method for Gather {
+    fn add(&self, state: &mut Value, input: &Value, context: &mut Context) -> Result<(), Failure> {
+        context.retained_bytes += values::weight(input) as isize;
+        items_mut(state).push(input.clone());
+        Ok(())
+    }
+
+    fn result(&self, state: &Value) -> Value {
+        if items(state).is_empty() { Value::Null } else { (self.finish)(self, items(state)) }
+    }
+}
+
+/// Its state is the value and the key that have won so far.
+#[derive(Debug)]
+struct ByKey(Ordering);
+
+impl Method for ByKey {
+    fn add(&self, state: &mut Value, input: &Value, context: &mut Context) -> Result<(), Failure> {
+        if let [value, key] = items(input)
+            && !value.is_null()
+            && !key.is_null()
+            && items(state).get(1).is_none_or(|best| standard_order(key, best) == self.0)
+        {
+            context.retained_bytes += values::weight(input) as isize - values::weight(state) as isize;
+            state.clone_from(input);
+        }
+        Ok(())
+    }
+
+    fn result(&self, state: &Value) -> Value {
+        items(state).first().cloned().into()
+    }
+}
+
+/// Its state is the sum and the count. A sum of integers becomes a decimal when it has to.
+#[derive(Debug)]
+struct Exact {
+    is_mean: bool,
+}
+
+impl Method for Exact {
+    fn initial(&self) -> Value {
+        Value::Array(vec![Value::Int64(0); 2])
+    }
+
+    fn add(&self, state: &mut Value, input: &Value, _: &mut Context) -> Result<(), Failure> {
+        if let [sum, Value::Int64(count)] = &mut items_mut(state)[..]
+            && !input.is_null()
+        {
+            *count += 1;
+            *sum = match sum.as_i64().zip(input.as_i64()).and_then(|(a, b)| a.checked_add(b)) {
+                Some(sum) => sum.into(),
+                None if let Some(term) = values::to_decimal(input) => {
+                    values::to_decimal(sum).map(|sum| sum + term).into()
+                }
+                None => Interval::of(sum).plus(Interval::of(input)).ok_or_else(out_of_range)?.into(),
+            };
+        }
+        Ok(())
+    }
+
+    fn result(&self, state: &Value) -> Value {
+        let [sum, Value::Int64(count @ 1..)] = items(state) else { return Value::Null };
+        match (values::to_decimal(sum), self.is_mean) {
+            (Some(sum), true) => quotient(&sum, &(*count).into()).into(),
+            (Some(sum), false) => sum.into(),
+            (None, true) => Interval::of(sum).scaled(|it| it / *count as f64).into(),
+            (None, false) => sum.clone(),
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Functions of arrays, and series.
+
+use crate::Value;
+use crate::expression::{Outcome, fail, out_of_range};
+use crate::functions::{Call, Category, Function, form};
+use crate::values::{Interval, are_alike, postgres};
+
+const ARRAY: Category = Category("ARRAY");
+const TABLE: Category = Category("TABLE");
+
+#[rustfmt::skip]
+pub(in crate::functions) const FUNCTIONS: &[Function] = &[
+    ARRAY.function("ARRAY_APPEND", "The array with one more element.",
+        &[form("array ARRAY<T>, value T -> ARRAY<T>", |call| {
+            Ok([call.array(0), std::slice::from_ref(call.value(1))].concat().into())
+        }).takes_null()]),
+    ARRAY.function("ARRAY_CAT", "The elements of all arrays that are not NULL.",
+        &[form("arrays ARRAY<T>... -> ARRAY<T>", |call| {
+            let elements = (0..call.count()).flat_map(|index| call.array(index)).cloned();
+            Ok((!call.from(0).all(Value::is_null)).then(|| Value::Array(elements.collect())).into())
+        }).takes_null()]),
+    ARRAY.function("ARRAY_LOWER", "1, or NULL for an empty array.",
+        &[form("array ARRAY<T>, dimension INTEGER -> INTEGER", |call| Ok(upper(call)?.as_i64().map(|_| 1).into()))]),
+    ARRAY.function("ARRAY_POSITION", "The position of the first such element, or NULL.",
+        &[form("array ARRAY<T>, value T -> INTEGER", |call| {
+            Ok(call.array(0).iter().position(|it| are_alike(it, call.value(1))).map(|at| at as i32 + 1).into())
+        }).takes_null()]),
+    ARRAY.function("ARRAY_TO_STRING", "The texts of the elements that are not NULL, with a delimiter between them.",
+        &[form("array ARRAY<T>, delimiter STRING -> STRING", to_string)]),
+    ARRAY.function("ARRAY_UPPER", "The number of elements, or NULL for an empty array.",
+        &[form("array ARRAY<T>, dimension INTEGER -> INTEGER", upper)]),
+    ARRAY.function("CONTAINS_ALL", "Whether the first has all that the second has, also written a @> b.", &[
+        form("whole ARRAY<T>, part ARRAY<T> -> BOOLEAN", |call| has(call, true)),
+        form("whole JSON, part JSON -> BOOLEAN", super::json::contains),
+    ]),
+    ARRAY.function("CONTAINS_ANY", "Whether the arrays share an element, also written a && b.",
+        &[form("first ARRAY<T>, second ARRAY<T> -> BOOLEAN", |call| has(call, false))]),
+    TABLE.function("GENERATE_SUBSCRIPTS", "A row for each position in the array.",
+        &[form("array ARRAY<T>, dimension INTEGER -> INTEGER", |call| {
+            Ok(Value::Array((1..=upper(call)?.as_i64().unwrap_or(0) as i32).map(Value::from).collect()))
+        })]),
+    TABLE.function("SERIES",
+        "A row for each step from the start to the end. GENERATE_SERIES means this in FROM, and in the dialect postgres.", &[
+        form("start #, end #, step INTEGER? -> #", series).each(&["INTEGER", "BIGINT"]),
+        form("start TIMESTAMP, end TIMESTAMP, step INTERVAL -> TIMESTAMP", series),
+    ]),
+];
+
+pub(in crate::functions) fn upper(call: &mut Call<'_>) -> Outcome {
+    if call.integer(1) != 1 {
+        return fail("an array has one dimension");
+    }
+    Ok(Some(call.array(0).len() as i32).filter(|length| *length > 0).into())
+}
+
+fn to_string(call: &mut Call<'_>) -> Outcome {
+    let crate::Type::Array(ty) = call.ty(0) else { return Ok(Value::Null) };
+    call.context.spend(call.array(0).len().saturating_mul(call.text(1).len()))?;
+    let texts = call.array(0).iter().filter(|it| !it.is_null()).map(|it| postgres::text(it, ty));
+    Ok(texts.collect::<Vec<_>>().join(call.text(1)).into())
+}
+
+fn has(call: &mut Call<'_>, needs_all: bool) -> Outcome {
+    call.context.spend(call.array(0).len().saturating_mul(call.array(1).len()))?;
+    let is_there = |wanted: &Value| !wanted.is_null() && call.array(0).iter().any(|it| are_alike(it, wanted));
+    Ok(if needs_all { call.array(1).iter().all(is_there) } else { call.array(1).iter().any(is_there) }.into())
+}
+
+fn series(call: &mut Call<'_>) -> Outcome {
+    let (first, interval, step) = (call.value(0), Interval::of(call.value(2)), call.integer_or(2, 1));
+    let next = |at: &i64| {
+        if matches!(first, Value::Timestamp(_)) { interval.after(*at) } else { at.checked_add(step) }
+    };
+    let (start, end, mut values) = (call.integer(0), call.integer(1), Vec::new());
+    let direction = next(&start).ok_or_else(out_of_range)?.cmp(&start);
+    if direction.is_eq() {
+        return fail("the step is 0");
+    }
+    for at in std::iter::successors(Some(start), next).take_while(|at| at.cmp(&end) != direction) {
+        call.context.spend(size_of::<Value>())?;
+        values.push(match first {
+            Value::Int32(_) => i32::try_from(at)?.into(),
+            Value::Int64(_) => at.into(),
+            _ => Value::Timestamp(at),
+        });
+    }
+    Ok(values.into())
+}

@@ -1,0 +1,100 @@
+//! The fields and the units of times.
+
+use bigdecimal::BigDecimal;
+use jiff::civil::{Date, DateTime};
+
+use crate::Value;
+use crate::expression::{Failure, Outcome, fail};
+use crate::values::{DAY_MS, Interval, civil, epoch_ms};
+
+pub(super) fn unit(name: &str) -> Result<Interval, Failure> {
+    Interval::of_unit(name).map_or_else(|| fail("the unit is none such as 'minute', 'day' or 'month'"), Ok)
+}
+
+fn months(time: DateTime) -> i32 {
+    i32::from(time.year()) * 12 + i32::from(time.month()) - 1
+}
+
+/// Bins of months are counted from January of 2000.
+pub(super) fn start_of(width: Interval, ms: i64, origin_ms: i64) -> Result<i64, Failure> {
+    match (width, width.length_us() / 1_000) {
+        (Interval { months: count @ 1.., days: 0, us: 0 }, _) => {
+            let month = months(civil(ms)?);
+            let month = month - (month - 2000 * 12).rem_euclid(count);
+            Ok(epoch_ms(Date::new(month.div_euclid(12).try_into()?, month.rem_euclid(12) as i8 + 1, 1)?))
+        }
+        (Interval { months: 0, .. }, width_ms @ 1..) => {
+            Ok(ms.saturating_sub(ms.saturating_sub(origin_ms).rem_euclid(width_ms)))
+        }
+        _ => fail("the width is some months, or a millisecond or more"),
+    }
+}
+
+pub(super) fn difference(name: &str, [from, to]: [i64; 2]) -> Outcome {
+    let unit = unit(name)?;
+    let (start, end) = (civil(from)?, civil(to)?);
+    Ok(match (unit.months, unit.length_us()) {
+        _ if unit.days == 7 => (to.div_euclid(DAY_MS) - from.div_euclid(DAY_MS)) / 7,
+        (0, us) => (to * 1_000).div_euclid(us) - (from * 1_000).div_euclid(us),
+        (count, _) => (months(end).div_euclid(count) - months(start).div_euclid(count)).into(),
+    }
+    .into())
+}
+
+/// Field by field. A month that is borrowed has the days of the earlier time's.
+pub(super) fn age(later_ms: i64, earlier_ms: i64) -> Outcome {
+    let (sign, to, from) =
+        if later_ms < earlier_ms { (-1, earlier_ms, later_ms) } else { (1, later_ms, earlier_ms) };
+    let (ms, to, from) = (to.rem_euclid(DAY_MS) - from.rem_euclid(DAY_MS), civil(to)?, civil(from)?);
+    let days = i32::from(to.day() - from.day()) - i32::from(ms < 0);
+    Ok(Interval {
+        months: sign * (months(to) - months(from) - i32::from(days < 0)),
+        days: sign * if days < 0 { days + i32::from(from.days_in_month()) } else { days },
+        us: i64::from(sign) * ms.rem_euclid(DAY_MS) * 1_000,
+    }
+    .into())
+}
+
+/// A decimal, with as many places as PostgreSQL's.
+pub(super) fn field(name: &str, value: &Value) -> Outcome {
+    let (day, Interval { months, days, us }) = match *value {
+        Value::Timestamp(ms) => (
+            Some(ms.div_euclid(DAY_MS)),
+            Interval { us: ms.rem_euclid(DAY_MS) * 1_000, ..Interval::default() },
+        ),
+        Value::Date(days) => (Some(days.into()), Interval::default()),
+        Value::Time(ms) => (None, Interval { us: i64::from(ms) * 1_000, ..Interval::default() }),
+        _ => (None, Interval::of(value)),
+    };
+    let decimal = |digits: i128, scale| Ok(BigDecimal::new(digits.into(), scale).into());
+    let whole: i64 =
+        match (name.trim_end_matches('s'), day.map(|day| civil(day.saturating_mul(DAY_MS))).transpose()?) {
+            ("epoch", _) => {
+                let seconds = (day.unwrap_or(days.into()) + i64::from(months % 12) * 30) * 86_400
+                    + i64::from(months / 12) * 31_557_600;
+                if matches!(value, Value::Date(_)) {
+                    seconds
+                } else {
+                    return decimal(i128::from(seconds) * 1_000_000 + i128::from(us), 6);
+                }
+            }
+            ("second", _) => return decimal((us % 60_000_000).into(), 6),
+            ("millisecond", _) => return decimal((us % 60_000_000).into(), 3),
+            ("microsecond", _) => us % 60_000_000,
+            ("minute", _) => us / 60_000_000 % 60,
+            ("hour", _) => us / 3_600_000_000,
+            ("day", date) => date.map_or(days.into(), |it| it.day().into()),
+            ("month", date) => date.map_or((months % 12).into(), |it| it.month().into()),
+            ("year", date) => date.map_or((months / 12).into(), |it| it.year().into()),
+            ("quarter", Some(date)) => (i64::from(date.month()) + 2) / 3,
+            ("decade", Some(date)) => i64::from(date.year()) / 10,
+            ("century", Some(date)) => (i64::from(date.year()) + 99) / 100,
+            ("dow", Some(date)) => date.weekday().to_sunday_zero_offset().into(),
+            ("isodow", Some(date)) => date.weekday().to_monday_one_offset().into(),
+            ("doy", Some(date)) => date.day_of_year().into(),
+            ("week", Some(date)) => date.iso_week_date().week().into(),
+            ("isoyear", Some(date)) => date.iso_week_date().year().into(),
+            _ => return fail("the field is none such as 'year', 'dow', 'hour' or 'epoch'"),
+        };
+    decimal(whole.into(), 0)
+}

@@ -1,0 +1,136 @@
+//! Functions of the type JSON, which also take strings, structs, maps and arrays.
+
+use ottla_schema::json::Json;
+
+use crate::expression::{Failure, Outcome, fail, to_text};
+use crate::functions::{Call, Category, Function, form};
+use crate::values::postgres::{self, json_text};
+use crate::{Type, Value};
+
+const JSON: Category = Category("JSON");
+const TABLE: Category = Category("TABLE");
+const KEYS: &[&str] = &["STRING", "BIGINT"];
+
+#[rustfmt::skip]
+pub(in crate::functions) const FUNCTIONS: &[Function] = &[
+    JSON.function("JSON_BUILD_ARRAY", "An array of the arguments.",
+        &[form("values ANY... -> JSON", |call| {
+            Ok(format!("[{}]", Vec::from_iter((0..call.count()).map(|at| argument(call, at))).join(", ")).into())
+        }).takes_null()]),
+    JSON.function("JSON_BUILD_OBJECT", "An object of names and values in turn.",
+        &[form("parts ANY... -> JSON", object).takes_null()]),
+    JSON.function("JSON_EXTRACT_PATH", "The value at a path of names and positions, also written a #> '{x,0}'.",
+        &[form("json JSON, path # -> JSON", |call| path(call, json)).each(&["STRING...", "ARRAY<STRING>"])]),
+    JSON.function("JSON_EXTRACT_PATH_TEXT", "The same as a text, also written a #>> '{x,0}'.",
+        &[form("json JSON, path # -> STRING", |call| path(call, text)).each(&["STRING...", "ARRAY<STRING>"])]),
+    JSON.function("JSON_GET", "A field, or an element counted from 0, also written a->'x'.",
+        &[form("json JSON, key # -> JSON", |call| get(call, json)).each(KEYS)]),
+    JSON.function("JSON_GET_TEXT", "The same as a text, also written a->>'x'.",
+        &[form("json JSON, key # -> STRING", |call| get(call, text)).each(KEYS)]),
+    JSON.function("JSON_HAS_KEY", "Whether an object has the field, or an array the string, also written a ? 'x'.", &[
+        // A struct has each field of any record, so NULL stands for one that this record lacks.
+        form("json ANY, key STRING -> BOOLEAN", |call| Ok(match parse_any(call)? {
+            Json::Array(all) => all.iter().any(|it| it.as_str() == Some(call.text(1))),
+            json => json.get(call.text(1)).is_some_and(|it| !it.is_null() || call.ty(0).is_primitive()),
+        }.into())),
+    ]),
+    JSON.function("JSON_TYPEOF", "One of object, array, string, number, boolean and null.",
+        &[form("json JSON -> STRING", |call| Ok(match Json::parse(call.text(0))? {
+            Json::Object(_) => "object", Json::Array(_) => "array", Json::String(_) => "string",
+            Json::Number(_) => "number", Json::Bool(_) => "boolean", Json::Null => "null",
+        }.into()))]),
+    JSON.function("TO_JSON", "The value as JSON.", &[form("value T -> JSON", |call| Ok(argument(call, 0).into()))]),
+    TABLE.function("JSON_ARRAY_ELEMENTS", "A row for each element.",
+        &[form("json JSON -> JSON", |call| Ok(Value::Array(elements(call)?.iter().map(json).collect())))]),
+    TABLE.function("JSON_ARRAY_ELEMENTS_TEXT", "A row for the text of each element.",
+        &[form("json JSON -> STRING", |call| Ok(Value::Array(elements(call)?.iter().map(text).collect())))]),
+    TABLE.function("JSON_EACH_TEXT", "A row for the name and the text of each field.",
+        &[form("json JSON -> STRUCT<KEY STRING, VALUE STRING>", |call| {
+            fields(call, |name, value| Value::Struct(vec![name.into(), text(value)]))
+        })]),
+    TABLE.function("JSON_OBJECT_KEYS", "A row for the name of each field.",
+        &[form("json JSON -> STRING", |call| fields(call, |name, _| name.into()))]),
+];
+
+fn json(json: &Json) -> Value {
+    json_text(json).into()
+}
+
+fn text(value: &Json) -> Value {
+    if value.is_null() { Value::Null } else { value.as_str().map_or_else(|| json(value), Value::from) }
+}
+
+fn argument(call: &Call<'_>, index: usize) -> String {
+    postgres::json(call.value(index), call.ty(index))
+}
+
+fn parse_any(call: &Call<'_>) -> Result<Json, Failure> {
+    Ok(call.value(0).as_str().map_or_else(|| Json::parse(argument(call, 0)), Json::parse)?)
+}
+
+fn object(call: &mut Call<'_>) -> Outcome {
+    if call.count() % 2 == 1 || call.from(0).step_by(2).any(Value::is_null) {
+        return fail("each value needs a name");
+    }
+    let name = |at| postgres::json(&to_text(call.value(at), call.ty(at)).into(), &Type::String);
+    let fields = (0..call.count()).step_by(2).map(|at| format!("{}: {}", name(at), argument(call, at + 1)));
+    Ok(format!("{{{}}}", Vec::from_iter(fields).join(", ")).into())
+}
+
+/// A negative position counts from the end.
+fn member<'a>(json: &'a Json, name: Option<&str>, position: Option<i64>) -> Option<&'a Json> {
+    match json {
+        Json::Array(all) => {
+            all.get(usize::try_from(position? + if position? < 0 { all.len() as i64 } else { 0 }).ok()?)
+        }
+        _ => json.get(name?),
+    }
+}
+
+fn get(call: &Call<'_>, result: fn(&Json) -> Value) -> Outcome {
+    Ok(member(&Json::parse(call.text(0))?, call.value(1).as_str(), call.value(1).as_i64()).map(result).into())
+}
+
+fn path(call: &Call<'_>, result: fn(&Json) -> Value) -> Outcome {
+    let mut steps = call.array(1).iter().chain(call.from(1)).filter_map(Value::as_str);
+    Ok(steps
+        .try_fold(&Json::parse(call.text(0))?, |json, step| member(json, Some(step), step.parse().ok()))
+        .map(result)
+        .into())
+}
+
+pub(in crate::functions) fn elements(call: &Call<'_>) -> Result<Vec<Json>, Failure> {
+    if let Json::Array(elements) = Json::parse(call.text(0))? {
+        Ok(elements)
+    } else {
+        fail("the JSON is no array")
+    }
+}
+
+fn fields(call: &Call<'_>, row: fn(&str, &Json) -> Value) -> Outcome {
+    let Json::Object(fields) = Json::parse(call.text(0))? else { return fail("the JSON is no object") };
+    Ok(Value::Array(fields.iter().map(|(name, value)| row(name, value)).collect()))
+}
+
+pub(super) fn contains(call: &mut Call<'_>) -> Outcome {
+    fn has(whole: &Json, part: &Json) -> bool {
+        match (whole, part) {
+            (Json::Object(_), Json::Object(part)) => {
+                part.iter().all(|(name, part)| whole.get(name).is_some_and(|it| has(it, part)))
+            }
+            (Json::Array(whole), Json::Array(part)) => {
+                part.iter().all(|part| whole.iter().any(|it| has(it, part)))
+            }
+            (Json::Number(whole), Json::Number(part)) => whole.to_decimal() == part.to_decimal(),
+            _ => whole == part,
+        }
+    }
+    call.context.spend(call.text(0).len().saturating_mul(call.text(1).len()) / 16)?;
+    Ok(match (Json::parse(call.text(0))?, Json::parse(call.text(1))?) {
+        (Json::Array(whole), part) if !matches!(part, Json::Array(_) | Json::Object(_)) => {
+            whole.iter().any(|it| has(it, &part))
+        }
+        (whole, part) => has(&whole, &part),
+    }
+    .into())
+}

@@ -1,0 +1,95 @@
+//! PostgreSQL's templates of times, such as `YYYY-MM-DD HH24:MI`, by way of those of C.
+
+use jiff::civil::Date;
+use jiff::fmt::strtime;
+
+use crate::expression::{Failure, Outcome, fail};
+use crate::values::{civil, epoch_ms};
+
+const TEMPLATE_BYTES_MAX: usize = 1_000;
+
+/// Longer patterns come first. Those without a counterpart are refused.
+#[rustfmt::skip]
+const PATTERNS: &[(&str, &str)] = &[
+    ("YYYY", "%Y"), ("YYY", ""), ("YY", "%y"), ("IYYY", "%G"), ("IW", "%V"), ("IDDD", ""), ("ID", "%u"),
+    ("MONTH", "%B"), ("MON", "%b"), ("MM", "%m"), ("DAY", "%A"), ("DY", "%a"), ("DDD", "%j"), ("DD", "%d"),
+    ("HH24", "%H"), ("HH12", "%I"), ("HH", "%I"), ("MI", "%M"), ("SSSS", ""), ("SS", "%S"), ("MS", "%3f"),
+    ("US", "%6f"), ("AM", "%p"), ("PM", "%p"), ("Q", "%q"),
+];
+
+enum Piece<'a> {
+    Text(&'a str),
+    /// As it is written, as C writes it, and whether `FM` has turned its padding off.
+    Pattern(&'a str, &'static str, bool),
+}
+
+fn pieces(mut rest: &str) -> Result<Vec<Piece<'_>>, Failure> {
+    let starts = |text: &str, pattern: &str| {
+        text.get(..pattern.len()).is_some_and(|it| it.eq_ignore_ascii_case(pattern))
+    };
+    let mut pieces = Vec::new();
+    while let Some(letter) = rest.chars().next() {
+        let is_unpadded = starts(rest, "FM");
+        let behind = &rest[if is_unpadded { 2 } else { 0 }..];
+        let piece;
+        (piece, rest) = match PATTERNS
+            .iter()
+            .find(|(pattern, _)| starts(behind, pattern))
+            .filter(|it| !it.1.is_empty())
+        {
+            _ if rest.len() > TEMPLATE_BYTES_MAX => {
+                return fail(format!("a template has at most {TEMPLATE_BYTES_MAX} bytes"));
+            }
+            Some((own, of_c)) => {
+                (Piece::Pattern(&behind[..own.len()], of_c, is_unpadded), &behind[own.len()..])
+            }
+            None if let Some((text, behind)) = rest.strip_prefix('"').and_then(|it| it.split_once('"')) => {
+                (Piece::Text(text), behind)
+            }
+            None if letter.is_ascii_alphabetic() => {
+                return fail(format!("the pattern at '{rest:.4}' is not built; put text in double quotes"));
+            }
+            None => (Piece::Text(&rest[..letter.len_utf8()]), &rest[letter.len_utf8()..]),
+        };
+        pieces.push(piece);
+    }
+    Ok(pieces)
+}
+
+pub(super) fn format(ms: i64, template: &str) -> Outcome {
+    let (time, mut text) = (civil(ms)?, String::new());
+    for piece in pieces(template)? {
+        let (written, of_c, is_unpadded) = match piece {
+            Piece::Text(more) => {
+                text += more;
+                continue;
+            }
+            Piece::Pattern(written, of_c, is_unpadded) => (written, of_c, is_unpadded),
+        };
+        let field = match strtime::format(of_c, time)? {
+            field if is_unpadded => field.parse::<u32>().map_or(field, |number| number.to_string()),
+            name if matches!(of_c, "%A" | "%B") => format!("{name:9}"),
+            field => field,
+        };
+        text += &match (written.contains(char::is_lowercase), written.contains(char::is_uppercase)) {
+            (false, _) => field.to_uppercase(),
+            (_, false) => field.to_lowercase(),
+            _ => field,
+        };
+    }
+    Ok(text.into())
+}
+
+pub(super) fn parse(text: &str, template: &str) -> Result<i64, Failure> {
+    let of_c = pieces(template)?.into_iter().map(|piece| match piece {
+        Piece::Text(text) => text.replace('%', "%%"),
+        Piece::Pattern(_, of_c, _) => of_c.to_owned(),
+    });
+    let of_c: String = of_c.collect();
+    let (time, _) = strtime::BrokenDownTime::parse_prefix(&of_c, text)?;
+    let date = match time.year().filter(|_| !["%d", "%j", "%V"].iter().any(|day| of_c.contains(day))) {
+        Some(year) => Date::new(year, time.month().unwrap_or(1), 1)?,
+        None => time.to_date()?,
+    };
+    Ok(epoch_ms(date.to_datetime(time.to_time()?)))
+}

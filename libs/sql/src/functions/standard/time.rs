@@ -1,0 +1,176 @@
+//! Functions and operators of times and intervals.
+
+use jiff::civil::Date;
+use ottla_schema::time_pattern::Zone;
+
+use super::{calendar, templates};
+use crate::expression::{Failure, Outcome, fail, out_of_range};
+use crate::functions::{Call, Category, Function, form};
+use crate::values::{self, DAY_MS, Interval, civil, epoch_ms};
+use crate::{Type, Value};
+
+const TIME: Category = Category("DATE / TIME");
+const WITH_FIELDS: &[&str] = &["TIMESTAMP", "DATE", "TIME", "INTERVAL"];
+/// A Monday, 2000-01-03.
+const ORIGIN_MS: i64 = 946_857_600_000;
+
+#[rustfmt::skip]
+pub(in crate::functions) const FUNCTIONS: &[Function] = &[
+    TIME.function("AGE", "The years, months, days and time from the second time to the first, or else to today.",
+        &[form("time TIMESTAMP, earlier TIMESTAMP? -> INTERVAL", |call| match call.count() {
+            1 => calendar::age(call.context.now_ms / DAY_MS * DAY_MS, call.integer(0)),
+            _ => calendar::age(call.integer(0), call.integer(1)),
+        })]),
+    TIME.function("CURRENT_DATE", "Today. A bounded query needs no parentheses.",
+        &[form("-> DATE", |call| day(call.context.now_ms))]),
+    TIME.function("DATE", "The day of a time.", &[form("time TIMESTAMP -> DATE", |call| day(call.integer(0)))]),
+    TIME.function("DATE_BIN", "The start of the time's bin. Bins are counted from the origin, or else from a Monday.",
+        &[form("width INTERVAL, time TIMESTAMP, origin TIMESTAMP? -> TIMESTAMP", bin)]),
+    TIME.function("DATE_DIFF", "How many starts of a unit such as 'day' lie behind the first time, up to the second.",
+        &[form("unit STRING, from TIMESTAMP, to TIMESTAMP -> BIGINT", |call| {
+            calendar::difference(call.text(0), [1, 2].map(|at| call.integer(at)))
+        })]),
+    TIME.function("DATE_PART", "A field such as 'year', 'week', 'dow', 'doy', 'hour' or 'epoch', also written EXTRACT(hour FROM time).",
+        &[form("field STRING, time # -> DOUBLE", |call| Ok(values::to_double(&extract(call)?).into())).each(WITH_FIELDS)]),
+    TIME.function("DATE_TRUNC", "The start of the time's 'second', 'minute', 'hour', 'day', 'week', 'month', 'quarter' or 'year'.",
+        &[form("unit STRING, time TIMESTAMP -> TIMESTAMP", truncate)]),
+    TIME.function("LOCALTIMESTAMP", "NOW without a zone.",
+        &[form("-> TIMESTAMP", |call| Ok(Value::Timestamp(call.context.now_ms)))]),
+    TIME.function("MAKE_DATE", "The date of these numbers.",
+        &[form("year INTEGER, month INTEGER, day INTEGER -> DATE", |call| day(epoch_ms(date(call)?)))]),
+    TIME.function("MAKE_TIMESTAMP", "The time of these numbers.",
+        &[form("year INTEGER, month INTEGER, day INTEGER, hour INTEGER, minute INTEGER, second DOUBLE -> TIMESTAMP",
+            make_timestamp)]),
+    TIME.function("NOW", "The time at which a bounded query has started.",
+        &[form("-> TIMESTAMPTZ", |call| Ok(Value::Timestamp(call.context.now_ms)))]),
+    TIME.function("STRFTIME", "The time by a pattern of C, such as '%Y-%m'.",
+        &[form("time TIMESTAMP, pattern STRING -> STRING", |call| {
+            call.context.spend(call.text(1).len().saturating_mul(64))?;
+            Ok(jiff::fmt::strtime::format(call.text(1), civil(call.integer(0))?)?.into())
+        })]),
+    TIME.function("TIMEZONE",
+        "An instant on the clocks of a zone, or the instant at which they show a time. Also written time AT TIME ZONE zone.", &[
+        form("zone STRING, instant TIMESTAMPTZ -> TIMESTAMP", |call| in_zone(call, true)).result(|_| Ok(Type::Timestamp)),
+        form("zone STRING, time TIMESTAMP -> TIMESTAMPTZ", |call| in_zone(call, false)),
+    ]),
+    TIME.function("TO_CHAR", "The time by a template of PostgreSQL, such as 'YYYY-MM-DD HH24:MI'.",
+        &[form("time TIMESTAMP, template STRING -> STRING", |call| templates::format(call.integer(0), call.text(1)))]),
+    TIME.function("TO_DATE", "The date in a text, by such a template.",
+        &[form("text STRING, template STRING -> DATE", |call| day(templates::parse(call.text(0), call.text(1))?))]),
+    TIME.function("TO_TIMESTAMP", "The time so many seconds after 1970-01-01, or that in a text.", &[
+        form("seconds DOUBLE -> TIMESTAMPTZ", |call| {
+            timestamp(Some((call.double(0) * 1e3).round()).filter(|ms| ms.abs() < 9e15).map(|ms| ms as i64))
+        }),
+        form("text STRING, template STRING -> TIMESTAMPTZ", |call| {
+            templates::parse(call.text(0), call.text(1)).map(Value::Timestamp)
+        }),
+    ]),
+];
+
+/// A string fits several of these signatures, and takes the first.
+#[rustfmt::skip]
+pub(in crate::functions) const OPERATORS: &[Function] = &[
+    TIME.function("+", "", &[
+        form("time #, length INTERVAL -> TIMESTAMP", |call| moved(call, 0, 1.0)).each(&["TIMESTAMP", "DATE"]),
+        form("length INTERVAL, time # -> TIMESTAMP", |call| moved(call, 1, 1.0)).each(&["TIMESTAMP", "DATE"]),
+        form("time #, length INTERVAL -> #", |call| moved(call, 0, 1.0)).each(&["INTERVAL", "TIME"]),
+        form("# -> DATE", |call| days(call, 1)).each(&["date DATE, days INTEGER", "days INTEGER, date DATE"]),
+        form("date DATE, time TIME -> TIMESTAMP", |call| timestamp(Some(call.integer(0) * DAY_MS + call.integer(1)))),
+    ]),
+    TIME.function("-", "", &[
+        form("later #, earlier # -> INTERVAL", |call| interval(Interval::between(call.integer(0), call.integer(1))))
+            .each(&["TIMESTAMP", "TIME"]),
+        form("later DATE, earlier DATE -> INTEGER", |call| Ok(i32::try_from(call.integer(0) - call.integer(1))?.into())),
+        form("time #, length INTERVAL -> TIMESTAMP", |call| moved(call, 0, -1.0)).each(&["TIMESTAMP", "DATE"]),
+        form("time #, length INTERVAL -> #", |call| moved(call, 0, -1.0)).each(&["INTERVAL", "TIME"]),
+        form("date DATE, days INTEGER -> DATE", |call| days(call, -1)),
+        form("length INTERVAL -> INTERVAL", |call| scaled(call, 0, |it| -it)),
+    ]),
+    TIME.function("*", "", &[
+        form("length INTERVAL, x DOUBLE -> INTERVAL", |call| scaled(call, 0, |it| it * call.double(1))),
+        form("x DOUBLE, length INTERVAL -> INTERVAL", |call| scaled(call, 1, |it| it * call.double(0))),
+    ]),
+    TIME.function("/", "", &[form("length INTERVAL, x DOUBLE -> INTERVAL", |call| scaled(call, 0, |it| it / call.double(1)))]),
+    TIME.function("EXTRACT", "", &[form("field STRING, time # -> NUMERIC", extract).each(WITH_FIELDS)]),
+];
+
+fn day(ms: i64) -> Outcome {
+    Ok(Value::Date(ms.div_euclid(DAY_MS).try_into()?))
+}
+
+fn timestamp(ms: Option<i64>) -> Outcome {
+    ms.map(Value::Timestamp).ok_or_else(out_of_range)
+}
+
+fn interval(interval: Option<Interval>) -> Outcome {
+    interval.map(Value::from).ok_or_else(out_of_range)
+}
+
+fn scaled(call: &Call<'_>, index: usize, scale: impl Fn(f64) -> f64) -> Outcome {
+    interval(Interval::of(call.value(index)).scaled(scale))
+}
+
+fn days(call: &Call<'_>, sign: i128) -> Outcome {
+    Ok(Value::Date((i128::from(call.integer(0)) + sign * i128::from(call.integer(1))).try_into()?))
+}
+
+/// One argument, moved by the other.
+fn moved(call: &Call<'_>, index: usize, sign: f64) -> Outcome {
+    let length = Interval::of(call.value(1 - index)).scaled(|it| it * sign).ok_or_else(out_of_range)?;
+    match *call.value(index) {
+        Value::Timestamp(ms) => timestamp(length.after(ms)),
+        Value::Date(days) => timestamp(length.after(i64::from(days) * DAY_MS)),
+        Value::Time(ms) => Ok(Value::Time((i64::from(ms) + length.us / 1_000).rem_euclid(DAY_MS) as i32)),
+        ref other => interval(Interval::of(other).plus(length)),
+    }
+}
+
+fn extract(call: &mut Call<'_>) -> Outcome {
+    calendar::field(&call.text(0).to_lowercase(), call.value(1))
+}
+
+pub(in crate::functions) fn truncate(call: &mut Call<'_>) -> Outcome {
+    let ms = call.integer(1) * if *call.ty(1) == Type::Date { DAY_MS } else { 1 };
+    calendar::start_of(calendar::unit(call.text(0))?, ms, ORIGIN_MS).map(Value::Timestamp)
+}
+
+fn bin(call: &mut Call<'_>) -> Outcome {
+    match (Interval::of(call.value(0)), call.count()) {
+        (width, 2) => calendar::start_of(width, call.integer(1), ORIGIN_MS),
+        (width @ Interval { months: 0, .. }, _) => {
+            calendar::start_of(width, call.integer(1), call.integer(2))
+        }
+        _ => fail("a width of months takes no origin"),
+    }
+    .map(Value::Timestamp)
+}
+
+fn date(call: &Call<'_>) -> Result<Date, Failure> {
+    Ok(Date::new(call.integer(0).try_into()?, call.integer(1).try_into()?, call.integer(2).try_into()?)?)
+}
+
+fn make_timestamp(call: &mut Call<'_>) -> Outcome {
+    let (hour @ 0..24, minute @ 0..60, second @ 0.0..=60.0) =
+        (call.integer(3), call.integer(4), call.double(5))
+    else {
+        return fail("the numbers are no time of day");
+    };
+    Ok(Value::Timestamp(
+        epoch_ms(date(call)?) + (hour * 60 + minute) * 60_000 + (second * 1e3).round() as i64,
+    ))
+}
+
+fn in_zone(call: &Call<'_>, is_instant: bool) -> Outcome {
+    if call.text(0).contains(|it: char| it.is_ascii_digit()) && !call.text(0).contains('/') {
+        return fail("name a zone such as 'Asia/Seoul', since databases differ in the sign of an offset");
+    }
+    let (zone, ms) = (call.prepared(0, Zone::new)?, call.integer(1));
+    if is_instant {
+        return Ok(Value::Timestamp(zone.offset_ms(ms)? + ms));
+    }
+    // A time that the clocks show twice is the later one; one that they skip has the earlier
+    // offset.
+    let [before, after] =
+        [zone.offset_ms(ms.saturating_sub(DAY_MS))?, zone.offset_ms(ms.saturating_add(DAY_MS))?];
+    Ok(Value::Timestamp(ms - if zone.offset_ms(ms - after)? == after { after } else { before }))
+}

@@ -1,0 +1,251 @@
+//! The expressions that only bounded queries have.
+//!
+//! Programs match on all variants of [`ExprKind`], so it can gain none. These forms are stored as
+//! calls with a name in lower case, which no statement can spell. Their operands are then walked,
+//! compared and bound like those of any call.
+
+use super::{Comparison, Expr, ExprKind, Literal, Name, Order};
+use crate::Type;
+
+pub(crate) const AGGREGATE: &str = "aggregate";
+pub(crate) const OVER: &str = "over";
+
+const COMPARISONS: [Comparison; 6] = [
+    Comparison::Equal,
+    Comparison::NotEqual,
+    Comparison::Less,
+    Comparison::LessOrEqual,
+    Comparison::Greater,
+    Comparison::GreaterOrEqual,
+];
+const USES: [Use; 5] = [Use::Scalar, Use::Exists, Use::Array, Use::Extremes, Use::In];
+
+#[derive(Clone, Debug)]
+pub(crate) enum Extension {
+    /// A block, and for `IN` the values that are looked for in its rows.
+    Subquery(Use, usize, Vec<Expr>),
+    /// A subquery of the scope, with the values of the enclosing queries that it reads, then those
+    /// of `IN`.
+    Planned(usize, Vec<Expr>),
+    /// A value of an enclosing query, by its slot in the context.
+    Outer(usize, Type),
+    /// `value > ANY (array)`, or with the flag `ALL`.
+    Quantified(Expr, Comparison, bool, Expr),
+    TryCast(Expr, Type),
+    /// `(a, b)`
+    Row(Vec<Expr>),
+    Aggregate(Box<FilteredCall>),
+    Over(Box<FilteredCall>, Box<WindowSpec>),
+}
+
+/// What an expression takes of the rows of a subquery.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Use {
+    Scalar,
+    Exists,
+    Array,
+    /// The least, the greatest and any NULL, which decide `ANY` and `ALL`.
+    Extremes,
+    In,
+    /// An array of structs, for `LATERAL`.
+    Rows,
+}
+
+/// `call(… ORDER BY …) FILTER (WHERE …)`
+#[derive(Clone, Debug)]
+pub(crate) struct FilteredCall {
+    pub name: Name,
+    pub arguments: Vec<Expr>,
+    pub distinct: bool,
+    pub order: Vec<Order>,
+    pub filter: Option<Expr>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct WindowSpec {
+    /// The named window that it adds to.
+    pub base: Option<Name>,
+    pub partition: Vec<Expr>,
+    pub order: Vec<Order>,
+    pub frame: Option<(Unit, [Bound; 2])>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Unit {
+    Rows,
+    Range,
+    Groups,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Bound {
+    Unbounded,
+    Current,
+    /// With the flag it is `FOLLOWING`, else `PRECEDING`.
+    Offset(Expr, bool),
+}
+
+impl Expr {
+    pub(crate) fn is_outer(&self) -> bool {
+        matches!(self.as_call(), Some(("outer", _)))
+    }
+
+    pub(crate) fn is_correlated_subquery(&self) -> bool {
+        matches!(self.as_call(), Some(("planned", [_, _, ..])))
+    }
+
+    pub(crate) fn extension(&self) -> Option<Extension> {
+        Some(match self.as_call()? {
+            ("subquery", [usage, block, values @ ..]) => {
+                Extension::Subquery(*USES.get(number(usage)?)?, number(block)?, values.to_vec())
+            }
+            ("planned", [id, values @ ..]) => Extension::Planned(number(id)?, values.to_vec()),
+            ("outer", [Expr { kind: ExprKind::Cast { value, to }, .. }]) => {
+                Extension::Outer(number(value)?, to.clone())
+            }
+            ("quantified", [value, operator, is_all, array]) => Extension::Quantified(
+                value.clone(),
+                *COMPARISONS.get(number(operator)?)?,
+                flag(is_all),
+                array.clone(),
+            ),
+            ("try_cast", [Expr { kind: ExprKind::Cast { value, to }, .. }]) => {
+                Extension::TryCast((**value).clone(), to.clone())
+            }
+            ("row", values) => Extension::Row(values.to_vec()),
+            (AGGREGATE, call) => Extension::Aggregate(FilteredCall::read(call)?.into()),
+            (OVER, [call @ .., window]) => {
+                Extension::Over(FilteredCall::read(call)?.into(), WindowSpec::read(window)?.into())
+            }
+            _ => return None,
+        })
+    }
+}
+
+impl From<Extension> for Expr {
+    fn from(extension: Extension) -> Expr {
+        let numbered = |numbers: &[usize], values: Vec<Expr>| {
+            numbers.iter().copied().map(Expr::number).chain(values).collect()
+        };
+        match extension {
+            Extension::Subquery(usage, block, values) => {
+                Expr::call("subquery", numbered(&[usage as usize, block], values))
+            }
+            Extension::Planned(id, values) => Expr::call("planned", numbered(&[id], values)),
+            Extension::Outer(slot, ty) => Expr::call("outer", vec![Expr::number(slot).cast(ty)]),
+            Extension::Quantified(value, operator, is_all, array) => Expr::call(
+                "quantified",
+                vec![value, Expr::number(operator as usize), Expr::flag(is_all), array],
+            ),
+            Extension::TryCast(value, to) => Expr::call("try_cast", vec![value.cast(to)]),
+            Extension::Row(values) => Expr::call("row", values),
+            Extension::Aggregate(call) => Expr::call(AGGREGATE, call.write().collect()),
+            Extension::Over(call, window) => Expr::call(OVER, call.write().chain([window.write()]).collect()),
+        }
+    }
+}
+
+impl FilteredCall {
+    /// Without its order and its filter.
+    pub(crate) fn bare(self) -> Expr {
+        let Self { name, arguments, distinct, .. } = self;
+        Expr { span: name.span, kind: ExprKind::Call { name, arguments, distinct } }
+    }
+
+    /// No call is stored, since `SUM(x) OVER ()` is no aggregate of its query.
+    fn write(self) -> impl Iterator<Item = Expr> {
+        let head =
+            [write_name(&self.name), Expr::flag(self.distinct), write_order(self.order), list(self.filter)];
+        head.into_iter().chain(self.arguments)
+    }
+
+    fn read(parts: &[Expr]) -> Option<Self> {
+        let [name, distinct, order, filter, arguments @ ..] = parts else { return None };
+        let (order, filter) = (read_order(order), items(filter).first().cloned());
+        Some(Self {
+            name: read_name(name)?,
+            arguments: arguments.to_vec(),
+            distinct: flag(distinct),
+            order,
+            filter,
+        })
+    }
+}
+
+impl WindowSpec {
+    pub(crate) fn write(self) -> Expr {
+        let bound = |bound| match bound {
+            Bound::Unbounded => Expr::flag(true),
+            Bound::Current => Expr::flag(false),
+            Bound::Offset(offset, is_following) => list([offset, Expr::flag(is_following)]),
+        };
+        let frame = self
+            .frame
+            .into_iter()
+            .flat_map(|(unit, [start, end])| [Expr::number(unit as usize), bound(start), bound(end)]);
+        list(
+            [list(self.base.iter().map(write_name)), list(self.partition), write_order(self.order)]
+                .into_iter()
+                .chain(frame),
+        )
+    }
+
+    pub(crate) fn read(expr: &Expr) -> Option<Self> {
+        let [base, partition, order, frame @ ..] = items(expr) else { return None };
+        let bound = |bound| match items(bound) {
+            [offset, is_following] => Bound::Offset(offset.clone(), flag(is_following)),
+            _ if flag(bound) => Bound::Unbounded,
+            _ => Bound::Current,
+        };
+        let frame = match frame {
+            [unit, start, end] => {
+                Some((*[Unit::Rows, Unit::Range, Unit::Groups].get(number(unit)?)?, [start, end].map(bound)))
+            }
+            _ => None,
+        };
+        Some(Self {
+            base: items(base).first().and_then(read_name),
+            partition: items(partition).to_vec(),
+            order: read_order(order),
+            frame,
+        })
+    }
+}
+
+fn list(items: impl IntoIterator<Item = Expr>) -> Expr {
+    Expr::new(ExprKind::Array(items.into_iter().collect()))
+}
+
+fn items(list: &Expr) -> &[Expr] {
+    if let ExprKind::Array(items) = &list.kind { items } else { &[] }
+}
+
+fn number(expr: &Expr) -> Option<usize> {
+    if let ExprKind::Literal(Literal::Integer(number)) = expr.kind { number.try_into().ok() } else { None }
+}
+
+fn flag(expr: &Expr) -> bool {
+    *expr == Expr::flag(true)
+}
+
+fn write_name(name: &Name) -> Expr {
+    Expr { span: name.span, ..Expr::text(&name.text) }
+}
+
+fn read_name(expr: &Expr) -> Option<Name> {
+    let ExprKind::Literal(Literal::String(text)) = &expr.kind else { return None };
+    Some(Name { text: text.clone(), span: expr.span })
+}
+
+fn write_order(keys: Vec<Order>) -> Expr {
+    list(keys.into_iter().flat_map(|key| [key.expr, Expr::flag(key.descending), Expr::flag(key.nulls_first)]))
+}
+
+fn read_order(list: &Expr) -> Vec<Order> {
+    let key = |[expr, descending, nulls_first]: &[Expr; 3]| Order {
+        expr: expr.clone(),
+        descending: flag(descending),
+        nulls_first: flag(nulls_first),
+    };
+    items(list).as_chunks().0.iter().map(key).collect()
+}

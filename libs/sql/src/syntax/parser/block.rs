@@ -1,0 +1,140 @@
+//! The structure of a bounded query: `WITH`, set operations, `VALUES` and subqueries.
+
+use super::{MAX_DEPTH, Parser, too_deep};
+use crate::syntax::select::{Block, Clauses, NamedQuery, Origin, SetOperator};
+use crate::syntax::{Name, Relation};
+use crate::{Error, ErrorKind, Result};
+
+/// The most `SELECT`s, set operations and relations of one statement together.
+const MAX_BLOCKS: usize = 512;
+/// A subquery takes as much of the stack as so many levels of an expression.
+const SUBQUERY_DEPTH: usize = 6;
+
+impl Parser<'_> {
+    pub(super) fn is_query(&self, ahead: usize) -> bool {
+        let is_with = self.is(ahead, "WITH") && self.is_name(ahead + 1);
+        self.is(ahead, "SELECT") || is_with || (self.is(ahead, "VALUES") && self.is(ahead + 1, "("))
+    }
+
+    /// `((SELECT 1) UNION …)` is one, and `((SELECT 1) + 2)` is none.
+    pub(super) fn is_subquery(&self) -> bool {
+        let mut open = (0..MAX_DEPTH).take_while(|ahead| self.is(*ahead, "(")).count();
+        if open == 0 || !self.is_query(open) {
+            return false;
+        }
+        let (mut depth, mut ahead) = (open, open);
+        while open > 1 && self.position + ahead < self.tokens.len() {
+            depth = depth + usize::from(self.is(ahead, "(")) - usize::from(self.is(ahead, ")"));
+            ahead += 1;
+            if depth < open
+                && ![")", "UNION", "INTERSECT", "EXCEPT", "ORDER", "LIMIT"]
+                    .iter()
+                    .any(|it| self.is(ahead, it))
+            {
+                return false;
+            }
+            open = open.min(depth);
+        }
+        true
+    }
+
+    /// A block in parentheses.
+    pub(super) fn subquery(&mut self) -> Result<usize> {
+        self.expect("(")?;
+        self.need_bounded("a subquery")?;
+        self.recursion += SUBQUERY_DEPTH;
+        if self.recursion >= MAX_DEPTH {
+            return Err(too_deep(self.span()));
+        }
+        let block = self.block()?;
+        self.recursion -= SUBQUERY_DEPTH;
+        self.expect(")").map(|()| block)
+    }
+
+    pub(super) fn block(&mut self) -> Result<usize> {
+        let visible = self.visible.len();
+        if self.eat_all(&["WITH", "RECURSIVE"]) {
+            return Err(Error::not_built("WITH RECURSIVE").at(self.span()));
+        }
+        self.clause("WITH", |parser| parser.list(Self::named_query))?;
+        let is_parenthesised = self.is(0, "(");
+        let mut block = self
+            .set_operations(&[("UNION", SetOperator::Union), ("EXCEPT", SetOperator::Except)], |parser| {
+                parser.set_operations(&[("INTERSECT", SetOperator::Intersect)], Self::simple_block)
+            })?;
+        self.tried.extend(["ORDER", "LIMIT"]);
+        if ["ORDER", "LIMIT", "OFFSET", "FETCH"].iter().any(|word| self.is(0, word)) {
+            let (mut query, clauses) =
+                match self.select.blocks.pop_if(|it| !is_parenthesised && matches!(it, Block::Select(..))) {
+                    Some(Block::Select(query, clauses)) => (query, clauses),
+                    _ => {
+                        let mut query = self.star();
+                        query.from = Some(Relation { schema: None, name: Name::new("RESULT"), alias: None });
+                        (
+                            query,
+                            Clauses {
+                                from: vec![Origin::Block { block, is_lateral: false }.into()],
+                                ..Clauses::default()
+                            },
+                        )
+                    }
+                };
+            self.order_and_limit(&mut query)?;
+            block = self.add(Block::Select(query, clauses))?;
+        }
+        self.visible.truncate(visible);
+        Ok(block)
+    }
+
+    fn named_query(&mut self) -> Result<()> {
+        let name = self.name()?;
+        let columns = if self.is(0, "(") { self.parenthesised(Self::name)? } else { Vec::new() };
+        self.expect("AS")?;
+        _ = self.eat("MATERIALIZED") || self.eat_all(&["NOT", "MATERIALIZED"]);
+        let block = self.subquery()?;
+        self.visible.push(self.select.named.len());
+        self.select.named.push(NamedQuery { name, columns, block, uses: 0 });
+        Ok(())
+    }
+
+    fn set_operations(
+        &mut self,
+        operators: &[(&'static str, SetOperator)],
+        operand: fn(&mut Self) -> Result<usize>,
+    ) -> Result<usize> {
+        let mut left = operand(self)?;
+        while let (span, Some(operator)) = (self.span(), self.choose(operators)) {
+            let is_all = !self.eat("DISTINCT") && self.eat("ALL");
+            let sides = [left, operand(self)?];
+            left = self.add(Block::Set { operator, is_all, sides, span })?;
+        }
+        Ok(left)
+    }
+
+    fn simple_block(&mut self) -> Result<usize> {
+        let block = if self.is(0, "(") {
+            return self.subquery();
+        } else if self.eat("VALUES") {
+            Block::Values(self.list(|parser| parser.parenthesised(Self::expression))?)
+        } else {
+            self.select().map(|(query, clauses)| Block::Select(query, clauses))?
+        };
+        self.add(block)
+    }
+
+    pub(super) fn add(&mut self, block: Block) -> Result<usize> {
+        self.select.blocks.push(block);
+        self.check_size().map(|()| self.select.blocks.len() - 1)
+    }
+
+    /// Counts one more block or relation.
+    pub(super) fn check_size(&mut self) -> Result<()> {
+        self.size += 1;
+        let message = || format!("A statement has at most {MAX_BLOCKS} SELECTs and relations (MAX_BLOCKS).");
+        if self.size > MAX_BLOCKS {
+            Err(Error::new(ErrorKind::Limit, message()).at(self.span()))
+        } else {
+            Ok(())
+        }
+    }
+}

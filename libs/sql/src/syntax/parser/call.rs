@@ -1,0 +1,196 @@
+//! Calls of functions, with the words that some have between their arguments, `FILTER` and `OVER`.
+
+use super::Parser;
+use crate::syntax::extension::{Bound, Extension, FilteredCall, Unit, WindowSpec};
+use crate::syntax::print::Precedence;
+use crate::syntax::{Expr, ExprKind, Name};
+use crate::{Error, Result, Type};
+
+/// The functions whose first argument is a unit of time.
+const WITH_UNIT: [&str; 6] = ["DATEADD", "DATESUB", "TIMEADD", "TIMESUB", "TIMESTAMPADD", "TIMESTAMPSUB"];
+
+impl Parser<'_> {
+    pub(super) fn call(&mut self) -> Result<ExprKind> {
+        let mut call = self.call_head()?;
+        match &*call.name.text {
+            "EXTRACT" => return self.extract(),
+            "TRIM" | "POSITION" | "SUBSTRING" => {
+                self.worded_arguments(&mut call.name, &mut call.arguments)?
+            }
+            _ if self.is(0, ")") || (!call.distinct && self.eat("*")) => {}
+            name => {
+                let mut takes_unit = WITH_UNIT.contains(&name);
+                call.arguments = self.list(|parser| parser.argument(std::mem::take(&mut takes_unit)))?;
+            }
+        }
+        self.call_tail(call)
+    }
+
+    fn call_head(&mut self) -> Result<Box<FilteredCall>> {
+        let mut name = self.word()?;
+        name.text = name.text.to_uppercase();
+        self.expect("(")?;
+        Ok(Box::new(FilteredCall {
+            name,
+            distinct: self.eat("DISTINCT"),
+            arguments: Vec::new(),
+            order: Vec::new(),
+            filter: None,
+        }))
+    }
+
+    fn call_tail(&mut self, mut call: Box<FilteredCall>) -> Result<ExprKind> {
+        call.order = self.order_by()?;
+        if !self.eat(")") {
+            return Err(self.expected("',' or ')'"));
+        }
+        if ["PERCENTILE_CONT", "PERCENTILE_DISC", "MODE"].contains(&&*call.name.text)
+            && self.eat_all(&["WITHIN", "GROUP", "("])
+        {
+            let Ok([key]) = <[_; 1]>::try_from(self.order_by()?) else {
+                return Err(self.expected("ORDER BY with one key"));
+            };
+            call.arguments.insert(0, key.expr);
+            call.arguments.push(Expr::flag(key.descending));
+            self.expect(")")?;
+        }
+        if self.eat_all(&["FILTER", "(", "WHERE"]) {
+            call.filter = Some(self.nested(Self::expression)?);
+            self.expect(")")?;
+        }
+        let extension = if (self.is(1, "(") || (self.is_name(1) && !self.is(2, "BY"))) && self.eat("OVER") {
+            self.need_bounded("OVER")?;
+            let window = if self.is(0, "(") {
+                self.nested(Self::window_spec)?
+            } else {
+                WindowSpec { base: Some(self.name()?), ..WindowSpec::default() }
+            };
+            Extension::Over(call, window.into())
+        } else if call.filter.is_some() || !call.order.is_empty() {
+            self.need_bounded("FILTER or ORDER BY of an aggregate")?;
+            Extension::Aggregate(call)
+        } else {
+            return Ok(call.bare().kind);
+        };
+        self.height += 2;
+        Ok(Expr::from(extension).kind)
+    }
+
+    fn extract(&mut self) -> Result<ExprKind> {
+        let field = if self.is_string(0) { self.string()? } else { self.word()?.text }.to_lowercase();
+        self.expect("FROM")?;
+        let arguments = vec![Expr::text(&field), self.nested(Self::expression)?];
+        self.expect(")")?;
+        self.height += 1;
+        let call = Expr::call(if self.is_postgres() { "EXTRACT" } else { "DATE_PART" }, arguments);
+        Ok(if self.is_postgres() || field == "epoch" { call } else { call.cast(Type::BigInt) }.kind)
+    }
+
+    /// `TRIM(LEADING 'x' FROM s)`, `POSITION('x' IN s)` or `SUBSTRING(s FROM 2 FOR 3)`, or plain
+    /// arguments.
+    fn worded_arguments(&mut self, name: &mut Name, arguments: &mut Vec<Expr>) -> Result<()> {
+        let has_side = name.text == "TRIM" && (self.is_string(1) || self.is_name(1) || self.is(1, "FROM"));
+        if has_side
+            && let Some(side) = self.choose(&[("BOTH", "BTRIM"), ("LEADING", "LTRIM"), ("TRAILING", "RTRIM")])
+        {
+            name.text = side.into();
+            self.eat("FROM");
+        }
+        arguments.push(self.nested(Self::value)?);
+        if name.text == "SUBSTRING" && (self.is(0, "FROM") || self.is(0, "FOR")) {
+            arguments.push(self.clause("FROM", Self::value)?.unwrap_or(Expr::number(1)));
+            arguments.extend(self.clause("FOR", Self::value)?);
+        } else if name.text == "POSITION" {
+            arguments.insert(0, self.expect("IN").and_then(|()| self.value())?);
+            name.text = "STRPOS".into();
+        } else if self.eat("FROM") {
+            arguments.insert(0, self.value()?);
+        } else if self.eat(",") {
+            arguments.extend(self.list(Self::expression)?);
+        }
+        if name.text == "TRIM" && (arguments.len() > 1 || self.is_postgres()) {
+            name.text = "BTRIM".into();
+        }
+        Ok(())
+    }
+
+    pub(super) fn window_spec(&mut self) -> Result<WindowSpec> {
+        const UNITS: &[(&str, Unit)] =
+            &[("ROWS", Unit::Rows), ("RANGE", Unit::Range), ("GROUPS", Unit::Groups)];
+        self.expect("(")?;
+        let has_base =
+            self.is_name(0) && !self.is(1, "BY") && !UNITS.iter().any(|(word, _)| self.is(0, word));
+        let mut window =
+            WindowSpec { base: has_base.then(|| self.name()).transpose()?, ..WindowSpec::default() };
+        if self.eat_all(&["PARTITION", "BY"]) {
+            window.partition = self.list(Self::expression)?;
+        }
+        window.order = self.order_by()?;
+        if let Some(unit) = self.choose(UNITS) {
+            let (has_end, start) = (self.eat("BETWEEN"), self.bound("PRECEDING")?);
+            let end = if has_end {
+                self.expect("AND").and_then(|()| self.bound("FOLLOWING"))?
+            } else {
+                Bound::Current
+            };
+            window.frame = Some((unit, [start, end]));
+        }
+        if self.is(0, "EXCLUDE") {
+            return Err(Error::not_built("EXCLUDE in a frame").at(self.span()));
+        }
+        self.expect(")").map(|()| window)
+    }
+
+    fn bound(&mut self, outward: &'static str) -> Result<Bound> {
+        if self.eat("UNBOUNDED") {
+            return self.expect(outward).map(|()| Bound::Unbounded);
+        } else if self.eat_all(&["CURRENT", "ROW"]) {
+            return Ok(Bound::Current);
+        }
+        let (offset, is_following) =
+            (self.value()?, self.choose(&[("PRECEDING", false), ("FOLLOWING", true)]));
+        Ok(Bound::Offset(offset, is_following.ok_or_else(|| self.expected("PRECEDING or FOLLOWING"))?))
+    }
+
+    fn argument(&mut self, is_unit: bool) -> Result<Expr> {
+        let span = self.span();
+        if is_unit && let Some(unit) = self.unit() {
+            self.height = self.height.max(1);
+            return Ok(Expr { kind: ExprKind::Unit(unit), span });
+        }
+        if self.is_lambda() { self.lambda() } else { self.expression() }
+    }
+
+    fn is_lambda(&self) -> bool {
+        if !self.is(0, "(") {
+            return self.is(1, "=>");
+        }
+        let last =
+            (1..).step_by(2).find(|&ahead| !self.is_name(ahead) || !self.is(ahead + 1, ",")).unwrap_or(1);
+        self.is(last + 1, ")") && self.is(last + 2, "=>")
+    }
+
+    fn lambda(&mut self) -> Result<Expr> {
+        let start = self.span();
+        let parameters = if self.is(0, "(") { self.parenthesised(Self::name)? } else { vec![self.name()?] };
+        if parameters.len() > 3 {
+            return Err(Error::invalid("A lambda has at most three parameters.").at(self.since(start)));
+        }
+        self.expect("=>")?;
+        let outer_variables = self.variables.len();
+        for parameter in &parameters {
+            if self.variables.contains(&parameter.text) {
+                return Err(
+                    Error::invalid(format!("The name {parameter} is taken by a lambda.")).at(parameter.span)
+                );
+            }
+            self.variables.push(parameter.text.clone());
+        }
+        let outer_height = std::mem::take(&mut self.height);
+        let body = self.boxed(Precedence::Or)?;
+        self.variables.truncate(outer_variables);
+        let lambda = self.node(ExprKind::Lambda { parameters, body }, start);
+        self.height = self.height.max(outer_height);
+        lambda
+    }
+}

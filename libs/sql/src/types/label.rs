@@ -1,0 +1,111 @@
+//! The types that expressions can have, and the columns of topics cannot.
+//!
+//! Programs match on all variants of [`Type`], so it can gain none. Such a type is a struct with
+//! its name twice, which no statement and no record can make.
+
+use super::{MAX_PRECISION, Type};
+
+/// Their values are those of their [base](Type::base).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Label {
+    /// It has no base: see `values::Interval`.
+    Interval,
+    /// `TIMESTAMP WITH TIME ZONE`. The zone of every session is UTC.
+    Zoned,
+    /// A text that is JSON.
+    Json,
+    /// The id of a table in `pg_catalog`, which is shown as its name.
+    Class,
+    /// The same of a type.
+    Type,
+    /// The same of a schema.
+    Namespace,
+}
+
+const LABELS: &[(Label, &str, Type)] = &[
+    (Label::Interval, "INTERVAL", Type::String),
+    (Label::Zoned, "TIMESTAMPTZ", Type::Timestamp),
+    (Label::Json, "JSON", Type::String),
+    (Label::Class, "REGCLASS", Type::BigInt),
+    (Label::Type, "REGTYPE", Type::BigInt),
+    (Label::Namespace, "REGNAMESPACE", Type::BigInt),
+    (Label::Json, "JSONB", Type::String),
+];
+
+impl Label {
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        LABELS.iter().find(|(_, known, _)| *known == name).map(|(label, ..)| *label)
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        LABELS[self as usize].1
+    }
+
+    pub(crate) fn is_id(self) -> bool {
+        LABELS[self as usize].2 == Type::BigInt
+    }
+
+    /// The type with this label.
+    pub fn ty(self) -> Type {
+        Type::Struct(vec![(self.name().to_owned(), LABELS[self as usize].2.clone()); 2])
+    }
+}
+
+impl Type {
+    /// PostgreSQL's `NUMERIC` without a precision: each value has a scale of its own.
+    #[doc(hidden)]
+    pub const NUMERIC: Type = Type::Decimal { precision: 0, scale: 0 };
+
+    /// `None` for the types of ksqlDB.
+    #[doc(hidden)]
+    pub fn label(&self) -> Option<Label> {
+        match self {
+            Type::Struct(fields)
+                if let [first, second] = &fields[..]
+                    && first.0 == second.0 =>
+            {
+                Label::named(&first.0)
+            }
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is(&self, label: Label) -> bool {
+        self.label() == Some(label)
+    }
+
+    /// The type without a label that has the same values.
+    #[doc(hidden)]
+    pub fn base(&self) -> &Type {
+        self.label().filter(|label| *label != Label::Interval).map_or(self, |label| &LABELS[label as usize].2)
+    }
+
+    /// The type by which the clients of ksqlDB know it. An interval has to be cast to that.
+    pub(crate) fn unlabelled(&self) -> Type {
+        self.with_leaves(&|ty| ty.label().map_or(ty, |label| &LABELS[label as usize].2).clone())
+    }
+
+    /// With a precision for each `NUMERIC`, which the clients of ksqlDB expect. The values keep
+    /// their digits.
+    pub(crate) fn with_precisions(&self) -> Type {
+        self.with_leaves(&|ty| {
+            if *ty == Type::NUMERIC {
+                Type::Decimal { precision: MAX_PRECISION, scale: 20 }
+            } else {
+                ty.clone()
+            }
+        })
+    }
+
+    fn with_leaves(&self, leaf: &dyn Fn(&Type) -> Type) -> Type {
+        match self {
+            Type::Array(element) => Type::array(element.with_leaves(leaf)),
+            Type::Map(key, value) => Type::map(key.with_leaves(leaf), value.with_leaves(leaf)),
+            Type::Struct(fields) if self.label().is_none() => {
+                Type::Struct(fields.iter().map(|(name, ty)| (name.clone(), ty.with_leaves(leaf))).collect())
+            }
+            _ => leaf(self),
+        }
+    }
+}

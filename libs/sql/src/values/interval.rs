@@ -1,0 +1,162 @@
+//! [`Interval`]: a length of time, computed and written as PostgreSQL does.
+
+use std::fmt;
+
+use super::{DAY_MS, civil, epoch_ms};
+use crate::Value;
+
+const DAY_US: i64 = DAY_MS * 1_000;
+/// Where a month has to have a length.
+const MONTH_DAYS: i64 = 30;
+
+/// The names of each unit, and its months, days and microseconds.
+#[rustfmt::skip]
+const UNITS: &[(&str, (i32, i32, i64))] = &[
+    ("microsecond us", (0, 0, 1)), ("millisecond ms msec", (0, 0, 1_000)), ("second s sec", (0, 0, 1_000_000)),
+    ("minute m min", (0, 0, 60_000_000)), ("hour h hr", (0, 0, 3_600_000_000)), ("day d", (0, 1, 0)),
+    ("week w", (0, 7, 0)), ("month mon", (1, 0, 0)), ("quarter", (3, 0, 0)), ("year y yr", (12, 0, 0)),
+    ("decade", (120, 0, 0)),
+];
+
+/// As a [`Value`] it is a struct whose first field is its whole length, so that it sorts by that.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "the fields are units")]
+pub struct Interval {
+    pub months: i32,
+    pub days: i32,
+    pub us: i64,
+}
+
+impl Interval {
+    /// NULL is empty.
+    pub fn of(value: &Value) -> Self {
+        match value {
+            Value::Struct(fields)
+                if let [_, Value::Int32(months), Value::Int32(days), Value::Int64(us)] = fields[..] =>
+            {
+                Self { months, days, us }
+            }
+            _ => Self::default(),
+        }
+    }
+
+    pub(crate) fn of_unit(name: &str) -> Option<Self> {
+        let name = name.to_lowercase();
+        let find = |name| UNITS.iter().find(|(names, _)| names.split(' ').any(|known| known == name));
+        let (months, days, us) = find(&*name).or_else(|| find(name.strip_suffix('s')?))?.1;
+        Some(Self { months, days, us })
+    }
+
+    /// The distance of two times, in days and the rest.
+    pub(crate) fn between(later_ms: i64, earlier_ms: i64) -> Option<Self> {
+        let us = later_ms.checked_sub(earlier_ms)?.checked_mul(1_000)?;
+        Some(Self { months: 0, days: (us / DAY_US) as i32, us: us % DAY_US })
+    }
+
+    /// `1 day 2.5 hours`, `5m`, `3 days 04:05:06` or `2 weeks ago`
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let (mut rest, sign) =
+            text.trim().strip_suffix(" ago").map_or((text.trim(), 1.0), |rest| (rest, -1.0));
+        let mut sum = None;
+        while !rest.is_empty() {
+            let (number, behind) = split(rest, |it| it.is_ascii_digit() || "+-.:".contains(it));
+            let (unit, behind) = split(behind, char::is_alphabetic);
+            let units = match (number.split(':').count(), unit) {
+                (2 | 3, "") => &["h", "m", "s"][..],
+                (1, "") if behind.is_empty() => &["s"],
+                (1, _) => &[unit],
+                _ => return None,
+            };
+            for (count, unit) in number.split(':').zip(units) {
+                let count =
+                    count.parse::<f64>().ok()?.copysign(if number.starts_with('-') { -sign } else { sign });
+                sum = Some(Self::of_unit(unit)?.scaled(|it| it * count)?.plus(sum.unwrap_or_default())?);
+            }
+            rest = behind;
+        }
+        sum
+    }
+
+    pub(crate) fn length_us(self) -> i64 {
+        (i64::from(self.months) * MONTH_DAYS + i64::from(self.days))
+            .saturating_mul(DAY_US)
+            .saturating_add(self.us)
+    }
+
+    pub(crate) fn plus(self, other: Self) -> Option<Self> {
+        Some(Self {
+            months: self.months.checked_add(other.months)?,
+            days: self.days.checked_add(other.days)?,
+            us: self.us.checked_add(other.us)?,
+        })
+    }
+
+    /// A fraction of a month becomes days, and one of a day becomes time.
+    pub(crate) fn scaled(self, scale: impl Fn(f64) -> f64) -> Option<Self> {
+        let tidy = |number: f64| (number * 1e6).round() / 1e6;
+        let (months, days) = (scale(self.months.into()), scale(self.days.into()));
+        let more_days = tidy(months.fract() * MONTH_DAYS as f64);
+        let seconds = tidy((days.fract() + more_days.fract()) * 86_400.0);
+        let days = days.trunc() + more_days.trunc() + (seconds / 86_400.0).trunc();
+        let us = (scale(self.us as f64) + seconds % 86_400.0 * 1e6).round_ties_even();
+        (months.abs() < 2e9 && days.abs() < 2e9 && us.abs() < 9e18).then_some(Self {
+            months: months as i32,
+            days: days as i32,
+            us: us as i64,
+        })
+    }
+
+    /// The time so much later. A day beyond the end of its month becomes the last.
+    pub(crate) fn after(self, mut ms: i64) -> Option<i64> {
+        if self.months != 0 {
+            ms = epoch_ms(civil(ms).ok()?.checked_add(jiff::Span::new().try_months(self.months).ok()?).ok()?);
+        }
+        ms.checked_add(i64::from(self.days) * DAY_MS + self.us.div_euclid(1_000))
+    }
+}
+
+fn split(text: &str, is_first: impl Fn(char) -> bool) -> (&str, &str) {
+    let (first, rest) = text.split_at(text.find(|it| !is_first(it)).unwrap_or(text.len()));
+    (first, rest.trim_start())
+}
+
+impl From<Interval> for Value {
+    fn from(it: Interval) -> Value {
+        Value::Struct(vec![it.length_us().into(), it.months.into(), it.days.into(), it.us.into()])
+    }
+}
+
+/// `1 year 2 mons -3 days +04:05:06.5`
+impl fmt::Display for Interval {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (mut parts, mut was_negative) = (Vec::new(), false);
+        let mut sign = |is_negative| match std::mem::replace(&mut was_negative, is_negative) {
+            _ if is_negative => "-",
+            true => "+",
+            false => "",
+        };
+        for (count, unit) in [(self.months / 12, "year"), (self.months % 12, "mon"), (self.days, "day")] {
+            parts.extend((count != 0).then(|| {
+                format!(
+                    "{}{} {unit}{}",
+                    sign(count < 0),
+                    count.unsigned_abs(),
+                    if count == 1 { "" } else { "s" }
+                )
+            }));
+        }
+        if self.us != 0 || parts.is_empty() {
+            let (seconds, us) = (self.us.unsigned_abs() / 1_000_000, self.us.unsigned_abs() % 1_000_000);
+            let time = format!(
+                "{}{:02}:{:02}:{:02}.{us:06}",
+                sign(self.us < 0),
+                seconds / 3_600,
+                seconds / 60 % 60,
+                seconds % 60
+            );
+            parts.push(time.trim_end_matches('0').trim_end_matches('.').to_owned());
+        }
+        f.write_str(&parts.join(" "))
+    }
+}

@@ -1,0 +1,193 @@
+//! Types and values as PostgreSQL names and writes them.
+
+use ottla_schema::json::Json;
+
+use super::{DAY_MS, civil};
+use crate::{Label, Type, Value};
+
+/// The id of a type, that of its arrays, its names in `pg_type` and in SQL, and its category.
+pub type TypeEntry = (u32, u32, &'static str, &'static str, &'static str);
+
+/// The rows of `pg_type`.
+#[rustfmt::skip]
+pub const TYPES: &[TypeEntry] = &[
+    (16, 1000, "bool", "boolean", "B"), (17, 1001, "bytea", "bytea", "U"), (19, 1003, "name", "name", "S"),
+    (20, 1016, "int8", "bigint", "N"), (21, 1005, "int2", "smallint", "N"), (23, 1007, "int4", "integer", "N"),
+    (25, 1009, "text", "text", "S"), (26, 1028, "oid", "oid", "N"), (114, 199, "json", "json", "U"),
+    (700, 1021, "float4", "real", "N"), (701, 1022, "float8", "double precision", "N"),
+    (1043, 1015, "varchar", "character varying", "S"), (1082, 1182, "date", "date", "D"),
+    (1083, 1183, "time", "time without time zone", "D"), (1114, 1115, "timestamp", "timestamp without time zone", "D"),
+    (1184, 1185, "timestamptz", "timestamp with time zone", "D"), (1186, 1187, "interval", "interval", "T"),
+    (1700, 1231, "numeric", "numeric", "N"), (2950, 2951, "uuid", "uuid", "U"), (3802, 3807, "jsonb", "jsonb", "U"),
+];
+
+/// Maps, structs and nested arrays are `json`.
+pub fn type_id(ty: &Type) -> u32 {
+    match (ty.label(), ty.base()) {
+        (Some(Label::Interval), _) => 1186,
+        (Some(Label::Zoned), _) => 1184,
+        (_, Type::Boolean) => 16,
+        (_, Type::Integer) => 23,
+        (_, Type::BigInt) => 20,
+        (_, Type::Double) => 701,
+        (_, Type::Decimal { .. }) => 1700,
+        (None, Type::String) => 25,
+        (_, Type::Bytes) => 17,
+        (_, Type::Date) => 1082,
+        (_, Type::Time) => 1083,
+        (_, Type::Timestamp) => 1114,
+        (_, Type::Array(element)) if element.is_primitive() => {
+            TYPES.iter().find(|it| it.0 == type_id(element)).map_or(0, |it| it.1)
+        }
+        _ => 114,
+    }
+}
+
+/// The precision and the scale of a decimal in one number, and else -1.
+pub fn type_modifier(ty: &Type) -> i32 {
+    if let Type::Decimal { precision: precision @ 1.., scale } = ty {
+        ((precision << 16 | scale) + 4) as i32
+    } else {
+        -1
+    }
+}
+
+/// As `format_type`.
+pub fn type_name(id: i64, modifier: i64) -> Option<String> {
+    let (own, _, _, name, _) = TYPES.iter().find(|it| [it.0, it.1].map(i64::from).contains(&id))?;
+    let digits = (*own == 1700 && modifier >= 4)
+        .then(|| format!("({},{})", (modifier - 4) >> 16, (modifier - 4) & 0xffff));
+    Some(format!("{name}{}{}", digits.unwrap_or_default(), if id == i64::from(*own) { "" } else { "[]" }))
+}
+
+/// The id of a table, which is the same at every server.
+pub fn table_id(name: &str) -> i64 {
+    const FIRST: u64 = 16_384;
+    (FIRST + twox_hash::XxHash64::oneshot(0, name.as_bytes()) % (i32::MAX as u64 - FIRST)) as i64
+}
+
+/// A name that was declared without quotes is in lower case.
+pub fn name(declared: &str) -> String {
+    if declared.contains(char::is_lowercase) { declared.to_owned() } else { declared.to_lowercase() }
+}
+
+/// The text format of a value.
+pub fn text(value: &Value, ty: &Type) -> String {
+    match (value, ty) {
+        (Value::Boolean(flag), _) => if *flag { "t" } else { "f" }.into(),
+        (Value::Float64(number), _) if number.is_finite() => double(*number),
+        (Value::Bytes(bytes), _) => format!("\\x{}", hex::encode(bytes)),
+        (Value::Date(days), _) => time(i64::from(*days) * DAY_MS, "%Y-%m-%d"),
+        (Value::Time(ms), _) => time((*ms).into(), "%H:%M:%S%.f"),
+        (Value::Timestamp(ms), Type::Timestamp) => time(*ms, "%Y-%m-%d %H:%M:%S%.f"),
+        (Value::Timestamp(ms), _) => time(*ms, "%Y-%m-%d %H:%M:%S%.f+00"),
+        (Value::Array(elements), Type::Array(ty)) if ty.is_primitive() => {
+            format!("{{{}}}", elements.iter().map(|it| element(it, ty)).collect::<Vec<_>>().join(","))
+        }
+        _ if ty.is_primitive() => super::text(value, ty),
+        _ => json(value, ty),
+    }
+}
+
+fn double(number: f64) -> String {
+    let scientific = format!("{number:e}");
+    match scientific
+        .split_once('e')
+        .and_then(|(digits, exponent)| Some((digits, exponent.parse::<i32>().ok()?)))
+    {
+        Some((digits, exponent @ (..-4 | 15..))) => format!("{digits}e{exponent:+03}"),
+        _ => number.to_string(),
+    }
+}
+
+fn time(ms: i64, pattern: &str) -> String {
+    civil(ms).map_or_else(
+        |_| if ms < 0 { "-infinity" } else { "infinity" }.into(),
+        |it| it.strftime(pattern).to_string(),
+    )
+}
+
+fn element(value: &Value, ty: &Type) -> String {
+    match text(value, ty) {
+        _ if value.is_null() => "NULL".into(),
+        text if text.is_empty()
+            || text.eq_ignore_ascii_case("null")
+            || text.contains(|it| "{},\"\\ \t\r\n".contains(it)) =>
+        {
+            format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
+        }
+        text => text,
+    }
+}
+
+/// As `to_jsonb`, but that the fields keep their order.
+pub(crate) fn json(value: &Value, ty: &Type) -> String {
+    let string = |text: &str| serde_json::Value::from(text).to_string();
+    let list = |items: &mut dyn Iterator<Item = String>| items.collect::<Vec<_>>().join(", ");
+    let field = |name: &str, value, ty| format!("{}: {}", string(name), json(value, ty));
+    match (value, ty) {
+        (Value::Null | Value::Boolean(_), _) => super::text(value, ty),
+        (Value::Array(elements), Type::Array(ty)) => {
+            format!("[{}]", list(&mut elements.iter().map(|it| json(it, ty))))
+        }
+        (Value::Map(entries), Type::Map(keys, ty)) => {
+            format!("{{{}}}", list(&mut entries.iter().map(|(key, it)| field(&text(key, keys), it, ty))))
+        }
+        (Value::Struct(values), Type::Struct(fields)) if ty.label().is_none() => {
+            format!(
+                "{{{}}}",
+                list(&mut fields.iter().zip(values).map(|((name, ty), it)| field(name, it, ty)))
+            )
+        }
+        (Value::Timestamp(_), _) => string(&text(value, ty).replace(' ', "T").replace("+00", "+00:00")),
+        _ if !ty.is_primitive() => "null".into(),
+        _ if ty.is(Label::Json) || (ty.is_number() && value.as_f64().is_none_or(f64::is_finite)) => {
+            text(value, ty)
+        }
+        _ => string(&text(value, ty)),
+    }
+}
+
+/// As `jsonb` is written: the shorter names first, so that equal values have one text.
+pub(crate) fn json_text(json: &Json) -> String {
+    match json {
+        Json::Array(elements) => {
+            format!("[{}]", elements.iter().map(json_text).collect::<Vec<_>>().join(", "))
+        }
+        Json::Object(fields) => {
+            let mut fields = Vec::from_iter(fields.iter());
+            fields.sort_by_key(|(name, _)| (name.len(), *name));
+            let fields = fields
+                .into_iter()
+                .map(|(name, it)| format!("{}: {}", Json::String(name.clone()), json_text(it)));
+            format!("{{{}}}", fields.collect::<Vec<_>>().join(", "))
+        }
+        _ => json.to_string(),
+    }
+}
+
+/// The elements of `{a,"b c",NULL}`, as strings.
+pub(crate) fn parse_array(text: &str) -> Option<Vec<Value>> {
+    let inner = text.trim().strip_prefix('{')?.strip_suffix('}')?.trim();
+    let (mut elements, mut rest) = (Vec::new(), inner);
+    while !rest.is_empty() {
+        if !elements.is_empty() {
+            rest = rest.strip_prefix(',')?.trim_start();
+        }
+        if let Some(quoted) = rest.strip_prefix('"') {
+            let (mut element, mut letters) = (String::new(), quoted.chars());
+            while let Some(letter) = Some(letters.next()?).filter(|letter| *letter != '"') {
+                element.push(if letter == '\\' { letters.next()? } else { letter });
+            }
+            elements.push(element.into());
+            rest = letters.as_str().trim_start();
+        } else {
+            let (element, behind) =
+                rest.split_at(rest.find([',', '{', '}', '"', '\\']).unwrap_or(rest.len()));
+            let element = Some(element.trim_end()).filter(|it| !it.is_empty())?;
+            elements.push(Some(element).filter(|it| !it.eq_ignore_ascii_case("null")).into());
+            rest = behind;
+        }
+    }
+    Some(elements)
+}
