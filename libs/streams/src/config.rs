@@ -61,6 +61,10 @@ pub(crate) struct Settings {
     /// One thread's share of `statestore.cache.max.bytes`.
     pub cache_bytes_max: usize,
     pub task_idle_ms_max: i64,
+    pub has_watermarks: bool,
+    pub watermark_idle_ms: i64,
+    /// One thread's share of `ottla.watermarks.buffer.bytes`.
+    pub held_bytes_max: usize,
     pub auto_offset_reset: AutoOffsetReset,
     pub endpoint: Option<Target>,
     pub replication_factor: i16,
@@ -95,6 +99,7 @@ impl Settings {
         }
         let threads = number(keys, "num.stream.threads", 1, 1..=1_024)?;
         let cache_bytes = number(keys, "statestore.cache.max.bytes", 10 << 20, 0..=i64::MAX)?;
+        let held_bytes = number(keys, "ottla.watermarks.buffer.bytes", 64 << 20, 0..=INT_MAX)?;
         let resets = [
             ("earliest", AutoOffsetReset::Earliest),
             ("latest", AutoOffsetReset::Latest),
@@ -115,6 +120,9 @@ impl Settings {
             threads: threads as usize,
             cache_bytes_max: (cache_bytes / threads).try_into().unwrap_or(usize::MAX),
             task_idle_ms_max: number(keys, "max.task.idle.ms", 0, -1..=i64::MAX)?,
+            has_watermarks: choice(keys, "ottla.watermarks", &[("false", false), ("true", true)])?,
+            watermark_idle_ms: number(keys, "ottla.watermarks.idle.ms", 2_000, 0..=i64::MAX)?,
+            held_bytes_max: (held_bytes / threads) as usize,
             auto_offset_reset: choice(of_consumer, "auto.offset.reset", &resets)?,
             endpoint: addresses(keys, "application.server")?.pop(),
             replication_factor: number(keys, "replication.factor", -1, -1..=i16::MAX.into())? as i16,

@@ -9,6 +9,7 @@ pub type Result<T = (), E = Error> = std::result::Result<T, E>;
 pub struct Error {
     kind: ErrorKind,
     message: String,
+    is_late: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +36,7 @@ pub enum ErrorKind {
 impl ErrorKind {
     /// An error of this kind.
     pub fn because(self, cause: impl Display) -> Error {
-        Error { kind: self, message: cause.to_string() }
+        Error { kind: self, message: cause.to_string(), is_late: false }
     }
 }
 
@@ -49,12 +50,26 @@ impl Error {
         ErrorKind::State.because(cause)
     }
 
+    pub(crate) fn late(timestamp: i64) -> Self {
+        Self {
+            is_late: true,
+            ..Self::processing(format!(
+                "the record is late: a window of its timestamp {timestamp} has closed"
+            ))
+        }
+    }
+
+    /// Whether it reports a record that came after its window had closed. No handler applies to that.
+    pub fn is_late(&self) -> bool {
+        self.is_late
+    }
+
     pub fn kind(&self) -> ErrorKind {
         self.kind
     }
 
     pub(crate) fn at(self, place: impl Display) -> Self {
-        self.kind.because(format_args!("{place}: {self}"))
+        Self { message: format!("{place}: {self}"), ..self }
     }
 }
 

@@ -49,7 +49,7 @@ pub use self::record::{Headers, Record, RecordMetadata};
 pub use self::runtime::{Event, KeyHosts, Role, State};
 pub use self::serdes::{Data, Json, Serde, Session, Windowed, not_null};
 pub use self::state::StoreBuilder;
-pub use self::task::{Punctuation, PunctuationType, TaskId};
+pub use self::task::{Punctuation, PunctuationType, TaskId, TaskMetrics};
 pub use self::testing::TopologyTest;
 pub use self::topology::{Consumed, Node, Produced, Topology};
 #[doc(hidden)]

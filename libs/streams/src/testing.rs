@@ -12,7 +12,10 @@ use crate::runtime::update_global;
 use crate::state::{Depth, Memory, Store, Stores};
 use crate::task::Task;
 use crate::topology::Plan;
-use crate::{ErrorKind, PunctuationType, Record, Result, Serde, StreamsConfig, TaskId, Topology, millis};
+use crate::{
+    Error, ErrorKind, PunctuationType, Record, Result, Serde, StreamsConfig, TaskId, TaskMetrics, Topology,
+    millis,
+};
 
 /// Runs a topology as Java's `TopologyTestDriver` does: every topic has one partition, and every
 /// record is processed to its end and committed. The wall clock begins at 0 and moves when told.
@@ -84,6 +87,17 @@ impl TopologyTest {
         let stores = self.task.stores.values();
         let entries = stores.flat_map(|store| store.range((Unbounded, Unbounded), Depth::Cache));
         entries.flatten().map(|(key, value)| key.len() + value.0.len()).sum()
+    }
+
+    /// The late records and the skipped errors since the last call.
+    #[doc(hidden)]
+    pub fn take_skipped(&mut self) -> Vec<Error> {
+        std::mem::take(&mut self.task.skipped)
+    }
+
+    /// The figures of the whole topology, as one task.
+    pub fn metrics(&self) -> TaskMetrics {
+        self.task.metrics(0)
     }
 
     /// The highest timestamp so far; −1 before the first record.

@@ -36,6 +36,8 @@ pub struct Times {
     pub size: Option<i64>,
     /// From a window's end to its last change.
     pub grace: i64,
+    /// The part of that which the user has allowed for late records.
+    pub lateness: i64,
     pub retention: i64,
 }
 
@@ -110,6 +112,7 @@ impl Windows for TimeWindows {
             is_valid: (1..=self.size_ms).contains(&self.advance_ms),
             size: Some(self.size_ms),
             grace: self.grace_ms,
+            lateness: self.grace_ms,
             retention: self.size_ms.saturating_add(self.grace_ms),
         })
     }
@@ -122,11 +125,17 @@ impl Windows for TimeWindows {
         let Record { key, timestamp, .. } = fold.record;
         let closed_until = cx.task.observe(cx.node, *timestamp) - self.grace_ms;
         let first = (timestamp - self.size_ms + self.advance_ms).max(0) / self.advance_ms;
+        let mut closed = 0;
         for start in (first..=timestamp / self.advance_ms).map(|index| index * self.advance_ms) {
             let end = start.saturating_add(self.size_ms);
             if end > closed_until {
                 fold.onto_stored(cx, Windowed { key: key.clone(), start, end })?;
+            } else {
+                closed += 1;
             }
+        }
+        if closed > 0 {
+            cx.task.report_late(closed);
         }
         Ok(())
     }
@@ -137,7 +146,13 @@ impl Windows for SessionWindows {
 
     fn times(self) -> Option<Times> {
         let grace = self.gap_ms.saturating_add(self.grace_ms);
-        Some(Times { is_valid: self.gap_ms > 0, size: None, grace, retention: grace })
+        Some(Times {
+            is_valid: self.gap_ms > 0,
+            size: None,
+            grace,
+            lateness: self.grace_ms,
+            retention: grace,
+        })
     }
 
     fn fold<K: Serde, V: Serde, A: Serde>(
@@ -153,6 +168,7 @@ impl Windows for SessionWindows {
         let (start, end) =
             near.iter().fold((time, time), |(start, end), (it, ..)| (start.min(it.start), end.max(it.end)));
         if end < open_from {
+            cx.task.report_late(1);
             return Ok(());
         }
         // The changelog has the record's time, and the change downstream the session's end.

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use super::Materialized;
 use crate::config::{LEGAL_NAME, is_legal_name};
-use crate::topology::{NodeId, NodeKind, StoreId};
+use crate::topology::{NodeId, NodeKind, StoreId, Timing};
 use crate::{Consumed, Produced, Record, Serde, StoreBuilder, Topology};
 
 #[derive(Default)]
@@ -159,6 +159,11 @@ impl Place {
         let both = self.beside(other);
         self.topology().copartitioned.push(both.sources.clone());
         both
+    }
+
+    pub fn timed(self, timing: Timing) -> Self {
+        self.topology().nodes[self.node].timing = timing;
+        self
     }
 
     pub fn with_old_values(self, from: OldValues) -> Self {

@@ -9,7 +9,7 @@ use super::change::Change;
 use super::graph::OldValues;
 use super::{KTable, Materialized, Place, SessionWindows};
 use crate::state::Layout;
-use crate::topology::{NodeKind, StoreId};
+use crate::topology::{NodeKind, StoreId, Timing};
 use crate::{Record, Serde, Session, Shared};
 
 const AGGREGATE: &str = "KSTREAM-AGGREGATE";
@@ -87,7 +87,10 @@ impl<K: Serde, V: Serde, W: Windows> KGroupedStream<K, V, W> {
     ) -> KTable<W::Key<K>, A> {
         let (store, name) = (declare(&self.place, prefix, self.windows), self.place.name(prefix));
         let (parent, step) = self.member(self.windows, add)(Aggregate { store, initial, merge });
-        KTable::stored(windowed(parent.then(&name, step).using(&[store]), self.windows), store)
+        KTable::stored(
+            windowed(parent.then(&name, step).using(&[store]).timed(timing(self.windows)), self.windows),
+            store,
+        )
     }
 
     fn member<A: Serde>(&self, windows: impl Windows, add: Add<K, V, A>) -> Member<K, A> {
@@ -172,7 +175,7 @@ impl<K: Serde, A: Serde, W: Windows> CogroupedKStream<K, A, W> {
         let (mut all, mut nodes) = (members[0].0.clone(), Vec::new());
         for (index, (parent, step)) in members.into_iter().enumerate() {
             let name = self.place.part(&format!("-cogroup-agg-{index}"), COGROUP);
-            nodes.push(parent.then(&name, step).using(&[store]).node);
+            nodes.push(parent.then(&name, step).using(&[store]).timed(timing(self.windows)).node);
             all = all.copartitioned(&parent);
         }
         let name = self.place.part("-cogroup-merge", "COGROUPKSTREAM-MERGE");
@@ -217,6 +220,10 @@ fn declare(place: &Place, prefix: &str, windows: impl Windows) -> StoreId {
         };
     }
     place.topology().declare(store)
+}
+
+fn timing(windows: impl Windows) -> Timing {
+    Timing { grace_ms: windows.times().map(|it| it.lateness), ..Timing::default() }
 }
 
 fn windowed(place: Place, windows: impl Windows) -> Place {

@@ -3,7 +3,7 @@
 use super::table::View;
 use super::{GlobalKTable, JoinKind, KStream, KTable, Place};
 use crate::task::Task;
-use crate::topology::NodeKind;
+use crate::topology::{NodeKind, Timing};
 use crate::{Data, Record, Result, Serde, Shared};
 
 impl<K: Serde, V: Serde> KStream<K, V> {
@@ -62,7 +62,8 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         self.place.refuse_store(&name);
         let view = table.view.clone();
         let step = step(move |task, key: &K, _| Ok(view.get(task, key)?.0), joiner);
-        joined(both.then(&name, step).using(&table.view.stores), kind)
+        let timing = Timing { looks_up: true, ..Timing::default() };
+        joined(both.then(&name, step).using(&table.view.stores).timed(timing), kind)
     }
 
     fn with_global<G: Serde, T: Serde, R: Data>(

@@ -25,7 +25,13 @@ impl Windows for SlidingWindows {
 
     fn times(self) -> Option<Times> {
         let retention = self.size_ms.saturating_mul(2).saturating_add(self.grace_ms);
-        Some(Times { is_valid: self.size_ms > 0, size: Some(self.size_ms), grace: self.grace_ms, retention })
+        Some(Times {
+            is_valid: self.size_ms > 0,
+            size: Some(self.size_ms),
+            grace: self.grace_ms,
+            lateness: self.grace_ms,
+            retention,
+        })
     }
 
     fn fold<K: Serde, V: Serde, A: Serde>(
@@ -40,6 +46,7 @@ impl Windows for SlidingWindows {
         let time = record.timestamp;
         let open_from = (cx.task.observe(cx.node, time) - self.grace_ms).saturating_sub(size);
         if time < open_from {
+            cx.task.report_late(1);
             return Ok(());
         }
         let stored = cx.task.reader(store).windows::<Windowed<()>, A>(

@@ -8,8 +8,10 @@ use self::unmatched::Unmatched;
 use super::lookup::joined;
 use super::{JoinKind, JoinWindows, Joiner, KStream, Materialized, Place, mirrored};
 use crate::state::{Layout, read};
-use crate::topology::{NodeId, NodeKind, StoreId};
-use crate::{Context, Data, Record, Result, Serde, Shared, StoreBuilder, Windowed};
+use crate::topology::{NodeId, NodeKind, StoreId, Timing};
+use crate::{
+    Context, Data, Headers, Processor, Punctuation, Record, Result, Serde, Shared, StoreBuilder, Windowed,
+};
 
 impl<K: Serde, V: Serde> KStream<K, V> {
     /// A result for each pair of records with one key within the window. A side whose key may have
@@ -64,8 +66,15 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         let left = left.then(&keepers[0], keeper::<K, V>(left_store)).using(&[left_store]);
         let right = right.then(&keepers[1], keeper::<K, V2>(right_store)).using(&[right_store]);
         let join = Join { kind, windows, unmatched, clock: left.node };
-        let mirror = Side { join, is_left: false, partners: left_store, joiner: mirrored(&joiner) };
-        let side = Side { join, is_left: true, partners: right_store, joiner };
+        let mirror = Side {
+            join,
+            window_size_ms: right.window_size_ms,
+            is_left: false,
+            partners: left_store,
+            joiner: mirrored(&joiner),
+        };
+        let side =
+            Side { join, window_size_ms: left.window_size_ms, is_left: true, partners: right_store, joiner };
         let sides = [side.add::<K>(&left, &this), mirror.add::<K>(&right, &that)];
         let merge =
             both.add(&naming.part("-merge", "KSTREAM-MERGE"), NodeKind::pass_through::<K, R>(), &sides);
@@ -134,8 +143,11 @@ struct Join {
     clock: NodeId,
 }
 
+#[derive(Clone)]
 struct Side<V, V2, R> {
     join: Join,
+    /// That of the windows in its keys.
+    window_size_ms: i64,
     is_left: bool,
     partners: StoreId,
     joiner: Joiner<V, V2, R>,
@@ -145,50 +157,82 @@ impl<V: Serde, V2: Serde, R: Data> Side<V, V2, R> {
     fn add<K: Serde>(self, keeper: &Place, name: &str) -> NodeId {
         let stores: Vec<_> =
             [self.partners].into_iter().chain(self.join.unmatched.map(|it| it.store)).collect();
-        let window_size_ms = keeper.window_size_ms;
-        let step = NodeKind::step(move |cx, record| self.process::<K>(cx, &record, window_size_ms));
-        keeper.then(name, step).using(&stores).node
+        let Join { windows, unmatched, .. } = self.join;
+        let timing =
+            Timing { grace_ms: Some(windows.grace_ms), emits_on_close: unmatched.is_some(), looks_up: false };
+        keeper
+            .then(name, NodeKind::processor::<K, V, K, R, _>(move || self.clone()))
+            .using(&stores)
+            .timed(timing)
+            .node
     }
 
-    fn process<K: Serde>(
+    /// Emits the records whose windows have closed without a partner, with these headers.
+    fn emit_closed<K: Serde>(
         &self,
         cx: &mut Context<'_, K, R>,
-        record: &Record<K, V>,
-        window_size_ms: i64,
+        stream_time: i64,
+        headers: &Headers,
     ) -> Result {
+        let Some(unmatched) = self.join.unmatched else { return Ok(()) };
+        for (slot, value) in unmatched.take_closed(cx.task, self.is_left, stream_time)? {
+            let key = read::<K>(&slot.key)?.with_window_size(self.window_size_ms);
+            let result = match slot.is_left == self.is_left {
+                true => (self.joiner)(Some(&read(&value)?), None),
+                false => (self.joiner)(None, Some(&read(&value)?)),
+            };
+            if let Some(value) = result {
+                cx.forward(Record { key, value, timestamp: slot.timestamp, headers: headers.clone() })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<K: Serde, V: Serde, V2: Serde, R: Data> Processor<K, V, K, R> for Side<V, V2, R> {
+    fn fork(&self) -> Option<Self> {
+        Some(self.clone())
+    }
+
+    fn punctuate(&mut self, cx: &mut Context<'_, K, R>, _: Punctuation, watermark: i64) -> Result {
+        let stream_time = cx.task.observe(self.join.clock, watermark);
+        self.join.unmatched.inspect(|it| it.scan_again(cx.task));
+        self.emit_closed(cx, stream_time, &Headers::new())
+    }
+
+    fn process(&mut self, cx: &mut Context<'_, K, R>, record: Record<K, V>) -> Result {
         let (Join { kind, windows, unmatched, clock }, timestamp) = (self.join, record.timestamp);
         let stream_time = cx.task.observe(clock, timestamp);
-        let emit = |cx: &mut Context<'_, K, R>, key: &K, own: Option<&V>, partner: Option<&V2>, timestamp| {
-            let result = (self.joiner)(own, partner).map(|value| record.with(key.clone(), value));
+        let emit = |cx: &mut Context<'_, K, R>, partner: Option<&V2>, timestamp| {
+            let result = (self.joiner)(Some(&record.value), partner)
+                .map(|value| record.with(record.key.clone(), value));
             result.map_or(Ok(()), |result| cx.forward(result.with_timestamp(timestamp)))
         };
         if record.value.is_null() {
             return Ok(());
         }
         let Some(key) = record.key.serialize()? else {
-            return emit(cx, &record.key, Some(&record.value), None, timestamp);
+            return emit(cx, None, timestamp);
         };
-        if let Some(unmatched) = unmatched.filter(|_| timestamp == stream_time) {
-            for (slot, value) in unmatched.take_closed(cx.task, self.is_left, stream_time)? {
-                let key = read::<K>(&slot.key)?.with_window_size(window_size_ms);
-                match slot.is_left == self.is_left {
-                    true => emit(cx, &key, Some(&read(&value)?), None, slot.timestamp)?,
-                    false => emit(cx, &key, None, Some(&read(&value)?), slot.timestamp)?,
-                }
-            }
+        if timestamp == stream_time {
+            self.emit_closed(cx, stream_time, &record.headers)?;
         }
         let from = timestamp - windows.reach_ms(!self.is_left);
         let to = timestamp.saturating_add(windows.reach_ms(self.is_left));
+        if to < stream_time - windows.grace_ms {
+            // It still meets the partners that are left.
+            cx.task.report_late(1);
+        }
         let partners = cx.task.reader(self.partners).windows::<Windowed<()>, V2>(&key, from, to)?;
         for (Windowed { start, .. }, partner, _) in &partners {
             unmatched.map_or(Ok(()), |it| it.remove(cx.task, *start, !self.is_left, &key))?;
-            emit(cx, &record.key, Some(&record.value), Some(partner), timestamp.max(*start))?;
+            emit(cx, Some(partner), timestamp.max(*start))?;
         }
         if !partners.is_empty() || kind == JoinKind::Inner || (kind == JoinKind::Left && !self.is_left) {
             return Ok(());
         }
         match unmatched.filter(|_| to >= stream_time) {
-            None => emit(cx, &record.key, Some(&record.value), None, timestamp),
+            None => emit(cx, None, timestamp),
             Some(unmatched) => unmatched.add(cx.task, timestamp, self.is_left, &key, &record.value),
         }
     }

@@ -15,9 +15,10 @@ use super::graph::OldValues;
 use super::table::View;
 use crate::serdes::bytes_of;
 use crate::state::{Depth, Layout, read};
-use crate::topology::{NodeKind, StoreId};
+use crate::topology::{NodeKind, StoreId, Timing};
 use crate::{
-    Context, Error, Headers, Processor, Record, Result, Serde, Session, StoreBuilder, Windowed, millis,
+    Context, Error, Headers, Processor, Punctuation, Record, Result, Serde, Session, StoreBuilder, Windowed,
+    millis,
 };
 
 /// The moment at which a change is let go. Time is stream time: it passes only with records.
@@ -92,6 +93,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         place.refuse_store(&name);
         place.send_old_values(true);
         let (window_size_ms, parent) = (place.window_size_ms, self.view.clone());
+        let timing = Timing { emits_on_close: rule.window_end.is_some(), ..Timing::default() };
         let buffer = move || Buffer { rule: rule.clone(), store, window_size_ms, by_time: BTreeSet::new() };
         let place = place.then(&name, NodeKind::processor::<K, Change<V>, K, Change<V>, _>(buffer));
         // A join sees the value that was forwarded last.
@@ -102,7 +104,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
             };
             Ok(value.map(|value| (value, timestamp)))
         });
-        Self { place: place.using(&[store]).with_old_values(OldValues::Parent), view }
+        Self { place: place.using(&[store]).timed(timing).with_old_values(OldValues::Parent), view }
     }
 }
 
@@ -138,6 +140,16 @@ impl<K: Serde, V: Serde> Processor<K, Change<V>> for Buffer<K> {
         let held = Held { timestamp, metadata: cx.task.metadata.clone(), headers, prior, old, new, since };
         cx.task.put(self.store, &key, &held, timestamp, &Held::version())?;
         self.by_time.insert((since, key));
+        self.release_due(cx, timestamp)
+    }
+
+    fn punctuate(&mut self, cx: &mut Context<'_, K, Change<V>>, _: Punctuation, watermark: i64) -> Result {
+        self.release_due(cx, watermark)
+    }
+}
+
+impl<K: Serde> Buffer<K> {
+    fn release_due<V: Serde>(&mut self, cx: &mut Context<'_, K, Change<V>>, timestamp: i64) -> Result {
         let due = cx.task.observe(cx.node, timestamp) - self.rule.wait_ms;
         while let Some((since, _)) = self.by_time.first()
             && (*since <= due || self.by_time.len() > self.rule.records_max)
@@ -152,9 +164,7 @@ impl<K: Serde, V: Serde> Processor<K, Change<V>> for Buffer<K> {
         }
         Ok(())
     }
-}
 
-impl<K: Serde> Buffer<K> {
     fn release_first<V: Serde>(&mut self, cx: &mut Context<'_, K, Change<V>>) -> Result {
         let Some((_, key)) = self.by_time.pop_first() else { return Ok(()) };
         let Some((held, _)) = cx.task.reader(self.store).get::<Held>(&key)? else { return Ok(()) };

@@ -21,7 +21,8 @@ use crate::runtime::{Share, StreamThread};
 use crate::state::{Depth, Store, Stores, Visit};
 use crate::topology::{Plan, StoreId};
 use crate::{
-    Error, ErrorKind, Event, KeyHosts, Result, Role, Serde, Shared, State, StreamsConfig, TaskId, Topology,
+    Error, ErrorKind, Event, KeyHosts, Result, Role, Serde, Shared, State, StreamsConfig, TaskId,
+    TaskMetrics, Topology,
 };
 
 /// A running instance. It closes when it is dropped, and when one of its threads fails.
@@ -129,6 +130,11 @@ impl KafkaStreams {
 
     pub fn tasks(&self) -> BTreeMap<TaskId, Role> {
         self.workers.iter().flat_map(|worker| worker.lock().tasks()).collect()
+    }
+
+    /// The figures of the tasks that are running here.
+    pub fn metrics(&self) -> BTreeMap<TaskId, TaskMetrics> {
+        self.workers.iter().flat_map(|worker| worker.lock().metrics()).collect()
     }
 
     /// This instance's shares of the stores. A processor must not call it: it has its context.

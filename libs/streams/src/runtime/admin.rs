@@ -1,15 +1,22 @@
 //! A thread's own requests: to its group's coordinator, and to leaders.
 
+use ottla_base::ids::grouped;
 use ottla_base::time::Instant;
 pub(super) use ottla_client::admin::Call;
 use ottla_client::admin::{AdminLoop, Coordinator, Progress};
 use ottla_client::{Destination, Failure, Session, Topics};
+use ottla_protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
 use ottla_protocol::{ErrorCode, Request, Str};
 
 use super::events::Obstacle;
+use super::restorer::LATEST;
 use super::{Event, refused};
 use crate::topology::Plan;
 use crate::{ErrorKind, Result};
+
+pub(super) type Partition = (Str, i32);
 
 #[derive(Clone)]
 pub(super) struct Admin {
@@ -84,6 +91,41 @@ impl Admin {
 
     pub fn leader(&self, (topic, partition): &(Str, i32)) -> Option<Destination> {
         self.session().cluster().leader(topic, *partition).map(|(id, _)| Destination::Node(id))
+    }
+
+    /// Asks the leader of these partitions; empty until it has answered.
+    ///
+    /// Not the last stable offsets: committed records may lie behind a zombie's open transaction.
+    pub fn high_watermarks(
+        &mut self,
+        ask: &mut Call,
+        partitions: &[Partition],
+    ) -> Result<Vec<(Partition, i64)>> {
+        let asked = partitions.iter().filter(|_| !ask.is_under_way()).map(|(topic, index)| {
+            let current_leader_epoch = self.session().cluster().leader_epoch(topic, *index);
+            (
+                topic.clone(),
+                ListOffsetsPartition {
+                    partition_index: *index,
+                    current_leader_epoch,
+                    timestamp: LATEST,
+                    ..Default::default()
+                },
+            )
+        });
+        let topics = grouped(asked).map(|(name, partitions)| ListOffsetsTopic { name, partitions }).collect();
+        let request = || ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+        let (answer, mut ends) = (self.poll(ask, self.leader(&partitions[0]), (5, 9), request)?, Vec::new());
+        for topic in answer.iter().flat_map(|it| &it.topics) {
+            for found in &topic.partitions {
+                match ErrorCode::of(found.error_code) {
+                    ErrorCode::None => ends.push(((topic.name.clone(), found.partition_index), found.offset)),
+                    error if error.is_retriable() => self.refresh_after_backoff(),
+                    error => return Err(refused(&topic.name, error)),
+                }
+            }
+        }
+        Ok(ends)
     }
 
     /// Sends the request if it is due, or takes its response.

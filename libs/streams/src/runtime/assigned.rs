@@ -8,12 +8,15 @@ use ottla_client::AutoOffsetReset;
 use ottla_protocol::Str;
 
 use super::admin::{Admin, Call};
+use super::fetching::follow_lanes;
 use super::member::Progress;
+use super::merge::Merge;
 use super::offsets::{self, Marks};
 use super::restorer::{EARLIEST, LATEST, Restorer};
+use super::watermarks::writers;
 use super::{Event, Role, StreamThread, ThreadError};
 use crate::state::{Forks, Memory, Storage, Store};
-use crate::task::Task;
+use crate::task::{Task, tag};
 use crate::topology::Plan;
 use crate::{ErrorKind, Result, StoreBuilder, TaskId};
 
@@ -24,6 +27,9 @@ pub(super) struct Assigned {
     metadata_epoch: u64,
     /// Since then an input has been empty while another has records.
     pub idle_since: Option<Instant>,
+    /// If watermarks apply to it.
+    pub merge: Option<Merge>,
+    pub has_reported_partitioner: bool,
 }
 
 #[derive(Clone)]
@@ -148,10 +154,26 @@ impl StreamThread {
 
     fn assign(&mut self, id: TaskId, role: Role, mut stores: BTreeMap<usize, Store>) {
         stores.extend(self.globals.stores.iter().map(|(id, store)| (*id, store.committed())));
-        let task = Task::new(&self.plan, id, &self.plan.subtopologies[&id.subtopology], stores);
+        let mut task = Task::new(&self.plan, id, &self.plan.subtopologies[&id.subtopology], stores);
+        task.output.tag = self.plan.settings.has_watermarks.then(|| tag(id.partition));
+        let merge = task
+            .inputs
+            .queues
+            .iter()
+            .any(|it| self.plan.order.sources.contains_key(&it.source))
+            .then(Merge::default);
         let phase = if role == Role::Active { Phase::Offsets(Call::default()) } else { Phase::Standby };
-        self.tasks
-            .insert(id, Assigned { task, phase, metadata_epoch: self.admin.refresh(), idle_since: None });
+        self.tasks.insert(
+            id,
+            Assigned {
+                task,
+                phase,
+                metadata_epoch: self.admin.refresh(),
+                idle_since: None,
+                merge,
+                has_reported_partitioner: false,
+            },
+        );
     }
 
     pub(super) fn prepare_tasks(&mut self) -> Result<(), ThreadError> {
@@ -166,7 +188,7 @@ impl StreamThread {
             } else if it.prepare(&mut self.restorer, &mut self.admin, &mut self.events)? && may_start {
                 it.stop_restoring(&mut self.restorer);
                 it.task.stores.values_mut().try_for_each(Store::commit)?;
-                for queue in &it.task.inputs.queues {
+                for queue in &mut it.task.inputs.queues {
                     let from =
                         queue.committed.map_or_else(|| reset_offset(&self.plan, &queue.partition), Ok)?;
                     self.consumer.resume_partition(
@@ -175,6 +197,11 @@ impl StreamThread {
                         from,
                         queue.first_epoch,
                     );
+                    queue
+                        .lanes
+                        .iter_mut()
+                        .for_each(|it| it.add_writers(writers(&self.plan, &self.admin, &queue.partition.0)));
+                    follow_lanes(&mut self.consumer, queue);
                 }
                 it.phase = Phase::Running;
                 it.task.start(&self.plan.subtopologies[&id.subtopology].nodes, self.now.wall)?;

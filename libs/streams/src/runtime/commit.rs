@@ -39,25 +39,36 @@ impl Commit {
 impl StreamThread {
     /// The offset of an input's next record to process.
     pub(super) fn position(&self, queue: &Queue) -> Option<i64> {
-        queue.records.front().map(|record| record.offset).or_else(|| self.consumer.position(&queue.partition))
+        let fetched = self.consumer.position(&queue.partition);
+        match &queue.lanes {
+            Some(lanes) => fetched.and(lanes.offsets().min()),
+            None => queue.records.front().map(|record| record.offset).or(fetched),
+        }
+    }
+
+    pub(super) fn has_moved(&self, task: &Task) -> bool {
+        task.inputs
+            .queues
+            .iter()
+            .any(|it| self.position(it).is_some_and(|offset| Some(offset) != it.committed))
     }
 
     pub(super) fn is_dirty(&self) -> bool {
-        let has_moved =
-            |queue: &Queue| self.position(queue).is_some_and(|offset| Some(offset) != queue.committed);
         let has_written = |task: &Task| {
             !task.output.records().is_empty()
                 || task.stores.values().any(|it| it.cache_bytes() + it.pending_bytes() > 0)
         };
         self.writer.is_dirty
-            || self.running().any(|task| has_written(task) || task.inputs.queues.iter().any(has_moved))
+            || self.running().any(|task| has_written(task) || task.has_new_count || self.has_moved(task))
     }
 
     pub(super) fn maybe_commit(&mut self) -> Result<(), ThreadError> {
         let pending: usize =
             self.running().flat_map(|task| task.stores.values()).map(Store::pending_bytes).sum();
-        let is_urgent =
-            pending > PENDING_BYTES_MAX || self.is_revoking() || self.running().any(|task| task.wants_commit);
+        let is_urgent = pending > PENDING_BYTES_MAX
+            || self.is_revoking()
+            || self.owes_watermark()
+            || self.running().any(|task| task.wants_commit);
         if self.commit.is_idle() && (is_urgent || self.next_commit <= self.now.monotonic) && self.is_dirty() {
             self.take_output(true)?;
             self.commit = Commit::Flushing;
@@ -111,10 +122,10 @@ impl StreamThread {
                 let (topic, partition) = queue.partition.clone();
                 let Some(offset) = self.position(queue) else { continue };
                 offsets.push((TopicPartition { topic, partition }, offset));
+                metadata.push(offsets::metadata(&self.admin, task, queue, offset));
                 let next = queue.records.front().map(|record| record.leader_epoch);
                 leader_epochs.push(next.unwrap_or_else(|| self.consumer.position_epoch(&queue.partition)));
             }
-            metadata.resize(offsets.len(), offsets::metadata(task));
         }
         let member = Some((self.member.id.clone(), self.member.epoch));
         GroupOffsets { group_id: self.admin.group_id.clone(), member, offsets, metadata, leader_epochs }
@@ -132,9 +143,10 @@ impl StreamThread {
                 .zip(&mut positions)
                 .for_each(|(queue, offset)| queue.committed = offset);
             it.task.stores.values_mut().try_for_each(Store::commit)?;
-            it.task.wants_commit = false;
+            (it.task.wants_commit, it.task.has_new_count) = (false, false);
         }
         (self.commit, self.writer.is_dirty) = (Commit::Idle, false);
+        self.committed_at = self.now.monotonic;
         self.next_commit = self.now.monotonic.plus_ms(self.plan.settings.commit_interval_ms);
         if self.next_purge <= self.now.monotonic {
             self.next_purge = self.now.monotonic.plus_ms(self.plan.settings.purge_interval_ms);

@@ -35,7 +35,8 @@ pub enum Event {
         offset: i64,
         end: i64,
     },
-    /// A rule has said to continue after this error.
+    /// The thread goes on without a record: a rule has said to continue after this error, the
+    /// record [is late](Error::is_late), or it has left its topic unread.
     Skipped(Error),
     /// The work since the last commit is done again, for this reason.
     RolledBack(String),

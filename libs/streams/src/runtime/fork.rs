@@ -25,6 +25,7 @@ impl StreamThread {
                 writer: it.writer.clone(),
                 commit: it.commit.clone(),
                 pace: it.pace.clone(),
+                watermarks: it.watermarks.clone(),
                 failure: it.failure.clone(),
                 effects: it.effects.clone(),
                 events: it.events.clone(),

@@ -4,14 +4,17 @@ mod admin;
 mod assigned;
 mod commit;
 mod events;
+mod fetching;
 mod fork;
 mod globals;
 mod member;
+mod merge;
 mod offsets;
 mod processing;
 mod queries;
 mod restorer;
 pub mod watch;
+mod watermarks;
 mod writer;
 
 use std::collections::BTreeMap;
@@ -27,16 +30,19 @@ use self::admin::Admin;
 use self::assigned::Assigned;
 use self::commit::Commit;
 pub use self::events::{Event, Role, State};
+use self::fetching::end;
 use self::globals::Globals;
 pub(crate) use self::globals::update_global;
 use self::member::Member;
 use self::processing::Pace;
 pub use self::queries::{KeyHosts, Share};
 use self::restorer::Restorer;
+use self::watermarks::Watermarks;
 use self::writer::Writer;
 use crate::state::Storage;
+use crate::task::Task;
 use crate::topology::Plan;
-use crate::{Error, ErrorKind, Result, StreamsConfig, TaskId, Topology};
+use crate::{Error, ErrorKind, Result, StreamsConfig, TaskId, TaskMetrics, Topology};
 
 /// The longest pause between two ticks. Heartbeats and retries need no timers of their own.
 const POLL_MS: i64 = 100;
@@ -63,9 +69,11 @@ pub struct StreamThread {
     globals: Globals,
     tasks: BTreeMap<TaskId, Assigned>,
     commit: Commit,
+    committed_at: Instant,
     next_commit: Instant,
     next_purge: Instant,
     pace: Pace,
+    watermarks: Watermarks,
     state: State,
     close_by: Option<Instant>,
     failure: Option<Error>,
@@ -103,21 +111,25 @@ impl StreamThread {
         rng: &mut Rng,
     ) -> Result<Vec<Self>> {
         let thread = |number| {
+            let mut consumer = Consumer::assign(plan.settings.consumer.clone(), Vec::new());
+            consumer.report_gaps();
             let transactional_id = format!("{}-{process_id}-{number}", plan.settings.application_id);
             Ok(Self {
                 plan: plan.clone(),
                 storage: storage.clone(),
                 admin: Admin::new(plan),
                 member: Member::new(rng.uuid(), process_id),
-                consumer: Consumer::assign(plan.settings.consumer.clone(), Vec::new()),
+                consumer,
                 restorer: Restorer::new(&plan.settings.restore_consumer),
                 writer: Writer::new(plan, transactional_id.into(), rng.fork()),
                 globals: Globals::open(plan, &**storage, number)?,
                 tasks: BTreeMap::new(),
                 commit: Commit::Idle,
+                committed_at: Instant(0),
                 next_commit: Instant(0),
                 next_purge: Instant(0),
                 pace: Pace::default(),
+                watermarks: Watermarks::default(),
                 state: State::Rebalancing,
                 close_by: None,
                 failure: None,
@@ -162,15 +174,20 @@ impl StreamThread {
         self.admin.tick(self.now.monotonic, &mut self.events);
         self.write(compressors)?;
         self.advance_commit()?;
-        let owned = self.tasks();
+        let (owned, epoch) = (self.tasks(), self.member.epoch);
         let progress = || self.tasks.values().filter_map(|it| it.progress(&self.restorer)).collect();
         self.member.tick(&self.plan, &mut self.admin, owned, progress, &mut self.events)?;
+        if self.member.epoch != epoch && !self.plan.order.upstream.is_empty() {
+            // An input may have grown, and its new tasks have to be waited for wherever they run.
+            self.admin.refresh();
+        }
         self.follow_assignment()?;
         if self.close_by.is_none() {
             self.globals.advance(&self.plan, &mut self.restorer, &mut self.admin, &mut self.events)?;
             self.prepare_tasks()?;
             // Stores take these records in the next tick, while the next fetch travels.
             self.has_work |= self.restorer.tick(self.now, compressors)?;
+            self.follow_watermarks()?;
             self.process(compressors)?;
         }
         self.maybe_commit()?;
@@ -253,7 +270,10 @@ impl StreamThread {
         let now = self.now.monotonic;
         let punctuations = self.tasks.values().filter_map(|it| it.task.schedule.next_wall_clock_time());
         let timers = punctuations.map(|wall| now.plus_ms(wall - self.now.wall));
-        let timers = timers.chain([self.next_commit]).chain(self.writer.producer.deadline());
+        let timers = timers
+            .chain([self.next_commit])
+            .chain(self.next_round().map(|at| at.max(now.plus_ms(1))).filter(|_| self.close_by.is_none()))
+            .chain(self.writer.producer.deadline());
         let next = timers.filter(|at| *at > now).fold(now.plus_ms(POLL_MS), Instant::min);
         (self.state != State::Closed).then_some(if self.has_work { now } else { next })
     }
@@ -291,6 +311,19 @@ impl StreamThread {
 
     pub fn tasks(&self) -> BTreeMap<TaskId, Role> {
         self.tasks.iter().map(|(id, task)| (*id, task.role())).collect()
+    }
+
+    /// The figures of the tasks that are running.
+    pub fn metrics(&self) -> BTreeMap<TaskId, TaskMetrics> {
+        let of = |task: &Task| {
+            let lags = task
+                .inputs
+                .queues
+                .iter()
+                .filter_map(|it| u64::try_from(end(&self.consumer, it)? - self.position(it)?).ok());
+            (task.id, task.metrics(lags.sum()))
+        };
+        self.running().map(of).collect()
     }
 
     /// `None` until it has closed.

@@ -3,49 +3,93 @@
 use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use ottla_base::ids::grouped;
+use ottla_client::partitioner::murmur2;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
 use ottla_protocol::{Str, Uuid};
 
-use super::admin::{Admin, Call};
+use super::admin::{Admin, Call, Partition};
 use crate::serdes::{put_sized, take, take_sized};
 use crate::state::Store;
-use crate::task::Task;
+use crate::task::{Lanes, Queue, Task};
 use crate::{Result, Serde as _};
 
 /// Java's format of an offset's metadata: this byte, the stream time, then numbers by name.
 const VERSION: u8 = 2;
 /// The numbers that fit into the default of `offset.metadata.max.bytes`, before Base64.
 const NUMBERS_BYTES_MAX: usize = 3_000;
+/// With watermarks this byte follows, then the hash of the cluster's id, the topic's id, the offset,
+/// and each lane's distance from that offset.
+const SUFFIX_VERSION: u8 = 1;
+const DISTANCE_BYTES: usize = 5;
+/// The name of the count of late records. A node of the DSL has no space in its name.
+const LATE: &str = "late records";
+
+/// An offset of the group, with its metadata.
+#[derive(Clone, Default)]
+pub(super) struct Committed {
+    pub offset: i64,
+    pub marks: Marks,
+    leader_epoch: i32,
+    stream_time: i64,
+    /// Unless the offset was moved, or copied from another cluster.
+    topic_id: Option<Uuid>,
+    lanes: Vec<i64>,
+}
 
 /// The stream times of nodes by their names, and the ends of changelogs by their topic ids.
 #[derive(Clone, Default)]
 pub(super) struct Marks(BTreeMap<String, i64>);
 
 impl Marks {
-    pub fn changelog_end(&self, store: &Store) -> i64 {
-        self.0.get(&changelog_id(store)).copied().unwrap_or(0)
+    pub fn get(&self, name: &str) -> Option<i64> {
+        self.0.get(name).copied()
     }
 
-    /// Adds the numbers of an offset's metadata, and returns its stream time.
-    fn read(&mut self, metadata: &str) -> Option<i64> {
+    pub fn changelog_end(&self, store: &Store) -> i64 {
+        self.get(&changelog_id(store)).unwrap_or(0)
+    }
+}
+
+impl Committed {
+    /// Takes as much as the metadata has.
+    fn read(&mut self, metadata: &str, admin: &Admin) -> Option<()> {
         let bytes = BASE64_STANDARD.decode(metadata).ok()?;
         let (1..=VERSION, mut rest) = bytes.split_first()? else { return None };
-        let stream_time = i64::from_be_bytes(take(&mut rest).ok()?);
-        for _ in 0..take(&mut rest).map_or(0, i32::from_be_bytes) {
+        self.stream_time = i64::from_be_bytes(take(&mut rest).ok()?);
+        for _ in 0..i32::from_be_bytes(take(&mut rest).ok()?) {
             let name = take_sized(&mut rest).and_then(String::deserialize).ok()?;
-            let number = self.0.entry(name).or_default();
-            *number = i64::from_be_bytes(take(&mut rest).ok()?).max(*number);
+            self.marks.0.insert(name, i64::from_be_bytes(take(&mut rest).ok()?).max(0));
         }
-        Some(stream_time)
+        rest = rest.strip_prefix(&[SUFFIX_VERSION])?.strip_prefix(&cluster_hash(admin))?;
+        let topic_id = Uuid::from_u128(u128::from_be_bytes(take(&mut rest).ok()?));
+        let distances = rest.strip_prefix(&self.offset.to_be_bytes())?.chunks(DISTANCE_BYTES);
+        let distances = distances.map(|it| it.iter().fold(0, |sum, byte| sum << 8 | i64::from(*byte)));
+        (self.topic_id, self.lanes) =
+            (Some(topic_id), distances.map(|it| self.offset.saturating_add(it)).collect());
+        Some(())
     }
+}
+
+fn cluster_hash(admin: &Admin) -> [u8; 4] {
+    murmur2(admin.session().cluster().cluster_id.as_deref().unwrap_or_default().as_bytes()).to_be_bytes()
 }
 
 fn changelog_id(store: &Store) -> String {
     Uuid::from_u128(store.checkpoint.topic_id).to_string()
 }
 
-pub(super) fn metadata(task: &Task) -> Str {
+pub(super) fn metadata(admin: &Admin, task: &Task, queue: &Queue, offset: i64) -> Str {
+    let mut suffix = Vec::new();
+    if task.plan.settings.has_watermarks {
+        let topic_id = queue.topic_id.as_u128().to_be_bytes();
+        suffix = [&[SUFFIX_VERSION][..], &cluster_hash(admin), &topic_id, &offset.to_be_bytes()].concat();
+        for next in queue.lanes.iter().filter(|it| it.is_shared).flat_map(Lanes::offsets) {
+            suffix.extend(&(next - offset).to_be_bytes()[8 - DISTANCE_BYTES..]);
+        }
+    }
+    let late = task.counts.late_records.cast_signed();
     let times =
         task.node_times.iter().map(|(node, time)| (task.plan.topology.nodes[*node].name.clone(), time));
     let logged = task.stores.iter().filter(|(id, _)| task.plan.changelogs[**id].is_some());
@@ -53,45 +97,76 @@ pub(super) fn metadata(task: &Task) -> Str {
         Some((changelog_id(store), store.checkpoint.offsets.get(&task.id.partition)?))
     });
     let (mut numbers, mut count) = (Vec::new(), 0_i32);
-    for (name, number) in times.chain(ends) {
-        if numbers.len() + name.len() < NUMBERS_BYTES_MAX {
+    for (name, number) in times.chain((late > 0).then(|| (LATE.to_owned(), &late))).chain(ends) {
+        if numbers.len() + name.len() + suffix.len() < NUMBERS_BYTES_MAX {
             put_sized(&mut numbers, Some(name.as_bytes()));
             numbers.extend(number.to_be_bytes());
             count += 1;
         }
     }
     let stream_time = task.inputs.stream_time().to_be_bytes();
-    BASE64_STANDARD.encode([&[VERSION][..], &stream_time, &count.to_be_bytes(), &numbers].concat()).into()
+    BASE64_STANDARD
+        .encode([&[VERSION][..], &stream_time, &count.to_be_bytes(), &numbers, &suffix].concat())
+        .into()
 }
 
 /// Gives a task its committed offsets and times, once the group has told them.
 pub(super) fn fetch(admin: &mut Admin, ask: &mut Call, task: &mut Task) -> Result<Option<Marks>> {
-    let answer = admin.poll_group(ask, 7, |group_id| {
-        let partitions = task.inputs.queues.iter().map(|queue| queue.partition.clone());
-        let topics =
-            partitions.map(|(name, index)| OffsetFetchRequestTopic { name, partition_indexes: vec![index] });
-        OffsetFetchRequest {
-            group_id,
-            topics: Some(topics.collect()),
-            require_stable: true,
-            ..Default::default()
+    let partitions: Vec<_> = task.inputs.queues.iter().map(|queue| queue.partition.clone()).collect();
+    let Some(all) = committed(admin, ask, &partitions, true)? else { return Ok(None) };
+    let mut marks = Marks::default();
+    for it in all.values() {
+        task.inputs.advance(it.stream_time);
+        for (name, number) in &it.marks.0 {
+            marks.0.insert(name.clone(), marks.get(name).unwrap_or(0).max(*number));
         }
+    }
+    for queue in &mut task.inputs.queues {
+        let (topic, order, mut lanes) = (&queue.partition.0, &task.plan.order, &[][..]);
+        queue.topic_id = admin.session().cluster().topics.get(topic).map(|it| it.id).unwrap_or_default();
+        // A commit may have crossed the deletion of its topic.
+        if let Some(it) =
+            all.get(&queue.partition).filter(|it| it.topic_id.is_none_or(|id| id == queue.topic_id))
+        {
+            (queue.committed, queue.first_epoch, lanes) = (Some(it.offset), it.leader_epoch, &it.lanes);
+        }
+        queue.lanes = order
+            .sources
+            .get(&queue.source)
+            .map(|it| Lanes::new(*it, order.writers.contains_key(topic), lanes));
+    }
+    let nodes = task.plan.topology.nodes.iter().enumerate();
+    task.node_times = nodes.filter_map(|(id, node)| Some((id, marks.get(&node.name)?))).collect();
+    task.counts.late_records = marks.get(LATE).unwrap_or(0).cast_unsigned();
+    Ok(Some(marks))
+}
+
+/// The group's offsets, once it has told them. With `require_stable` it waits for transactions.
+pub(super) fn committed(
+    admin: &mut Admin,
+    ask: &mut Call,
+    partitions: &[Partition],
+    require_stable: bool,
+) -> Result<Option<BTreeMap<Partition, Committed>>> {
+    if partitions.is_empty() {
+        return Ok(Some(BTreeMap::new()));
+    }
+    let answer = admin.poll_group(ask, 7, |group_id| {
+        let topics = grouped(partitions.iter().cloned())
+            .map(|(name, partition_indexes)| OffsetFetchRequestTopic { name, partition_indexes });
+        OffsetFetchRequest { group_id, topics: Some(topics.collect()), require_stable, ..Default::default() }
     })?;
     let Some(answer) = answer else { return Ok(None) };
-    let found = || answer.topics.iter().filter_map(|topic| Some((&topic.name, topic.partitions.first()?)));
+    let found = || answer.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (&topic.name, it)));
     let code = found().map(|(_, it)| it.error_code).find(|code| *code != 0).unwrap_or(answer.error_code);
     if !admin.is_accepted(ErrorCode::of(code))? {
         return Ok(None);
     }
-    let mut marks = Marks::default();
-    for (topic, it) in found().filter(|(_, it)| it.committed_offset >= 0) {
-        let queues = task.inputs.queues.iter_mut().filter(|queue| queue.partition.0 == *topic);
-        queues.for_each(|queue| {
-            (queue.committed, queue.first_epoch) = (Some(it.committed_offset), it.committed_leader_epoch);
-        });
-        task.inputs.advance(it.metadata.as_ref().and_then(|text| marks.read(text)).unwrap_or(-1));
-    }
-    let nodes = task.plan.topology.nodes.iter().enumerate();
-    task.node_times = nodes.filter_map(|(id, node)| Some((id, *marks.0.get(&node.name)?))).collect();
-    Ok(Some(marks))
+    let all = found().filter(|(_, it)| it.committed_offset >= 0).map(|(topic, it)| {
+        let (offset, leader_epoch) = (it.committed_offset, it.committed_leader_epoch);
+        let mut committed = Committed { offset, leader_epoch, stream_time: -1, ..Committed::default() };
+        committed.read(it.metadata.as_deref().unwrap_or_default(), admin);
+        ((topic.clone(), it.partition_index), committed)
+    });
+    Ok(Some(all.collect()))
 }

@@ -1,18 +1,15 @@
-//! Records go from the consumer through the running tasks to the writer.
+//! Records go through the running tasks to the writer.
 
 use ottla_base::time::Instant;
 use ottla_client::Consumer;
 use ottla_log::record::Compressors;
 
-use super::assigned::{Assigned, reset_offset};
-use super::restorer::{by_partition, out_of_range};
+use super::assigned::Assigned;
 use super::{Event, StreamThread, ThreadError};
 use crate::state::Store;
-use crate::task::{Output, Task};
+use crate::task::{Output, Queue, Task};
 use crate::{PunctuationType, Result};
 
-/// A partition is not fetched while more of its records wait for another partition.
-const QUEUED_MAX: usize = 1_000;
 /// The most records that a task takes, and about the most that it gives, in one tick.
 const TURN_MAX: usize = 2_048;
 const TICK_MS_MAX: i64 = 100;
@@ -50,25 +47,40 @@ impl StreamThread {
             true => self.has_work = true,
             false => self.fetch(compressors)?,
         }
+        let (slowest_time, mut has_waiting) = (self.slowest_time(), false);
         for it in self.tasks.values_mut().filter(|it| it.is_running()) {
             it.task.wall_clock = self.now.wall;
+            // No other task would ever reach a time in the future.
+            let time = it.task.inputs.stream_time();
+            let is_ahead = slowest_time < time && time <= self.now.wall && aligned_input(&it.task).is_some();
+            has_waiting |= is_ahead;
             let mut left = self.pace.turn;
             let tried = it.task.obstacle.as_ref().map(|(_, at)| *at);
             let is_due = tried.is_none_or(|at| at.abs_diff(self.now.wall) >= REREAD_MS);
-            while is_due && it.is_processable(&self.consumer, self.now.monotonic) {
+            while is_due
+                && !is_ahead
+                && (it.merge.is_some() || it.is_processable(&self.consumer, self.now.monotonic))
+            {
                 if left == 0 || it.task.output.records().len() >= TURN_MAX {
                     (self.pace.is_busy, self.pace.has_backlog, self.has_work) = (true, true, true);
                     break;
                 }
-                if !it.task.process_next()? {
+                let is_processed = match &mut it.merge {
+                    Some(merge) => merge.process_next(&mut it.task, self.now.monotonic)?,
+                    None => it.task.process_next()?,
+                };
+                if !is_processed {
                     let news = it.task.obstacle.as_ref().filter(|_| tried.is_none());
                     self.events.extend(news.map(|(cause, _)| Event::Waiting(cause.to_string())));
                     break;
                 }
                 left -= 1;
             }
+            self.events
+                .extend(it.merge.as_mut().and_then(|merge| merge.report(&it.task, self.now.monotonic)));
             it.task.punctuate(PunctuationType::WallClockTime)?;
         }
+        self.has_work |= has_waiting && self.slowest_time() > slowest_time;
         let cached: usize =
             self.running().flat_map(|task| task.stores.values()).map(Store::cache_bytes).sum();
         self.take_output(cached > self.plan.settings.cache_bytes_max)
@@ -94,25 +106,17 @@ impl StreamThread {
         Ok(())
     }
 
-    fn fetch(&mut self, compressors: &Compressors) -> Result {
-        for queue in self.tasks.values().flat_map(|it| &it.task.inputs.queues) {
-            self.consumer.pause(&queue.partition, queue.records.len() > QUEUED_MAX);
-        }
-        self.consumer.tick(self.now, compressors);
-        by_partition(self.consumer.poll(usize::MAX), |partition, records| {
-            let reads =
-                |it: &&mut Assigned| it.task.inputs.queues.iter().any(|queue| queue.partition == partition);
-            if let Some(it) = self.tasks.values_mut().find(reads) {
-                records.for_each(|record| _ = it.task.enqueue(record));
-            }
+    /// The time that the slowest task with a backlog can reach, among those whose output is merged.
+    /// The others wait there, since their records would only be fetched twice downstream.
+    fn slowest_time(&self) -> i64 {
+        let times = self.running().filter_map(|task| {
+            let queue = aligned_input(task)?;
+            let last = queue.records.back().map(|record| record.timestamp);
+            let has_backlog =
+                last.is_some() || self.consumer.lag(&queue.partition).is_some_and(|lag| lag > 0);
+            has_backlog.then(|| task.inputs.stream_time().max(last.unwrap_or(-1)))
         });
-        for partition in out_of_range(&mut self.consumer)? {
-            let from = reset_offset(&self.plan, &partition)?;
-            self.consumer.add_partition(self.now.monotonic, partition, from);
-        }
-        // The next fetch travels while these records are processed.
-        self.consumer.tick(self.now, compressors);
-        Ok(())
+        times.min().unwrap_or(i64::MAX)
     }
 }
 
@@ -129,4 +133,10 @@ impl Assigned {
         empty.all(|queue| consumer.lag(&queue.partition) == Some(0))
             && now.ms_since(*self.idle_since.get_or_insert(now)) >= idle_ms_max
     }
+}
+
+/// The one input of a task that only passes a partition on to be merged.
+fn aligned_input(task: &Task) -> Option<&Queue> {
+    let [queue] = &task.inputs.queues[..] else { return None };
+    (task.plan.order.is_feeding[queue.source] && queue.lanes.is_none()).then_some(queue)
 }

@@ -5,12 +5,8 @@ use std::collections::BTreeMap;
 use ottla_base::time::{Instant, Now};
 use ottla_client::{Consumer, ConsumerConfig, ConsumerEvent, ConsumerRecord};
 use ottla_log::record::Compressors;
-use ottla_protocol::messages::list_offsets_request::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
-};
-use ottla_protocol::{ErrorCode, Str};
 
-use super::admin::{Admin, Call};
+use super::admin::{Admin, Call, Partition};
 use super::commit::PENDING_BYTES_MAX;
 use super::{Event, refused};
 use crate::state::Store;
@@ -22,8 +18,6 @@ pub(super) const LATEST: i64 = -1;
 const SHORT_CHANGELOG_MS: i64 = 120_000;
 /// A store that is behind its changelog gathers writes for at most this long.
 const GATHER_MS_MAX: i64 = 1_000;
-
-type Partition = (Str, i32);
 
 #[derive(Clone)]
 pub(super) struct Restorer {
@@ -129,7 +123,10 @@ impl Restorer {
         let Some(it) = self.changelogs.get_mut(partition) else { return Ok(false) };
         let (topic, index) = partition.clone();
         if it.end.is_none() {
-            it.end = high_watermark(admin, &mut it.ask, partition)?;
+            it.end = admin
+                .high_watermarks(&mut it.ask, std::slice::from_ref(partition))?
+                .pop()
+                .map(|(_, end)| end);
             if it.end.is_some_and(|end| end < committed_end) {
                 let since = *it.short_since.get_or_insert_with(|| {
                     events.push(Event::Waiting(format!("{topic}-{index} ends before its last commit")));
@@ -162,35 +159,6 @@ impl Restorer {
         self.changelogs.remove(partition);
         self.consumer.remove_partition(partition);
     }
-}
-
-/// Not the last stable offset: committed records may lie behind a zombie's open transaction.
-fn high_watermark(
-    admin: &mut Admin,
-    ask: &mut Call,
-    partition @ (topic, index): &Partition,
-) -> Result<Option<i64>> {
-    let current_leader_epoch = admin.session().cluster().leader_epoch(topic, *index);
-    let answer = admin.poll(ask, admin.leader(partition), (5, 9), || {
-        let partitions = vec![ListOffsetsPartition {
-            partition_index: *index,
-            current_leader_epoch,
-            timestamp: LATEST,
-            ..Default::default()
-        }];
-        ListOffsetsRequest {
-            replica_id: -1,
-            topics: vec![ListOffsetsTopic { name: topic.clone(), partitions }],
-            ..Default::default()
-        }
-    })?;
-    let Some(found) = answer.and_then(|mut it| it.topics.pop()?.partitions.pop()) else { return Ok(None) };
-    match ErrorCode::of(found.error_code) {
-        ErrorCode::None => return Ok(Some(found.offset)),
-        error if error.is_retriable() => admin.refresh_after_backoff(),
-        error => return Err(refused(topic, error)),
-    }
-    Ok(None)
 }
 
 /// The partitions whose offsets have left their logs. A consumer's other complaints are fatal.

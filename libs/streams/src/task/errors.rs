@@ -15,10 +15,18 @@ impl Task {
                 let (place, input) = (self.metadata.as_ref(), self.input.as_ref());
                 dead_letter(&self.plan.settings, &error, place, input, &mut self.output);
                 self.skipped.push(self.located(error));
+                self.counts.skipped_records += 1;
                 Ok(())
             }
             outcome => outcome,
         }
+    }
+
+    /// Counts and reports the current record, since so many of its windows have closed.
+    pub fn report_late(&mut self, windows: u64) {
+        self.counts.late_records += windows;
+        self.has_new_count = true;
+        self.skipped.push(self.located(Error::late(self.timestamp)));
     }
 
     pub(super) fn located(&self, error: Error) -> Error {
@@ -72,6 +80,7 @@ pub(crate) fn dead_letter(
         key: output.copy(input.and_then(|input| input.key.as_deref())),
         value: output.copy(input.and_then(|input| input.value.as_deref())),
         headers: headers.unwrap_or_else(|| facts.into()),
+        is_tagged: false,
     };
     output.push(record);
 }

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_client::ConsumerRecord;
-use ottla_protocol::Str;
+use ottla_protocol::{Str, Uuid};
 
+use super::Lanes;
 use crate::topology::NodeId;
 
 #[derive(Clone)]
@@ -25,6 +26,18 @@ pub(crate) struct Queue {
     pub committed: Option<i64>,
     /// The leader epoch that the group's offset had when the task began, or −1.
     pub first_epoch: i32,
+    /// The topic that the offsets are of.
+    pub topic_id: Uuid,
+    /// With watermarks, records wait here for their turn.
+    pub lanes: Option<Lanes>,
+    /// Counts the keys that murmur2 puts into this partition; `None` after one that it does not.
+    pub hashed_keys: Option<u64>,
+}
+
+impl Queue {
+    pub fn len(&self) -> usize {
+        self.records.len() + self.lanes.as_ref().map_or(0, |lanes| lanes.count)
+    }
 }
 
 impl Inputs {
@@ -35,6 +48,9 @@ impl Inputs {
             records: VecDeque::new(),
             committed: None,
             first_epoch: -1,
+            topic_id: Uuid::default(),
+            lanes: None,
+            hashed_keys: Some(0),
         });
         Self { queues: queues.collect(), heap: Vec::new(), stream_time: -1 }
     }

@@ -6,6 +6,8 @@
 mod errors;
 mod fork;
 mod inputs;
+mod lanes;
+mod metrics;
 mod output;
 mod schedule;
 mod writes;
@@ -19,6 +21,8 @@ use ottla_client::ConsumerRecord;
 pub(crate) use self::errors::dead_letter;
 use self::fork::Notes;
 pub(crate) use self::inputs::{Inputs, Queue};
+pub(crate) use self::lanes::{Lanes, Moment, Watermark, tag};
+pub use self::metrics::TaskMetrics;
 pub(crate) use self::output::{Outgoing, Output, Route};
 use self::schedule::Schedule;
 pub use self::schedule::{Punctuation, PunctuationType};
@@ -62,8 +66,11 @@ pub(crate) struct Task {
     pub output: Output,
     /// The key and value of a write to a store. It is kept for its memory.
     buffer: Vec<u8>,
-    /// The errors that a rule has skipped.
+    /// The errors that a rule has skipped, and late records.
     pub skipped: Vec<Error>,
+    pub counts: TaskMetrics,
+    /// A late record was counted since the last commit.
+    pub has_new_count: bool,
     pub wants_commit: bool,
     /// Why the next input could not be read, and the wall clock's time then.
     pub obstacle: Option<(Error, i64)>,
@@ -93,6 +100,8 @@ impl Task {
             output: Output::default(),
             buffer: Vec::new(),
             skipped: Vec::new(),
+            counts: TaskMetrics::default(),
+            has_new_count: false,
             wants_commit: false,
             obstacle: None,
         }
@@ -121,15 +130,19 @@ impl Task {
         let Some(source) = self.plan.topology.nodes[self.inputs.queues[queue].source].source() else {
             return false;
         };
+        let mut has_time = true;
         if source.has_extractor {
             match source.reader.timestamp(&record) {
                 Ok(..0) => return true,
                 Ok(timestamp) => record.timestamp = timestamp,
                 // The error comes again in the record's turn, and meets its rule then.
-                Err(_) => {}
+                Err(_) => has_time = false,
             }
         }
-        self.inputs.push(queue, record);
+        match &mut self.inputs.queues[queue].lanes {
+            Some(lanes) => lanes.push(record, has_time),
+            None => self.inputs.push(queue, record),
+        }
         true
     }
 
@@ -153,6 +166,7 @@ impl Task {
         self.apply_rule(outcome).map_err(|error| self.located(error))?;
         (self.input, self.metadata) = (None, None);
         self.punctuate(PunctuationType::StreamTime)?;
+        self.counts.processed_records += u64::from(self.obstacle.is_none());
         Ok(self.obstacle.is_none())
     }
 
@@ -174,6 +188,25 @@ impl Task {
             self.timestamp = now;
             let outcome = self.call(node, Call::Punctuate(which, now));
             self.apply_rule(outcome)?;
+        }
+        Ok(())
+    }
+
+    /// Closes the windows that a record of this time would close.
+    pub fn close_windows(&mut self, time: i64) -> Result {
+        let plan = self.plan.clone();
+        for &node in &plan.subtopologies[&self.id.subtopology].nodes {
+            let timing = plan.topology.nodes[node].timing;
+            if timing.emits_on_close {
+                // The last change of a window may still be in a cache.
+                self.flush(|_| Result::<()>::Ok(()))?;
+                self.timestamp = time;
+                self.call(node, Call::Punctuate(Punctuation::WATERMARK, time))?;
+            } else if timing.grace_ms.is_some()
+                || plan.order.is_feeding[node] && plan.order.sources.contains_key(&node)
+            {
+                self.observe(node, time);
+            }
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
 use ottla_client::producer::BorrowedRecord;
 use ottla_protocol::Str;
 
@@ -14,6 +15,8 @@ const BURST_BYTES: usize = 512 << 10;
 pub(crate) struct Output {
     records: Vec<Outgoing>,
     bytes: Vec<u8>,
+    /// The header that names the task to those downstream, if they merge its records.
+    pub tag: Option<(Bytes, Option<Bytes>)>,
 }
 
 #[derive(Clone)]
@@ -24,6 +27,8 @@ pub(crate) struct Outgoing {
     pub key: Part,
     pub value: Part,
     pub headers: Headers,
+    /// Its last header is the output's tag. As the only one, that is borrowed.
+    pub is_tagged: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -65,7 +70,10 @@ impl Output {
         part.0.clone().map(|range| &self.bytes[range])
     }
 
-    pub fn push(&mut self, record: Outgoing) {
+    pub fn push(&mut self, mut record: Outgoing) {
+        if record.is_tagged && !record.headers.is_empty() {
+            record.headers.extend(self.tag.clone());
+        }
         self.records.push(record);
     }
 
@@ -77,7 +85,11 @@ impl Output {
             timestamp: record.timestamp,
             key: self.bytes(&record.key),
             value: self.bytes(&record.value),
-            headers: &record.headers,
+            headers: if record.is_tagged && record.headers.is_empty() {
+                self.tag.as_slice()
+            } else {
+                &record.headers
+            },
         }
     }
 
@@ -86,6 +98,6 @@ impl Output {
         let (records, bytes) =
             if self.size() > BURST_BYTES { (0, 0) } else { (self.records.len(), self.size()) };
         let (records, bytes) = (Vec::with_capacity(records), Vec::with_capacity(bytes));
-        std::mem::replace(self, Self { records, bytes })
+        std::mem::replace(self, Self { records, bytes, tag: self.tag.clone() })
     }
 }

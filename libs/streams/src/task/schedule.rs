@@ -14,6 +14,11 @@ pub enum PunctuationType {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Punctuation(u64);
 
+impl Punctuation {
+    /// Tells a node of the DSL that the watermark has moved without a record.
+    pub(super) const WATERMARK: Self = Self(0);
+}
+
 #[derive(Clone, Default)]
 pub(crate) struct Schedule {
     entries: Vec<Entry>,

@@ -132,6 +132,7 @@ impl Task {
                 key: self.output.copy(Some(layout.logged(key))),
                 value: self.output.copy(value.as_ref().map(Stamped::value)),
                 headers,
+                is_tagged: false,
             };
             self.output.push(record);
         }

@@ -2,6 +2,7 @@
 
 mod describe;
 mod java_order;
+mod order;
 mod plan;
 mod sink;
 mod source;
@@ -9,6 +10,7 @@ mod source;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+pub(crate) use self::order::Timing;
 pub(crate) use self::plan::{Global, Plan, Subtopology};
 pub use self::sink::{Encoder, Produced};
 pub(crate) use self::source::Source;
@@ -49,6 +51,7 @@ pub(crate) struct NodeSpec {
     pub sends_old_values: bool,
     /// A left or outer join lies downstream, so a repartition must not drop null keys.
     pub keeps_null_keys: bool,
+    pub timing: Timing,
 }
 
 #[derive(Clone)]
@@ -101,6 +104,19 @@ impl Topology {
         self.add(name, to.into().into_sink(), &ids(parents));
     }
 
+    /// Sizes the repartition topics that meet no other topic, so that the inputs may grow.
+    #[doc(hidden)]
+    pub fn fix_partitions(&mut self, count: i32) {
+        for nodes in self.groups() {
+            let topics: Vec<_> = nodes.iter().flat_map(|node| self.nodes[*node].topics()).collect();
+            let own: Vec<_> =
+                self.repartition_topics.iter_mut().filter(|it| topics.contains(&&it.0)).collect();
+            if own.len() == topics.len() {
+                own.into_iter().for_each(|it| it.1 = Some(count));
+            }
+        }
+    }
+
     pub(crate) fn add(&mut self, name: &str, kind: NodeKind, parents: &[NodeId]) -> NodeId {
         let id = self.nodes.len();
         if self.nodes.iter().any(|node| node.name == name) {
@@ -126,6 +142,7 @@ impl Topology {
             stores: Vec::new(),
             sends_old_values: false,
             keeps_null_keys: false,
+            timing: Timing::default(),
         });
         id
     }

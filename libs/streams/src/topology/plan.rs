@@ -7,6 +7,7 @@ use ottla_protocol::Str;
 use ottla_protocol::messages::streams_group_heartbeat_request as wire;
 
 use super::java_order::{hash, hashed};
+use super::order::Order;
 use super::{NodeId, NodeKind, StoreId, Topology};
 use crate::config::Settings;
 use crate::state::Layout;
@@ -24,6 +25,7 @@ pub(crate) struct Plan {
     pub changelogs: Vec<Option<Str>>,
     /// The number of partitions, if it is fixed.
     pub repartition_topics: BTreeMap<Str, Option<i32>>,
+    pub order: Order,
 }
 
 /// The nodes that one task runs.
@@ -64,6 +66,7 @@ impl Plan {
             sink_topics: vec![Str::default(); topology.nodes.len()],
             subtopologies: BTreeMap::new(),
             globals: Vec::new(),
+            order: Order::default(),
             topology,
             settings,
         };
@@ -82,6 +85,7 @@ impl Plan {
                 plan.subtopologies.insert(id, plan.subtopology(nodes));
             }
         }
+        plan.order = Order::of(&plan);
         Ok(Arc::new(plan))
     }
 

@@ -91,7 +91,8 @@ impl<K: Serde, V: Serde> Produced<K, V> {
             (None, _) => record.key.partition_number().filter(|_| self.encoder.is_none()),
         };
         let (route, timestamp) = (spread.map_or(Route::Any, Route::Spread), Some(record.timestamp));
-        cx.task.send(Outgoing { topic, route, timestamp, key, value, headers: record.headers })
+        let is_tagged = cx.task.plan.order.is_feeding[cx.node];
+        cx.task.send(Outgoing { topic, route, timestamp, key, value, headers: record.headers, is_tagged })
     }
 }
 

@@ -16,6 +16,7 @@ pub struct Consumed<K, V> {
     timestamps: Option<Box<dyn Fn(&Record<K, V>) -> i64 + Send + Sync>>,
     decoder: Option<Box<dyn Decoder<K, V>>>,
     is_read_from_start: bool,
+    is_joined_in_place: bool,
     pub(crate) window_size_ms: i64,
 }
 
@@ -36,7 +37,14 @@ impl<K: Serde, V: Serde> Consumed<K, V> {
     /// Several topics as one source. An empty list is a mistake of the topology.
     pub fn topics(topics: &[&str]) -> Self {
         let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
-        Self { topics, timestamps: None, decoder: None, is_read_from_start: false, window_size_ms: 0 }
+        Self {
+            topics,
+            timestamps: None,
+            decoder: None,
+            is_read_from_start: false,
+            is_joined_in_place: false,
+            window_size_ms: 0,
+        }
     }
 
     /// Reads by `decoder`, in place of the types' own formats.
@@ -50,6 +58,13 @@ impl<K: Serde, V: Serde> Consumed<K, V> {
     #[must_use]
     pub fn earliest(self) -> Self {
         Self { is_read_from_start: true, ..self }
+    }
+
+    /// Has a task report keys that another partitioner has placed than those of its other inputs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn joined_in_place(self) -> Self {
+        Self { is_joined_in_place: true, ..self }
     }
 
     /// Takes each record's time from its contents. A record with a negative time is skipped.
@@ -72,6 +87,7 @@ impl<K: Serde, V: Serde> Consumed<K, V> {
             has_extractor,
             skips_null_keys: false,
             is_read_from_start: self.is_read_from_start,
+            is_joined_in_place: self.is_joined_in_place,
             types: self.decoder.is_none().then(TypeId::of::<(K, V)>),
             reader: Arc::new(self),
         }
@@ -101,6 +117,7 @@ pub(crate) struct Source {
     /// The source of a table, which has no row for a null key.
     pub skips_null_keys: bool,
     pub is_read_from_start: bool,
+    pub is_joined_in_place: bool,
     /// Unless a decoder reads it.
     pub types: Option<TypeId>,
     pub reader: Arc<dyn Reader>,
@@ -140,6 +157,10 @@ impl<K: Serde, V: Serde> Reader for Consumed<K, V> {
         };
         task.timestamp = record.timestamp;
         task.inputs.advance(record.timestamp);
+        if task.plan.order.is_feeding[node] {
+            // Once it is committed, this time is the watermark for the tasks downstream.
+            task.observe(node, record.timestamp);
+        }
         Context::new(task, node).forward(record)
     }
 }

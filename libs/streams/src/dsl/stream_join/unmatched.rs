@@ -66,6 +66,11 @@ impl Unmatched {
         }
     }
 
+    /// Java's next scan may wait for a later window than the first one that is open.
+    pub fn scan_again(self, task: &mut Task) {
+        task.notes::<Scans>(self.store).awaited = None;
+    }
+
     /// Removes the records whose windows have closed, at the moments at which Java does.
     pub fn take_closed(self, task: &mut Task, by_left: bool, stream_time: i64) -> Result<Vec<(Slot, Bytes)>> {
         let is_open = |timestamp: i64, is_left| {

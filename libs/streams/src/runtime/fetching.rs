@@ -1,0 +1,126 @@
+//! Records go from the consumer into the queues of the running tasks.
+
+use ottla_client::Consumer;
+use ottla_client::consumer::{Gap, GapCause};
+use ottla_client::partitioner::partition_for_key;
+use ottla_log::record::Compressors;
+
+use super::assigned::{Assigned, reset_offset};
+use super::restorer::{EARLIEST, by_partition, out_of_range};
+use super::watermarks::writers;
+use super::{Event, StreamThread};
+use crate::task::{Lanes, Queue};
+use crate::{ErrorKind, Result};
+
+/// A partition is not fetched while more of its records wait for another partition.
+const QUEUED_MAX: usize = 1_000;
+/// So many keys in murmur2's partition are taken as a sign that murmur2 has placed them.
+const HASHED_KEYS_MIN: u64 = 16;
+
+impl StreamThread {
+    pub(super) fn fetch(&mut self, compressors: &Compressors) -> Result {
+        let mut merged = 0;
+        for it in self.tasks.values_mut() {
+            let awaited = it.merge.and_then(|merge| merge.awaited).map(|(index, _)| index);
+            for (index, queue) in it.task.inputs.queues.iter_mut().enumerate() {
+                follow_lanes(&mut self.consumer, queue);
+                self.consumer.pause(&queue.partition, queue.len() > QUEUED_MAX && awaited != Some(index));
+                merged += usize::from(queue.lanes.is_some());
+            }
+        }
+        self.consumer.tick(self.now, compressors);
+        let records = self.consumer.poll(usize::MAX);
+        for queue in self.tasks.values_mut().flat_map(|it| &mut it.task.inputs.queues) {
+            if let Some((end, lanes)) = end(&self.consumer, queue).zip(queue.lanes.as_mut()) {
+                lanes.bytes_max = self.plan.settings.held_bytes_max / merged;
+                lanes.note_end(end, self.now.monotonic);
+            }
+        }
+        by_partition(records, |partition, records| {
+            let index =
+                |it: &Assigned| it.task.inputs.queues.iter().position(|queue| queue.partition == partition);
+            let Some((index, it)) = self.tasks.values_mut().find_map(|it| Some((index(it)?, it))) else {
+                return;
+            };
+            let count = self.admin.session().cluster().partition_count(&partition.0);
+            let source = self.plan.topology.nodes[it.task.inputs.queues[index].source].source();
+            let checks_keys =
+                count > 1 && !it.has_reported_partitioner && source.is_some_and(|it| it.is_joined_in_place);
+            for record in records {
+                if let Some(key) = record.key.as_ref().filter(|_| checks_keys) {
+                    let hashed = &mut it.task.inputs.queues[index].hashed_keys;
+                    *hashed =
+                        hashed.filter(|_| partition_for_key(key, count) == partition.1).map(|it| it + 1);
+                }
+                it.task.enqueue(record);
+            }
+            self.events.extend(checks_keys.then(|| it.check_partitioner()).flatten());
+        });
+        self.follow_positions()?;
+        // The next fetch travels while these records are processed.
+        self.consumer.tick(self.now, compressors);
+        self.follow_positions()
+    }
+
+    /// Acts on topics that were created again, and on offsets that have left their logs.
+    fn follow_positions(&mut self) -> Result {
+        let (gaps, lost) = (self.consumer.take_gaps(), out_of_range(&mut self.consumer)?);
+        for queue in self.tasks.values_mut().flat_map(|it| &mut it.task.inputs.queues) {
+            let (partition @ (topic, index), now) = (&queue.partition, self.now.monotonic);
+            let cause = match gaps.iter().find(|gap| gap.partition == *partition) {
+                // The consumer's metadata was older than the task's, and it has read nothing yet.
+                Some(Gap { cause: GapCause::Recreated(id), .. }) if *id == queue.topic_id => {
+                    self.consumer.add_partition(now, partition.clone(), queue.committed.unwrap_or(EARLIEST));
+                    None
+                }
+                Some(Gap { cause: GapCause::Recreated(id), .. }) => {
+                    (queue.topic_id, queue.committed) = (*id, None);
+                    self.admin.refresh();
+                    Some("the topic was created again, and is read from its start".to_owned())
+                }
+                _ if lost.contains(partition) => {
+                    let offset = self.consumer.position(partition).unwrap_or(0);
+                    self.consumer.add_partition(now, partition.clone(), reset_offset(&self.plan, partition)?);
+                    Some(format!("offset {offset} is no longer in the log"))
+                }
+                _ => None,
+            };
+            if let Some(cause) = cause {
+                queue.lanes.iter_mut().for_each(Lanes::restart);
+                let sentence = format!("{topic}-{index} may have lost unread records: {cause}");
+                self.events.push(Event::Skipped(ErrorKind::Cluster.because(sentence)));
+            }
+            queue.lanes.iter_mut().for_each(|it| it.add_writers(writers(&self.plan, &self.admin, topic)));
+            follow_lanes(&mut self.consumer, queue);
+        }
+        Ok(())
+    }
+}
+
+impl Assigned {
+    /// Inputs that all have one other partitioner meet rightly, so only a mix is reported.
+    fn check_partitioner(&mut self) -> Option<Event> {
+        let (queues, internal) = (&self.task.inputs.queues, &self.task.plan.repartition_topics);
+        let (topic, index) = &queues.iter().find(|it| it.hashed_keys.is_none())?.partition;
+        queues
+            .iter()
+            .find(|it| it.hashed_keys >= Some(HASHED_KEYS_MIN) || internal.contains_key(&it.partition.0))?;
+        self.has_reported_partitioner = true;
+        Some(Event::Skipped(ErrorKind::Topology.because(format!(
+            "{topic}-{index} has keys that the partitioner murmur2 puts elsewhere, so the join misses rows"
+        ))))
+    }
+}
+
+/// Tells an input's lanes where the consumer is, and takes that to the records that they lack.
+pub(super) fn follow_lanes(consumer: &mut Consumer, queue: &mut Queue) {
+    let wanted = queue.lanes.as_mut().and_then(|it| it.note_position(consumer.position(&queue.partition)?));
+    if let Some(offset) = wanted {
+        consumer.seek(&queue.partition, offset);
+    }
+}
+
+/// The end of an input, as of the last fetch.
+pub(super) fn end(consumer: &Consumer, queue: &Queue) -> Option<i64> {
+    Some(consumer.position(&queue.partition)? + consumer.lag(&queue.partition)?)
+}

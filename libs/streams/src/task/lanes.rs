@@ -1,0 +1,326 @@
+//! [`Lanes`]: the records of one partition, sorted by the tasks that wrote them.
+//!
+//! Each task upstream writes in the order of time, but a repartition topic mixes them as they come.
+//! Merging the lanes gives that order back. If one lane is too far ahead for the memory, its
+//! records stay in the topic and are fetched again, so each lane has an offset of its own.
+
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
+
+use bytes::Bytes;
+use ottla_base::time::Instant;
+use ottla_client::ConsumerRecord;
+
+use crate::topology::Timing;
+
+/// The header of a repartitioned record: this version, then the partition of its writer.
+const TAG: &str = "__task";
+const TAG_VERSION: u8 = 1;
+/// The offsets of more lanes would not fit into a commit. Further writers are not waited for.
+const WRITERS_MAX: usize = 500;
+/// With more ends in memory, every second one is forgotten.
+const ENDS_MAX: usize = 1_024;
+/// The room that an empty lane keeps.
+const KEPT_RECORDS_MAX: usize = 256;
+
+#[derive(Clone)]
+pub(crate) struct Lanes {
+    pub timing: Timing,
+    /// Its topic is a repartition. Any other partition is a single lane.
+    pub is_shared: bool,
+    pub bytes_max: usize,
+    pub count: usize,
+    bytes: usize,
+    /// The records without a tag, then a lane for each writer.
+    lanes: Vec<Lane>,
+    /// The lanes with records, by the time and the offset of the first.
+    heads: BinaryHeap<Reverse<(i64, i64, usize)>>,
+    empty: Vec<usize>,
+    /// The consumer's position.
+    read: i64,
+    /// Ends of the partition, each with the moment at which it was first seen.
+    ends: VecDeque<(i64, Instant)>,
+}
+
+/// A timestamp, and the moment since which it is known to exist.
+#[derive(Clone, Copy)]
+pub(crate) struct Moment {
+    pub time: i64,
+    pub since: Instant,
+}
+
+/// The progress of a writer, which holds once its lane has been read up to `end`.
+#[derive(Clone, Copy)]
+pub(crate) struct Watermark {
+    pub end: i64,
+    pub reached: Moment,
+    /// The writer has passed on all that the application's inputs held at this moment.
+    pub complete_at: Instant,
+}
+
+#[derive(Clone)]
+pub(crate) struct Lane {
+    /// The highest timestamp of its writer.
+    pub reached: Moment,
+    pub complete_at: Instant,
+    /// The time up to which the task has gone on without it, as it was idle.
+    pub passed_time: i64,
+    records: VecDeque<(Moment, ConsumerRecord)>,
+    bytes: usize,
+    /// Its records before this offset are queued or processed.
+    next: i64,
+    /// It has missed no record before the consumer's position.
+    is_following: bool,
+    watermark: Option<Watermark>,
+}
+
+pub(crate) fn tag(partition: i32) -> (Bytes, Option<Bytes>) {
+    let [high, low] = u16::try_from(partition).unwrap_or(u16::MAX).to_be_bytes();
+    (TAG.into(), Some(vec![TAG_VERSION, high, low].into()))
+}
+
+impl Lanes {
+    /// `offsets` are those of the last commit.
+    pub fn new(timing: Timing, is_shared: bool, offsets: &[i64]) -> Self {
+        let offsets = if offsets.is_empty() { &[0] } else { offsets };
+        Self {
+            timing,
+            is_shared,
+            bytes_max: usize::MAX,
+            count: 0,
+            bytes: 0,
+            lanes: offsets.iter().copied().map(Lane::at).collect(),
+            heads: BinaryHeap::new(),
+            empty: (0..offsets.len()).collect(),
+            read: 0,
+            ends: VecDeque::new(),
+        }
+    }
+
+    pub fn writers(&self) -> usize {
+        self.lanes.len() - 1
+    }
+
+    pub fn add_writers(&mut self, count: usize) {
+        while self.lanes.len() <= count.min(WRITERS_MAX) {
+            self.empty.push(self.lanes.len());
+            self.lanes.push(Lane::at(0));
+        }
+    }
+
+    /// Comes before the records of a fetch.
+    pub fn note_end(&mut self, end: i64, now: Instant) {
+        if self.ends.back().is_some_and(|last| last.0 >= end) {
+            return;
+        }
+        let first = self.offsets().min().unwrap_or(0);
+        while self.ends.pop_front_if(|it| it.0 <= first).is_some() {}
+        if self.ends.len() >= ENDS_MAX {
+            self.ends = self.ends.iter().copied().step_by(2).collect();
+        }
+        self.ends.push_back((end, now));
+    }
+
+    /// A record whose time cannot be read waits for nothing, and says nothing of its writer.
+    pub fn push(&mut self, mut record: ConsumerRecord, has_time: bool) {
+        let tag = record.headers.pop_if(|(name, _)| self.is_shared && *name == TAG);
+        let index = match tag.and_then(|(_, value)| value).as_deref() {
+            Some(&[TAG_VERSION, high, low]) => usize::from(u16::from_be_bytes([high, low])) + 1,
+            _ => 0,
+        };
+        let index = if index > WRITERS_MAX { 0 } else { index };
+        self.add_writers(index);
+        let (lanes, lane) = (self.lanes.len(), &mut self.lanes[index]);
+        if !lane.is_following || record.offset < lane.next {
+            return;
+        }
+        if self.is_shared && self.bytes > self.bytes_max {
+            if lane.bytes > self.bytes_max / lanes {
+                (lane.next, lane.is_following) = (record.offset, false);
+                return;
+            }
+            // Most of its fetch is dropped, and must not stay in memory for this record.
+            let headers = record.headers.iter_mut().flat_map(|(name, value)| [Some(name), value.as_mut()]);
+            for part in [record.key.as_mut(), record.value.as_mut()].into_iter().chain(headers).flatten() {
+                *part = Bytes::copy_from_slice(part);
+            }
+        }
+        let end = self.ends.get(self.ends.partition_point(|it| it.0 <= record.offset)).or(self.ends.back());
+        let time = if has_time && (index > 0 || !self.is_shared) { record.timestamp } else { -1 };
+        let moment = Moment { time, since: end.map_or(Instant(0), |it| it.1) };
+        lane.reach(moment);
+        if lane.records.is_empty() {
+            self.empty.retain(|it| *it != index);
+            self.heads.push(Reverse((time, record.offset, index)));
+        }
+        (self.count, self.bytes) = (self.count + 1, self.bytes + size(&record));
+        lane.bytes += size(&record);
+        lane.records.push_back((moment, record));
+    }
+
+    /// Comes after the records of a fetch. Returns another offset if the consumer has to go there.
+    pub fn note_position(&mut self, position: i64) -> Option<i64> {
+        self.read = position;
+        self.lanes.iter_mut().for_each(|lane| lane.apply_watermark(position));
+        let readers = self.lanes.iter().filter(|lane| lane.is_following || lane.records.is_empty());
+        let (drained, following): (Vec<_>, Vec<_>) = readers.partition(|lane| !lane.is_following);
+        let wanted = if drained.is_empty() { following } else { drained };
+        let to = wanted.iter().map(|lane| lane.next(position)).min()?;
+        if !self.is_shared || to == position && wanted[0].is_following {
+            return None;
+        }
+        for lane in &mut self.lanes {
+            lane.next = lane.next(position);
+            lane.is_following = lane.next >= to;
+        }
+        self.read = to;
+        Some(to)
+    }
+
+    /// The offsets so far are of another log.
+    pub fn restart(&mut self) {
+        (self.read, self.ends) = (0, VecDeque::new());
+        self.lanes.iter_mut().for_each(|it| (it.next, it.is_following, it.watermark) = (0, true, None));
+    }
+
+    /// An earlier watermark stays until it is reached, or a reader that lags would never reach one.
+    pub fn offer(&mut self, writer: usize, watermark: Watermark) {
+        if let Some(lane) = self.lanes.get_mut(writer + usize::from(self.is_shared)) {
+            lane.watermark = lane.watermark.filter(|it| it.end < watermark.end).or(Some(watermark));
+            lane.apply_watermark(self.read);
+        }
+    }
+
+    /// Each lane's next offset to process.
+    pub fn offsets(&self) -> impl Iterator<Item = i64> {
+        self.lanes.iter().map(|lane| lane.records.front().map_or(lane.next(self.read), |it| it.1.offset))
+    }
+
+    /// The lanes that have no record, and may get an older one than the others have.
+    pub fn silent(&self) -> impl Iterator<Item = &Lane> {
+        self.empty.iter().filter(|index| **index > 0 || !self.is_shared).map(|index| &self.lanes[*index])
+    }
+
+    /// Notes that the task goes on to `time` without the silent lanes that are behind `limit`.
+    pub fn pass(&mut self, time: i64, limit: i64) {
+        for &index in &self.empty {
+            let lane = &mut self.lanes[index];
+            if lane.reached.time.max(lane.passed_time) < limit {
+                lane.passed_time = time;
+            }
+        }
+    }
+
+    pub fn head(&self) -> Option<Moment> {
+        let Reverse((.., index)) = self.heads.peek()?;
+        Some(self.lanes[*index].records.front()?.0)
+    }
+
+    /// Takes the oldest record, with its lane.
+    pub fn pop(&mut self) -> Option<(usize, ConsumerRecord)> {
+        let Reverse((.., index)) = self.heads.pop()?;
+        let (_, record) = self.lanes[index].records.pop_front()?;
+        (self.count, self.bytes) = (self.count - 1, self.bytes - size(&record));
+        self.lanes[index].bytes -= size(&record);
+        match self.lanes[index].records.front() {
+            Some((moment, next)) => self.heads.push(Reverse((moment.time, next.offset, index))),
+            None => {
+                self.lanes[index].records.shrink_to(KEPT_RECORDS_MAX);
+                self.empty.push(index);
+            }
+        }
+        Some((index, record))
+    }
+
+    /// Undoes the last [`Self::pop`].
+    pub fn put_back(&mut self, index: usize, moment: Moment, record: ConsumerRecord) {
+        self.empty.retain(|it| *it != index);
+        self.heads.retain(|Reverse(it)| it.2 != index);
+        self.heads.push(Reverse((moment.time, record.offset, index)));
+        (self.count, self.bytes) = (self.count + 1, self.bytes + size(&record));
+        self.lanes[index].bytes += size(&record);
+        self.lanes[index].records.push_front((moment, record));
+    }
+}
+
+impl Lane {
+    fn at(next: i64) -> Self {
+        Self {
+            reached: Moment { time: -1, since: Instant(0) },
+            complete_at: Instant(0),
+            passed_time: -1,
+            records: VecDeque::new(),
+            bytes: 0,
+            next,
+            is_following: true,
+            watermark: None,
+        }
+    }
+
+    fn next(&self, read: i64) -> i64 {
+        if self.is_following { self.next.max(read) } else { self.next }
+    }
+
+    fn reach(&mut self, moment: Moment) {
+        if moment.time > self.reached.time {
+            self.reached = moment;
+        }
+    }
+
+    fn apply_watermark(&mut self, read: i64) {
+        let next = self.next(read);
+        if let Some(watermark) = self.watermark.take_if(|it| it.end <= next) {
+            self.reach(watermark.reached);
+            self.complete_at = watermark.complete_at;
+        }
+    }
+}
+
+fn size(record: &ConsumerRecord) -> usize {
+    let headers = record.headers.iter().map(|(_, value)| value);
+    let parts = [&record.key, &record.value].into_iter().chain(headers).flatten();
+    size_of::<(Moment, ConsumerRecord)>() + parts.map(Bytes::len).sum::<usize>()
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_base::rng::Rng;
+
+    use super::*;
+
+    #[test]
+    fn lanes_far_apart_come_out_in_order_once_and_in_little_memory_across_restarts() {
+        let mut rng = Rng::from_seed(1);
+        // The writers follow one another in the log, though their times interleave.
+        let record = |offset: i64| ConsumerRecord {
+            topic: "t".into(),
+            partition: 0,
+            offset,
+            timestamp: offset % 500 * 3 + offset / 500,
+            log_append_time: false,
+            key: None,
+            value: None,
+            headers: vec![tag(offset as i32 / 500)],
+            leader_epoch: -1,
+        };
+        let (mut offsets, mut times) = (vec![0; 4], Vec::new());
+        for _ in 0..200 {
+            let mut lanes =
+                Lanes { bytes_max: 30 * size(&record(0)), ..Lanes::new(Timing::default(), true, &offsets) };
+            let mut position = lanes.offsets().min().unwrap();
+            for _ in 0..rng.below(200) {
+                let end = (position + 20).min(1_500);
+                (position..end).for_each(|offset| lanes.push(record(offset), true));
+                position = lanes.note_position(end).unwrap_or(end);
+                assert!(lanes.count <= 60, "{}", lanes.count);
+                while lanes.silent().all(|it| it.next(position) == 1_500)
+                    && let Some((_, it)) = lanes.pop()
+                {
+                    times.push((it.timestamp, it.headers.len()));
+                }
+            }
+            offsets = lanes.offsets().collect();
+        }
+        assert_eq!(times, Vec::from_iter((0..1_500).map(|time| (time, 0))));
+    }
+}
