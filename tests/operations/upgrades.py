@@ -1,15 +1,30 @@
 """Clusters and parts of the last release, whose binary `OTTLA_RELEASED` names, get this one."""
 
+import json
 import os
 import threading
+import time
 import unittest
 from typing import Any
 
+import requests
 from confluent_kafka import Consumer, Producer, TopicPartition
 from copies import mirror
-from harness import OTTLA, PATIENCE_S, folder, has, three, until, voters
+from harness import OTTLA, PATIENCE_S, address, folder, has, three, until, voters
 from pipelines import COPY, TEXT, Bucket, Pipelines, Postgres, broker, send, struct, texts
 from readers import Readers, column
+
+QUERIES = """
+CREATE STREAM hits (page STRING, t BIGINT) WITH (KAFKA_TOPIC='hits', VALUE_FORMAT='JSON', TIMESTAMP='t');
+CREATE STREAM ads (page STRING, t BIGINT) WITH (KAFKA_TOPIC='ads', VALUE_FORMAT='JSON', TIMESTAMP='t');
+CREATE TABLE pages (id STRING PRIMARY KEY, city STRING) WITH (KAFKA_TOPIC='pages', VALUE_FORMAT='JSON');
+INSERT INTO pages (ROWTIME, id, city) VALUES (1, 'a', 'Bonn');
+CREATE TABLE hourly AS SELECT page, COUNT(*) AS n FROM hits
+    WINDOW TUMBLING (SIZE 1 HOUR, RETENTION 2 DAYS, GRACE PERIOD 0 HOURS) GROUP BY page;
+CREATE TABLE cities AS SELECT city, COUNT(*) AS n FROM hits JOIN pages ON page = id GROUP BY city;
+CREATE STREAM pairs AS SELECT hits.page, 1 AS n FROM hits
+    JOIN ads WITHIN 1 SECOND GRACE PERIOD 5 MINUTES ON hits.page = ads.page;
+"""
 
 
 class Upgrades(unittest.TestCase):
@@ -124,3 +139,41 @@ class Tables(Readers):
         self.assertEqual(
             column(self.lake.land("avro", records["avro"]), "made__timestamptz")[2].microsecond, 7
         )
+
+
+class Queries(Pipelines):
+    def test_persistent_queries_go_on_from_their_state_and_get_watermarks(self) -> None:
+        url, start = f"http://{address()}", (int(time.time()) // 3600 - 20) * 3_600_000
+        keys = [f"bootstrap.servers={self.node.broker}", f"listeners={url}", "ksql.streams.state.dir=state"]
+
+        def post(path: str, text: str) -> list[Any]:
+            body: dict[str, Any] = {"ksql": text, "streamsProperties": {"auto.offset.reset": "earliest"}}
+            response = requests.post(url + path, json=body, timeout=PATIENCE_S)
+            assert response.ok, response.text
+            return list(response.json())
+
+        def totals() -> list[int]:
+            tables = ["hourly", "cities", "pairs"]
+            return [post("/query", f"SELECT SUM(n) FROM {it};")[1]["row"]["columns"][0] for it in tables]
+
+        for topic in ("hits", "ads", "pages"):
+            self.node.tool(f"topics --create --topic {topic} --partitions 3")
+        kept, total = list[object](), 0
+        # The backlog goes on in the release's window, and spans many further ones.
+        for binary, minutes in [(os.environ["OTTLA_RELEASED"], range(3)), (OTTLA, range(3, 900))]:
+            for topic, partition in [(topic, index) for topic in ("hits", "ads") for index in range(3)]:
+                rows = [json.dumps({"page": "a", "t": start + it * 60_000}) for it in minutes[partition::3]]
+                send(self.node, topic, rows, partition=partition)
+            server = self.place.start(
+                binary, "ksql-server-start", *(word for it in keys for word in ("--override", it))
+            )
+            until("the server is ready", lambda: requests.get(f"{url}/info", timeout=PATIENCE_S).ok)
+            if not kept:
+                post("/ksql", QUERIES)
+            total += len(minutes)
+            self.becomes([total] * 3, totals)
+            queries = post("/ksql", "SHOW QUERIES EXTENDED;")[0]["queryDescriptions"]
+            kept.append(([it["topology"] for it in queries], self.node.tool("topics --list")))
+            server.terminate()
+            server.wait(PATIENCE_S)
+        self.assertEqual(kept[0], kept[1])

@@ -169,6 +169,7 @@ impl Server {
         metrics.counter("ottla_sql_queries_total", "Push and bounded queries started.", started as f64);
         metrics.counter("ottla_sql_record_errors_total", "Skipped records and failed expressions.", errors);
         metrics.counter("ottla_sql_processing_log_dropped_total", "Errors left out of the log.", dropped);
+        self.persistent.measure(&mut metrics);
         metrics.into_text()
     }
 }

@@ -4,6 +4,7 @@
 //! plan's fields, and a join puts the rows of its two sides one after the other.
 
 mod aggregation;
+mod condition;
 mod joins;
 mod relations;
 mod result;
@@ -37,8 +38,8 @@ pub(crate) struct Plan {
     pub inputs: Vec<Input>,
     /// One for each input but the first.
     pub joins: Vec<JoinStep>,
-    /// The key of the last join is no column of a source, and is appended to the row.
-    pub appends_key: bool,
+    /// The parts of the last join's key that no column holds. They are appended to the row.
+    pub appended_keys: Vec<usize>,
     pub filter: Option<Expression>,
     /// The new key; none of its columns for `PARTITION BY NULL`.
     pub partition_by: Option<Vec<Expression>>,
@@ -66,10 +67,12 @@ pub(crate) struct Input {
 }
 
 impl Plan {
-    /// `sources` has one entry for each of the query's relations.
+    /// `sources` has one entry for each of the query's relations. So has `partitions`, unless all
+    /// sources count as partitioned alike: in one task, and in version 1 of the planner.
     pub(crate) fn new(
         query: &Query,
         sources: Vec<Source>,
+        partitions: &[i32],
         target: Target<'_>,
         settings: &Settings,
     ) -> Result<Self> {
@@ -79,8 +82,9 @@ impl Plan {
         if matches!(target, Target::New | Target::Existing(_)) {
             check_persistent(query, &relations)?;
         }
-        let joins = Joins::new(query, &mut relations)?;
+        let joins = Joins::new(query, &mut relations, partitions, settings)?;
         let filter = query.filter.as_ref().map(|filter| relations.qualify(filter)).transpose()?;
+        let filter = conjunction(joins.filters.iter().cloned().chain(filter).collect());
         let partition_by = partition_by(query, &relations, &joins)?;
         let selected = relations.select(query, &joins, partition_by.as_deref(), is_persistent)?;
         let grouped = aggregation::Clauses::new(query, &relations, &selected, is_persistent)?;
@@ -101,7 +105,7 @@ impl Plan {
             |keys: &Vec<Expr>| keys.iter().map(|key| scope.compile(key)).collect::<Result<Vec<_>>>();
         let mut plan = Self {
             joins: join_steps,
-            appends_key: joins.synthetic_key.is_some(),
+            appended_keys: joins.synthetic_keys.iter().map(|(position, ..)| *position).collect(),
             filter: filter.as_ref().map(|filter| scope.compile_condition(filter, "WHERE")).transpose()?,
             partition_by: partition_by.as_ref().map(compile).transpose()?,
             explosion: Explosion::new(&scope, selection.values.iter().map(|(_, expr)| expr))?,
@@ -133,6 +137,13 @@ impl Plan {
             (None, Some(aggregation)) => aggregation.is_keyed,
             (None, None) => true,
         }
+    }
+
+    /// Whether an input meets the other side of its join in the partitions of its own topic.
+    pub(crate) fn joins_in_place(&self, index: usize) -> bool {
+        let side =
+            self.joins.get(index.saturating_sub(1)).map(|it| if index == 0 { &it.left } else { &it.right });
+        side.is_some_and(|side| !side.is_repartitioned && side.key.is_none())
     }
 
     /// Unless it is said, a table is read from its start and a stream from its end. A table that is
@@ -258,6 +269,10 @@ fn partition_by(query: &Query, relations: &Relations, joins: &Joins) -> Result<O
         SourceKind::Stream => return Ok(Some(keys)),
     };
     Err(Error::invalid(message).at(first.span))
+}
+
+fn conjunction(mut all: Vec<Expr>) -> Option<Expr> {
+    if all.len() > 1 { Some(Expr::new(ExprKind::And(all))) } else { all.pop() }
 }
 
 /// The type of an expression that becomes a column.

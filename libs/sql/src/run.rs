@@ -17,6 +17,8 @@ use bytes::Bytes;
 use ottla_client::{ConsumerRecord, ProducerRecord};
 
 pub use self::insert::Inserter;
+#[doc(hidden)]
+pub use self::push::Clock;
 pub(crate) use self::push::local_task;
 pub use self::push::{Change, PushQuery};
 pub(crate) use self::row::fuzz_row;

@@ -4,3 +4,4 @@ mod duckdb;
 mod session;
 mod statements;
 mod table_faults;
+mod watermarks;

@@ -1,6 +1,7 @@
 //! Statements from their text to their records, without a cluster.
 
 mod catalogue;
+mod joins;
 mod queries;
 
 use ottla_schema::json::Json;

@@ -4,7 +4,7 @@
 //! `OTTLA_SQL_SEEDS=FROM..TO` plays other seeds.
 
 #[path = "../../streams/tests/faults/process.rs"]
-mod process;
+pub mod process;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -27,7 +27,7 @@ use ottla_streams::{State, StreamsConfig};
 use self::process::Process;
 use crate::session::{Session, query};
 
-type Stage = delivery::Stage<Process>;
+pub type Stage = delivery::Stage<Process>;
 
 /// Orders go to the partitions that the JSON of their buyers' keys has, and then to their cities.
 const SOURCES: &str = "
@@ -56,19 +56,23 @@ struct Servers {
     checks: Checks<Promise>,
 }
 
-struct Instance {
-    process: ProcessId,
-    thread: Rc<RefCell<StreamThread>>,
-    table: Materialization,
-    disk: (Uuid, Arc<InMemory>),
+pub struct Instance {
+    pub process: ProcessId,
+    pub thread: Rc<RefCell<StreamThread>>,
+    table: Option<Materialization>,
+    pub disk: (Uuid, Arc<InMemory>),
 }
 
 #[test]
 fn a_table_equals_the_bounded_query_over_its_sources() {
-    let range = std::env::var("OTTLA_SQL_SEEDS").unwrap_or_else(|_| "1..2".to_owned());
+    play::<Servers>("1..2");
+}
+
+pub fn play<A: Application<Promise: std::fmt::Debug>>(seeds: &str) {
+    let range = std::env::var("OTTLA_SQL_SEEDS").unwrap_or_else(|_| seeds.to_owned());
     let (from, to) = range.split_once("..").expect("FROM..TO");
     for seed in from.parse().unwrap()..to.parse().unwrap() {
-        let report = delivery::run::<Servers>(seed, None);
+        let report = delivery::run::<A>(seed, None);
         assert!(
             report.checks.violations.is_empty(),
             "seed {seed}: {:#?}\n{}",
@@ -209,14 +213,16 @@ impl Servers {
 }
 
 impl Instance {
-    fn start(stage: &mut Stage, session: &Session, disk: Option<(Uuid, Arc<InMemory>)>) -> Self {
+    pub fn start(stage: &mut Stage, session: &Session, disk: Option<(Uuid, Arc<InMemory>)>) -> Self {
         let (client, disk) = (stage.session(), disk.unwrap_or_else(|| (stage.rng.uuid(), Arc::default())));
         let servers: Vec<_> = client.bootstrap.iter().map(|it| format!("{}:{}", it.host, it.port)).collect();
         let base = StreamsConfig::new("unused", &servers.join(","))
             .set("request.timeout.ms", client.request_timeout_ms)
             .set("transaction.timeout.ms", 4_000)
             // The simulated segments are small.
-            .set("batch.size", 2_000);
+            .set("batch.size", 2_000)
+            // A lane that is ahead is fetched again.
+            .set("ottla.watermarks.buffer.bytes", 10_000);
         let query = session.catalog.queries().next().unwrap();
         let (job, config) =
             (query.build(&session.environment).unwrap(), query.streams_config("default_", base));
@@ -225,23 +231,30 @@ impl Instance {
         let thread = Rc::new(RefCell::new(threads.remove(0)));
         let process =
             stage.world.spawn(Process::Instance { thread: thread.clone(), frozen_until: Instant(0) });
-        Self { process, thread, table: job.table.unwrap(), disk }
+        Self { process, thread, table: job.table, disk }
     }
 
     /// Its share of the table; nothing while it has none.
     fn stored(&self) -> Vec<ConsumerRecord> {
-        self.table.records(self.thread.borrow().stores(), &mut Lookup::default()).unwrap_or_default()
+        self.table
+            .as_ref()
+            .unwrap()
+            .records(self.thread.borrow().stores(), &mut Lookup::default())
+            .unwrap_or_default()
     }
 }
 
-fn bounded(select: &str, sources: &[Source], records: &[ConsumerRecord]) -> Vec<Vec<Value>> {
+/// The rows, in an order that depends only on their values.
+pub fn bounded(select: &str, sources: &[Source], records: &[ConsumerRecord]) -> Vec<Vec<Value>> {
     let inputs = sources.iter().map(|source| Input::source(source.clone(), None)).collect();
     let options = Options { memory_bytes_max: usize::MAX, now_ms: 0, seed: 0 };
-    let mut plan = Plan::new(&query(&format!("{select} ORDER BY city")), inputs, options).unwrap();
+    let mut plan = Plan::new(&query(select), inputs, options).unwrap();
     for input in plan.scans().iter().map(|scan| scan.input).collect::<Vec<_>>() {
         let own = records.iter().filter(|record| *record.topic == *sources[input].topic);
         own.for_each(|record| plan.push(&record.into()).unwrap());
         plan.end_scan().unwrap();
     }
-    std::iter::from_fn(|| plan.next_row().unwrap()).collect()
+    let mut rows: Vec<_> = std::iter::from_fn(|| plan.next_row().unwrap()).collect();
+    rows.sort_by_cached_key(|row| format!("{row:?}"));
+    rows
 }

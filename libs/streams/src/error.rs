@@ -59,7 +59,7 @@ impl Error {
         }
     }
 
-    /// Whether it reports a record that came after its window had closed. No handler applies to that.
+    /// Whether it reports a record that came after its window had closed. No handler applies.
     pub fn is_late(&self) -> bool {
         self.is_late
     }

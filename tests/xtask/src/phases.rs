@@ -22,6 +22,7 @@ const SELF_CONTAINED: &[&str] = &[
     "server",
     "sql::statements",
     "sql::table_faults",
+    "sql::watermarks",
     "streams::faults",
     "streams::topology_test",
 ];

@@ -74,6 +74,8 @@ pub(super) async fn start(context: &Context, session: &Session, query: &Query, t
         spans.extend(of_topic);
     }
     let (columns, merge) = (query.columns().to_vec(), Merge::start(&context.clients.config, spans)?);
+    let merge =
+        merge.by(query.clock(), settings.get("ottla.watermarks.idle.ms").and_then(|it| it.parse().ok()));
     let topics = query.inputs().iter().map(|(topic, _)| topic.clone()).collect();
     let push = Push { query, merge, rows: Vec::new(), incidents, passed_over, last_hint: None };
     spawn_endless(context, (id, text, topics), Kind::Push, columns, |output| push.run(output))
@@ -134,7 +136,7 @@ impl Push {
 
     async fn send_news(&mut self, output: &Output) -> Result {
         let notices = std::mem::take(&mut lock(&self.incidents).notices);
-        for notice in notices {
+        for notice in self.merge.take_notices().into_iter().chain(notices) {
             output.send(Item::Notice(notice)).await?;
         }
         let rows = self

@@ -1,13 +1,18 @@
-//! Follows partitions without an end, and gives their records in the order of their timestamps.
+//! Follows topics without an end, and gives their records in the order of their times.
 //!
 //! A partition whose broker has more records is waited for, as Kafka Streams does. Joins and
-//! windows would otherwise depend on the order of fetches.
+//! windows would otherwise depend on the order of fetches. For windows, a partition that is far
+//! behind is also waited for until it is idle, as with the watermarks of a persistent query.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::{BTreeSet, BinaryHeap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_kafka::{Config, Consumer, ConsumerRecord, TopicPartition};
+use ottla_kafka::{Config, Consumer, ConsumerRecord, GapCause, TopicPartition};
+use ottla_sql::run::Clock;
+use tokio::task::block_in_place;
 use tokio::time::timeout;
 
 use super::{POSITION_INTERVAL, Spans, assign};
@@ -17,37 +22,68 @@ use crate::error::Result;
 const QUEUED_MAX: usize = 500;
 /// The others go on after so long without a partition that is behind.
 const WAIT_MAX: Duration = Duration::from_secs(10);
+/// Between two looks for added partitions.
+const GROWTH_INTERVAL: Duration = Duration::from_secs(5);
+/// The longest wait for that look, and between two looks for topics that were created again.
+const LOOK_MAX: Duration = Duration::from_millis(500);
+/// As in Streams: the default of `ottla.watermarks.idle.ms`, and the share of the grace by which a
+/// record may lead a partition that is not idle.
+const IDLE_MS: u64 = 2_000;
+const LEAD_DIVISOR: i64 = 10;
 
 #[derive(Debug)]
 pub(crate) struct Merge {
     consumer: Consumer,
     /// In the order of their partitions.
     queues: Vec<Queue>,
+    clock: Option<Arc<Clock>>,
+    idle: Duration,
+    looked_at: Instant,
+    /// Of topics that were created again, and of records that were deleted unread.
+    notices: BTreeSet<String>,
 }
 
 #[derive(Debug)]
 struct Queue {
     partition: TopicPartition,
-    records: VecDeque<ConsumerRecord>,
-    /// It had records at the start, which matters until its first fetch.
-    had_backlog: bool,
+    is_table: bool,
+    records: VecDeque<(i64, ConsumerRecord)>,
+    /// From the next offset to poll to the end that the partition had at the start.
+    backlog: Range<i64>,
     is_paused: bool,
     awaited_since: Option<Instant>,
+    /// Its highest time, and the moment from which it is idle unless that rises.
+    time: i64,
+    idle_from: Instant,
+    /// The time that the others had reached when all were last idle.
+    passed_time: i64,
 }
 
 impl Merge {
-    /// Begins at the starts of the spans.
+    /// Begins at the starts of the spans, and goes by the records' own timestamps.
     pub(crate) fn start(config: &Config, spans: Spans) -> Result<Self> {
         let mut consumer = Consumer::new(config)?;
+        consumer.take_gaps();
         assign(&mut consumer, &spans)?;
-        let queue = |(partition, span): (_, std::ops::Range<i64>)| Queue {
-            partition,
-            records: VecDeque::new(),
-            had_backlog: !span.is_empty(),
-            is_paused: false,
-            awaited_since: None,
-        };
-        Ok(Self { consumer, queues: spans.into_iter().map(queue).collect() })
+        let queues = spans.into_iter().map(|(partition, span)| Queue::new(partition, span, false)).collect();
+        Ok(Self {
+            consumer,
+            queues,
+            clock: None,
+            idle: Duration::ZERO,
+            looked_at: Instant::now(),
+            notices: BTreeSet::new(),
+        })
+    }
+
+    /// Goes by a query's `ROWTIME` instead.
+    pub(crate) fn by(mut self, clock: Arc<Clock>, idle_ms: Option<u64>) -> Self {
+        self.queues.iter_mut().for_each(|it| it.is_table = clock.is_table(&it.partition.topic));
+        Self { clock: Some(clock), idle: Duration::from_millis(idle_ms.unwrap_or(IDLE_MS)), ..self }
+    }
+
+    pub(crate) fn take_notices(&mut self) -> BTreeSet<String> {
+        std::mem::take(&mut self.notices)
     }
 
     /// Waits for at least one record. Dropping the future loses none.
@@ -57,41 +93,102 @@ impl Merge {
             if !ready.is_empty() {
                 return Ok(ready);
             }
+            self.follow_topics().await?;
             self.pause_full_queues()?;
-            let polled = match self.queues.iter().all(|queue| queue.records.is_empty()) {
-                true => self.consumer.poll().await,
-                false => timeout(POSITION_INTERVAL, self.consumer.poll()).await.unwrap_or(Ok(Vec::new())),
-            };
-            for record in polled? {
-                let place = (&record.topic, record.partition);
-                let of = |queue: &Queue| (&queue.partition.topic, queue.partition.partition).cmp(&place);
-                if let Ok(index) = self.queues.binary_search_by(of) {
-                    self.queues[index].awaited_since = None;
-                    self.queues[index].records.push_back(record);
-                }
+            let is_empty = self.queues.iter().all(|queue| queue.records.is_empty());
+            let patience = if is_empty { LOOK_MAX } else { POSITION_INTERVAL };
+            if let Ok(polled) = timeout(patience, self.consumer.poll()).await {
+                block_in_place(|| polled.map(|records| self.enqueue(records)))?;
             }
         }
     }
 
-    fn take_ready(&mut self) -> Vec<ConsumerRecord> {
-        let (mut heads, mut ready) = (BinaryHeap::new(), Vec::new());
-        for (index, queue) in self.queues.iter_mut().enumerate() {
-            match queue.records.front().map(|head| head.timestamp) {
-                Some(timestamp) => heads.push(Reverse((timestamp, index))),
-                None if queue.is_awaited(&self.consumer) => return ready,
-                None => {}
-            }
+    fn enqueue(&mut self, records: Vec<ConsumerRecord>) {
+        let now = Instant::now();
+        let mut are_idle = self.queues.iter().all(|queue| queue.idle_from <= now);
+        if are_idle {
+            let time = self.queues.iter().filter(|it| !it.is_table).fold(-1, |time, it| it.time.max(time));
+            self.queues.iter_mut().for_each(|queue| queue.passed_time = time);
         }
-        while let Some(Reverse((_, index))) = heads.pop().filter(|_| ready.len() < QUEUED_MAX) {
+        for record in records {
+            let Ok(index) = self.find(&record.topic, record.partition) else { continue };
+            let time = self.clock.as_ref().map_or(record.timestamp, |clock| clock.time_of(&record));
             let queue = &mut self.queues[index];
-            ready.extend(queue.records.pop_front());
-            match queue.records.front().map(|head| head.timestamp) {
-                Some(timestamp) => heads.push(Reverse((timestamp, index))),
-                None if queue.is_awaited(&self.consumer) => break,
-                None => {}
+            let is_news = time > queue.time && record.offset >= queue.backlog.end && !queue.is_table;
+            (queue.awaited_since, queue.backlog.start, queue.time) =
+                (None, record.offset + 1, queue.time.max(time));
+            queue.records.push_back((time, record));
+            if is_news {
+                // After a silence, the first partition to get records must not run ahead.
+                let woken =
+                    if std::mem::take(&mut are_idle) { 0..self.queues.len() } else { index..index + 1 };
+                self.queues[woken]
+                    .iter_mut()
+                    .filter(|it| !it.is_table)
+                    .for_each(|it| it.idle_from = now + self.idle);
             }
         }
-        ready
+    }
+
+    fn find(&self, topic: &str, partition: i32) -> std::result::Result<usize, usize> {
+        self.queues
+            .binary_search_by_key(&(topic, partition), |it| (&it.partition.topic, it.partition.partition))
+    }
+
+    /// Reads added partitions, and topics that were created again, from their start.
+    async fn follow_topics(&mut self) -> Result {
+        let mut known = Vec::new();
+        if self.looked_at.elapsed() >= GROWTH_INTERVAL {
+            self.looked_at = Instant::now();
+            let topics =
+                BTreeSet::from_iter(self.queues.iter().map(|it| (it.partition.topic.clone(), it.is_table)));
+            for (topic, is_table) in topics {
+                if let Ok(Ok(all)) = timeout(LOOK_MAX, self.consumer.partitions_for(&topic)).await {
+                    known.extend(all.into_iter().map(|partition| (partition, is_table)));
+                }
+            }
+        }
+        for gap in self.consumer.take_gaps() {
+            if let (GapCause::Recreated(_), Ok(index)) =
+                (&gap.cause, self.find(&gap.partition.0, gap.partition.1))
+            {
+                self.queues[index].backlog = 0..0;
+            }
+            self.notices.extend((self.notices.len() < self.queues.len()).then(|| gap.to_string()));
+        }
+        let before = self.queues.len();
+        for (partition, is_table) in known {
+            if let Err(index) = self.find(&partition.topic, partition.partition) {
+                // It is taken to have records until its first fetch.
+                self.queues.insert(index, Queue::new(partition, 0..1, is_table));
+            }
+        }
+        if self.queues.len() > before {
+            self.queues.iter_mut().for_each(|queue| queue.is_paused = false);
+            let spans = self.queues.iter().map(|it| (it.partition.clone(), it.backlog.clone())).collect();
+            assign(&mut self.consumer, &spans)?;
+        }
+        Ok(())
+    }
+
+    fn take_ready(&mut self) -> Vec<ConsumerRecord> {
+        let lead_ms = self.clock.as_ref().and_then(|clock| clock.grace_ms()).map(|ms| ms / LEAD_DIVISOR);
+        let (mut heads, mut ready, mut limit) = (BinaryHeap::new(), Vec::new(), i64::MAX);
+        let mut changed = 0..self.queues.len();
+        loop {
+            for index in changed {
+                let queue = &mut self.queues[index];
+                match queue.records.front() {
+                    // A row of a table comes before an event of the same time.
+                    Some((time, _)) => heads.push(Reverse((*time, !queue.is_table, index))),
+                    None => limit = limit.min(queue.limit(&self.consumer, lead_ms)),
+                }
+            }
+            let next = heads.pop().filter(|Reverse((time, ..))| *time <= limit && ready.len() < QUEUED_MAX);
+            let Some(Reverse((.., index))) = next else { return ready };
+            ready.extend(self.queues[index].records.pop_front().map(|(_, record)| record));
+            changed = index..index + 1;
+        }
     }
 
     fn pause_full_queues(&mut self) -> Result {
@@ -108,9 +205,29 @@ impl Merge {
 }
 
 impl Queue {
-    fn is_awaited(&mut self, consumer: &Consumer) -> bool {
-        let is_behind = consumer.lag(&self.partition).map_or(self.had_backlog, |lag| lag > 0);
+    fn new(partition: TopicPartition, backlog: Range<i64>, is_table: bool) -> Self {
+        Self {
+            partition,
+            is_table,
+            records: VecDeque::new(),
+            backlog,
+            is_paused: false,
+            awaited_since: None,
+            time: -1,
+            passed_time: -1,
+            idle_from: Instant::now(),
+        }
+    }
+
+    /// The latest time that other partitions may go on to while this one has no record.
+    fn limit(&mut self, consumer: &Consumer, lead_ms: Option<i64>) -> i64 {
+        let is_behind = consumer.lag(&self.partition).map_or(!self.backlog.is_empty(), |lag| lag > 0);
         self.awaited_since.take_if(|_| !is_behind);
-        is_behind && self.awaited_since.get_or_insert_with(Instant::now).elapsed() < WAIT_MAX
+        if is_behind && self.awaited_since.get_or_insert_with(Instant::now).elapsed() < WAIT_MAX {
+            return i64::MIN;
+        }
+        lead_ms
+            .filter(|_| Instant::now() < self.idle_from)
+            .map_or(i64::MAX, |ms| self.time.max(self.passed_time).saturating_add(ms))
     }
 }

@@ -51,9 +51,9 @@ impl ServerConfig {
     pub(crate) fn read(settings: &Settings) -> Result<Self, String> {
         let keys = &settings.keys;
         key::TABLE
-            .check(settings, |key| ottla_kafka::Config::reads(key) || catalog::Settings::is_known(key))?;
+            .check(settings, |key| ottla_kafka::Config::reads(key) || catalog::Settings::is_inherited(key))?;
         let mut defaults = catalog::Settings::default();
-        for (key, value) in keys.iter().filter(|(key, _)| catalog::Settings::is_known(key)) {
+        for (key, value) in keys.iter().filter(|(key, _)| catalog::Settings::is_inherited(key)) {
             defaults.set(key, value).map_err(|error| keys.blame(key, error))?;
         }
         if keys.get(STANDBYS).is_some_and(|count| count != "0") {

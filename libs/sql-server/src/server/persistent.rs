@@ -13,9 +13,10 @@ use ottla_base::backoff::Backoff;
 use ottla_kafka::ErrorCode;
 use ottla_link::panics::{contain, failpoint};
 use ottla_link::process::{now_ms, warn_once};
+use ottla_part::Metrics;
 use ottla_sql::catalog::PersistentQuery;
-use ottla_sql::run::Materialization;
-use ottla_streams::{Event, KafkaStreams, State, StreamsConfig};
+use ottla_sql::run::{Incident, Materialization};
+use ottla_streams::{ErrorKind, Event, KafkaStreams, State, StreamsConfig, TaskId, TaskMetrics};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::{JoinSet, block_in_place};
@@ -23,6 +24,7 @@ use tokio::time::sleep;
 
 use super::Server;
 use super::config::ServerConfig;
+use super::processing_log::ProcessingLog;
 use crate::context::environment;
 use crate::error::Result;
 use crate::lock;
@@ -135,6 +137,45 @@ impl Persistent {
         block_in_place(|| slot.instance.read().unwrap_or_else(PoisonError::into_inner).as_ref().map(read))
     }
 
+    /// The figures of a query's tasks that run here.
+    pub(crate) fn metrics_of(&self, id: &str) -> BTreeMap<TaskId, TaskMetrics> {
+        self.with_instance(id, |instance| instance.streams.metrics()).unwrap_or_default()
+    }
+
+    /// A query's line of `errorStats` in `DESCRIBE`, unless all records went well.
+    pub(crate) fn error_stats(&self, log: &ProcessingLog, id: &str) -> Option<String> {
+        match (log.count_of(id), self.metrics_of(id).values().map(|it| it.late_records).sum::<u64>()) {
+            (0, 0) => None,
+            (errors, 0) => Some(format!("{id} on this server: {errors}")),
+            (errors, late) => {
+                Some(format!("{id} on this server: {errors}; late records of its tasks here: {late}"))
+            }
+        }
+    }
+
+    /// Adds the figures of all tasks that run here.
+    pub(super) fn measure(&self, metrics: &mut Metrics) {
+        let ids: Vec<_> = lock(&self.slots).keys().cloned().collect();
+        let tasks: Vec<_> =
+            ids.iter().flat_map(|id| self.metrics_of(id).into_iter().map(move |it| (id, it))).collect();
+        let samples = |figure: fn(&TaskMetrics) -> u64| {
+            tasks.iter().map(move |(id, (task, it))| {
+                (vec![("query", (*id).clone()), ("task", task.to_string())], figure(it) as f64)
+            })
+        };
+        metrics.counters(
+            "ottla_sql_task_records_total",
+            "Records processed.",
+            samples(|it| it.processed_records),
+        );
+        metrics.counters(
+            "ottla_sql_task_late_records_total",
+            "Records that came after their window had closed.",
+            samples(|it| it.late_records),
+        );
+        metrics.gauges("ottla_sql_task_lag", "Offsets that are not processed yet.", samples(|it| it.lag));
+    }
+
     /// The `host:port` of the servers that run a query.
     pub(crate) fn hosts_of(&self, id: &str) -> BTreeSet<String> {
         let hosts = self.with_instance(id, |instance| instance.streams.hosts()).unwrap_or_default();
@@ -169,7 +210,20 @@ impl Persistent {
         let job = query.build(&environment).map_err(|error| error.to_string())?;
         let (log, id, slot) = (Arc::clone(&server.log), query.id.clone(), Arc::downgrade(slot));
         let listener = move |event| match (event, slot.upgrade()) {
-            (Event::Skipped(error), _) => log.production_error(&id, &error.to_string()),
+            (Event::Skipped(error), _) if error.kind() == ErrorKind::Production => {
+                log.production_error(&id, &error.to_string());
+            }
+            (Event::Skipped(error), slot) => {
+                let message = with_advice(&error);
+                // These are of a whole partition, so they belong to the query's status too.
+                if let Some(slot) =
+                    slot.filter(|_| matches!(error.kind(), ErrorKind::Topology | ErrorKind::Cluster))
+                {
+                    tracing::warn!("{id}: {message}");
+                    slot.add_error(message.clone());
+                }
+                log.incident(&id, &Incident::Failed { message });
+            }
             (Event::StateChanged(State::Running), Some(slot)) => {
                 slot.has_failed.store(false, Ordering::Relaxed);
             }
@@ -211,8 +265,7 @@ async fn watch_over(server: Arc<Server>, query: PersistentQuery, slot: Arc<Slot>
         let mut failure = None;
         if revision.is_some() && (has_ended || revision != to_run.map(|query| query.revision)) {
             revision = None;
-            failure =
-                block_in_place(|| slot.replace(None)?.streams.close().err()).map(|error| error.to_string());
+            failure = block_in_place(|| slot.replace(None)?.streams.close().err()).as_ref().map(with_advice);
         }
         if let Some(query) =
             to_run.filter(|_| revision.is_none() && failure.is_none() && not_before <= Instant::now())
@@ -245,6 +298,17 @@ async fn watch_over(server: Arc<Server>, query: PersistentQuery, slot: Arc<Slot>
     tokio::spawn(clean_up(Arc::clone(&server), query.application_id(&server.config.service_id)));
 }
 
+/// Streams refuses topics whose partitions no longer fit, and only a new query is planned for them.
+fn with_advice(error: &ottla_streams::Error) -> String {
+    match error.to_string() {
+        sentence if error.kind() == ErrorKind::Topology && sentence.contains("partition") => format!(
+            "{sentence}. The query was planned for other partitions of its sources. To go on, DROP its \
+             stream or table, or TERMINATE an INSERT, and create it again with auto.offset.reset=earliest."
+        ),
+        sentence => sentence,
+    }
+}
+
 impl Slot {
     fn replace(&self, instance: Option<Instance>) -> Option<Instance> {
         std::mem::replace(&mut self.instance.write().unwrap_or_else(PoisonError::into_inner), instance)
@@ -252,6 +316,10 @@ impl Slot {
 
     fn fail(&self, sentence: String) {
         self.has_failed.store(true, Ordering::Relaxed);
+        self.add_error(sentence);
+    }
+
+    fn add_error(&self, sentence: String) {
         let mut errors = lock(&self.errors);
         errors.truncate(ERRORS_MAX - 1);
         errors.push_front((now_ms(), sentence));

@@ -47,8 +47,8 @@ async fn described(context: &Context, source: &Source, extended: bool) -> Result
         offsets.extend(offsets_of(context, query).await.ok());
     }
     let skipped = |query: &&PersistentQuery| {
-        let count = context.server()?.log.count_of(&query.id);
-        (count > 0).then(|| format!("{} on this server: {count}", query.id))
+        let server = context.server()?;
+        server.persistent.error_stats(&server.log, &query.id)
     };
     let shape = (partitions.len(), partitions.first().map_or(0, |first| first.replicas.len()));
     let mut description =

@@ -8,6 +8,7 @@ mod panics;
 mod postgres;
 mod rest;
 mod rights;
+mod running;
 mod servers;
 mod site;
 mod tools;

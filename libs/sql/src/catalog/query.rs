@@ -10,7 +10,7 @@ use crate::syntax::{self, CustomTypes, SourceKind, Statement};
 use crate::{Error, ErrorKind, Result};
 
 /// Rises when the same text would give other stores or internal topics.
-pub(crate) const PLANNER_VERSION: u32 = 1;
+pub(crate) const PLANNER_VERSION: u32 = 2;
 /// Leaves room for the names of stores in the 249 characters of a topic's name.
 const ID_CHARS_MAX: usize = 100;
 
@@ -42,6 +42,9 @@ pub struct PersistentQuery {
     /// The `SELECT`, without custom types.
     pub(crate) select: String,
     pub(crate) planner_version: u32,
+    /// The partitions of each source when the query was made; none in version 1 of the planner.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) partitions: Vec<i32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,10 +109,16 @@ impl PersistentQuery {
 
     /// The query's own settings on top of those of the server.
     pub fn streams_config(&self, service_id: &str, base: StreamsConfig) -> StreamsConfig {
-        self.settings.configure(base).set("application.id", self.application_id(service_id))
+        self.settings
+            .configure(base)
+            .set("ottla.watermarks", true)
+            .set("application.id", self.application_id(service_id))
     }
 
     /// The topology. This asks neither the cluster nor the registry.
+    ///
+    /// A stream's partition without a committed offset is read from its start, since it is newer
+    /// than the query. For `latest`, the offsets of the statement have to be committed first.
     pub fn build(&self, environment: &Environment) -> Result<Job> {
         Job::persistent(&self.plan()?, self, environment)
     }
@@ -135,7 +144,7 @@ impl PersistentQuery {
             Purpose::Insert => Target::Existing(&self.sink),
             Purpose::Keep => Target::Stores,
         };
-        Plan::new(&query, self.sources.clone(), target, &self.settings)
+        Plan::new(&query, self.sources.clone(), &self.partitions, target, &self.settings)
     }
 }
 

@@ -9,6 +9,8 @@ use crate::format::Format;
 use crate::{Error, ErrorKind, Result};
 
 const STREAMS_PREFIX: &str = "ksql.streams.";
+/// The user vouches that one partitioner has placed the keys of all sides of a join.
+const COPARTITIONED: &str = "ottla.sql.join.copartitioned";
 
 /// The values that a property takes.
 #[derive(Clone, Copy)]
@@ -48,24 +50,64 @@ const KNOWN: &[(&str, Values)] = &[
     ("ksql.suppress.enabled", Values::Boolean),
 ];
 
+/// Further properties, in groups with spaces between them. In a server's file these go to Streams
+/// itself, so that no query keeps them. None is an address, a login, a file or an id.
+const OF_ONE_QUERY: &[(&str, Values)] = &[
+    (COPARTITIONED, Values::Boolean),
+    ("isolation.level consumer.isolation.level", Values::OneOf(&["read_committed", "read_uncommitted"])),
+    ("compression.type", Values::OneOf(&["none", "gzip", "snappy", "lz4", "zstd"])),
+    ("replication.factor", Values::From(-1)),
+    (
+        "acceptable.recovery.lag ottla.watermarks.idle.ms repartition.purge.interval.ms \
+         topic.min.insync.replicas windowstore.changelog.additional.retention.ms",
+        Values::From(0),
+    ),
+];
+
+/// Numbers that tune the clients. They may have `consumer.` or `producer.` in front.
+const OF_CLIENTS: &str = "batch.size delivery.timeout.ms fetch.max.bytes fetch.max.wait.ms linger.ms \
+    max.block.ms max.partition.fetch.bytes max.poll.interval.ms max.request.size metadata.max.age.ms \
+    request.timeout.ms retry.backoff.ms transaction.timeout.ms";
+
+/// These allow or tune something that Ottla always does, or does in another way. They are taken
+/// with any value, and have no effect. One that ends with a dot stands for all that begin with it.
+const IGNORED: &str = "acks buffer.memory buffered.records.per.partition enable.idempotence fetch.min.bytes \
+    heartbeat.interval.ms max.in.flight.requests.per.connection max.poll.records max.warmup.replicas \
+    metrics.recording.level num.standby.replicas poll.ms probing.rebalance.interval.ms retries \
+    session.timeout.ms state.cleanup.delay.ms task.timeout.ms topology.optimization \
+    __emit.interval.ms.kstreams.windowed.aggregation__ ksql.create.or.replace.enabled \
+    ksql.headers.columns.enabled ksql.lambdas.enabled ksql.query.pull.consistency.token.enabled \
+    ksql.query.pull.enable.standby.reads ksql.query.pull.interpreter.enabled \
+    ksql.query.pull.limit.clause.enabled ksql.query.pull.max.allowed.offset.lag \
+    ksql.query.pull.metrics.enabled ksql.query.pull.range.scan.enabled ksql.query.pull.stream.enabled \
+    ksql.query.push.v2. ksql.query.retry.backoff. ksql.rowpartition.rowoffset.enabled \
+    ksql.runtime.feature.shared.enabled ksql.source.table.materialization.enabled \
+    ksql.suppress.buffer.size.bytes";
+
 /// Properties by their keys, checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings(BTreeMap<String, String>);
 
 impl Settings {
-    /// The keys that [`Self::set`] takes.
+    /// The keys that [`Self::set`] takes, but for those that only tune one query.
     pub fn keys() -> impl Iterator<Item = &'static str> {
         KNOWN.iter().map(|(key, _)| *key)
     }
 
     /// Whether [`Self::set`] takes this key.
     pub fn is_known(key: &str) -> bool {
+        values_of(short(key)).is_some()
+    }
+
+    /// Whether this key in a server's file gives each session its first value.
+    #[doc(hidden)]
+    pub fn is_inherited(key: &str) -> bool {
         Self::keys().any(|known| known == short(key))
     }
 
     /// Fails for an unknown key, and for a value that the key does not take.
     pub fn set(&mut self, key: &str, value: &str) -> Result<()> {
-        let Some((_, values)) = KNOWN.iter().find(|(known, _)| *known == short(key)) else {
+        let Some(values) = values_of(short(key)) else {
             let error = Error::new(ErrorKind::Unknown, format!("'{key}' is no property that can be set."));
             return Err(match ottla_auth::spelling::nearest(short(key), Self::keys()) {
                 Some(near) => Error::new(error.kind(), format!("{error} Did you mean '{near}'?")),
@@ -73,7 +115,7 @@ impl Settings {
             });
         };
         let folded = value.trim().to_lowercase();
-        let checked = match *values {
+        let checked = match values {
             Values::Boolean => folded.parse::<bool>().map(|_| folded).map_err(|_| "true or false".to_owned()),
             Values::From(least) if folded.parse().is_ok_and(|number: i64| number >= least) => Ok(folded),
             Values::From(least) => Err(format!("a whole number, {least} or more")),
@@ -107,6 +149,10 @@ impl Settings {
         self.get(key)?.parse().ok()
     }
 
+    pub(crate) fn is_copartitioned(&self) -> bool {
+        self.flag(COPARTITIONED) == Some(true)
+    }
+
     pub(crate) fn count(&self, key: &str) -> Option<usize> {
         self.get(key)?.parse().ok()
     }
@@ -129,19 +175,43 @@ impl Settings {
             .set("commit.interval.ms", interval_ms)
             .set("deserialization.exception.handler", rule("ksql.fail.on.deserialization.error"))
             .set("production.exception.handler", rule("ksql.fail.on.production.error"));
-        self.iter().filter(|(key, _)| !key.starts_with("ksql.") && !key.starts_with("ottla.")).fold(
-            config,
-            |config, setting| match setting {
+        self.iter()
+            .filter(|(key, _)| {
+                !key.starts_with("ksql.") && !key.starts_with("ottla.sql.") && !is_ignored(key)
+            })
+            .fold(config, |config, setting| match setting {
                 ("cache.max.bytes.buffering", bytes) => config.set("statestore.cache.max.bytes", bytes),
                 (key, "exactly_once") => config.set(key, "exactly_once_v2"),
                 (key, value) => config.set(key, value),
-            },
-        )
+            })
     }
 }
 
 fn short(key: &str) -> &str {
-    key.strip_prefix(STREAMS_PREFIX).unwrap_or(key)
+    match key.strip_prefix(STREAMS_PREFIX).unwrap_or(key) {
+        "consumer.auto.offset.reset" => "auto.offset.reset",
+        key => key,
+    }
+}
+
+fn values_of(key: &str) -> Option<Values> {
+    match KNOWN.iter().chain(OF_ONE_QUERY).find(|(keys, _)| has(keys, key)) {
+        Some((_, values)) => Some(*values),
+        None if has(OF_CLIENTS, without_client(key)) => Some(Values::From(0)),
+        None => is_ignored(key).then_some(Values::Text),
+    }
+}
+
+fn is_ignored(key: &str) -> bool {
+    has(IGNORED, without_client(key))
+}
+
+fn without_client(key: &str) -> &str {
+    key.strip_prefix("consumer.").or(key.strip_prefix("producer.")).unwrap_or(key)
+}
+
+fn has(keys: &str, key: &str) -> bool {
+    keys.split(' ').any(|it| it == key || it.ends_with('.') && key.starts_with(it))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use super::{Change, Decision, Effect, TopicFacts};
 use crate::catalog::{Column, PLANNER_VERSION, PersistentQuery, Purpose, Role, Settings, Source, noun};
 use crate::format::registered::{self, Registration};
 use crate::format::{Encoding, Format, RowTime};
-use crate::plan::{Plan, Strategy, Target, listed};
+use crate::plan::{Plan, Target, listed};
 use crate::run::{Environment, local_task};
 use crate::syntax::{ColumnDefinition, Constraint, Create, Name, Property, Query, SourceKind, quoted};
 use crate::{Error, Result, Type};
@@ -125,23 +125,15 @@ impl Decider<'_> {
         }
     }
 
-    /// Plans a query, and checks that the partitions of its sources can meet.
+    /// Plans a query for the partitions that its sources have now.
     fn plan(&self, query: &Query, target: Target<'_>) -> Result<Plan> {
-        let plan = Plan::new(query, self.catalog.sources_of(query)?, target, self.request.settings)?;
-        let first = (&plan.inputs[0].source, self.facts(&plan.inputs[0].source)?.partitions);
-        for ((input, step), join) in plan.inputs[1..].iter().zip(&plan.joins).zip(&query.joins) {
-            let partitions = self.facts(&input.source)?.partitions;
-            if partitions != first.1 && !matches!(step.strategy, Strategy::ForeignKey) {
-                let (left, right) = (quoted(&first.0.name), quoted(&input.source.name));
-                let message = format!(
-                    "{left} has {} partitions and {right} has {partitions}, but a join needs as many \
-                     on both sides. Copy one WITH (PARTITIONS=…).",
-                    first.1
-                );
-                return Err(Error::invalid(message).at(join.span));
-            }
-        }
-        Ok(plan)
+        let sources = self.catalog.sources_of(query)?;
+        let partitions = self.partitions(&sources)?;
+        Plan::new(query, sources, &partitions, target, self.request.settings)
+    }
+
+    fn partitions(&self, sources: &[Source]) -> Result<Vec<i32>> {
+        sources.iter().map(|source| Ok(self.facts(source)?.partitions)).collect()
     }
 
     fn facts(&self, source: &Source) -> Result<TopicFacts> {
@@ -254,6 +246,12 @@ impl Decider<'_> {
             (None | Some(Format::None), Some([]), _) => Format::None,
             (Some(_), Some([]), _) => return Err(with.blame("KEY_FORMAT", "is NONE after PARTITION BY NULL")),
             (Some(format), ..) => format,
+            // KAFKA holds one column, and a join on several has no clause of its own for the key.
+            (None, _, Format::None | Format::Kafka)
+                if keys > 1 && plan.joins.iter().any(|it| it.key_width > 1) =>
+            {
+                Format::Json
+            }
             (None, _, Format::None) if keys > 0 => {
                 self.request.settings.default_format(true).unwrap_or(Format::Kafka)
             }
@@ -375,6 +373,8 @@ impl Decider<'_> {
         sources: Vec<Source>,
         sink: Source,
     ) -> Result<PersistentQuery> {
+        // The topic of a source table may be yet to be created.
+        let partitions = if purpose == Purpose::Keep { Vec::new() } else { self.partitions(&sources)? };
         let query = PersistentQuery {
             id,
             statement: self.text.to_owned(),
@@ -388,6 +388,7 @@ impl Decider<'_> {
             purpose,
             select,
             planner_version: PLANNER_VERSION,
+            partitions,
         };
         local_task(query.build(&Environment::default())?.topology, &query.settings).map(|_| query)
     }
@@ -417,12 +418,14 @@ impl Decider<'_> {
             (None, Some(running), Some(query)) if topics(running) != topics(query) => {
                 "the sources of its query"
             }
-            (None, Some(running), Some(query)) if running.plan()?.state != query.plan()?.state => {
-                "the joins, groups, windows or aggregates of its query"
-            }
             (None, Some(running), Some(query)) => {
                 (query.id, query.is_paused) = (running.id.clone(), running.is_paused);
-                return Ok(());
+                (query.planner_version, query.partitions) =
+                    (running.planner_version, running.partitions.clone());
+                if running.plan()?.state == query.plan()?.state {
+                    return Ok(());
+                }
+                "the joins, groups, windows or aggregates of its query"
             }
         };
         Err(Error::invalid(format!(

@@ -63,7 +63,7 @@ impl Catalog {
     /// The plan of a push query, or of the query that a statement would start.
     pub fn explain(&self, statement: &Statement, text: &str, request: &Request<'_>) -> Result<Explanation> {
         if let Statement::Query(query) = statement {
-            let plan = Plan::new(query, self.sources_of(query)?, Target::Client, request.settings)?;
+            let plan = Plan::new(query, self.sources_of(query)?, &[], Target::Client, request.settings)?;
             return Ok(Explanation::of(
                 &plan,
                 None,

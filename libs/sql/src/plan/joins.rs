@@ -1,12 +1,13 @@
 //! The joins of a query, from left to right: their kinds, their keys, and the sides that have to
 //! be repartitioned.
 
+use super::condition::Condition;
 use super::relations::Relations;
-use super::{Input, type_of};
-use crate::catalog::{Source, SourceWindow};
+use super::{Input, conjunction, listed, type_of};
+use crate::catalog::{Settings, Source, SourceWindow};
 use crate::expression::{Column, Expression, Scope};
-use crate::format::{Format, PartWriter, check_key_type};
-use crate::syntax::{Comparison, Expr, ExprKind, Join, JoinKind, Query, SourceKind, Within, quoted};
+use crate::format::{Format, PartWriter};
+use crate::syntax::{Expr, ExprKind, Join, JoinKind, Query, SourceKind, Within, quoted};
 use crate::{Error, Result, Type};
 
 /// The join of all earlier inputs with the next one.
@@ -15,6 +16,10 @@ pub(crate) struct JoinStep {
     pub strategy: Strategy,
     pub left: Side,
     pub right: Side,
+    /// The number of columns in the key.
+    pub key_width: usize,
+    /// The row of a table is a partner only if this holds for the joined row.
+    pub condition: Option<Expression>,
     /// Gives the bytes by which keys are partitioned, if a side stays in its source's partitions.
     pub router: Option<PartWriter>,
 }
@@ -31,7 +36,7 @@ pub(crate) struct Side {
     /// The number of columns in its rows.
     pub width: usize,
     /// The key by which it is joined, unless it has that one already.
-    pub key: Option<Expression>,
+    pub key: Option<Vec<Expression>>,
     pub is_repartitioned: bool,
 }
 
@@ -41,66 +46,86 @@ pub(super) struct Joins {
     pub kind: SourceKind,
     /// For each column of the result's key, the columns that hold it too.
     pub keys: Vec<Vec<Expr>>,
-    /// The name and type of a key that no column holds.
-    pub synthetic_key: Option<(String, Type)>,
-    /// The expressions that equal the key so far, if that is one column.
-    equals: Vec<Expr>,
+    /// The position, name and type of each part of the key that no column holds.
+    pub synthetic_keys: Vec<(usize, String, Type)>,
+    /// The conditions of inner joins beyond their keys, which are applied with `WHERE`.
+    pub filters: Vec<Expr>,
+    /// For each part of the key so far, the expressions that equal it.
+    equals: Vec<Vec<Expr>>,
     partitioning: Partitioning,
 }
 
 struct Link {
     kind: JoinKind,
     strategy: Strategy,
-    /// The expression, whether it is the side's key already, and whether the side is repartitioned.
-    sides: [(Expr, bool, bool); 2],
+    /// The key, whether the side has it already, and whether the side is repartitioned.
+    sides: [(Vec<Expr>, bool, bool); 2],
+    condition: Option<Expr>,
     partitioning: Partitioning,
 }
 
 /// The bytes whose hash has chosen the partition of a key.
 #[derive(Clone, Copy, PartialEq)]
 enum Partitioning {
-    /// Those of this relation's key format.
-    Source(usize),
+    /// Those of this relation's key format, among so many partitions.
+    Source(usize, i32),
     /// Those of the stores' format.
     Internal,
-    /// They depend on a producer's schema, so equal keys may have different ones.
+    /// The producer's schema or partitioner may have put equal keys in different places.
     Unknown,
 }
 
 impl Joins {
-    pub(super) fn new(query: &Query, relations: &mut Relations) -> Result<Self> {
-        let keys = relations.keys_of(0);
+    pub(super) fn new(
+        query: &Query,
+        relations: &mut Relations,
+        partitions: &[i32],
+        settings: &Settings,
+    ) -> Result<Self> {
+        let keys: Vec<_> = relations.keys_of(0).into_iter().map(|key| vec![key]).collect();
+        let partitioning = |index| Partitioning::of(relations, index, partitions, settings);
         let mut joins = Self {
             links: Vec::new(),
             kind: relations.all[0].1.kind,
-            equals: if keys.len() == 1 { keys.clone() } else { Vec::new() },
-            keys: keys.into_iter().map(|key| vec![key]).collect(),
-            synthetic_key: None,
-            partitioning: Partitioning::of(relations, 0),
+            equals: keys.clone(),
+            keys,
+            synthetic_keys: Vec::new(),
+            filters: Vec::new(),
+            partitioning: partitioning(0),
         };
         for (index, join) in (1..).zip(&query.joins) {
-            joins.add(relations, index, join).map_err(|error| error.at(join.span))?;
+            joins.add(relations, index, join, partitioning(index)).map_err(|error| error.at(join.span))?;
         }
-        if let Some(link) = joins.links.last().filter(|_| joins.keys[0].is_empty()) {
+        let Some(link) = joins.links.last() else { return Ok(joins) };
+        let mut names = relations.names();
+        for (position, columns) in joins.keys.iter_mut().enumerate().filter(|(_, it)| it.is_empty()) {
             let (name, ty) =
-                (relations.names().numbered("ROWKEY"), type_of(&relations.scope, &link.sides[0].0)?);
+                (names.numbered("ROWKEY"), type_of(&relations.scope, &link.sides[0].0[position])?);
             relations.scope.push(Column::new(None, &name, ty.clone()));
-            joins.keys = vec![vec![Expr::column(None, &name)]];
-            joins.synthetic_key = Some((name, ty));
+            columns.push(Expr::column(None, &name));
+            joins.synthetic_keys.push((position, name, ty));
         }
         Ok(joins)
     }
 
-    /// Whether rows have this key already.
+    /// Whether rows have this key of one column already.
     pub(super) fn is_keyed_by(&self, keys: &[Expr]) -> bool {
-        matches!(keys, [key] if self.equals.contains(key))
+        keys.len() == 1 && self.has_key(keys)
     }
 
-    fn add(&mut self, relations: &Relations, index: usize, join: &Join) -> Result<()> {
-        let [left, right] = condition(relations, index, &join.on)?;
-        let is_keyed = [self.equals.contains(&left), relations.keys_of(index) == [right.clone()]];
+    fn has_key(&self, keys: &[Expr]) -> bool {
+        keys.len() == self.equals.len() && keys.iter().zip(&self.equals).all(|(key, all)| all.contains(key))
+    }
+
+    fn add(&mut self, relations: &Relations, index: usize, join: &Join, own: Partitioning) -> Result<()> {
+        let Condition { keys: [left, right], rest } = Condition::new(relations, index, &join.on)?;
+        if left.len() > 1 && relations.sources().any(|source| source.window.is_some()) {
+            return Err(Error::invalid("Windowed sources are joined on a key of one column."));
+        }
+        let is_keyed = [self.has_key(&left), relations.keys_of(index) == right];
         let strategy = self.strategy(join, &relations.all[index].1, is_keyed)?;
-        let partitionings = [self.partitioning, Partitioning::of(relations, index)];
+        let condition = self.place_rest(join.kind, strategy, rest)?;
+        let partitionings = [self.partitioning, own];
         // The side that stays in place is a table if it can be: its repartition takes a store more.
         let candidates: &[usize] = match strategy {
             Strategy::Streams(_) | Strategy::Tables => &[0, 1],
@@ -119,8 +144,28 @@ impl Joins {
             self.partitioning = partitioning;
         }
         let sides = [(left, is_keyed[0], is_moved[0]), (right, is_keyed[1], is_moved[1])];
-        self.links.push(Link { kind: join.kind, strategy, sides, partitioning });
+        self.links.push(Link { kind: join.kind, strategy, sides, condition, partitioning });
         Ok(())
+    }
+
+    /// Takes the conditions beyond the key. Returns them if the join itself has to apply them.
+    fn place_rest(&mut self, kind: JoinKind, strategy: Strategy, rest: Vec<Expr>) -> Result<Option<Expr>> {
+        match kind {
+            JoinKind::Inner => self.filters.extend(rest),
+            JoinKind::Left if rest.is_empty() || !matches!(strategy, Strategy::Streams(_)) => {
+                return Ok(conjunction(rest));
+            }
+            _ => {
+                if let Some(first) = rest.first().or(self.filters.first()) {
+                    let message = format!(
+                        "In a query that keeps running, this outer join takes only equalities of keys, in its \
+                         ON and in those before it. {first} is none."
+                    );
+                    return Err(Error::invalid(message));
+                }
+            }
+        }
+        Ok(None)
     }
 
     fn strategy(
@@ -137,7 +182,7 @@ impl Joins {
             (Table, Stream, _) => "A table cannot be joined with a stream. Put the stream first.",
             (_, Table, Some(_)) => "A join with a table has no WITHIN: a table has one row for each key.",
             (_, Table, None) if !is_right_keyed => {
-                "A table is joined on its primary key, which has to be one column."
+                "A table is joined on its primary key, with all of its columns."
             }
             (Stream, Table, None) if keeps_right => "A stream is joined with a table by JOIN or LEFT JOIN.",
             (Stream, Table, None) => return Ok(Strategy::StreamTable),
@@ -152,23 +197,24 @@ impl Joins {
     }
 
     /// Either side of a full join may be null, so neither is its key.
-    fn rekey(&mut self, kind: JoinKind, keeps_key: bool, sides: [&Expr; 2]) {
+    fn rekey(&mut self, kind: JoinKind, keeps_key: bool, sides: [&[Expr]; 2]) {
         if !keeps_key || kind == JoinKind::Full {
-            self.equals.clear();
+            self.equals = vec![Vec::new(); sides[0].len()];
         }
         for side in sides.into_iter().filter(|_| kind != JoinKind::Full) {
-            if !self.equals.contains(side) {
-                self.equals.push(side.clone());
+            for (equals, part) in self.equals.iter_mut().zip(side).filter(|(all, part)| !all.contains(part)) {
+                equals.push(part.clone());
             }
         }
-        let columns = self.equals.iter().filter(|expr| matches!(expr.kind, ExprKind::Column { .. }));
-        self.keys = vec![columns.cloned().collect()];
+        let is_column = |expr: &&Expr| matches!(expr.kind, ExprKind::Column { .. });
+        self.keys = self.equals.iter().map(|all| all.iter().filter(is_column).cloned().collect()).collect();
     }
 
-    /// The expressions that are evaluated for keys.
+    /// The expressions that are evaluated for keys and conditions.
     pub(super) fn expressions(&self) -> impl Iterator<Item = &Expr> {
         let sides = self.links.iter().flat_map(|link| &link.sides);
-        sides.filter(|(_, is_keyed, _)| !is_keyed).map(|(expr, ..)| expr)
+        let keys = sides.filter(|(_, is_keyed, _)| !is_keyed).flat_map(|(key, ..)| key);
+        keys.chain(self.links.iter().flat_map(|link| &link.condition))
     }
 
     /// The steps, and the scope of the rows that they give.
@@ -178,29 +224,34 @@ impl Joins {
         for (index, link) in (1..).zip(&self.links) {
             let mut own = Scope::default();
             relations.extend(&mut own, index, &inputs[index]);
-            let side =
-                |scope: &Scope, (expr, is_keyed, is_repartitioned): &(Expr, bool, bool)| -> Result<Side> {
-                    let key = (!is_keyed).then(|| scope.compile(expr)).transpose()?;
-                    Ok(Side { width: scope.columns().len(), key, is_repartitioned: *is_repartitioned })
-                };
+            let side = |scope: &Scope,
+                        (key, is_keyed, is_repartitioned): &(Vec<Expr>, bool, bool)|
+             -> Result<Side> {
+                let key =
+                    (!is_keyed).then(|| key.iter().map(|it| scope.compile(it)).collect()).transpose()?;
+                Ok(Side { width: scope.columns().len(), key, is_repartitioned: *is_repartitioned })
+            };
             let router = match link.partitioning {
-                Partitioning::Source(index) => Some(PartWriter::new(&inputs[index].source, true)?),
+                Partitioning::Source(index, _) => Some(PartWriter::new(&inputs[index].source, true)?),
                 _ => None,
             };
             let (left, right) = (side(&scope, &link.sides[0])?, side(&own, &link.sides[1])?);
-            steps.push(JoinStep { kind: link.kind, strategy: link.strategy, left, right, router });
             relations.extend(&mut scope, index, &inputs[index]);
+            let condition =
+                link.condition.as_ref().map(|it| scope.compile_condition(it, "ON")).transpose()?;
+            let (kind, strategy, key_width) = (link.kind, link.strategy, link.sides[0].0.len());
+            steps.push(JoinStep { kind, strategy, left, right, key_width, condition, router });
         }
-        if let Some((name, ty)) = &self.synthetic_key {
+        for (_, name, ty) in &self.synthetic_keys {
             scope.push(Column::new(None, name, ty.clone()));
         }
         Ok((steps, scope))
     }
 
     pub(super) fn describe(&self) -> impl Iterator<Item = String> {
-        self.links.iter().map(|Link { kind, strategy, sides, .. }| {
-            let [left, right] = sides.each_ref().map(|(expr, _, is_moved)| {
-                format!("{expr}{}", if *is_moved { " (repartitioned)" } else { "" })
+        self.links.iter().map(|Link { kind, strategy, sides, condition, .. }| {
+            let [left, right] = sides.each_ref().map(|(key, _, is_moved)| {
+                format!("{}{}", listed(key), if *is_moved { " (repartitioned)" } else { "" })
             });
             let how = match strategy {
                 Strategy::Streams(it) => format!("STREAMS WITHIN ({} MS, {} MS)", it.before_ms, it.after_ms),
@@ -208,62 +259,36 @@ impl Joins {
                 Strategy::Tables => "TABLES".to_owned(),
                 Strategy::ForeignKey => "TABLES BY FOREIGN KEY".to_owned(),
             };
-            format!("{} JOIN {how} ON {left} = {right}", format!("{kind:?}").to_uppercase())
+            let rest = condition.as_ref().map(|it| format!(" AND {it}")).unwrap_or_default();
+            format!("{} JOIN {how} ON {left} = {right}{rest}", format!("{kind:?}").to_uppercase())
         })
     }
 }
 
 impl Partitioning {
-    fn of(relations: &Relations, index: usize) -> Self {
-        match relations.all[index].1.key_format.format {
-            Format::Kafka | Format::Json | Format::Delimited => Self::Source(index),
+    /// Clients differ in their hashes: librdkafka's default is not Java's. So only a query's topic
+    /// is relied on, and one with windows, which cannot always be repartitioned.
+    fn of(relations: &Relations, index: usize, partitions: &[i32], settings: &Settings) -> Self {
+        let (source, count) = (&relations.all[index].1, partitions.get(index).copied().unwrap_or(1));
+        let is_placed =
+            count == 1 || source.is_derived || source.window.is_some() || settings.is_copartitioned();
+        // One partition would take the parallelism from the other sides.
+        let is_narrow = count == 1 && partitions.iter().any(|its| *its > 1);
+        match source.key_format.format {
+            _ if !is_placed || is_narrow || source.keys().count() > 1 => Self::Unknown,
+            Format::Kafka | Format::Json | Format::Delimited => Self::Source(index, count),
             _ => Self::Unknown,
         }
     }
 
     fn agrees(self, other: Self, relations: &Relations) -> bool {
         match (self, other) {
-            (Self::Source(a), Self::Source(b)) => {
-                relations.all[a].1.key_format == relations.all[b].1.key_format
+            (Self::Source(a, count), Self::Source(b, other)) => {
+                count == other && relations.all[a].1.key_format == relations.all[b].1.key_format
             }
             _ => self == other,
         }
     }
-}
-
-/// The sides of `ON`: that of an earlier relation, then that of the relation `index`.
-fn condition(relations: &Relations, index: usize, on: &Expr) -> Result<[Expr; 2]> {
-    let ExprKind::Compare { operator: Comparison::Equal, left, right } = relations.qualify(on)?.kind else {
-        let message = "A query that keeps running joins on one equality. Put further conditions in WHERE.";
-        return Err(Error::invalid(message).at(on.span));
-    };
-    let owner = |side: &Expr| {
-        let mut owners = relations.columns(side).map(|(owner, _)| owner);
-        let only = owners.next().filter(|first| owners.all(|owner| owner == *first));
-        only.ok_or_else(|| {
-            Error::invalid("Each side of a join's condition uses exactly one source.").at(side.span)
-        })
-    };
-    let sides = match (owner(&left)?, owner(&right)?) {
-        (earlier, own) if own == index && earlier < index => [*left, *right],
-        (own, earlier) if own == index && earlier < index => [*right, *left],
-        _ => {
-            let name = quoted(&relations.all[index].0);
-            return Err(Error::invalid(format!(
-                "This condition has to compare {name} with a source before it."
-            ))
-            .at(on.span));
-        }
-    };
-    let (left, right) = (type_of(&relations.scope, &sides[0])?, type_of(&relations.scope, &sides[1])?);
-    if left != right {
-        let message = format!(
-            "The sides of a join need one type, but {} is {left} and {} is {right}.",
-            sides[0], sides[1]
-        );
-        return Err(Error::invalid(message).at(on.span));
-    }
-    check_key_type(&left).map(|()| sides)
 }
 
 /// A window is part of its key, so both sides need the same kind, and keys that can stay.
@@ -296,9 +321,9 @@ fn check_windows(left: &Source, right: &Source, is_keyed: [bool; 2], is_moved: [
             describe(right)
         ),
         _ if is_keyed == [true; 2] && is_alike && (is_moved == [false; 2] || !has_table) => return Ok(()),
-        _ => {
-            "Windowed sources cannot be repartitioned. Join them on their keys, in one key format.".to_owned()
-        }
+        _ => "Windowed sources cannot be repartitioned. Join them on their keys, in one key format \
+             and with equally many partitions."
+            .to_owned(),
     };
     Err(Error::invalid(message))
 }

@@ -211,8 +211,8 @@ impl Relations {
                 names.map(|name| (self.output_name(qualifier, name), Expr::column(Some(qualifier), name))),
             );
         }
-        let synthetic = joins.synthetic_key.iter().filter(|_| only.is_none());
-        let synthetic = synthetic.map(|(name, _)| (name.clone(), Expr::column(None, name)));
+        let synthetic = joins.synthetic_keys.iter().filter(|_| only.is_none());
+        let synthetic = synthetic.map(|(_, name, _)| (name.clone(), Expr::column(None, name)));
         let Some(keys) = partition_by else { return Ok(synthetic.chain(columns).collect()) };
         columns.extend(synthetic);
         let mut names = self.names();

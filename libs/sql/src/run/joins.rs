@@ -18,17 +18,11 @@ use crate::syntax::{JoinKind, Within};
 
 pub(super) fn join(assembly: &Assembly<'_>, index: usize, step: &JoinStep, left: Flow, right: Flow) -> Flow {
     let name = format!("Join-{index}");
-    let (widths, kind) = ([step.left.width, step.right.width], step.kind);
-    let joined = move |left: Option<&Row>, right: Option<&Row>| {
-        let mut values = Vec::with_capacity(widths[0] + widths[1] + 1);
-        for (row, end) in [(left, widths[0]), (right, widths[0] + widths[1])] {
-            values.extend_from_slice(row.and_then(|row| row.0.as_deref()).unwrap_or_default());
-            values.resize(end, Value::Null);
-        }
-        Row::of(values)
-    };
+    let kind = step.kind;
+    let joined = joiner(step, assembly.evaluator.clone());
     let keyer = |side: &Side| Keyer {
         key: side.key.clone(),
+        number: 2 * index as i64 + i64::from(std::ptr::eq(side, &step.right)),
         router: step.router.clone(),
         has_sessions: assembly.plan.inputs[0].source.window == Some(SourceWindow::Session),
         evaluator: assembly.evaluator.clone(),
@@ -70,6 +64,21 @@ pub(super) fn join(assembly: &Assembly<'_>, index: usize, step: &JoinStep, left:
                 _ => left.left_join_by_foreign_key(&right, key, move |left, right| joined(Some(left), right)),
             })
         }
+    }
+}
+
+fn joiner(step: &JoinStep, evaluator: Evaluator) -> impl Fn(Option<&Row>, Option<&Row>) -> Row + use<> {
+    let (ends, condition) = ([step.left.width, step.left.width + step.right.width], step.condition.clone());
+    move |left, right| {
+        let mut values = Vec::with_capacity(ends[1] + 1);
+        for (row, end) in [left, right].into_iter().zip(ends) {
+            values.extend_from_slice(row.and_then(|row| row.0.as_deref()).unwrap_or_default());
+            values.resize(end, Value::Null);
+        }
+        if right.and(condition.as_ref()).is_some_and(|it| !evaluator.run(|cx| it.holds(&values, cx))) {
+            values[ends[0]..].fill(Value::Null);
+        }
+        Row::of(values)
     }
 }
 
@@ -117,7 +126,9 @@ fn windows(within: Within) -> JoinWindows {
 
 /// Gives the rows of one side the keys by which they meet those of the other.
 struct Keyer {
-    key: Option<Expression>,
+    key: Option<Vec<Expression>>,
+    /// No other side in the query has it.
+    number: i64,
     router: Option<PartWriter>,
     has_sessions: bool,
     evaluator: Evaluator,
@@ -132,14 +143,20 @@ impl Keyer {
         let mut key = match (&self.key, &row.0) {
             (None, _) => old.clone(),
             (Some(_), None) => Key::default(),
-            (Some(key), Some(row)) => match self.evaluator.run(|cx| key.evaluate(row, cx)) {
-                Value::Null => Key::default(),
-                value => Key::of(vec![value]),
-            },
+            (Some(key), Some(row)) => {
+                match self.evaluator.run(|cx| Vec::from_iter(key.iter().map(|it| it.evaluate(row, cx)))) {
+                    values if values == [Value::Null] => Key::default(),
+                    values => Key::of(values),
+                }
+            }
         };
         if let Some((start, end)) = key.window.as_mut().filter(|_| !self.has_sessions) {
             // The sides may differ in the sizes of their windows.
             *end = *start;
+        }
+        if key.values.len() > 1 && key.values.contains(&Value::Null) {
+            // NULL equals nothing, but outer joins need the other parts. Sinks drop this window.
+            key.window = Some((self.number, self.number));
         }
         let mut bytes = Vec::new();
         let is_routed =

@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ottla_client::ConsumerRecord;
-use ottla_streams::{Serde, StreamsConfig, TopologyTest};
+use ottla_streams::{Decoder, Serde, StreamsConfig, TopologyTest};
 
-use super::aggregation::grace_ms;
+use super::aggregation::{DAY_MS, grace_ms};
+use super::ends::Inlet;
 use super::row::{Key, Row};
 use super::topology::{RECORD_BYTES_MAX, ROW_BYTES_MAX};
-use super::{Environment, Job};
+use super::{Environment, Incident, Job};
 use crate::catalog::{Catalog, Settings};
-use crate::plan::{Plan, Target};
+use crate::plan::{Plan, Strategy, Target};
 use crate::syntax::{Query, SourceKind, Window, WindowKind};
 use crate::{Error, ErrorKind, Result, Type, Value};
 
@@ -38,6 +39,16 @@ pub struct PushQuery {
     state_bytes: usize,
     state_bytes_max: usize,
     made_bytes: Arc<AtomicUsize>,
+    clock: Arc<Clock>,
+    environment: Environment,
+}
+
+/// The times by which the records of a push query have to be merged.
+#[doc(hidden)]
+pub struct Clock {
+    /// Each with its topic, and whether that is a table's.
+    inlets: Vec<(String, bool, Inlet)>,
+    grace_ms: Option<i64>,
 }
 
 /// A row of a push query.
@@ -58,8 +69,9 @@ impl PushQuery {
         settings: &Settings,
         environment: &Environment,
     ) -> Result<Self> {
-        let plan = Plan::new(query, catalog.sources_of(query)?, Target::Client, settings)?;
+        let plan = Plan::new(query, catalog.sources_of(query)?, &[], Target::Client, settings)?;
         let Job { topology, made_bytes, .. } = Job::push(&plan, settings, environment)?;
+        let clock = Arc::new(Clock::new(&plan, settings, environment)?);
         let input =
             |index: usize| (plan.inputs[index].source.topic.clone(), plan.reads_from_start(index, settings));
         Ok(Self {
@@ -75,6 +87,8 @@ impl PushQuery {
             state_bytes: 0,
             state_bytes_max: PUSH_STATE_BYTES_MAX,
             made_bytes,
+            clock,
+            environment: environment.clone(),
         })
     }
 
@@ -86,6 +100,11 @@ impl PushQuery {
     /// The topics to read, each with whether that is from its start or from its end.
     pub fn inputs(&self) -> &[(String, bool)] {
         &self.inputs
+    }
+
+    #[doc(hidden)]
+    pub fn clock(&self) -> Arc<Clock> {
+        Arc::clone(&self.clock)
     }
 
     /// Whether a row replaces the earlier one of its key.
@@ -144,6 +163,9 @@ impl PushQuery {
     }
 
     fn collect(&mut self, outcome: ottla_streams::Result) -> Result<()> {
+        for error in self.task.take_skipped() {
+            (self.environment.log)(Incident::Failed { message: error.to_string() });
+        }
         if self.made_bytes.swap(0, Ordering::Relaxed) > RECORD_BYTES_MAX {
             let message = format!(
                 "The query makes too much of one record: a row may grow by {ROW_BYTES_MAX} bytes (ROW_BYTES_MAX), \
@@ -197,6 +219,45 @@ impl PushQuery {
         self.rows.push(Change { values, is_tombstone: value.is_none() });
         self.rows_left -= 1;
         Ok(())
+    }
+}
+
+impl Clock {
+    fn new(plan: &Plan, settings: &Settings, environment: &Environment) -> Result<Self> {
+        let inlets = plan.inputs.iter().map(|it| {
+            Ok((
+                it.source.topic.clone(),
+                it.source.kind == SourceKind::Table,
+                Inlet::new(it, false, settings, environment)?,
+            ))
+        });
+        let of_joins = plan.joins.iter().filter_map(|it| match it.strategy {
+            Strategy::Streams(within) => Some(within.grace_ms.unwrap_or(DAY_MS)),
+            _ => None,
+        });
+        let of_window = plan.aggregation.as_ref().and_then(|it| Some(grace_ms(it.window?, it.is_final)));
+        Ok(Self { inlets: inlets.collect::<Result<_>>()?, grace_ms: of_joins.chain(of_window).min() })
+    }
+
+    /// A record's `ROWTIME`, or −1 if that cannot be read. This may ask the registry.
+    pub fn time_of(&self, record: &ConsumerRecord) -> i64 {
+        let found = self.inlets.iter().find(|(topic, ..)| **topic == *record.topic);
+        found.and_then(|(.., inlet)| inlet.timestamp(record).ok()).unwrap_or(-1)
+    }
+
+    pub fn is_table(&self, topic: &str) -> bool {
+        self.inlets.iter().any(|(its, is_table, _)| *is_table && its == topic)
+    }
+
+    /// The shortest grace of the query's windows, if it has any.
+    pub fn grace_ms(&self) -> Option<i64> {
+        self.grace_ms
+    }
+}
+
+impl std::fmt::Debug for Clock {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Clock").finish_non_exhaustive()
     }
 }
 

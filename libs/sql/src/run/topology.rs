@@ -83,8 +83,12 @@ impl Job {
             };
             Materialization::new(&query.sink, rows)
         });
+        let mut topology = assembly.builder.build();
+        if let Some(&widest) = query.partitions.iter().max() {
+            topology.fix_partitions(widest);
+        }
         Ok(Self {
-            topology: assembly.builder.build(),
+            topology,
             table: table.transpose()?,
             sequence: assembly.evaluator.sequence,
             made_bytes: Arc::default(),
@@ -115,9 +119,10 @@ impl<'a> Assembly<'a> {
         for (index, step) in (1..).zip(&self.plan.joins) {
             flow = joins::join(self, index, step, flow, self.input(index, false)?);
         }
-        if self.plan.appends_key {
-            flow = flow.map(|key, mut row| {
-                row.push(key.values.first().cloned().unwrap_or_default());
+        if !self.plan.appended_keys.is_empty() {
+            let parts = self.plan.appended_keys.clone();
+            flow = flow.map(move |key, mut row| {
+                row.extend(parts.iter().map(|it| key.values.get(*it).cloned().unwrap_or_default()));
                 row
             });
         }
@@ -136,8 +141,14 @@ impl<'a> Assembly<'a> {
         let inlet =
             Inlet::new(input, self.plan.reads_key(index), self.settings, &self.evaluator.environment)?;
         let mut from = Consumed::from(&*input.source.topic).decoder(inlet);
-        if is_kept || self.plan.reads_from_start(index, self.settings) {
+        if is_kept
+            || input.source.kind == SourceKind::Stream
+            || self.plan.reads_from_start(index, self.settings)
+        {
             from = from.earliest();
+        }
+        if self.plan.joins_in_place(index) && input.source.window.is_none() {
+            from = from.joined_in_place();
         }
         let records = self.builder.named(&format!("Source-{index}")).stream(from);
         Ok(if input.source.kind == SourceKind::Table {

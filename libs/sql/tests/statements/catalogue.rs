@@ -118,10 +118,6 @@ fn refusals_say_what_is_wrong() {
         ("CREATE STREAM `주문` AS SELECT * FROM orders;", "Give KAFKA_TOPIC"),
         ("CREATE STREAM s AS SELECT * FROM buyers;", "Use CREATE TABLE"),
         (
-            "CREATE STREAM s AS SELECT * FROM orders o JOIN cities c ON buyer = c.id;",
-            "ORDERS has 4 partitions and CITIES has 1",
-        ),
-        (
             "CREATE STREAM s AS SELECT * FROM orders JOIN buyers ON 'a' + CAST(price AS STRING) = city;",
             "on its primary key",
         ),

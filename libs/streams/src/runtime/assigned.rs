@@ -155,7 +155,7 @@ impl StreamThread {
     fn assign(&mut self, id: TaskId, role: Role, mut stores: BTreeMap<usize, Store>) {
         stores.extend(self.globals.stores.iter().map(|(id, store)| (*id, store.committed())));
         let mut task = Task::new(&self.plan, id, &self.plan.subtopologies[&id.subtopology], stores);
-        task.output.tag = self.plan.settings.has_watermarks.then(|| tag(id.partition));
+        task.output.tag = tag(id.partition);
         let merge = task
             .inputs
             .queues

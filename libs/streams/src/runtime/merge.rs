@@ -35,35 +35,31 @@ pub(super) struct Merge {
 impl Merge {
     /// Processes the oldest record; false if there is none whose turn has come.
     pub fn process_next(&mut self, task: &mut Task, now: Instant) -> Result<bool> {
-        let since = self.awaited.take().map_or(now, |(_, since)| since);
-        let heads = inputs(task).filter_map(|(index, lanes)| Some((lanes.head()?, lanes.timing, index)));
-        // A row of a table comes before an event of the same time.
-        let Some((head, timing, index)) =
-            heads.min_by_key(|(head, timing, _)| (head.time, timing.is_of_events()))
-        else {
-            return self.close_windows(task, now).map(|()| false);
-        };
-        let lead_ms = timing.grace_ms.filter(|_| !is_future(task, head)).map(|ms| ms / LEAD_DIVISOR);
-        // Events that are only looked up in a table need no order among themselves.
-        let is_alone = timing.looks_up
-            && timing.grace_ms.is_none()
-            && !task.plan.order.is_feeding[task.inputs.queues[index].source];
-        let awaited = inputs(task)
-            .find(|(its, lanes)| !(is_alone && *its == index) && holds_up(task, lanes, head, lead_ms));
-        if let Some((awaited, _)) = awaited {
-            self.awaited = Some((awaited, since));
+        let (before, mut oldest, mut has_silent) = (self.awaited.take(), None, false);
+        for (index, queue) in task.inputs.queues.iter().enumerate() {
+            let Some(lanes) = &queue.lanes else { continue };
+            has_silent |= lanes.has_silent();
+            let Some(head) = lanes.head() else { continue };
+            // A row of a table comes before an event of the same time.
+            let rank = (head.time, lanes.timing.is_of_events());
+            if oldest.is_none_or(|(its, _, _)| rank < its) {
+                oldest = Some((rank, index, head));
+            }
+        }
+        let Some((_, index, head)) = oldest else { return self.close_windows(task, now).map(|()| false) };
+        if has_silent && let Some(awaited) = await_or_pass(task, index, head) {
+            self.awaited = Some((awaited, before.map_or(now, |(_, since)| since)));
             return Ok(false);
         }
-        if let Some(lead_ms) = lead_ms {
-            let all = task.inputs.queues.iter_mut().flat_map(|queue| &mut queue.lanes);
-            all.for_each(|lanes| lanes.pass(head.time, head.time.saturating_sub(lead_ms)));
-        }
-        let Some((lane, record)) = task.inputs.queues[index].lanes.as_mut().and_then(Lanes::pop) else {
+        let queue = &mut task.inputs.queues[index];
+        let (source, Some((lane, record))) = (queue.source, queue.lanes.as_mut().and_then(Lanes::pop)) else {
             return Ok(false);
         };
-        task.inputs.push(index, record);
-        let is_processed = task.process_next()?;
-        if let Some(((_, record), lanes)) = task.inputs.pop().zip(task.inputs.queues[index].lanes.as_mut()) {
+        let is_processed = task.process(source, record)?;
+        if !is_processed
+            && let Some(((_, record), lanes)) =
+                task.inputs.pop().zip(task.inputs.queues[index].lanes.as_mut())
+        {
             lanes.put_back(lane, head, record);
         }
         Ok(is_processed)
@@ -108,7 +104,24 @@ pub(super) fn emits_on_close(task: &Task) -> bool {
 }
 
 fn inputs(task: &Task) -> impl Iterator<Item = (usize, &Lanes)> {
-    task.inputs.queues.iter().flat_map(|queue| &queue.lanes).enumerate()
+    task.inputs.queues.iter().filter_map(|queue| queue.lanes.as_ref()).enumerate()
+}
+
+/// The input that the first record of the input `index` has to wait for. If there is none, the
+/// silent lanes are noted as passed.
+fn await_or_pass(task: &mut Task, index: usize, head: Moment) -> Option<usize> {
+    let queue = &task.inputs.queues[index];
+    let timing = queue.lanes.as_ref()?.timing;
+    let lead_ms = timing.grace_ms.filter(|_| !is_future(task, head)).map(|ms| ms / LEAD_DIVISOR);
+    // Events that are only looked up in a table need no order among themselves.
+    let is_alone = timing.looks_up && timing.grace_ms.is_none() && !task.plan.order.is_feeding[queue.source];
+    let awaited = inputs(task)
+        .position(|(its, lanes)| !(is_alone && its == index) && holds_up(task, lanes, head, lead_ms));
+    if let (None, Some(lead_ms)) = (awaited, lead_ms) {
+        let all = task.inputs.queues.iter_mut().filter_map(|queue| queue.lanes.as_mut());
+        all.for_each(|lanes| lanes.pass(head.time, head.time.saturating_sub(lead_ms)));
+    }
+    awaited
 }
 
 fn is_future(task: &Task, moment: Moment) -> bool {

@@ -19,7 +19,7 @@ use crate::{Result, Serde as _};
 const VERSION: u8 = 2;
 /// The numbers that fit into the default of `offset.metadata.max.bytes`, before Base64.
 const NUMBERS_BYTES_MAX: usize = 3_000;
-/// With watermarks this byte follows, then the hash of the cluster's id, the topic's id, the offset,
+/// With watermarks this byte follows, then the cluster id's hash, the topic id, the offset,
 /// and each lane's distance from that offset.
 const SUFFIX_VERSION: u8 = 1;
 const DISTANCE_BYTES: usize = 5;

@@ -5,7 +5,9 @@
 //! records stay in the topic and are fetched again, so each lane has an offset of its own.
 
 use std::cmp::Reverse;
+use std::collections::binary_heap::PeekMut;
 use std::collections::{BinaryHeap, VecDeque};
+use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_base::time::Instant;
@@ -16,12 +18,12 @@ use crate::topology::Timing;
 /// The header of a repartitioned record: this version, then the partition of its writer.
 const TAG: &str = "__task";
 const TAG_VERSION: u8 = 1;
-/// The offsets of more lanes would not fit into a commit. Further writers are not waited for.
+/// The offsets of more lanes would not fit into a commit. Further writers share the first lane.
 const WRITERS_MAX: usize = 500;
 /// With more ends in memory, every second one is forgotten.
 const ENDS_MAX: usize = 1_024;
-/// The room that an empty lane keeps.
-const KEPT_RECORDS_MAX: usize = 256;
+/// The room that all empty lanes keep together.
+const KEPT_RECORDS_MAX: usize = 8_192;
 
 #[derive(Clone)]
 pub(crate) struct Lanes {
@@ -31,7 +33,7 @@ pub(crate) struct Lanes {
     pub bytes_max: usize,
     pub count: usize,
     bytes: usize,
-    /// The records without a tag, then a lane for each writer.
+    /// By the partition of their writers.
     lanes: Vec<Lane>,
     /// The lanes with records, by the time and the offset of the first.
     heads: BinaryHeap<Reverse<(i64, i64, usize)>>,
@@ -40,6 +42,8 @@ pub(crate) struct Lanes {
     read: i64,
     /// Ends of the partition, each with the moment at which it was first seen.
     ends: VecDeque<(i64, Instant)>,
+    /// The offsets that were last looked up there.
+    stretch: (Range<i64>, Instant),
 }
 
 /// A timestamp, and the moment since which it is known to exist.
@@ -74,9 +78,10 @@ pub(crate) struct Lane {
     watermark: Option<Watermark>,
 }
 
-pub(crate) fn tag(partition: i32) -> (Bytes, Option<Bytes>) {
-    let [high, low] = u16::try_from(partition).unwrap_or(u16::MAX).to_be_bytes();
-    (TAG.into(), Some(vec![TAG_VERSION, high, low].into()))
+/// The first writer needs none, so a topic of one partition is repartitioned at no further cost.
+pub(crate) fn tag(partition: i32) -> Option<(Bytes, Option<Bytes>)> {
+    let [high, low] = u16::try_from(partition).ok().filter(|it| *it > 0)?.to_be_bytes();
+    Some((TAG.into(), Some(vec![TAG_VERSION, high, low].into())))
 }
 
 impl Lanes {
@@ -94,15 +99,16 @@ impl Lanes {
             empty: (0..offsets.len()).collect(),
             read: 0,
             ends: VecDeque::new(),
+            stretch: Default::default(),
         }
     }
 
     pub fn writers(&self) -> usize {
-        self.lanes.len() - 1
+        self.lanes.len()
     }
 
     pub fn add_writers(&mut self, count: usize) {
-        while self.lanes.len() <= count.min(WRITERS_MAX) {
+        while self.lanes.len() < count.min(WRITERS_MAX) {
             self.empty.push(self.lanes.len());
             self.lanes.push(Lane::at(0));
         }
@@ -125,11 +131,11 @@ impl Lanes {
     pub fn push(&mut self, mut record: ConsumerRecord, has_time: bool) {
         let tag = record.headers.pop_if(|(name, _)| self.is_shared && *name == TAG);
         let index = match tag.and_then(|(_, value)| value).as_deref() {
-            Some(&[TAG_VERSION, high, low]) => usize::from(u16::from_be_bytes([high, low])) + 1,
+            Some(&[TAG_VERSION, high, low]) => usize::from(u16::from_be_bytes([high, low])),
             _ => 0,
         };
-        let index = if index > WRITERS_MAX { 0 } else { index };
-        self.add_writers(index);
+        let index = if index < WRITERS_MAX { index } else { 0 };
+        self.add_writers(index + 1);
         let (lanes, lane) = (self.lanes.len(), &mut self.lanes[index]);
         if !lane.is_following || record.offset < lane.next {
             return;
@@ -145,16 +151,20 @@ impl Lanes {
                 *part = Bytes::copy_from_slice(part);
             }
         }
-        let end = self.ends.get(self.ends.partition_point(|it| it.0 <= record.offset)).or(self.ends.back());
-        let time = if has_time && (index > 0 || !self.is_shared) { record.timestamp } else { -1 };
-        let moment = Moment { time, since: end.map_or(Instant(0), |it| it.1) };
+        if !self.stretch.0.contains(&record.offset) {
+            let found = self.ends.get(self.ends.partition_point(|it| it.0 <= record.offset));
+            let (end, since) = found.or(self.ends.back()).copied().unwrap_or_default();
+            self.stretch = (record.offset..end, since);
+        }
+        let time = if has_time { record.timestamp } else { -1 };
+        let moment = Moment { time, since: self.stretch.1 };
         lane.reach(moment);
         if lane.records.is_empty() {
             self.empty.retain(|it| *it != index);
             self.heads.push(Reverse((time, record.offset, index)));
         }
-        (self.count, self.bytes) = (self.count + 1, self.bytes + size(&record));
-        lane.bytes += size(&record);
+        let bytes = size(&record);
+        (self.count, self.bytes, lane.bytes) = (self.count + 1, self.bytes + bytes, lane.bytes + bytes);
         lane.records.push_back((moment, record));
     }
 
@@ -179,13 +189,13 @@ impl Lanes {
 
     /// The offsets so far are of another log.
     pub fn restart(&mut self) {
-        (self.read, self.ends) = (0, VecDeque::new());
+        (self.read, self.ends, self.stretch) = Default::default();
         self.lanes.iter_mut().for_each(|it| (it.next, it.is_following, it.watermark) = (0, true, None));
     }
 
     /// An earlier watermark stays until it is reached, or a reader that lags would never reach one.
     pub fn offer(&mut self, writer: usize, watermark: Watermark) {
-        if let Some(lane) = self.lanes.get_mut(writer + usize::from(self.is_shared)) {
+        if let Some(lane) = self.lanes.get_mut(writer) {
             lane.watermark = lane.watermark.filter(|it| it.end < watermark.end).or(Some(watermark));
             lane.apply_watermark(self.read);
         }
@@ -198,7 +208,7 @@ impl Lanes {
 
     /// The lanes that have no record, and may get an older one than the others have.
     pub fn silent(&self) -> impl Iterator<Item = &Lane> {
-        self.empty.iter().filter(|index| **index > 0 || !self.is_shared).map(|index| &self.lanes[*index])
+        self.empty.iter().map(|index| &self.lanes[*index])
     }
 
     /// Notes that the task goes on to `time` without the silent lanes that are behind `limit`.
@@ -211,6 +221,10 @@ impl Lanes {
         }
     }
 
+    pub fn has_silent(&self) -> bool {
+        !self.empty.is_empty()
+    }
+
     pub fn head(&self) -> Option<Moment> {
         let Reverse((.., index)) = self.heads.peek()?;
         Some(self.lanes[*index].records.front()?.0)
@@ -218,14 +232,17 @@ impl Lanes {
 
     /// Takes the oldest record, with its lane.
     pub fn pop(&mut self) -> Option<(usize, ConsumerRecord)> {
-        let Reverse((.., index)) = self.heads.pop()?;
-        let (_, record) = self.lanes[index].records.pop_front()?;
-        (self.count, self.bytes) = (self.count - 1, self.bytes - size(&record));
-        self.lanes[index].bytes -= size(&record);
-        match self.lanes[index].records.front() {
-            Some((moment, next)) => self.heads.push(Reverse((moment.time, next.offset, index))),
+        let mut head = self.heads.peek_mut()?;
+        let Reverse((.., index)) = *head;
+        let (writers, lane) = (self.lanes.len(), &mut self.lanes[index]);
+        let (_, record) = lane.records.pop_front()?;
+        let bytes = size(&record);
+        (self.count, self.bytes, lane.bytes) = (self.count - 1, self.bytes - bytes, lane.bytes - bytes);
+        match lane.records.front() {
+            Some((moment, next)) => *head = Reverse((moment.time, next.offset, index)),
             None => {
-                self.lanes[index].records.shrink_to(KEPT_RECORDS_MAX);
+                PeekMut::pop(head);
+                lane.records.shrink_to(KEPT_RECORDS_MAX / writers);
                 self.empty.push(index);
             }
         }
@@ -277,9 +294,9 @@ impl Lane {
 }
 
 fn size(record: &ConsumerRecord) -> usize {
-    let headers = record.headers.iter().map(|(_, value)| value);
-    let parts = [&record.key, &record.value].into_iter().chain(headers).flatten();
-    size_of::<(Moment, ConsumerRecord)>() + parts.map(Bytes::len).sum::<usize>()
+    let len = |part: &Option<Bytes>| part.as_ref().map_or(0, Bytes::len);
+    let own = size_of::<(Moment, ConsumerRecord)>() + len(&record.key) + len(&record.value);
+    record.headers.iter().fold(own, |bytes, (name, value)| bytes + name.len() + len(value))
 }
 
 #[cfg(test)]
@@ -300,10 +317,10 @@ mod tests {
             log_append_time: false,
             key: None,
             value: None,
-            headers: vec![tag(offset as i32 / 500)],
+            headers: Vec::from_iter(tag(offset as i32 / 500)),
             leader_epoch: -1,
         };
-        let (mut offsets, mut times) = (vec![0; 4], Vec::new());
+        let (mut offsets, mut times) = (vec![0; 3], Vec::new());
         for _ in 0..200 {
             let mut lanes =
                 Lanes { bytes_max: 30 * size(&record(0)), ..Lanes::new(Timing::default(), true, &offsets) };

@@ -149,8 +149,13 @@ impl Task {
     /// Processes the queued record with the lowest timestamp; false if there is none, or if it
     /// cannot be read yet.
     pub fn process_next(&mut self) -> Result<bool> {
-        self.obstacle = None;
         let Some((node, record)) = self.inputs.pop() else { return Ok(false) };
+        self.process(node, record)
+    }
+
+    /// Processes a record of a source; false if it cannot be read yet, and has been queued.
+    pub fn process(&mut self, node: NodeId, record: ConsumerRecord) -> Result<bool> {
+        self.obstacle = None;
         let plan = self.plan.clone();
         let (has_key, timestamp) = (record.key.is_some(), record.timestamp);
         self.metadata = Some(RecordMetadata::of(&record));

@@ -10,8 +10,10 @@ pub fn gate(given: &Given) -> Outcome {
 }
 
 pub fn deep(given: &Given) -> Outcome {
-    let seeds = format!("{}..{}", given.seed, given.seed.saturating_add(given.by_depth([1, 40, 2_000])));
-    suites(&["sql::table_faults"]).env("OTTLA_SQL_SEEDS", seeds).run(given)?;
+    for (suite, counts) in [("sql::table_faults", [1, 40, 2_000]), ("sql::watermarks", [1, 4, 100])] {
+        let seeds = format!("{}..{}", given.seed, given.seed.saturating_add(given.by_depth(counts)));
+        suites(&[suite]).env("OTTLA_SQL_SEEDS", seeds).run(given)?;
+    }
     (0..given.by_depth([1, 10, 100]))
         .try_for_each(|round| duckdb(given, given.seed.wrapping_add(round), 5_000))
 }

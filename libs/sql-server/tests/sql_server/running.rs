@@ -1,0 +1,133 @@
+//! Queries that keep running lose no row: over backlogs, changed topics and other partitioners.
+
+use ottla_kafka::ProducerRecord;
+use ottla_link::links::wait;
+use ottla_link::process::now_ms;
+use ottla_tests::part::eventually;
+use serde_json::{Value as Json, json};
+
+use crate::site::{Server, Site, assert_has, sites};
+
+const EARLIEST: &str = "SET 'auto.offset.reset'='earliest';";
+
+fn record(topic: &str, partition: i64, value: &Json) -> ProducerRecord {
+    ProducerRecord { partition: Some(partition as i32), ..ProducerRecord::new(topic, value.to_string()) }
+}
+
+/// `what` is a kind, a name and columns.
+fn declare(site: &Site, server: &Server, what: &str, partitions: i32, with: &str) {
+    let topic = what.split(' ').nth(1).unwrap();
+    site.topic(topic, partitions, &[]);
+    server.ksql(&format!("CREATE {what} WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='JSON'{with});"));
+}
+
+fn until_told(server: &Server, statement: &str, words: &str) {
+    eventually(words, || server.ksql(statement).to_string().contains(words).then_some(()));
+}
+
+#[test]
+fn a_backlog_is_counted_whole_and_a_late_record_is_reported() {
+    for site in sites() {
+        let (server, now) = (site.server("backlog", &[]), now_ms());
+        declare(&site, &server, "STREAM hits (page INT, t BIGINT)", 5, ", TIMESTAMP='t'");
+        let hit = |i: i64| record("hits", i % 4, &json!({"page": i % 3, "t": now - (2_000 - i) * 120_000}));
+        // The records' own timestamps put one partition after the other, and the fifth is empty.
+        (0..4).for_each(|first| site.write((first..2_000).step_by(4).map(hit)));
+        let select = "SELECT page, COUNT(*) AS n FROM hits
+            WINDOW TUMBLING (SIZE 1 HOUR, RETENTION 30 DAYS, GRACE PERIOD 0 HOURS) GROUP BY page";
+        server.ksql(&format!("{EARLIEST} CREATE TABLE hourly AS {select};"));
+        server.until_rows("SELECT SUM(n) FROM hourly;", &json!([[2_000]]));
+        assert!(server.try_rows(&format!("{select} EMIT CHANGES LIMIT 2000;")).is_some());
+        assert_eq!(server.metric("ottla_sql_record_errors_total"), 0);
+
+        site.write([hit(0)]);
+        until_told(&server, "DESCRIBE hourly EXTENDED;", "late records of its tasks here: 1");
+        let logged = "SELECT COUNT(*) FROM backlogksql_processing_log
+            WHERE message->recordProcessingError->errorMessage LIKE '%is late%';";
+        server.until_rows(logged, &json!([[1]]));
+        let metrics = server.0.call("GET", "/metrics", "").text;
+        assert!(
+            metrics.lines().any(|it| it.starts_with("ottla_sql_task_late_records") && it.ends_with(" 1"))
+        );
+    }
+}
+
+#[test]
+fn added_partitions_and_a_recreated_topic_are_read_from_their_start() {
+    for site in sites() {
+        let server = site.server("growing", &[]);
+        declare(&site, &server, "STREAM growing (k STRING KEY, a INT)", 1, "");
+        let write = |a: i64, partitions: i64| {
+            site.write((0..9).map(|i| record("growing", i % partitions, &json!({"a": a}))));
+        };
+        write(0, 1);
+        server.ksql(
+            "CREATE STREAM grown AS SELECT * FROM growing;
+            CREATE TABLE by_a AS SELECT a, COUNT(*) AS n FROM growing WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY a;
+            CREATE TABLE by_key AS SELECT k, COUNT(*) AS n FROM growing GROUP BY k;",
+        );
+        let mut push =
+            server.open("/query-stream", &json!({"sql": "SELECT COUNT(*) FROM growing EMIT CHANGES;"}));
+        push.until("columnNames");
+        let mut all_have = |count: i64| {
+            server.until_rows("SELECT COUNT(*) FROM grown;", &json!([[count]]));
+            server.until_rows("SELECT SUM(n) FROM by_a;", &json!([[count]]));
+            push.until(&format!("[{count}]"));
+        };
+        write(1, 1);
+        all_have(9);
+
+        let has_three =
+            || wait(site.admin().describe_topic("growing")).ok().filter(|it| it.partitions.len() == 3);
+        wait(site.admin().create_partitions("growing", 3)).unwrap();
+        eventually("the topic has grown", has_three);
+        write(2, 3);
+        all_have(18);
+        until_told(&server, "SHOW QUERIES EXTENDED;", "create it again");
+
+        wait(site.admin().delete_topic("growing")).unwrap();
+        site.topic("growing", 3, &[]);
+        (0..4).for_each(|_| write(3, 2));
+        all_have(54);
+    }
+}
+
+#[test]
+fn a_table_joins_whatever_its_partitions_or_the_query_says_why_not() {
+    for site in sites() {
+        let server = site.server("placed", &[]);
+        declare(&site, &server, "TABLE owners (id STRING PRIMARY KEY, city STRING)", 4, "");
+        declare(&site, &server, "STREAM pets (id STRING KEY, age INT)", 3, "");
+        for (topic, partitions) in [("owners", 4), ("pets", 3)] {
+            let value = json!({"city": "Bonn", "age": 1});
+            site.write((0..20).map(|i| record(topic, i % partitions, &value).with_key(format!("u{i}"))));
+        }
+        let select = "SELECT p.id, city FROM pets p JOIN owners o ON p.id = o.id;";
+        server.ksql(&format!("{EARLIEST} CREATE STREAM homes AS {select}"));
+        server.until_rows("SELECT COUNT(*) FROM homes;", &json!([[20]]));
+        server.ksql(&format!("SET 'ottla.sql.join.copartitioned'='true'; CREATE STREAM vouched AS {select}"));
+        until_told(&server, "SHOW QUERIES EXTENDED;", "the partitioner murmur2");
+    }
+}
+
+#[test]
+fn properties_that_tune_are_taken_and_those_of_the_servers_identity_are_not() {
+    for site in sites() {
+        let server = site.server("tuned", &[]);
+        let ask = |properties: Json| {
+            server.post("/ksql", &json!({"ksql": "SHOW STREAMS;", "streamsProperties": properties}))
+        };
+        let taken = json!({
+            "ksql.query.pull.range.scan.enabled": true,
+            "ksql.streams.replication.factor": 1,
+            "isolation.level": "read_committed",
+            "ksql.streams.producer.linger.ms": 5,
+        });
+        assert_eq!(ask(taken).status, 200);
+        for key in
+            ["producer.bootstrap.servers", "sasl.jaas.config", "ksql.streams.state.dir", "application.id"]
+        {
+            assert_has(&ask(json!({key: "1"})).text, &["no property that can be set"]);
+        }
+    }
+}

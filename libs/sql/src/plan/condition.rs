@@ -1,0 +1,74 @@
+//! [`Condition`]: the `ON` of a join, as the key by which rows meet and the rest.
+
+use super::relations::Relations;
+use super::type_of;
+use crate::format::check_key_type;
+use crate::syntax::{Comparison, Expr, ExprKind, SourceKind, quoted};
+use crate::{Error, Result};
+
+pub(super) struct Condition {
+    /// The parts of the key in the earlier relations, and in the one that is joined.
+    pub keys: [Vec<Expr>; 2],
+    pub rest: Vec<Expr>,
+}
+
+impl Condition {
+    /// For the relation `index`. A table's key is its primary key, if `on` has all of that.
+    pub(super) fn new(relations: &Relations, index: usize, on: &Expr) -> Result<Self> {
+        let (qualified, mut parts) = (relations.qualify(on)?, Vec::new());
+        for part in qualified.conjuncts() {
+            if parts.iter().any(|(known, _)| *known == part) {
+                return Err(Error::invalid(format!("The condition has {part} twice.")).at(part.span));
+            }
+            parts.push((part, equality(relations, index, part)));
+        }
+        if !parts.iter().any(|(_, sides)| sides.is_ok()) {
+            parts.remove(0).1?;
+        }
+        let equalities = || parts.iter().filter_map(|(part, sides)| Some((*part, sides.as_ref().ok()?)));
+        let primary = relations.keys_of(index).into_iter().map(|key| equalities().find(|it| it.1[1] == key));
+        let primary =
+            primary.collect::<Option<Vec<_>>>().filter(|_| relations.all[index].1.kind == SourceKind::Table);
+        let chosen = primary.unwrap_or_else(|| equalities().collect());
+        let rest = parts.iter().filter(|(part, _)| !chosen.iter().any(|it| it.0 == *part));
+        Ok(Self {
+            keys: [0, 1].map(|side| chosen.iter().map(|it| it.1[side].clone()).collect()),
+            rest: rest.map(|(part, _)| (*part).clone()).collect(),
+        })
+    }
+}
+
+/// The sides of an equality: that of an earlier relation, then that of the relation `index`.
+fn equality(relations: &Relations, index: usize, on: &Expr) -> Result<[Expr; 2]> {
+    let ExprKind::Compare { operator: Comparison::Equal, left, right } = on.kind.clone() else {
+        let message = "A query that keeps running joins on an equality, or on several with AND.";
+        return Err(Error::invalid(message).at(on.span));
+    };
+    let owner = |side: &Expr| {
+        let mut owners = relations.columns(side).map(|(owner, _)| owner);
+        let only = owners.next().filter(|first| owners.all(|owner| owner == *first));
+        only.ok_or_else(|| {
+            Error::invalid("Each side of a join's condition uses exactly one source.").at(side.span)
+        })
+    };
+    let sides = match (owner(&left)?, owner(&right)?) {
+        (earlier, own) if own == index && earlier < index => [*left, *right],
+        (own, earlier) if own == index && earlier < index => [*right, *left],
+        _ => {
+            let name = quoted(&relations.all[index].0);
+            return Err(Error::invalid(format!(
+                "This condition has to compare {name} with a source before it."
+            ))
+            .at(on.span));
+        }
+    };
+    let (left, right) = (type_of(&relations.scope, &sides[0])?, type_of(&relations.scope, &sides[1])?);
+    if left != right {
+        let message = format!(
+            "The sides of a join need one type, but {} is {left} and {} is {right}.",
+            sides[0], sides[1]
+        );
+        return Err(Error::invalid(message).at(on.span));
+    }
+    check_key_type(&left).map(|()| sides)
+}
