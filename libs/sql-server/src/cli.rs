@@ -9,6 +9,7 @@ mod shell;
 use std::io::{self, IsTerminal as _, Read as _};
 
 use clap::{Args, Parser};
+use ottla_sql::syntax::Dialect;
 
 pub(crate) use self::import::ksql_print_statements;
 use ottla_sql::printer::Format;
@@ -28,6 +29,8 @@ struct Sql {
     schema_registry: Option<String>,
     #[arg(long, value_name = "MB", default_value_t = crate::query::MEMORY_BYTES_DEFAULT >> 20)]
     memory: usize,
+    #[arg(long, value_name = "NAME", default_value = "ksql")]
+    dialect: Dialect,
     #[command(flatten)]
     script: Script,
     #[arg(conflicts_with_all = ["execute", "file"])]
@@ -59,11 +62,13 @@ struct Script {
     query_row_limit: Option<u64>,
     #[arg(long, value_name = "MS")]
     query_timeout: Option<u64>,
+    #[arg(skip)]
+    dialect: Dialect,
 }
 
 pub(crate) fn sql(arguments: &[String]) -> Result<(), String> {
-    let Sql { brokers, schema_registry, memory, mut script, query } = options("sql", arguments);
-    script.execute = script.execute.or(query);
+    let Sql { brokers, schema_registry, memory, dialect, mut script, query } = options("sql", arguments);
+    (script.execute, script.dialect) = (script.execute.or(query), dialect);
     let connect = Local::connect(&brokers, schema_registry.as_deref(), memory.saturating_mul(1 << 20));
     script.run(async { connect.await.map(Backend::Local) })
 }

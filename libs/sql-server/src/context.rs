@@ -8,13 +8,13 @@ use ottla_http::{Caller, Operation};
 use ottla_kafka::admin::{NewTopic, TopicDescription};
 use ottla_kafka::{Admin, Config, ErrorCode, Producer};
 use ottla_link::process;
-use ottla_sql::catalog::{Catalog, Settings};
+use ottla_sql::catalog::Catalog;
+use ottla_sql::executor::{NEEDS_SERVER, Parsed};
 use ottla_sql::format::Registry;
 use ottla_sql::run::{Environment, Incident};
 
 use crate::error::{Code, Error, Result};
 use crate::server::Server;
-use crate::session::{Parsed, Session};
 
 /// The looks at a new topic until the brokers show it, and the pause between them.
 const NEW_TOPIC_LOOKS: (usize, Duration) = (200, Duration::from_millis(50));
@@ -25,8 +25,7 @@ pub(crate) struct Context {
     pub(crate) registry: Option<Arc<dyn Registry>>,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) memory_bytes_max: usize,
-    /// `ottla.sql.logical.types`
-    pub(crate) has_logical_types: bool,
+
     /// `ottla sql` has none.
     pub(crate) access: Option<Access>,
 }
@@ -95,8 +94,7 @@ impl Clients {
 impl Context {
     /// For a statement that only a server can carry out.
     pub(crate) fn access(&self) -> Result<&Access> {
-        let sentence = "This statement needs a server: start one by ksql-server-start, and give it to ksql.";
-        self.access.as_ref().ok_or_else(|| Code::BadStatement.because(sentence))
+        self.access.as_ref().ok_or_else(|| Code::BadStatement.because(NEEDS_SERVER))
     }
 
     pub(crate) fn server(&self) -> Option<&Arc<Server>> {
@@ -120,50 +118,11 @@ impl Context {
         Ok(access.caller.is_administrator().await?)
     }
 
-    /// The topics that the caller may describe. The brokers do not know its address.
-    pub(crate) async fn topics(&self) -> Result<Vec<TopicDescription>> {
-        let topics = self.clients.admin()?.list_topics().await?;
-        let Some(Access { caller, .. }) = &self.access else { return Ok(topics) };
-        let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
-        let allowed = caller.topics_allowing(Operation::Describe, names.into_iter()).await?;
-        Ok(topics.iter().filter(|topic| allowed.contains(topic.name.as_str())).cloned().collect())
-    }
-
-    /// The same context without the streams, tables and queries on other topics, so that no error
-    /// names them.
-    pub(crate) async fn without_hidden(&self) -> Result<Self> {
-        if self.is_administrator().await? {
-            return Ok(self.clone());
-        }
-        let topics = self.topics().await?;
-        let catalog = self.catalog.only(|name| topics.iter().any(|topic| topic.name == name));
-        Ok(Self { catalog: Arc::new(catalog), ..self.clone() })
-    }
-
     /// Writes a statement to the audit log if `error` says that its caller lacks a permission.
     pub(crate) fn audit_refusal(&self, parsed: &Parsed, error: &Error) {
         if let (Some(access), Code::Forbidden) = (&self.access, error.code) {
             access.caller.audit_refusal(&parsed.summary(), &error.message);
         }
-    }
-
-    /// With the session's choices for undeclared topics.
-    pub(crate) fn in_session(&self, session: &Session) -> Result<Self> {
-        Ok(Self {
-            has_logical_types: self.settings(session)?.get("ottla.sql.logical.types") != Some("false"),
-            ..self.clone()
-        })
-    }
-
-    /// The session's properties on top of the server's.
-    pub(crate) fn settings(&self, session: &Session) -> Result<Settings> {
-        let mut settings = self.server().map(|server| server.config.defaults.clone()).unwrap_or_default();
-        session.settings.iter().try_for_each(|(key, value)| settings.set(key, value))?;
-        Ok(settings)
-    }
-
-    pub(crate) fn environment(&self, log: impl Fn(Incident) + Send + Sync + 'static) -> Environment {
-        environment(self.registry.clone(), log)
     }
 }
 

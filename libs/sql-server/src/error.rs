@@ -1,10 +1,12 @@
 //! The failure of a statement or request, with ksqlDB's error code.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use ottla_http::Refusal;
 use ottla_kafka::ErrorCode;
 use ottla_link::panics::Panic;
+use ottla_sql::executor::Parsed;
 
 pub(crate) type Result<T = (), E = Error> = std::result::Result<T, E>;
 
@@ -50,8 +52,13 @@ impl Error {
         self
     }
 
+    /// Marks its place in this statement.
+    pub(crate) fn at(self, parsed: &Parsed) -> Self {
+        self.within(&parsed.text, parsed.line)
+    }
+
     /// Adds lines that may explain it.
-    pub(crate) fn with_notices(mut self, notices: &[String]) -> Self {
+    pub(crate) fn with_notices(mut self, notices: &BTreeSet<String>) -> Self {
         self.message.extend(notices.iter().flat_map(|notice| ["\n", notice]));
         self
     }

@@ -53,6 +53,9 @@ keys! {
     PERSISTENT_MAX = "ksql.query.persistent.active.limit", Number(1_000, 1..=QUERIES_MAX);
     /// The `host:port` of PostgreSQL's protocol, for psql, JDBC and psycopg.
     POSTGRES_LISTENER = "ottla.sql.postgres.listener", OptionalText("none");
+    /// Whose names, errors and functions a query has at that listener. Tools need `postgres` to
+    /// list tables.
+    POSTGRES_DIALECT = "ottla.sql.postgres.dialect", Choice("ksql", "ksql or postgres");
     /// Whether PostgreSQL's listener takes only TLS, with the key store of `ssl.*`.
     POSTGRES_TLS = "ottla.sql.postgres.tls", Flag(false);
     /// The keys `ssl.*` for PostgreSQL's listener alone.

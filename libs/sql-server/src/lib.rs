@@ -1,8 +1,8 @@
 //! SQL's server and tools: ksqlDB's REST API, PostgreSQL's protocol and the prompt.
 //!
-//! The language and its engines are in `ottla-sql`, without IO. This crate reads topics for them
-//! (`scan`, `query`), and carries out the other statements (`statement`). `ottla sql` calls both
-//! directly (`cli`); a `server` offers them by `rest` and `postgres`.
+//! The language, its executor and its engines are in `ottla-sql`, without IO. This crate shows them
+//! the cluster (`host`), reads topics for them (`scan`, `query`), and writes (`statement`).
+//! `ottla sql` calls these directly (`cli`); a `server` offers them by `rest` and `postgres`.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]
@@ -14,6 +14,7 @@ mod endpoint;
 mod error;
 #[doc(hidden)]
 pub mod fuzz;
+mod host;
 mod keys;
 mod postgres;
 mod query;
@@ -22,7 +23,7 @@ mod rest;
 mod rows;
 mod scan;
 mod server;
-mod session;
+
 mod statement;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

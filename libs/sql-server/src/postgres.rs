@@ -4,10 +4,12 @@
 //! the library bounds neither a message nor the statements that a client prepares.
 
 mod connection;
+mod copy;
 mod outcome;
 mod parameters;
 mod setup;
 mod types;
+mod variables;
 mod wire;
 
 use std::collections::BTreeMap;
@@ -21,6 +23,7 @@ use ottla_http::connections::{self, Activity};
 use ottla_link::panics::contain_future;
 use ottla_link::process::seed;
 use ottla_link::tls::Acceptor;
+use ottla_sql::syntax::Dialect;
 use pgwire::messages::startup::{
     Authentication, BackendKeyData, NegotiateProtocolVersion, SecretKey, Startup,
 };
@@ -31,15 +34,13 @@ use tokio::time::timeout;
 
 use self::connection::Connection;
 pub(crate) use self::parameters::fuzz;
-pub(crate) use self::types::type_name;
+use self::variables::Variables;
 use self::wire::{Failure, Wire};
 use crate::context::Context;
-use crate::keys::{POSTGRES_LISTENER, POSTGRES_SSL, POSTGRES_TLS};
+use crate::keys::{POSTGRES_DIALECT, POSTGRES_LISTENER, POSTGRES_SSL, POSTGRES_TLS};
 use crate::lock;
 use crate::server::Server;
 
-pub(crate) const DATABASE: &str = "ottla";
-pub(crate) const SCHEMA: &str = "public";
 const CONNECTIONS_MAX: usize = 256;
 /// For the handshake and the login together.
 const LOGIN_PATIENCE: Duration = Duration::from_secs(30);
@@ -50,6 +51,7 @@ pub(crate) struct Listener {
     address: SocketAddr,
     /// If there is one, no client gets in without it.
     tls: Option<Acceptor>,
+    dialect: Dialect,
     /// By the secret of each connection.
     cancellations: Mutex<BTreeMap<(i32, i32), Arc<Notify>>>,
 }
@@ -57,6 +59,7 @@ pub(crate) struct Listener {
 impl Listener {
     /// `None` unless the file asks for one.
     pub(crate) async fn bind(keys: &Keys) -> Result<Option<Self>, String> {
+        let dialect = POSTGRES_DIALECT.get(keys, |name| name.parse().ok())?;
         let Some(address) = POSTGRES_LISTENER.get(keys) else { return Ok(None) };
         let tls = POSTGRES_TLS
             .get(keys)?
@@ -68,6 +71,7 @@ impl Listener {
             address: socket.local_addr().map_err(failed)?,
             socket,
             tls,
+            dialect,
             cancellations: Mutex::default(),
         }))
     }
@@ -84,30 +88,36 @@ impl Listener {
         activity: Activity,
     ) -> Option<()> {
         let admitted = timeout(LOGIN_PATIENCE, async {
-            let mut wire = Wire::accept(stream, self.tls.as_ref()).await.ok()?;
+            let mut wire = Wire::accept(stream, self.tls.as_ref(), self.dialect).await.ok()?;
             match self.admit(server, &mut wire, client).await {
                 Ok(admitted) => admitted.map(|admitted| (wire, admitted)),
                 Err(failure) => wire.say_goodbye(&failure).await,
             }
         });
-        let (mut wire, (context, user)) = admitted.await.ok()??;
+        let (mut wire, (context, mut parameters)) = admitted.await.ok()??;
         let _is_logged_in = activity.upgrade();
         let (random, cancelled) = (seed().ok()?, Arc::new(Notify::new()));
         let secret = ((random >> 33) as i32, random as i32);
         wire.send(Backend::Authentication(Authentication::Ok));
+        let variables = match Variables::new(&parameters, &mut wire) {
+            Ok(variables) => variables,
+            Err(failure) => return wire.say_goodbye(&failure).await,
+        };
         wire.send(Backend::BackendKeyData(BackendKeyData::new(secret.0, SecretKey::I32(secret.1))));
         lock(&self.cancellations).insert(secret, Arc::clone(&cancelled));
-        Connection::new(wire, context, user, cancelled).serve().await;
+        Connection::new(wire, context, parameters.remove("user").unwrap_or_default(), variables, cancelled)
+            .serve()
+            .await;
         lock(&self.cancellations).remove(&secret).map(drop)
     }
 
-    /// The caller and its name; `None` for a connection that only cancels another's query.
+    /// The caller and its parameters; `None` for a connection that only cancels another's query.
     async fn admit(
         &self,
         server: &Arc<Server>,
         wire: &mut Wire,
         client: IpAddr,
-    ) -> Result<Option<(Context, String)>, Failure> {
+    ) -> Result<Option<(Context, BTreeMap<String, String>)>, Failure> {
         let startup = match wire.receive().await? {
             Frontend::Startup(startup) => startup,
             Frontend::CancelRequest(request) => {
@@ -137,7 +147,7 @@ impl Listener {
             .await
             .map_err(crate::error::Error::from)?;
         let login = HeaderValue::try_from(crate::endpoint::basic(&user, &password)).ok();
-        Ok(Some((server.context(caller, login.as_ref()), user)))
+        Ok(Some((server.context(caller, login.as_ref()), startup.parameters)))
     }
 }
 

@@ -1,23 +1,22 @@
 //! `SELECT` and `PRINT`, each a task that reads as its caller.
 
-pub(crate) mod bounded;
-mod information;
+mod bounded;
 mod inputs;
 mod print;
 mod push;
-pub(crate) mod sources;
 
 use std::time::Duration;
 
 use ottla_http::{Caller, Operation, Refusal};
 use ottla_link::panics::contain_future;
 use ottla_sql::Type;
-use ottla_sql::syntax::Statement;
+use ottla_sql::executor::{Body, Executor, Parsed, Session};
+use ottla_sql::syntax::{Dialect, Statement};
+use ottla_sql::values::postgres;
 
 use crate::context::{Access, Context, seed};
 use crate::error::{Code, Result};
 use crate::rows::{Kind, Output, Rows};
-use crate::session::{Parsed, Session};
 
 /// For the groups, joins and order of one bounded query.
 pub(crate) const MEMORY_BYTES_DEFAULT: usize = 256 << 20;
@@ -27,7 +26,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Ends when the columns are known, and the offsets at which the query begins.
 pub(crate) async fn start(context: &Context, session: &Session, parsed: &Parsed) -> Result<Rows> {
     let started = contain_future(start_by_kind(context, session, parsed)).await?;
-    started.inspect_err(|error| context.audit_refusal(parsed, error)).map_err(|error| parsed.blame(error))
+    started.inspect_err(|error| context.audit_refusal(parsed, error)).map_err(|error| error.at(parsed))
 }
 
 /// Whether there was such a push query. Only an administrator closes that of another user.
@@ -41,26 +40,26 @@ pub(crate) async fn close(context: &Context, id: &str) -> Result<bool> {
 }
 
 async fn start_by_kind(context: &Context, session: &Session, parsed: &Parsed) -> Result<Rows> {
-    let context = &context.in_session(session)?;
-    match &parsed.statement {
-        Statement::Query(query) if query.emit.is_none() => {
-            bounded::start(context, query, Some(parsed.clone())).await
+    let executor = &Executor::new(context, session)?;
+    match &parsed.body {
+        Body::Select(select) => bounded::start(context, executor, select, parsed).await,
+        Body::Other(Statement::Query(query)) => {
+            let mut rows = push::start(context, executor, query, &parsed.text).await?;
+            rows.columns
+                .iter_mut()
+                .filter(|_| session.dialect == Dialect::Postgres)
+                .for_each(|(name, _)| *name = postgres::name(name));
+            Ok(rows)
         }
-        Statement::Query(query) => push::start(context, session, query, &parsed.text).await,
-        Statement::Print { topic, from_beginning, interval, limit } => {
+        Body::Other(Statement::Print { topic, from_beginning, interval, limit }) => {
             let options =
                 print::Options { from_beginning: *from_beginning, interval: *interval, limit: *limit };
-            print::start(context, topic, options, &parsed.text).await
+            print::start(context, executor.topic(topic, "topic").await?, options, &parsed.text).await
         }
         _ => {
             Err(Code::BadStatement.because("Only SELECT and PRINT give rows: other statements go to /ksql."))
         }
     }
-}
-
-pub(crate) fn no_pg_catalog() -> crate::error::Error {
-    let advice = "pg_catalog is not built. Use SHOW TOPICS, DESCRIBE name, or information_schema.";
-    ottla_sql::Error::new(ottla_sql::ErrorKind::NotBuilt, advice).into()
 }
 
 fn new_id(prefix: &str) -> String {

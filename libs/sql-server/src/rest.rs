@@ -17,13 +17,13 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use ottla_http::Caller;
+use ottla_sql::executor::Session;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use crate::context::Context;
 use crate::error::{Code, Error, Result};
 use crate::server::{Server, shares};
-use crate::session::Session;
 use ottla_sql::entity::text;
 
 pub(crate) const INSERTS: &str = "/inserts-stream";

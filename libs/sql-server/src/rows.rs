@@ -53,6 +53,10 @@ pub(crate) struct Rows {
     pub(crate) columns: Vec<(String, Type)>,
     /// [`Item::Columns`] will follow.
     pub(crate) is_guess: bool,
+    /// For each column of a pull query, whether it is a key of its table.
+    pub(crate) keys: Vec<bool>,
+    /// The `LIMIT` of a pull query on a stream, which ksqlDB ends as it does a push query.
+    pub(crate) stream_limit: Option<u64>,
     items: mpsc::Receiver<Result<Item>>,
 }
 
@@ -67,7 +71,15 @@ impl Rows {
         columns: Vec<(String, Type)>,
         work: impl FnOnce(Output) -> Work,
     ) -> Self {
-        Self { id, kind, columns, is_guess: false, items: Output::spawn(work) }
+        Self {
+            id,
+            kind,
+            columns,
+            is_guess: false,
+            keys: Vec::new(),
+            stream_limit: None,
+            items: Output::spawn(work),
+        }
     }
 
     /// Waits for the final columns.

@@ -125,7 +125,7 @@ impl Server {
             registry: self.config.registry.clone().map(|it| it as _),
             catalog: Arc::clone(&self.commands.read().catalog),
             memory_bytes_max: self.config.memory_bytes_max,
-            has_logical_types: true,
+
             access: None,
         }
     }

@@ -21,6 +21,10 @@ pub fn status(decision: &Decision, sequence_number: i64) -> Json {
     })
 }
 
+pub fn warning(message: &str) -> Json {
+    json!({"@type": "warning_entity", "message": message})
+}
+
 /// `SHOW STREAMS` or `SHOW TABLES`
 pub fn sources<'a>(kind: SourceKind, sources: impl IntoIterator<Item = &'a Source>) -> Json {
     let field = if kind == SourceKind::Stream { "streams" } else { "tables" };

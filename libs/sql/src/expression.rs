@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 pub(crate) use self::arithmetic::quotient;
 pub use self::cast::{coerce, fit_decimal};
-pub(crate) use self::cast::{round_decimal, trim};
+pub(crate) use self::cast::{parse, round_decimal, trim};
 pub(crate) use self::common_type::{standard_type, widen};
 pub(crate) use self::compile::Compiler;
 pub(crate) use self::evaluate::{Frame, Node, Operation};

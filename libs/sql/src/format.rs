@@ -15,7 +15,7 @@ use ottla_schema::topic::Origin;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::delimited::fuzz_delimited;
-pub(crate) use self::observed::Observed;
+pub(crate) use self::observed::{Guess, Observed};
 pub(crate) use self::reader::RowTime;
 pub use self::reader::{RawRecord, ReadError, Reading, RowReader};
 pub use self::registered::Registry;

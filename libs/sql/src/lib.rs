@@ -9,6 +9,8 @@ pub mod command;
 #[doc(hidden)]
 pub mod entity;
 mod error;
+#[doc(hidden)]
+pub mod executor;
 pub mod expression;
 pub mod format;
 pub mod functions;

@@ -12,7 +12,7 @@ use ottla_schema::json::Json;
 use ottla_schema::topic::is_envelope_row;
 use unicode_width::UnicodeWidthStr as _;
 
-use crate::{Type, Value, values};
+use crate::{Label, Type, Value, values};
 
 /// A table keeps so much text back to choose its widths; later rows can only widen a column.
 const HELD_BYTES_MAX: usize = 4 << 20;
@@ -60,7 +60,12 @@ pub enum Cell {
 
 impl Cell {
     pub fn of(value: &Value, ty: &Type) -> Self {
-        if let Value::String(text) = value {
+        if !value.is_null()
+            && let Some(label) = ty.label()
+        {
+            let text = values::postgres::text(value, ty);
+            return if label == Label::Json { Self::of_json(&text) } else { Self::Text(text) };
+        } else if let Value::String(text) = value {
             return Self::Text(text.to_string());
         }
         let mut json = String::new();

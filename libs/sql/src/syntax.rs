@@ -15,6 +15,8 @@ pub(crate) mod select;
 mod statement;
 
 pub use expr::*;
+#[doc(hidden)]
+pub use lexer::words;
 pub use lexer::{KEYWORDS, RESERVED};
 pub use parser::{
     CustomTypes, MAX_COLUMNS, MAX_DEPTH, MAX_STATEMENT_BYTES, parse, parse_expression, parse_type,

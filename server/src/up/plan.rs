@@ -11,6 +11,8 @@ use super::Wanted;
 use super::logins::Login;
 use crate::parts::{CONNECT, LAKE, REGISTRY, SQL};
 
+/// 5432 is left to PostgreSQL itself.
+const POSTGRES: &str = "127.0.0.1:5433";
 /// The beginnings of their keys.
 const KEY_STORE: &str = "ssl.key";
 const TRUST_STORE: &str = "ssl.truststore.";
@@ -89,6 +91,7 @@ pub(super) fn complete(
             }
             SQL => {
                 wanted.keys.set_default("ksql.streams.state.dir", &format!("{data}-sql"));
+                wanted.open_postgres();
                 wanted.lead_to_registry("ksql.", registry.as_deref(), &of_listener);
                 if let Some(url) =
                     connect.as_ref().filter(|_| wanted.keys.written("ksql.connect.url").is_none())
@@ -140,6 +143,21 @@ impl Wanted {
                 self.part.name
             )),
             _ => Ok(url),
+        }
+    }
+
+    /// A listener that the user has named keeps the default dialect.
+    fn open_postgres(&mut self) {
+        const KEY: &str = "ottla.sql.postgres.listener";
+        match self.keys.written(KEY).is_none().then(|| TcpListener::bind(POSTGRES)) {
+            Some(Ok(_)) => {
+                self.keys.set_default(KEY, POSTGRES);
+                self.keys.set_default("ottla.sql.postgres.dialect", "postgres");
+            }
+            Some(Err(_)) => eprintln!(
+                "PostgreSQL's protocol is off, since {POSTGRES} is taken: see --override sql.{KEY}."
+            ),
+            None => {}
         }
     }
 

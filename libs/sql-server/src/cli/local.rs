@@ -8,9 +8,10 @@ use ottla_auth::Keys;
 use ottla_kafka::Config;
 use ottla_link::command::read_keys;
 use ottla_sql::catalog::Catalog;
-use ottla_sql::command::Effect;
-use ottla_sql::syntax::{Piece, Statement};
-use ottla_sql::{Type, entity};
+use ottla_sql::executor::{Executor, Session};
+
+use ottla_sql::Type;
+use ottla_sql::syntax::Piece;
 use ottla_state_topic::State as _;
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
@@ -25,8 +26,7 @@ use crate::context::{Clients, Context};
 use crate::error::{Code, Result};
 use crate::rows::{Item, Row};
 use crate::scan::{self, Scan};
-use crate::session::{Parsed, Session};
-use crate::statement::changes;
+
 use crate::{query, registry, statement};
 
 const BOOTSTRAP: &str = "bootstrap.servers";
@@ -110,14 +110,7 @@ impl Local {
         }
         let registry = registry::open(&keys)?;
         let registry = registry.map(|it| it as _);
-        let context = Context {
-            clients,
-            registry,
-            catalog: Arc::default(),
-            memory_bytes_max,
-            has_logical_types: true,
-            access: None,
-        };
+        let context = Context { clients, registry, catalog: Arc::default(), memory_bytes_max, access: None };
         Ok(Self {
             context,
             command_topic: topics::of_commands(&brokers.service_id),
@@ -127,7 +120,7 @@ impl Local {
 
     pub(super) async fn ask(&self, piece: &Piece<'_>, session: &Session) -> Result<Answer> {
         let context = Context { catalog: self.catalog().await?, ..self.context.clone() };
-        let parsed = session.parse(piece.text, piece.line, context.catalog.types())?;
+        let parsed = statement::parse(session, piece.text, piece.line, context.catalog.types())?;
         if parsed.is_query() {
             let rows = query::start(&context, session, &parsed).await?;
             let (kind, (names, mut types)): (_, (_, Vec<_>)) =
@@ -138,14 +131,13 @@ impl Local {
                 items: rows.map_ok(move |item| cells(item, &mut types)).boxed(),
             });
         }
-        let entities = match &parsed.statement {
-            Statement::CreateType { .. } => self.declare(&context, session, &parsed).await,
-            Statement::Create(create) if create.query.is_none() => {
-                self.declare(&context, session, &parsed).await
-            }
-            _ => statement::execute(&context, &mut session.clone(), &parsed).await,
-        };
-        entities.map(Answer::Entities)
+        if !parsed.is_change() {
+            return statement::execute(&context, &mut session.clone(), &parsed).await.map(Answer::Entities);
+        }
+        let change =
+            Executor::new(&context, session)?.declare(&parsed).await.map_err(|error| error.at(&parsed))?;
+        self.commands.lock().await.catalog = Arc::new(change.after.clone());
+        Ok(Answer::Entities(vec![change.entity(-1)]))
     }
 
     /// With the commands of the cluster's servers, if the user may read them.
@@ -168,27 +160,6 @@ impl Local {
             }
         }
         Ok(())
-    }
-
-    /// Gives a topic columns until the process ends.
-    async fn declare(
-        &self,
-        context: &Context,
-        session: &Session,
-        parsed: &Parsed,
-    ) -> Result<Vec<serde_json::Value>> {
-        let mut decision =
-            changes::decide(context, session, parsed).await.map_err(|error| parsed.blame(error))?;
-        if let Some(Effect::CreateTopic { name, .. }) = decision.effects.first() {
-            let sentence =
-                format!("There is no topic {name}, and ottla sql creates none: a server does, by ksql.");
-            return Err(Code::BadStatement.because(sentence));
-        }
-        if let Some(command) = &decision.command {
-            Arc::make_mut(&mut self.commands.lock().await.catalog).replay(command)?;
-            decision.message = format!("{}, for this session only", decision.message.trim_end_matches('.'));
-        }
-        Ok(vec![entity::status(&decision, -1)])
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_auth::secrets::is_secret_statement;
+use ottla_sql::executor::Session;
 use ottla_sql::syntax;
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
@@ -12,7 +13,6 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{CompletionType, Config, Context, Editor, highlight::Highlighter, hint::Hinter};
 
 use super::shell::{Answer, Backend, Shell, Stop, is_exit, notice};
-use crate::session::Session;
 use ottla_sql::entity::{items, text};
 
 const HISTORY_FILE: &str = ".ottla_sql_history";

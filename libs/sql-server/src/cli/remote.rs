@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderValue, Method, Response, header};
 use futures_util::StreamExt as _;
+use ottla_sql::executor::Session;
 use ottla_sql::syntax::Piece;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -15,7 +16,6 @@ use crate::endpoint::{Endpoint, Lines, basic};
 use crate::error::{Code, Error, Result};
 use crate::rest::{DELIMITED, FIRST_LINE, NOTICES, WITH_COLUMNS};
 use crate::rows::{Item, Kind, Output, Row};
-use crate::session::Session;
 use ottla_sql::entity::{items, text};
 use ottla_sql::printer::Cell;
 
@@ -87,7 +87,10 @@ impl Remote {
         headers.insert(FIRST_LINE, piece.line.into());
         let verb = piece.text.split(|letter: char| !letter.is_ascii_alphabetic()).next().unwrap_or_default();
         let is_print = verb.eq_ignore_ascii_case("PRINT");
-        if is_print || verb.eq_ignore_ascii_case("SELECT") {
+        if is_print
+            || piece.text.starts_with('(')
+            || ["SELECT", "WITH", "VALUES", "TABLE"].contains(&&*verb.to_uppercase())
+        {
             let body =
                 json!({"sql": statement, "properties": properties, "sessionVariables": session.variables});
             return self.query(headers, &body, is_print).await;

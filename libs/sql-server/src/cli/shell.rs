@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use indicatif::{ProgressBar, ProgressStyle};
+use ottla_sql::executor::{Parsed, Session};
 use ottla_sql::syntax::{self, CustomTypes, Piece, Statement};
 use serde_json::Value as Json;
 
@@ -20,7 +21,7 @@ use super::remote::Remote;
 use super::{Script, read_script};
 use crate::error::{Error, Result};
 use crate::rows::{Item, Kind};
-use crate::session::Session;
+use crate::statement;
 
 /// Scripts that run each other.
 const SCRIPT_DEPTH_MAX: usize = 16;
@@ -69,11 +70,11 @@ impl Backend {
 
 impl Shell {
     pub(super) fn new(backend: Backend, options: &Script) -> Result<Self, String> {
-        let mut session = Session::default();
+        let mut session = Session { dialect: options.dialect, ..Session::default() };
         for definition in &options.define {
             let malformed = || format!("--define {definition}: it is not NAME=VALUE");
             let (name, value) = definition.split_once('=').ok_or_else(malformed)?;
-            session.define(name.trim(), value).map_err(|error| error.message)?;
+            session.define(name.trim(), value).map_err(|error| error.to_string())?;
         }
         Ok(Self {
             backend,
@@ -109,15 +110,14 @@ impl Shell {
             return Err(Stop::Quit);
         }
         // Only the backend knows all types, so it is the one that refuses a statement's syntax.
-        let statement = self
-            .session
-            .parse(piece.text, piece.line, &CustomTypes::new())
-            .ok()
-            .map(|parsed| parsed.statement);
-        if let Some(Statement::RunScript(path)) = &statement {
+        let parsed = statement::parse(&self.session, piece.text, piece.line, &CustomTypes::new()).ok();
+        let statement = parsed.as_ref().and_then(Parsed::statement);
+        if let Some(Statement::RunScript(path)) = statement {
             return self.run_file(path).await;
         }
-        if let Some(entities) = statement.as_ref().map(|it| self.session.apply(it)).transpose()?.flatten() {
+        if let Some(entities) =
+            parsed.as_ref().map(|it| self.session.apply(it)).transpose().map_err(Error::from)?.flatten()
+        {
             if let Some(Statement::Set { key, value }) = statement.filter(|_| self.is_interactive) {
                 notice(&format!("'{key}' is now '{value}'."));
             }

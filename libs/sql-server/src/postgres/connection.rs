@@ -1,12 +1,14 @@
 //! A connection after its login: simple queries, prepared statements and portals.
 
+mod commands;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_sql::Type;
-use ottla_sql::entity::text;
-use ottla_sql::printer::Cell;
-use ottla_sql::syntax::{self, Piece, Statement};
+use ottla_sql::executor::{Parsed, Session};
+
+use ottla_sql::syntax;
 use pgwire::messages::data::ParameterDescription;
 use pgwire::messages::extendedquery::{Bind, BindComplete, CloseComplete, Parse, ParseComplete};
 use pgwire::messages::response::{EmptyQueryResponse, ReadyForQuery, TransactionStatus};
@@ -17,12 +19,11 @@ use tokio::sync::Notify;
 
 use super::outcome::{Outcome, is_binary};
 use super::parameters;
-use super::setup::{self, Setup};
-use super::types::pg_type;
+use super::setup::{Destination, Setup};
+use super::variables::{REPORTED, Variables};
+
 use super::wire::{Failure, Wire};
 use crate::context::Context;
-use crate::session::{Parsed, Session};
-use crate::{query, statement};
 
 /// The texts of a connection's prepared statements, each counted with [`STATEMENT_BYTES_MIN`] more.
 const PREPARED_BYTES_MAX: usize = 4 << 20;
@@ -34,20 +35,18 @@ const CANCELED: &str = "canceling statement due to user request";
 pub(super) struct Connection {
     wire: Wire,
     context: Context,
-    user: String,
     cancelled: Arc<Notify>,
     session: Session,
     statements: BTreeMap<String, Prepared>,
     portals: BTreeMap<String, Portal>,
-    /// Between `BEGIN` and its end, with whether anything was written. Nothing is held back.
-    transaction: Option<bool>,
+    variables: Variables,
 }
 
 #[derive(Clone, Debug)]
 enum Command {
     Empty,
     Setup(Setup),
-    Sql(Parsed),
+    Sql(Parsed, Destination),
 }
 
 #[derive(Debug)]
@@ -65,16 +64,33 @@ struct Portal {
     command: Command,
     formats: Vec<i16>,
     outcome: Option<Outcome>,
+    /// It is a cursor that outlives its transaction.
+    is_held: bool,
 }
 
 impl Connection {
-    pub(super) fn new(wire: Wire, context: Context, user: String, cancelled: Arc<Notify>) -> Self {
-        let (session, statements, portals) = Default::default();
-        Self { wire, context, user, cancelled, session, statements, portals, transaction: None }
+    pub(super) fn new(
+        wire: Wire,
+        context: Context,
+        user: String,
+        variables: Variables,
+        cancelled: Arc<Notify>,
+    ) -> Self {
+        let mut session = Session { dialect: wire.dialect, ..Session::default() };
+        session.facts.user = user;
+        Self {
+            wire,
+            context,
+            cancelled,
+            session,
+            statements: BTreeMap::new(),
+            portals: BTreeMap::new(),
+            variables,
+        }
     }
 
     pub(super) async fn serve(mut self) -> Option<()> {
-        for (name, value) in setup::REPORTED {
+        for (name, value) in REPORTED {
             self.wire.send(Backend::ParameterStatus(ParameterStatus::new((*name).into(), (*value).into())));
         }
         self.ready();
@@ -90,7 +106,9 @@ impl Connection {
             if is_skipping && !matches!(message, Frontend::Sync(_)) {
                 continue;
             }
+            let timeout = tokio::time::sleep(self.variables.timeout());
             let handled = tokio::select! {
+                () = timeout => Err(Failure::new("57014", "canceling statement due to statement timeout")),
                 handled = self.handle(message) => handled,
                 () = cancelled.notified() => Err(Failure::new("57014", CANCELED)),
             };
@@ -107,9 +125,12 @@ impl Connection {
     }
 
     fn ready(&mut self) {
-        let status =
-            if self.transaction.is_some() { TransactionStatus::Transaction } else { TransactionStatus::Idle };
-        self.portals.retain(|_, _| self.transaction.is_some());
+        let mut status = TransactionStatus::Transaction;
+        if self.variables.transaction.is_none() {
+            self.variables.end(true, false);
+            self.portals.retain(|_, portal| portal.is_held);
+            status = TransactionStatus::Idle;
+        }
         self.wire.send(Backend::ReadyForQuery(ReadyForQuery::new(status)));
     }
 
@@ -146,33 +167,11 @@ impl Connection {
             let command = self.read(piece)?;
             let mut outcome = self.run(&command).await?;
             if !outcome.columns.is_empty() {
-                self.wire.send(outcome.description(&[]));
+                self.wire.send(outcome.description(&[], self.wire.dialect));
             }
-            outcome.send(&mut self.wire, &[], usize::MAX).await?;
+            self.send(&command, &mut outcome, &[], usize::MAX).await?;
         }
         Ok(())
-    }
-
-    fn read(&mut self, piece: &Piece<'_>) -> Result<Command, Failure> {
-        if let Some(setup) = Setup::read(piece.text) {
-            return Ok(Command::Setup(setup));
-        }
-        self.context.catalog = self.context.access()?.server.own_context().catalog;
-        let parse = |text| self.session.parse(text, piece.line, self.context.catalog.types());
-        let unqualified = piece.text.replace("pg_catalog.", "");
-        let mut parsed = match parse(piece.text) {
-            // The functions of `pg_catalog` that are answered need no table.
-            Err(_) if unqualified != piece.text => {
-                let is_call =
-                    |it: &Parsed| matches!(&it.statement, Statement::Query(it) if it.from.is_none());
-                parse(&unqualified).ok().filter(is_call).ok_or_else(query::no_pg_catalog)?
-            }
-            parsed => parsed?,
-        };
-        if let Statement::Query(query) = &mut parsed.statement {
-            setup::answer_calls(query, &self.user);
-        }
-        Ok(Command::Sql(parsed))
     }
 
     async fn parse(&mut self, Parse { name, query, type_oids, .. }: Parse) -> Result<(), Failure> {
@@ -197,7 +196,9 @@ impl Connection {
             }
         };
         let parameters = match &command {
-            Command::Sql(parsed) => parameters::types(&self.context, &parsed.statement, &type_oids).await?,
+            Command::Sql(parsed, _) => {
+                parameters::types(&self.context, &self.session, &parsed.body, &type_oids).await?
+            }
             _ => Vec::new(),
         };
         self.statements.insert(name, Prepared { command, parameters, bytes, described: None });
@@ -208,18 +209,18 @@ impl Connection {
     fn bind(&mut self, bind: Bind) -> Result<(), Failure> {
         let (name, statement) =
             (bind.portal_name.unwrap_or_default(), bind.statement_name.unwrap_or_default());
-        self.portals.remove(&name);
-        if self.portals.len() >= PORTALS_MAX {
-            return Err(Failure::new(
-                "54000",
-                format!("A connection has at most {PORTALS_MAX} open portals."),
-            ));
-        }
+        self.make_room(&name)?;
         let values: Vec<_> = bind.parameters.iter().map(Option::as_deref).collect();
         let command = self.prepared(&statement)?.bound(&values, &bind.parameter_format_codes)?;
         self.portals.insert(
             name,
-            Portal { statement, command, formats: bind.result_column_format_codes, outcome: None },
+            Portal {
+                statement,
+                command,
+                formats: bind.result_column_format_codes,
+                outcome: None,
+                is_held: false,
+            },
         );
         self.wire.send(Backend::BindComplete(BindComplete::new()));
         Ok(())
@@ -232,7 +233,7 @@ impl Connection {
         let command = prepared.bound(&vec![None; prepared.parameters.len()], &[])?;
         let outcome = if command.gives_rows() { self.run(&command).await? } else { Outcome::default() };
         self.wire.send(Backend::ParameterDescription(ParameterDescription::new(types)));
-        self.wire.send(outcome.description(&[]));
+        self.wire.send(outcome.description(&[], self.wire.dialect));
         self.prepared(name)?.described = Some(outcome.columns);
         Ok(())
     }
@@ -244,7 +245,13 @@ impl Connection {
             self.statements.get_mut(&portal.statement).map(|it| it.described.insert(outcome.columns.clone()));
             portal.outcome = Some(outcome);
         }
-        self.wire.send(portal.outcome.as_ref().unwrap_or(&Outcome::default()).description(&portal.formats));
+        self.wire.send(
+            portal
+                .outcome
+                .as_ref()
+                .unwrap_or(&Outcome::default())
+                .description(&portal.formats, self.wire.dialect),
+        );
         self.portals.insert(name, portal);
         Ok(())
     }
@@ -259,8 +266,9 @@ impl Connection {
             Some(outcome) => outcome,
             None => {
                 let outcome = self.run(&portal.command).await?;
-                let types =
-                    |columns: &[(String, Type)]| Vec::from_iter(columns.iter().map(|(_, ty)| pg_type(ty)));
+                let types = |columns: &[(String, Type)]| {
+                    Vec::from_iter(columns.iter().map(|(_, ty)| self.wire.dialect.type_id(ty)))
+                };
                 let described = self.statements.get(&portal.statement).and_then(|it| it.described.as_ref());
                 if described.is_some_and(|described| types(described) != types(&outcome.columns)) {
                     return Err(Failure::new("0A000", "cached plan must not change result type"));
@@ -269,7 +277,7 @@ impl Connection {
             }
         };
         let rows_max = usize::try_from(rows_max).ok().filter(|count| *count > 0).unwrap_or(usize::MAX);
-        outcome.send(&mut self.wire, &portal.formats, rows_max).await?;
+        self.send(&portal.command, &mut outcome, &portal.formats, rows_max).await?;
         self.portals.insert(name, Portal { outcome: Some(outcome), ..portal });
         Ok(())
     }
@@ -279,96 +287,16 @@ impl Connection {
         self.statements.get_mut(name).ok_or_else(missing)
     }
 
+    fn make_room(&mut self, portal: &str) -> Result<(), Failure> {
+        self.portals.remove(portal);
+        let full = || Failure::new("54000", format!("A connection has at most {PORTALS_MAX} open portals."));
+        if self.portals.len() < PORTALS_MAX { Ok(()) } else { Err(full()) }
+    }
+
     fn take_portal(&mut self, name: &str) -> Result<Portal, Failure> {
         self.portals
             .remove(name)
             .ok_or_else(|| Failure::new("34000", format!("portal \"{name}\" does not exist")))
-    }
-
-    async fn run(&mut self, command: &Command) -> Result<Outcome, Failure> {
-        let parsed = match command {
-            Command::Empty => return Ok(Outcome::default()),
-            Command::Setup(setup) => return self.set_up(setup),
-            Command::Sql(parsed) => parsed,
-        };
-        let server = Arc::clone(&self.context.access()?.server);
-        self.context.catalog = server.own_context().catalog;
-        if parsed.is_query() {
-            let mut rows = query::start(&self.context, &self.session, parsed).await?;
-            return tokio::select! {
-                biased;
-                settled = rows.settle() => Outcome::of_query(settled.map(|()| rows)?),
-                failure = self.wire.closed() => Err(failure),
-            };
-        }
-        server.refresh(&mut self.context).await;
-        let entities = statement::execute(&self.context, &mut self.session, parsed).await?;
-        if command.gives_rows() {
-            return Ok(Outcome::of_entities(&entities, &mut self.wire));
-        }
-        let messages = entities.iter().flat_map(|it| [&it["commandStatus"]["message"], &it["message"]]);
-        messages.filter(|message| message.is_string()).for_each(|message| self.wire.notice(&text(message)));
-        let is_insert = matches!(parsed.statement, Statement::InsertValues(_));
-        self.transaction.iter_mut().for_each(|has_written| *has_written |= is_insert || !entities.is_empty());
-        let verb = parsed.text.split_whitespace().next().unwrap_or_default().to_uppercase();
-        Ok(Outcome::tag(if verb == "INSERT" { format!("INSERT 0 {}", u8::from(is_insert)) } else { verb }))
-    }
-
-    fn set_up(&mut self, setup: &Setup) -> Result<Outcome, Failure> {
-        Ok(Outcome::tag(match setup {
-            Setup::Show(name, value) => {
-                return Ok(Outcome::of_texts(vec![(*name).into()], vec![vec![Cell::Text((*value).into())]]));
-            }
-            Setup::Begin => {
-                self.transaction.get_or_insert(false);
-                "BEGIN"
-            }
-            Setup::Commit => {
-                self.transaction = None;
-                "COMMIT"
-            }
-            Setup::Rollback => {
-                if self.transaction.take() == Some(true) {
-                    self.wire.notice("Nothing is undone: each statement took effect when it ran.");
-                }
-                "ROLLBACK"
-            }
-            Setup::Set(key, value) => {
-                if key.contains('.') {
-                    self.session.settings.set(key, value).map_err(crate::error::Error::from)?;
-                } else if key == "client_encoding"
-                    && !["UTF8", "UTF-8", "UNICODE"].contains(&&*value.to_uppercase())
-                {
-                    return Err(Failure::new("0A000", "The only client_encoding is UTF8."));
-                }
-                "SET"
-            }
-            Setup::Deallocate(name) => {
-                self.statements.retain(|known, _| name.as_ref().is_some_and(|name| name != known));
-                "DEALLOCATE"
-            }
-            Setup::Discard => {
-                (self.session, self.statements) = Default::default();
-                "DISCARD ALL"
-            }
-            Setup::Ignored(tag) => tag,
-        }))
-    }
-}
-
-impl Command {
-    /// Such a command changes nothing, so it may run just to be described.
-    fn gives_rows(&self) -> bool {
-        use Statement::{
-            Describe, DescribeAll, DescribeConnector, DescribeFunction, Explain, ExplainQuery, Show,
-        };
-        let Self::Sql(parsed) = self else { return matches!(self, Self::Setup(Setup::Show(..))) };
-        parsed.is_query()
-            || matches!(
-                parsed.statement,
-                Show(_) | Describe { .. } | DescribeAll { .. } | DescribeFunction(_)
-            )
-            || matches!(parsed.statement, DescribeConnector(_) | Explain(_) | ExplainQuery(_))
     }
 }
 
@@ -391,8 +319,8 @@ impl Prepared {
         let values =
             values.iter().zip(&self.parameters).enumerate().map(value).collect::<Result<Vec<_>, _>>()?;
         let mut command = self.command.clone();
-        if let Command::Sql(parsed) = &mut command {
-            parameters::bind(&mut parsed.statement, &values)
+        if let Command::Sql(parsed, _) = &mut command {
+            parameters::bind(&mut parsed.body, &values)
                 .map_err(|sentence| Failure::new("54000", sentence))?;
         }
         Ok(command)

@@ -2,7 +2,10 @@
 
 use std::collections::VecDeque;
 
-use bytes::{BufMut as _, BytesMut};
+use ottla_sql::syntax::Dialect;
+use ottla_sql::values::postgres::type_modifier;
+use pgwire::messages::copy::{CopyData, CopyDone, CopyOutResponse};
+
 use futures_util::StreamExt as _;
 use ottla_sql::entity::{self, Block};
 use ottla_sql::printer::Cell;
@@ -13,7 +16,8 @@ use pgwire::messages::extendedquery::PortalSuspended;
 use pgwire::messages::response::CommandComplete;
 use serde_json::Value as Json;
 
-use super::types::{encode, pg_type};
+use super::copy::CopyFormat;
+use super::types::{encode, sized, text};
 use super::wire::{Failure, Wire};
 use crate::rows::{Item, Kind, Rows};
 
@@ -27,11 +31,16 @@ pub(super) struct Outcome {
     tag: String,
     ready: VecDeque<Vec<Value>>,
     rows: Option<Rows>,
+    copy: Option<CopyFormat>,
 }
 
 impl Outcome {
     pub(super) fn tag(tag: impl Into<String>) -> Self {
         Self { tag: tag.into(), ..Self::default() }
+    }
+
+    pub(super) fn of_columns(columns: Vec<(String, Type)>) -> Self {
+        Self { columns, ..Self::default() }
     }
 
     pub(super) fn of_query(rows: Rows) -> Result<Self, Failure> {
@@ -70,14 +79,10 @@ impl Outcome {
         Self::of_texts(if names.is_empty() { vec!["Message".into()] } else { names }, all)
     }
 
-    pub(super) fn description(&self, formats: &[i16]) -> Backend {
+    pub(super) fn description(&self, formats: &[i16], dialect: Dialect) -> Backend {
         let field = |(index, (name, ty)): (usize, &(String, Type))| {
-            let modifier = match ty {
-                Type::Decimal { precision, scale } => ((precision << 16 | scale) + 4) as i32,
-                _ => -1,
-            };
             let (name, format) = (name.replace('\0', "\u{fffd}"), is_binary(formats, index).into());
-            FieldDescription::new(name, 0, 0, pg_type(ty).oid(), -1, modifier, format)
+            FieldDescription::new(name, 0, 0, dialect.type_id(ty), -1, type_modifier(ty), format)
         };
         match self.columns.is_empty() {
             true => Backend::NoData(NoData::new()),
@@ -94,20 +99,51 @@ impl Outcome {
         formats: &[i16],
         rows_max: usize,
     ) -> Result<(), Failure> {
+        let end = match self.send_rows(wire, formats, rows_max).await? {
+            count if count == rows_max => Backend::PortalSuspended(PortalSuspended::new()),
+            _ if self.columns.is_empty() => Backend::CommandComplete(CommandComplete::new(self.tag.clone())),
+            count => Backend::CommandComplete(CommandComplete::new(format!("SELECT {count}"))),
+        };
+        wire.send(end);
+        Ok(())
+    }
+
+    /// Sends all rows as the data of `COPY`, and gives its tag.
+    pub(super) async fn copy(mut self, wire: &mut Wire, format: &CopyFormat) -> Result<Self, Failure> {
+        wire.send(Backend::CopyOutResponse(CopyOutResponse::new(
+            0,
+            self.columns.len() as i16,
+            vec![0; self.columns.len()],
+        )));
+        if format.has_header {
+            wire.send(Backend::CopyData(CopyData::new(
+                format.line(self.columns.iter().map(|it| Some(it.0.clone()))).into(),
+            )));
+        }
+        self.copy = Some(format.clone());
+        let count = self.send_rows(wire, &[], usize::MAX).await?;
+        wire.send(Backend::CopyDone(CopyDone::new()));
+        Ok(Self::tag(format!("COPY {count}")))
+    }
+
+    /// Gives their number.
+    pub(super) async fn send_rows(
+        &mut self,
+        wire: &mut Wire,
+        formats: &[i16],
+        rows_max: usize,
+    ) -> Result<usize, Failure> {
         let mut count = 0;
         while count < rows_max {
             if let Some(row) = self.ready.pop_front() {
-                wire.send(self.data_row(&row, formats));
+                wire.send(self.data_row(&row, formats, wire.dialect));
                 wire.flush_if_full().await?;
                 count += 1;
             } else if !self.fetch(wire).await? {
-                let tag = if self.columns.is_empty() { self.tag.clone() } else { format!("SELECT {count}") };
-                wire.send(Backend::CommandComplete(CommandComplete::new(tag)));
-                return Ok(());
+                break;
             }
         }
-        wire.send(Backend::PortalSuspended(PortalSuspended::new()));
-        Ok(())
+        Ok(count)
     }
 
     /// False at the end of the query.
@@ -132,14 +168,18 @@ impl Outcome {
         Ok(self.rows.is_some())
     }
 
-    fn data_row(&self, row: &[Value], formats: &[i16]) -> Backend {
-        let mut data = BytesMut::new();
-        for (index, (value, (_, ty))) in row.iter().zip(&self.columns).enumerate() {
-            let bytes = encode(value, ty, is_binary(formats, index));
-            data.put_i32(bytes.as_ref().map_or(-1, |bytes| bytes.len() as i32));
-            data.put_slice(&bytes.unwrap_or_default());
+    fn data_row(&self, row: &[Value], formats: &[i16], dialect: Dialect) -> Backend {
+        let fields = row.iter().zip(self.columns.iter().map(|(_, ty)| ty));
+        if let Some(format) = &self.copy {
+            let line =
+                format.line(fields.map(|(value, ty)| (!value.is_null()).then(|| text(value, ty, dialect))));
+            return Backend::CopyData(CopyData::new(line.into()));
         }
-        Backend::DataRow(DataRow::new(data, self.columns.len() as i16))
+        let mut data = Vec::new();
+        fields.enumerate().for_each(|(at, (value, ty))| {
+            data.extend(sized(encode(value, ty, dialect, is_binary(formats, at))))
+        });
+        Backend::DataRow(DataRow::new(data[..].into(), self.columns.len() as i16))
     }
 }
 

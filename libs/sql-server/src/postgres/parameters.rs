@@ -2,18 +2,18 @@
 //!
 //! A value never passes through the statement's text, so it cannot change the statement.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::TimeZone;
-use ottla_sql::Type;
+use ottla_sql::executor::{Body, Executor, Session};
 use ottla_sql::syntax::{self, Expr, ExprKind, Literal, Name, Statement};
-use postgres_types::Type as Pg;
+use ottla_sql::{Label, Type};
+use postgres_types::{Kind, Type as Pg};
 
 use super::types::{binary_as_text, pg_type};
 use super::wire::Failure;
 use crate::context::Context;
-use crate::query::sources;
 
 /// The protocol counts them in 16 bits.
 const PARAMETERS_MAX: usize = i16::MAX as usize;
@@ -23,7 +23,8 @@ const BOUND_BYTES_MAX: usize = 4 << 20;
 /// The types that the client has declared, else those of the expressions beside them, else text.
 pub(super) async fn types(
     context: &Context,
-    statement: &Statement,
+    session: &Session,
+    statement: &Body,
     declared: &[u32],
 ) -> Result<Vec<Pg>, Failure> {
     let mut statement = statement.clone();
@@ -36,17 +37,25 @@ pub(super) async fn types(
         |index| declared.get(index).and_then(|oid| Pg::from_oid(*oid)).filter(|ty| *ty != Pg::UNKNOWN);
     let inferred = match (0..count).all(|index| declared(index).is_some()) {
         true => BTreeMap::new(),
-        false => infer(context, &mut statement).await,
+        false => infer(context, &Executor::new(context, session)?, &mut statement).await,
     };
     Ok((0..count)
-        .map(|index| declared(index).or(inferred.get(&(index + 1)).map(pg_type)).unwrap_or(Pg::TEXT))
+        .map(|index| {
+            declared(index)
+                .or(inferred.get(&(index + 1)).map(|ty| pg_type(ty, session.dialect)))
+                .unwrap_or(Pg::TEXT)
+        })
         .collect())
 }
 
-async fn infer(context: &Context, statement: &mut Statement) -> BTreeMap<usize, Type> {
-    let (mut inferred, mut columns) = (BTreeMap::new(), BTreeMap::new());
+async fn infer(
+    context: &Context,
+    executor: &Executor<'_, Context>,
+    statement: &mut Body,
+) -> BTreeMap<usize, Type> {
+    let (mut queries, mut inferred, mut columns) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
     match &*statement {
-        Statement::InsertValues(values) => {
+        Body::Other(Statement::InsertValues(values)) => {
             let all = context.catalog.source(&values.target.text).map_or(&[][..], |target| &target.columns);
             for (index, value) in values.values.iter().enumerate() {
                 let named =
@@ -56,21 +65,29 @@ async fn infer(context: &Context, statement: &mut Statement) -> BTreeMap<usize, 
                 );
             }
         }
-        Statement::Query(query) => {
-            inferred.extend(
-                query.limit.iter().chain(&query.offset).filter_map(number).map(|it| (it, Type::BigInt)),
-            );
-            // A name that is not found is refused when the query runs.
-            for relation in query.relations() {
-                columns.extend(
-                    sources::find(context, &relation.name).await.iter().flat_map(|it| it.source.fields()),
-                );
-            }
-        }
+        Body::Other(Statement::Query(query)) => queries.push(&**query),
+        Body::Select(select) => queries.extend(select.queries()),
         _ => {}
+    }
+    inferred.extend(
+        queries
+            .iter()
+            .flat_map(|it| it.limit.iter().chain(&it.offset))
+            .filter_map(number)
+            .map(|it| (it, Type::BigInt)),
+    );
+    // A name that is not found is refused when the query runs.
+    for name in
+        BTreeSet::from_iter(queries.iter().flat_map(|it| it.relations()).map(|it| it.name.text.clone()))
+    {
+        columns.extend(executor.find(&Name::new(name)).await.iter().flat_map(|it| it.source.fields()));
     }
     for expr in expressions(statement).into_iter().flat_map(|expr| expr.walk().collect::<Vec<_>>()) {
         let beside = match &expr.kind {
+            // `value = ANY ($1)`
+            ExprKind::Call { name, arguments, .. } if name.text == "quantified" => {
+                plain_type(&arguments[0], &columns).map(|ty| Type::Array(ty.into()))
+            }
             ExprKind::Cast { to, .. } => Some(to.clone()),
             ExprKind::Compare { .. }
             | ExprKind::Between { .. }
@@ -116,16 +133,17 @@ fn number(expr: &Expr) -> Option<usize> {
     if let ExprKind::Parameter(number) = expr.kind { Some(number) } else { None }
 }
 
-fn expressions(statement: &mut Statement) -> Vec<&mut Expr> {
+fn expressions(statement: &mut Body) -> Vec<&mut Expr> {
     match statement {
-        Statement::Query(query) => query.expressions_mut().collect(),
-        Statement::InsertValues(values) => values.values.iter_mut().collect(),
+        Body::Select(select) | Body::Explain(select) => select.expressions_mut(),
+        Body::Other(Statement::Query(query)) => query.expressions_mut().collect(),
+        Body::Other(Statement::InsertValues(values)) => values.values.iter_mut().collect(),
         _ => Vec::new(),
     }
 }
 
 /// Takes each value with its bytes. The error is a sentence.
-pub(super) fn bind(statement: &mut Statement, values: &[(ExprKind, usize)]) -> Result<(), String> {
+pub(super) fn bind(statement: &mut Body, values: &[(ExprKind, usize)]) -> Result<(), String> {
     let (mut pending, mut total) = (expressions(statement), 0);
     while let Some(expr) = pending.pop() {
         match number(expr).and_then(|number| values.get(number.wrapping_sub(1))) {
@@ -175,6 +193,7 @@ pub(super) fn value(bytes: Option<&[u8]>, ty: &Pg, is_binary: bool) -> Option<Ex
             ))
         }
         (Type::String, _) => string(&text).kind,
+        (Type::Array(_) | Type::Struct(_), _) => time(text),
         _ => return None,
     })
 }
@@ -183,25 +202,29 @@ fn own_type(ty: &Pg) -> Type {
     match *ty {
         Pg::BOOL => Type::Boolean,
         Pg::INT2 | Pg::INT4 => Type::Integer,
-        Pg::INT8 => Type::BigInt,
+        Pg::INT8 | Pg::OID => Type::BigInt,
         Pg::FLOAT4 | Pg::FLOAT8 => Type::Double,
         Pg::NUMERIC => Type::Decimal { precision: 1, scale: 0 },
         Pg::BYTEA => Type::Bytes,
         Pg::DATE => Type::Date,
         Pg::TIME => Type::Time,
         Pg::TIMESTAMP | Pg::TIMESTAMPTZ => Type::Timestamp,
+        Pg::INTERVAL => Label::Interval.ty(),
+        Pg::NUMERIC_ARRAY => Type::Array(Type::NUMERIC.into()),
+        Pg::TIMESTAMPTZ_ARRAY => Type::Array(Label::Zoned.ty().into()),
+        _ if let Kind::Array(element) = ty.kind() => Type::Array(own_type(element).into()),
         _ => Type::String,
     }
 }
 
 /// For the fuzzer: the first byte chooses the type and the format.
 pub(crate) fn fuzz(bytes: &[u8]) {
-    const OIDS: [u32; 12] = [16, 17, 20, 21, 23, 25, 700, 701, 1082, 1083, 1184, 1700];
+    const OIDS: [u32; 15] = [16, 17, 20, 21, 23, 25, 700, 701, 1082, 1083, 1184, 1700, 1009, 1016, 1186];
     let Some((choice, bytes)) = bytes.split_first() else { return };
     if let Some(ty) = Pg::from_oid(OIDS[usize::from(choice / 2) % OIDS.len()]) {
         value(Some(bytes), &ty, choice % 2 == 0);
     }
-    super::setup::Setup::read(&String::from_utf8_lossy(bytes));
+    _ = super::setup::Setup::read(&String::from_utf8_lossy(bytes));
 }
 
 #[cfg(test)]

@@ -1,120 +1,147 @@
-//! The statements by which drivers set a connection up, which are not in ksqlDB's language.
+//! The statements of PostgreSQL about a connection, which are not in ksqlDB's language.
 
-use std::collections::BTreeMap;
+use ottla_sql::syntax;
 
-use ottla_sql::syntax::{ExprKind, Literal, Query};
+use super::copy::CopyFormat;
+use super::variables::{READ_ONLY, READ_ONLY_DEFAULT};
+use super::wire::Failure;
 
-use super::{DATABASE, SCHEMA};
-
-/// Those that a client is told at the start. They never change: times are in UTC, text is UTF-8.
-pub(super) const REPORTED: &[(&str, &str)] = &[
-    ("server_version", "16.0"),
-    ("server_encoding", "UTF8"),
-    ("client_encoding", "UTF8"),
-    ("DateStyle", "ISO, MDY"),
-    ("IntervalStyle", "postgres"),
-    ("TimeZone", "UTC"),
-    ("integer_datetimes", "on"),
-    ("standard_conforming_strings", "on"),
-];
-const OTHERS: &[(&str, &str)] = &[
-    ("server_version_num", "160000"),
-    ("search_path", SCHEMA),
-    ("transaction_isolation", "read committed"),
-    ("transaction isolation level", "read committed"),
-    ("transaction_read_only", "off"),
-    ("max_identifier_length", "249"),
-];
-
+/// Names are in lower case, and values have no quotes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Setup {
-    Begin,
-    Commit,
-    Rollback,
-    /// A name in lower case, and a value without its quotes.
-    Set(String, String),
-    /// A name and its value.
-    Show(&'static str, &'static str),
-    /// No name means all prepared statements.
+    /// With the value of [`READ_ONLY`], if it gives one.
+    Begin(Option<String>),
+    End {
+        is_commit: bool,
+        is_chained: bool,
+    },
+    /// No value means the first one of the connection.
+    Set {
+        name: String,
+        value: Option<String>,
+        is_local: bool,
+    },
+    Reset(Option<String>),
+    Show(String),
+    /// Here, in `Reset` and in `Close`, no name means all.
     Deallocate(Option<String>),
     Discard,
+    /// With the text of a query.
+    Send(Destination, String),
+    Fetch(String, usize),
+    Close(Option<String>),
     /// It has nothing to act on here, and is answered by this tag.
     Ignored(&'static str),
 }
 
+/// Where the rows of a query go.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Destination {
+    Client,
+    Cursor { name: String, is_held: bool },
+    Copy(CopyFormat),
+}
+
 impl Setup {
-    pub(super) fn read(statement: &str) -> Option<Self> {
-        let statement = statement.trim().trim_end_matches(';').trim_end();
-        let (verb, rest) = statement.split_once(char::is_whitespace).unwrap_or((statement, ""));
-        let (rest, words) = (rest.trim(), rest.split_whitespace().map(str::to_lowercase).collect::<Vec<_>>());
-        Some(match verb.to_uppercase().as_str() {
-            "BEGIN" | "START" => Self::Begin,
-            "COMMIT" | "END" => Self::Commit,
-            "ROLLBACK" if words.iter().any(|word| word == "to") => Self::Ignored("ROLLBACK"),
-            "ROLLBACK" | "ABORT" => Self::Rollback,
-            "SAVEPOINT" => Self::Ignored("SAVEPOINT"),
-            "RELEASE" => Self::Ignored("RELEASE"),
-            "RESET" => Self::Ignored("RESET"),
-            "UNLISTEN" => Self::Ignored("UNLISTEN"),
-            "DISCARD" => Self::Discard,
-            "DEALLOCATE" => {
-                let name = rest.split_whitespace().next_back()?;
-                Self::Deallocate(
-                    (!name.eq_ignore_ascii_case("all")).then(|| name.trim_matches('"').to_owned()),
-                )
-            }
-            "SHOW" => variable(&words.join(" ")).map(|(name, value)| Self::Show(name, value))?,
+    /// `None` for a statement of ksqlDB.
+    pub(super) fn read(text: &str) -> Result<Option<Self>, Failure> {
+        let (words, spans): (Vec<_>, Vec<_>) =
+            syntax::words(text).filter(|(_, it)| &text[it.start..it.end] != ";").unzip();
+        let words = Vec::from_iter(words.iter().map(String::as_str));
+        let named = |name: &str| (name != "all").then(|| name.to_owned());
+        let is_chained = words.ends_with(&["and", "chain"]);
+        Ok(Some(match words[..] {
+            ["begin" | "start", ..] => Self::Begin(access_mode(&words)),
+            ["commit" | "end", ..] => Self::End { is_commit: true, is_chained },
+            ["rollback", ..] if words.contains(&"to") => Self::Ignored("ROLLBACK"),
+            ["rollback" | "abort", ..] => Self::End { is_commit: false, is_chained },
+            ["savepoint", ..] => Self::Ignored("SAVEPOINT"),
+            ["release", ..] => Self::Ignored("RELEASE"),
+            ["unlisten", ..] => Self::Ignored("UNLISTEN"),
+            ["discard", "all"] => Self::Discard,
+            ["discard", ..] => Self::Ignored("DISCARD"),
+            ["deallocate", .., name] => Self::Deallocate(named(name)),
+            ["close", name] => Self::Close(named(name)),
+            ["reset", ref name @ ..] => Self::Reset(named(&variable(name))),
+            ["show", ref name @ ..] => Self::Show(variable(name)),
             // ksqlDB's own has its key in quotes.
-            "SET" if !rest.starts_with('\'') => {
-                let spaced = rest.replacen('=', " TO ", 1);
-                let words: Vec<_> = spaced.split_whitespace().collect();
-                match words.iter().position(|word| word.eq_ignore_ascii_case("to")) {
-                    Some(at @ 1..) => Self::Set(
-                        words[at - 1].to_lowercase(),
-                        words[at + 1..].join(" ").trim_matches('\'').to_owned(),
-                    ),
-                    _ => Self::Ignored("SET"),
-                }
+            ["set", _, ..] if !text[spans[1].start..].starts_with('\'') => set(&words[1..], false)?,
+            ["declare", name, option, ..]
+                if let Some(at) = words.iter().position(|it| *it == "for")
+                    && option != "binary" =>
+            {
+                let is_held = words[..at].ends_with(&["with", "hold"]);
+                Self::Send(Destination::Cursor { name: name.into(), is_held }, text[spans[at].end..].into())
             }
-            _ => return None,
-        })
+            ["fetch", ref count @ .., "from" | "in", name] | ["fetch", ref count @ .., name] => {
+                Self::Fetch(name.into(), row_count(count)?)
+            }
+            ["copy", ..] if let Some(to @ 2..) = words.windows(2).rposition(|it| it == ["to", "stdout"]) => {
+                let between = |first: usize, last: usize| {
+                    text.get(spans[first].end..spans[last].start).unwrap_or_default()
+                };
+                let query = match words[..to].iter().position(|it| *it == "(") {
+                    Some(1) => between(1, to - 1).to_owned(),
+                    Some(open) => format!("SELECT {} FROM {}", between(open, to - 1), between(0, open)),
+                    None => format!("SELECT * FROM {}", between(0, to)),
+                };
+                Self::Send(Destination::Copy(CopyFormat::read(&words[to + 2..])?), query)
+            }
+            ["copy", ..] => {
+                return Err(Failure::unsupported(
+                    "Of COPY, only TO STDOUT is built, as psql's \\copy … TO sends it.",
+                ));
+            }
+            _ => return Ok(None),
+        }))
     }
 }
 
-fn variable(name: &str) -> Option<(&'static str, &'static str)> {
-    REPORTED.iter().chain(OTHERS).copied().find(|(known, _)| known.eq_ignore_ascii_case(name))
+fn set(words: &[&str], is_local: bool) -> Result<Setup, Failure> {
+    let mode = |name: &str| {
+        access_mode(words).map_or(Setup::Ignored("SET"), |it| Setup::Set {
+            name: name.into(),
+            value: Some(it),
+            is_local,
+        })
+    };
+    let (name, value) = match *words {
+        [scope @ ("session" | "local"), next, ..] if next != scope && !is_local => {
+            return set(&words[1..], scope == "local");
+        }
+        ["characteristics", ..] => return Ok(mode(READ_ONLY_DEFAULT)),
+        ["transaction" | "constraints", ..] => return Ok(mode(READ_ONLY)),
+        ["time", "zone", ..] => words.split_at(2),
+        _ if let Some(at) = words.iter().position(|it| matches!(*it, "to" | "=")) => {
+            (&words[..at], &words[at + 1..])
+        }
+
+        ["role" | "authorization" | "names" | "schema", _] => words.split_at(1),
+        _ => return Err(Failure::new("42601", "Write SET name TO value.")),
+    };
+    let value = (!matches!(value, ["default" | "local"])).then(|| value.concat());
+    Ok(Setup::Set { name: variable(name), value, is_local })
 }
 
-/// Replaces the calls by which a client asks where it is.
-pub(super) fn answer_calls(query: &mut Query, user: &str) {
-    let version = concat!("PostgreSQL 16.0 (Ottla ", env!("CARGO_PKG_VERSION"), ")");
-    let answers = BTreeMap::from([
-        ("CURRENT_DATABASE", DATABASE),
-        ("CURRENT_SCHEMA", SCHEMA),
-        ("CURRENT_USER", user),
-        ("SESSION_USER", user),
-        ("VERSION", version),
-    ]);
-    let has_columns = query.from.is_some();
-    let mut pending: Vec<_> = query.expressions_mut().collect();
-    while let Some(expr) = pending.pop() {
-        let answer = match &expr.kind {
-            ExprKind::Column { source: None, name } if !has_columns => answers.get(&*name.text).copied(),
-            ExprKind::Call { name, arguments, .. } => {
-                match arguments.first().map(|argument| &argument.kind) {
-                    None => answers.get(&*name.text).copied(),
-                    Some(ExprKind::Literal(Literal::String(key))) if name.text == "CURRENT_SETTING" => {
-                        variable(key).map(|(_, value)| value)
-                    }
-                    Some(_) => None,
-                }
-            }
-            _ => None,
-        };
-        match answer {
-            Some(answer) => expr.kind = ExprKind::Literal(Literal::String(answer.to_owned())),
-            None => pending.extend(expr.operands_mut()),
-        }
+fn variable(words: &[&str]) -> String {
+    match words {
+        ["transaction", "isolation", "level"] => "transaction_isolation".into(),
+        ["authorization" | "session_authorization"] => "role".into(),
+        ["names"] => "client_encoding".into(),
+        _ => words.concat().to_lowercase(),
+    }
+}
+
+fn access_mode(words: &[&str]) -> Option<String> {
+    words.iter().rfind(|it| matches!(**it, "only" | "write")).map(|it| (*it == "only").to_string())
+}
+
+fn row_count(words: &[&str]) -> Result<usize, Failure> {
+    match words.strip_prefix(&["forward"]).unwrap_or(words) {
+        [] | ["next"] => Ok(1),
+        ["all"] => Ok(usize::MAX),
+        [count] if let Ok(count) = count.parse() => Ok(count),
+        _ => Err(Failure::unsupported("A cursor only moves forward.")),
     }
 }
 
@@ -124,19 +151,21 @@ mod tests {
 
     #[test]
     fn the_statements_of_drivers_are_told_from_ksqldbs() {
-        let set = |key: &str, value: &str| Some(Setup::Set(key.into(), value.into()));
-        assert_eq!(
-            Setup::read("SET application_name = 'JDBC Driver'"),
-            set("application_name", "JDBC Driver")
-        );
-        assert_eq!(Setup::read("set session DateStyle to 'ISO';"), set("datestyle", "ISO"));
-        assert_eq!(
-            Setup::read("SHOW  TRANSACTION ISOLATION LEVEL"),
-            Some(Setup::Show(OTHERS[3].0, "read committed"))
-        );
-        assert_eq!(Setup::read("DEALLOCATE \"_pg3_0\""), Some(Setup::Deallocate(Some("_pg3_0".into()))));
-        for own in ["SET 'auto.offset.reset'='earliest';", "SHOW TOPICS;", "SELECT 1", ""] {
-            assert_eq!(Setup::read(own), None);
+        let set = |name: &str, value: &str| {
+            Some(Setup::Set { name: name.into(), value: Some(value.into()), is_local: false })
+        };
+        for (text, read) in [
+            ("SET application_name = 'JDBC Driver'", set("application_name", "JDBC Driver")),
+            ("set session DateStyle to 'ISO';", set("datestyle", "ISO")),
+            ("SET /* a */ TIME ZONE -9", set("timezone", "-9")),
+            ("SET SESSION CHARACTERISTICS AS TRANSACTION READ ONLY", set(READ_ONLY_DEFAULT, "true")),
+            ("SHOW  TRANSACTION ISOLATION LEVEL", Some(Setup::Show("transaction_isolation".into()))),
+            ("DEALLOCATE \"_pg3_0\"", Some(Setup::Deallocate(Some("_pg3_0".into())))),
+            ("SET 'auto.offset.reset'='earliest';", None),
+            ("DECLARE for", None),
+            ("", None),
+        ] {
+            assert_eq!(Setup::read(text).unwrap(), read, "{text}");
         }
     }
 }

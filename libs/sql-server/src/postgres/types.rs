@@ -1,10 +1,10 @@
-//! Values in PostgreSQL's text and binary formats. Arrays, maps and structs are `json`.
-
-use std::fmt::Write as _;
+//! Values in PostgreSQL's text and binary formats.
 
 use jiff::Timestamp;
-use ottla_sql::{Type, Value, values};
-use postgres_types::Type as Pg;
+use ottla_sql::syntax::Dialect;
+use ottla_sql::values::{Interval, postgres};
+use ottla_sql::{Label, Type, Value, values};
+use postgres_types::{Kind, Type as Pg};
 
 /// From 1970 to 2000, where PostgreSQL's times begin.
 const EPOCH_DAYS: i64 = 10_957;
@@ -13,71 +13,60 @@ const NUMERIC_NEGATIVE: u16 = 0x4000;
 /// Groups of four digits before or after a parameter's point.
 const NUMERIC_GROUPS_MAX: i32 = 250;
 
-pub(super) fn pg_type(ty: &Type) -> Pg {
-    named(ty).0
-}
-
-/// As `information_schema` has it.
-pub(crate) fn type_name(ty: &Type) -> &'static str {
-    named(ty).1
-}
-
-fn named(ty: &Type) -> (Pg, &'static str) {
-    match ty {
-        Type::Boolean => (Pg::BOOL, "boolean"),
-        Type::Integer => (Pg::INT4, "integer"),
-        Type::BigInt => (Pg::INT8, "bigint"),
-        Type::Double => (Pg::FLOAT8, "double precision"),
-        Type::Decimal { .. } => (Pg::NUMERIC, "numeric"),
-        Type::String => (Pg::TEXT, "text"),
-        Type::Bytes => (Pg::BYTEA, "bytea"),
-        Type::Date => (Pg::DATE, "date"),
-        Type::Time => (Pg::TIME, "time without time zone"),
-        Type::Timestamp => (Pg::TIMESTAMP, "timestamp without time zone"),
-        Type::Array(_) | Type::Map(..) | Type::Struct(_) => (Pg::JSON, "json"),
-    }
+pub(super) fn pg_type(ty: &Type, dialect: Dialect) -> Pg {
+    Pg::from_oid(dialect.type_id(ty)).unwrap_or(Pg::TEXT)
 }
 
 /// `None` is NULL.
-pub(super) fn encode(value: &Value, ty: &Type, is_binary: bool) -> Option<Vec<u8>> {
+pub(super) fn encode(value: &Value, ty: &Type, dialect: Dialect, is_binary: bool) -> Option<Vec<u8>> {
     let micros = |ms: i64| ms.saturating_mul(1_000).to_be_bytes().to_vec();
     Some(match value {
         Value::Null => return None,
-        _ if !is_binary => text(value, ty).into_bytes(),
+        _ if !is_binary => text(value, ty, dialect).into_bytes(),
         Value::Boolean(flag) => vec![u8::from(*flag)],
         Value::Int32(number) => number.to_be_bytes().into(),
         Value::Int64(number) => number.to_be_bytes().into(),
         Value::Float64(number) => number.to_be_bytes().into(),
-        Value::Decimal(_) => numeric(&text(value, ty)),
+        Value::Decimal(_) => numeric(&text(value, ty, dialect)),
         Value::Bytes(bytes) => bytes.to_vec(),
         Value::Date(days) => days.saturating_sub(EPOCH_DAYS as i32).to_be_bytes().into(),
         Value::Time(ms) => micros((*ms).into()),
         Value::Timestamp(ms) => micros(ms.saturating_sub(EPOCH_DAYS * DAY_MS)),
-        _ => text(value, ty).into_bytes(),
+        Value::Struct(_) if ty.label() == Some(Label::Interval) => {
+            let Interval { us, days, months, .. } = Interval::of(value);
+            [&us.to_be_bytes()[..], &days.to_be_bytes(), &months.to_be_bytes()].concat()
+        }
+        // One dimension that begins at 1, whether there is a NULL, and the type of the elements.
+        Value::Array(all)
+            if let Type::Array(element) = ty
+                && pg_type(ty, dialect) != Pg::JSON =>
+        {
+            let head = [1, all.contains(&Value::Null).into(), dialect.type_id(element), all.len() as u32, 1];
+            head.into_iter()
+                .flat_map(u32::to_be_bytes)
+                .chain(all.iter().flat_map(|it| sized(encode(it, element, dialect, true))))
+                .collect()
+        }
+        _ => text(value, ty, dialect).into_bytes(),
     })
 }
 
-fn text(value: &Value, ty: &Type) -> String {
-    match value {
-        Value::Boolean(flag) => if *flag { "t" } else { "f" }.into(),
-        Value::Decimal(number) => number.to_plain_string(),
-        Value::Bytes(bytes) => hex(bytes),
-        Value::Date(days) => time(i64::from(*days) * DAY_MS, "%Y-%m-%d"),
-        Value::Time(ms) => time((*ms).into(), "%H:%M:%S%.f"),
-        Value::Timestamp(ms) => time(*ms, "%Y-%m-%d %H:%M:%S%.f"),
-        Value::Array(_) | Value::Map(_) | Value::Struct(_) => {
+pub(super) fn text(value: &Value, ty: &Type, dialect: Dialect) -> String {
+    match (dialect, value) {
+        (Dialect::Ksql, Value::Float64(_)) => values::text(value, ty),
+        (Dialect::Ksql, Value::Array(_) | Value::Map(_) | Value::Struct(_)) => {
             let mut json = String::new();
             values::write_json(&mut json, value, ty);
             json
         }
-        _ => values::text(value, ty),
+        (_, Value::Decimal(number)) => number.to_plain_string(),
+        _ => postgres::text(value, ty),
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
-    let mut text = String::from("\\x");
-    bytes.iter().for_each(|byte| _ = write!(text, "{byte:02x}"));
-    text
+/// The length of a value, then its bytes.
+pub(super) fn sized(bytes: Option<Vec<u8>>) -> impl Iterator<Item = u8> {
+    bytes.as_ref().map_or(-1, |it| it.len() as i32).to_be_bytes().into_iter().chain(bytes.unwrap_or_default())
 }
 
 fn time(ms: i64, pattern: &str) -> String {
@@ -106,20 +95,38 @@ pub(super) fn binary_as_text(bytes: &[u8], ty: &Pg) -> Option<String> {
     Some(match *ty {
         Pg::BOOL => (*bytes.first()? != 0).to_string(),
         Pg::INT2 => i16::from_be_bytes(bytes.try_into().ok()?).to_string(),
-        Pg::INT4 => int()?.to_string(),
+        Pg::INT4 | Pg::OID => int()?.to_string(),
         Pg::INT8 => long()?.to_string(),
         Pg::FLOAT4 => f32::from_be_bytes(bytes.try_into().ok()?).to_string(),
         Pg::FLOAT8 => f64::from_be_bytes(bytes.try_into().ok()?).to_string(),
         Pg::NUMERIC => numeric_as_text(bytes)?,
-        Pg::BYTEA => hex(bytes),
+        Pg::BYTEA => postgres::text(&bytes.to_vec().into(), &Type::Bytes),
         Pg::DATE => time((i64::from(int()?) + EPOCH_DAYS) * DAY_MS, "%Y-%m-%d"),
         Pg::TIME => time(long()? / 1_000, "%H:%M:%S%.f"),
         Pg::TIMESTAMP | Pg::TIMESTAMPTZ => {
             time(long()?.div_euclid(1_000) + EPOCH_DAYS * DAY_MS, "%Y-%m-%d %H:%M:%S%.f+00")
         }
-        Pg::TEXT | Pg::VARCHAR | Pg::BPCHAR | Pg::NAME => str::from_utf8(bytes).ok()?.to_owned(),
+        Pg::INTERVAL => {
+            let all = i128::from_be_bytes(bytes.try_into().ok()?);
+            format!("{} us {} days {} months", all >> 64, (all >> 32) as i32, all as i32)
+        }
+        _ if let Kind::Array(element) = ty.kind() => array_as_text(bytes, element)?,
+        Pg::JSON | Pg::TEXT | Pg::VARCHAR | Pg::BPCHAR | Pg::NAME => str::from_utf8(bytes).ok()?.to_owned(),
         _ => return None,
     })
+}
+
+fn array_as_text(bytes: &[u8], ty: &Pg) -> Option<String> {
+    let [0, 0, 0, dimensions @ (0 | 1), ..] = *bytes else { return None };
+    let (mut rest, mut elements) = (bytes.get(12 + 8 * usize::from(dimensions)..)?, Vec::new());
+    while let Some((length, behind)) = rest.split_first_chunk() {
+        rest = behind;
+        elements.push(match usize::try_from(i32::from_be_bytes(*length)) {
+            Ok(length) => binary_as_text(rest.split_off(..length)?, ty)?.into(),
+            Err(_) => Value::Null,
+        });
+    }
+    Some(postgres::text(&Value::Array(elements), &Type::Array(Type::String.into())))
 }
 
 fn numeric_as_text(bytes: &[u8]) -> Option<String> {
@@ -158,8 +165,12 @@ mod tests {
             (Value::Time(60_000), Type::Time, "00:01:00"),
             (Value::Timestamp(1_700_000_000_120), Type::Timestamp, "2023-11-14 22:13:20.12"),
         ] {
-            assert_eq!(encode(&value, &ty, false).unwrap(), text.as_bytes());
-            let read = binary_as_text(&encode(&value, &ty, true).unwrap(), &pg_type(&ty)).unwrap();
+            assert_eq!(encode(&value, &ty, Dialect::Ksql, false).unwrap(), text.as_bytes());
+            let read = binary_as_text(
+                &encode(&value, &ty, Dialect::Ksql, true).unwrap(),
+                &pg_type(&ty, Dialect::Ksql),
+            )
+            .unwrap();
             assert_eq!(read.trim_end_matches("+00"), text);
         }
     }

@@ -7,6 +7,7 @@ use bytes::BytesMut;
 use ottla_link::tls::Acceptor;
 use ottla_link::transport::Transport;
 use ottla_sql::ErrorKind;
+use ottla_sql::syntax::Dialect;
 use pgwire::messages::response::{ErrorResponse, NoticeResponse};
 use pgwire::messages::{
     DecodeContext, PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend, ProtocolVersion,
@@ -26,6 +27,7 @@ const GSS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 48];
 pub(super) struct Wire {
     transport: Transport,
     pub(super) is_encrypted: bool,
+    pub(super) dialect: Dialect,
     decoding: DecodeContext,
     input: BytesMut,
     output: BytesMut,
@@ -35,12 +37,18 @@ pub(super) struct Wire {
 #[derive(Debug)]
 pub(super) struct Failure {
     state: &'static str,
-    message: String,
+    /// The dialect `postgres` has this in its place.
+    exact_state: Option<&'static str>,
+    pub(super) message: String,
 }
 
 impl Wire {
     /// Answers the requests for encryption that come before the first message.
-    pub(super) async fn accept(mut stream: TcpStream, tls: Option<&Acceptor>) -> io::Result<Self> {
+    pub(super) async fn accept(
+        mut stream: TcpStream,
+        tls: Option<&Acceptor>,
+        dialect: Dialect,
+    ) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         let mut first = [0; 8];
         let (transport, input) = loop {
@@ -58,6 +66,7 @@ impl Wire {
         decoding.awaiting_frontend_ssl = false;
         Ok(Self {
             is_encrypted: transport.writer.is_encrypted(),
+            dialect,
             transport,
             decoding,
             input,
@@ -112,11 +121,9 @@ impl Wire {
 
     pub(super) fn error(&mut self, failure: &Failure) {
         let severity = if failure.is_fatal() { "FATAL" } else { "ERROR" };
-        self.send(Backend::ErrorResponse(ErrorResponse::new(fields(
-            severity,
-            failure.state,
-            &failure.message,
-        ))));
+        let state =
+            failure.exact_state.filter(|_| self.dialect == Dialect::Postgres).unwrap_or(failure.state);
+        self.send(Backend::ErrorResponse(ErrorResponse::new(fields(severity, state, &failure.message))));
     }
 
     pub(super) async fn say_goodbye<T>(&mut self, failure: &Failure) -> Option<T> {
@@ -142,7 +149,11 @@ fn fields(severity: &str, state: &str, message: &str) -> Vec<(u8, String)> {
 
 impl Failure {
     pub(super) fn new(state: &'static str, message: impl Display) -> Self {
-        Self { state, message: message.to_string() }
+        Self { state, exact_state: None, message: message.to_string() }
+    }
+
+    pub(super) fn unsupported(message: impl Display) -> Self {
+        Self::new("0A000", message)
     }
 
     pub(super) fn protocol(message: impl Display) -> Self {
@@ -161,6 +172,12 @@ impl From<io::Error> for Failure {
     }
 }
 
+impl From<ottla_sql::Error> for Failure {
+    fn from(error: ottla_sql::Error) -> Self {
+        Error::from(error).into()
+    }
+}
+
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let state = match (error.cause.as_ref().map(ottla_sql::Error::kind), error.code) {
@@ -174,6 +191,9 @@ impl From<Error> for Failure {
             (_, Code::Server | Code::Unavailable) => "58000",
             _ => "42000",
         };
-        Self::new(state, error)
+        Self {
+            exact_state: error.cause.as_ref().and_then(ottla_sql::Error::state),
+            ..Self::new(state, error)
+        }
     }
 }

@@ -10,7 +10,8 @@ use ottla_kafka::ConsumerRecord;
 use ottla_link::panics::failpoint;
 use ottla_sql::ErrorKind;
 use ottla_sql::bounded::Plan;
-use ottla_sql::syntax::Query;
+use ottla_sql::executor::{Executor, Found, Parsed};
+use ottla_sql::syntax::{Select, SourceKind};
 use tokio::task::{JoinSet, block_in_place};
 use tokio::time::timeout;
 
@@ -22,7 +23,6 @@ use crate::keys::TIMEOUT;
 use crate::rows::{ITEM_BYTES, Item, Kind, Output, Row, Rows};
 use crate::scan::{self, Scan};
 use crate::server::transient::Place;
-use crate::session::Parsed;
 
 const ITEM_ROWS_MAX: usize = 1_000;
 /// At a server, which holds several copies of a row on its way to the caller.
@@ -57,29 +57,39 @@ struct Run<'a> {
     progress_told: Instant,
 }
 
-/// With `parsed`, a name that the samples lack is looked for in all records.
-pub(crate) async fn start(context: &Context, query: &Query, parsed: Option<Parsed>) -> Result<Rows> {
+/// A name that the samples lack is looked for in all records.
+pub(super) async fn start(
+    context: &Context,
+    executor: &Executor<'_, Context>,
+    select: &Select,
+    parsed: &Parsed,
+) -> Result<Rows> {
     let place = match &context.access {
         Some(access) => Some(access.server.transient.admit_bounded(access.caller.user()).await?),
         None => None,
     };
-    let mut inputs = Inputs::open(context, query).await?;
+    let mut inputs = Inputs::open(context, executor.bounded(select).await?).await?;
     let is_guess = !inputs.guesses.is_empty();
-    let (columns, refused) = match inputs.plan(context) {
-        Ok(plan) => (inputs.columns(&plan), None),
-        Err(_) if is_guess && parsed.is_some() => (Vec::new(), parsed),
+    let (columns, keys, refused) = match inputs.plan(context) {
+        Ok(plan) => (inputs.query.columns(&plan), plan.keys().to_vec(), None),
+        Err(_) if is_guess => (Vec::new(), Vec::new(), Some(parsed.clone())),
         Err(error) => return Err(error),
     };
+    let is_stream = |it: &Found| it.sampled.is_none() && it.source.kind == SourceKind::Stream;
+    let pull = select.as_query().filter(|it| it.group_by.is_empty() && it.order_by.is_empty());
+    let pull =
+        pull.filter(|_| matches!(&inputs.query.relations[..], [only] if only.found().is_some_and(is_stream)));
     let (id, context) = (new_id("query"), context.clone());
     let mut rows = Rows::spawn(id.clone(), Kind::Bounded, columns, |output| async move {
         let task = Task { context, output, place, began: Instant::now() };
         if let Some(parsed) = refused {
             task.survey(&mut inputs).await?;
-            inputs.plan(&task.context).map_err(|error| parsed.blame(error))?;
+            inputs.plan(&task.context).map_err(|error| error.at(&parsed))?;
         }
         task.answer(inputs, &id).await
     });
-    rows.is_guess = is_guess;
+    (rows.is_guess, rows.keys) = (is_guess, keys);
+    rows.stream_limit = pull.map(|query| query.limit().ok().flatten().unwrap_or(u64::MAX));
     Ok(rows)
 }
 
@@ -105,8 +115,9 @@ impl Task {
             (inputs, restarts) = (wider, restarts + 1);
             inputs.rewind(&self.context).await?;
         };
-        let (report, mixed, late) =
-            (plan.report(), plan.mixed_fields(&inputs.query), inputs.widen(&self.context, plan.guesses()));
+        let (report, warnings, late) =
+            (plan.report(), inputs.query.warnings(&plan), inputs.widen(&self.context, plan.guesses()));
+        let ended = ended.and(inputs.query.check(&plan).map_err(Into::into));
         // The reader may never take the rest.
         drop((plan, self.place));
         self.context.server().inspect(|server| server.log.report(id, &report));
@@ -116,7 +127,7 @@ impl Task {
                 late.join(", ")
             )
         });
-        for sentence in inputs.notices.into_iter().chain(mixed).chain(late).chain(report.warnings()) {
+        for sentence in late.into_iter().chain(warnings) {
             self.output.send(Item::Notice(sentence)).await?;
         }
         ended
@@ -169,8 +180,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn has_ended(&self) -> bool {
-        self.plan.is_satisfied() || self.wider.is_some()
+    fn has_scan_ended(&self) -> bool {
+        self.plan.is_scan_satisfied() || self.wider.is_some()
     }
 
     async fn read_all(&mut self) -> Result {
@@ -180,11 +191,13 @@ impl<'a> Run<'a> {
             feeds.iter().map(|feed| if let Feed::Topic(spans) = feed { scan::count(spans) } else { 0 }).sum();
         for feed in feeds {
             match feed {
-                _ if self.has_ended() => break,
-                Feed::Rows(rows) => rows.into_iter().try_for_each(|row| self.plan.push_row(row))?,
+                _ if self.plan.is_satisfied() || self.wider.is_some() => break,
+                Feed::Rows(rows) => {
+                    block_in_place(|| rows.into_iter().try_for_each(|row| self.plan.push_row(row)))?
+                }
                 Feed::Topic(spans) => self.read_topic(Scan::start(&context.clients.config, spans)?).await?,
                 Feed::Stores(shares) => {
-                    while !self.has_ended()
+                    while !self.has_scan_ended()
                         && let Some(records) = shares.lock().await.next().await?
                     {
                         self.push(&records).await?;
@@ -198,7 +211,7 @@ impl<'a> Run<'a> {
 
     async fn read_topic(&mut self, mut scan: Scan) -> Result {
         let end = self.done + scan.left();
-        while !self.has_ended()
+        while !self.has_scan_ended()
             && let Some(records) = scan.next().await?
         {
             self.push(&records).await?;
@@ -240,7 +253,7 @@ impl<'a> Run<'a> {
             self.wider = Some(wider);
             return Ok(());
         }
-        self.task.send(Item::Columns(self.inputs.columns(&self.plan))).await?;
+        self.task.send(Item::Columns(self.inputs.query.columns(&self.plan))).await?;
         for rows in held {
             self.task.send(Item::Rows(rows)).await?;
         }
@@ -264,7 +277,7 @@ impl<'a> Run<'a> {
                     return Err(ottla_sql::Error::new(ErrorKind::Limit, sentence).into());
                 }
                 rows.push(Row { values, is_tombstone: false });
-            } else if let Some(record) = records.next().filter(|_| !self.plan.is_satisfied()) {
+            } else if let Some(record) = records.next().filter(|_| !self.plan.is_scan_satisfied()) {
                 self.plan.push(&record.into())?;
             } else {
                 return Ok(false);

@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use ottla_http::Operation;
 use ottla_link::process::now_ms;
+use ottla_sql::Value;
 use ottla_sql::bounded::{Input, Options, Plan};
 use ottla_sql::catalog::Source;
+use ottla_sql::executor::{Bounded, Relation};
 use ottla_sql::run::Materialization;
-use ottla_sql::syntax::{Query, Relation, quoted};
-use ottla_sql::{Type, Value};
+use ottla_sql::syntax::{Dialect, Select, quoted};
 use tokio::task::block_in_place;
 
-use super::{information, no_pg_catalog, sources};
 use crate::context::{Context, seed};
 use crate::error::{Error, Result};
 use crate::scan::{self, Spans};
@@ -22,11 +21,10 @@ const NAMED_MAX: usize = 10;
 
 #[derive(Clone)]
 pub(super) struct Inputs {
-    pub query: Query,
+    pub query: Bounded,
     relations: Vec<(Input, Feed)>,
     /// The undeclared topics that have records beyond their samples, by their positions.
     pub guesses: Vec<(usize, Source)>,
-    pub notices: Vec<String>,
 }
 
 #[derive(Clone)]
@@ -38,32 +36,53 @@ pub(super) enum Feed {
 }
 
 impl Inputs {
-    pub(super) async fn open(context: &Context, query: &Query) -> Result<Self> {
-        let mut inputs =
-            Self { query: query.clone(), relations: Vec::new(), guesses: Vec::new(), notices: Vec::new() };
-        for relation in query.relations() {
-            let opened = open(context, relation, &mut inputs).await?;
-            inputs.relations.push(opened);
+    pub(super) async fn open(context: &Context, query: Bounded) -> Result<Self> {
+        let mut inputs = Self { query, relations: Vec::new(), guesses: Vec::new() };
+        for (position, relation) in inputs.query.relations.iter().enumerate() {
+            let (input, feed) = inputs.open_one(context, relation).await?;
+            if let (Some(found), Feed::Topic(spans)) = (relation.found(), &feed)
+                && found.sampled.is_some_and(|sampled| scan::count(spans) > sampled)
+            {
+                inputs.guesses.push((position, found.source.clone()));
+            }
+            inputs.relations.push((input, feed));
         }
         Ok(inputs)
+    }
+
+    async fn open_one(&self, context: &Context, relation: &Relation) -> Result<(Input, Feed)> {
+        let (input, found) = match relation {
+            Relation::Rows(_, rows) => return Ok((relation.input(None), Feed::Rows(rows.clone()))),
+            Relation::Records(found) => (relation.input(context.registry.clone()), found),
+        };
+        // While the stores of a table move between servers, its topic serves.
+        if let (Some(access), Some(keeper)) = (&context.access, &found.keeper)
+            && let Some(shares) = Shares::open(access, keeper, &self.query.lookup(&found.source)).await
+        {
+            return Ok((
+                Input::materialized(Materialization::source(&found.source), None),
+                Feed::Stores(Arc::new(shares.into())),
+            ));
+        }
+        // All uses of a topic see the same records.
+        let known = self.relations.iter().find_map(|(_, feed)| match feed {
+            Feed::Topic(spans) if spans.keys().next()?.topic == *found.source.topic => Some(spans.clone()),
+            _ => None,
+        });
+        let spans = match known {
+            Some(spans) => spans,
+            None => scan::spans_of(&context.clients.admin()?, &found.source.topic).await?,
+        };
+        Ok((input.with_records(scan::count(&spans)), Feed::Topic(spans)))
     }
 
     pub(super) fn plan(&self, context: &Context) -> Result<Plan> {
         let options = Options { memory_bytes_max: context.memory_bytes_max, now_ms: now_ms(), seed: seed() };
         let inputs = self.relations.iter().map(|(input, _)| input.clone()).collect();
-        let plan = block_in_place(|| Plan::new(&self.query, inputs, options));
-        let mut plan = plan.map_err(|error| Error::from(error).with_notices(&self.notices))?;
+        let plan = block_in_place(|| self.query.plan(inputs, options));
+        let mut plan = plan.map_err(|error| Error::from(error).with_notices(&self.query.notices))?;
         context.server().inspect(|server| plan.share_memory(Arc::clone(&server.transient.memory)));
         Ok(plan)
-    }
-
-    pub(super) fn columns(&self, plan: &Plan) -> Vec<(String, Type)> {
-        // Clients of PostgreSQL look for the columns of its views in lower case.
-        let is_view = self.query.from.as_ref().is_some_and(is_view);
-        plan.columns()
-            .iter()
-            .map(|(name, ty)| (if is_view { name.to_lowercase() } else { name.clone() }, ty.clone()))
-            .collect()
     }
 
     /// In the order of the plan's scans.
@@ -83,14 +102,11 @@ impl Inputs {
 
     /// A query that looks at every field of one relation, and gives no rows.
     pub(super) fn survey(&self, position: usize) -> Self {
-        let parsed = ottla_sql::syntax::parse("SELECT * FROM t WHERE ROWOFFSET IS NULL", &Default::default());
-        let Ok(ottla_sql::syntax::Statement::Query(query)) = parsed else { unreachable!("it is a query") };
-        Self {
-            query: *query,
-            relations: vec![self.relations[position].clone()],
-            guesses: Vec::new(),
-            notices: Vec::new(),
-        }
+        let parsed =
+            Select::parse("SELECT * FROM t WHERE ROWOFFSET IS NULL", &Default::default(), Dialect::Ksql);
+        let mut query = self.query.clone();
+        query.select = parsed.ok().flatten().expect("it is a query").0;
+        Self { query, relations: vec![self.relations[position].clone()], guesses: Vec::new() }
     }
 
     /// Takes the columns that a run has found, and names those that have changed.
@@ -115,62 +131,11 @@ impl Inputs {
 
     /// Makes the stores readable again.
     pub(super) async fn rewind(&mut self, context: &Context) -> Result {
-        for (position, relation) in self.query.clone().relations().enumerate() {
+        for (position, relation) in self.query.relations.iter().enumerate() {
             if matches!(self.relations[position].1, Feed::Stores(_)) {
-                self.relations[position] = open(context, relation, &mut self.clone()).await?;
+                self.relations[position] = self.open_one(context, relation).await?;
             }
         }
         Ok(())
     }
-}
-
-fn is_view(relation: &Relation) -> bool {
-    relation.schema.as_ref().is_some_and(|schema| schema.text.eq_ignore_ascii_case("information_schema"))
-}
-
-async fn open(context: &Context, relation: &Relation, inputs: &mut Inputs) -> Result<(Input, Feed)> {
-    let Inputs { query, relations, guesses, notices } = inputs;
-    match relation.schema.as_ref().filter(|schema| !schema.text.eq_ignore_ascii_case(crate::postgres::SCHEMA))
-    {
-        None => {}
-        Some(_) if is_view(relation) => {
-            let view = information::view(context, &relation.name, query).await?;
-            return Ok((Input::rows(view.columns), Feed::Rows(view.rows)));
-        }
-        Some(schema) if schema.text.eq_ignore_ascii_case("pg_catalog") => return Err(no_pg_catalog()),
-        Some(schema) => {
-            let name = format!("{}.{}", schema.text, relation.name.text);
-            let sentence =
-                format!("There is no schema {}. A topic with a dot is written `{name}`.", schema.text);
-            return Err(ottla_sql::Error::invalid(sentence).at(schema.span).into());
-        }
-    }
-    let found = sources::find(context, &relation.name).await?;
-    let (source, registry) = (found.source, context.registry.clone());
-    notices.extend(found.notice);
-    context.need_on_topic(Operation::Read, &source.topic).await?;
-    if found.is_declared
-        && let Some(shares) = stores(context, &source, query).await
-    {
-        return Ok((
-            Input::materialized(Materialization::source(&source), None),
-            Feed::Stores(Arc::new(shares.into())),
-        ));
-    }
-    let spans = scan::spans_of(&context.clients.admin()?, &source.topic).await?;
-    if !found.is_declared && scan::count(&spans) > found.sampled {
-        guesses.push((relations.len(), source.clone()));
-    }
-    let input =
-        if found.is_declared { Input::source(source, registry) } else { Input::topic(source, registry) };
-    Ok((input.with_records(scan::count(&spans)), Feed::Topic(spans)))
-}
-
-/// The stores of a table that a query keeps. While they move between servers, its topic serves.
-async fn stores(context: &Context, table: &Source, query: &Query) -> Option<Shares> {
-    let (access, catalog) =
-        (context.access.as_ref()?, Arc::clone(&context.server()?.commands.read().catalog));
-    let keeper =
-        catalog.writers_of(&table.name).find(|query| query.is_materialized() && query.sink == *table)?;
-    if query.needs_records() { None } else { Shares::open(access, keeper, query).await }
 }

@@ -7,11 +7,11 @@ use ottla_schema::registry::Settings;
 use ottla_schema::topic::{self, Headers, Origin, Reader};
 use ottla_sql::format::Format;
 use ottla_sql::guess::Guesser;
-use ottla_sql::syntax::Name;
+
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
-use super::{new_id, sources, spawn_endless};
+use super::{new_id, spawn_endless};
 use crate::context::Context;
 use crate::error::Result;
 use crate::rows::{ITEM_BYTES, Item, Kind, Output, Rows};
@@ -28,8 +28,7 @@ pub(super) struct Options {
     pub(super) limit: Option<u64>,
 }
 
-pub(super) async fn start(context: &Context, name: &Name, options: Options, text: &str) -> Result<Rows> {
-    let topic = sources::topic(context, name, "topic").await?;
+pub(super) async fn start(context: &Context, topic: String, options: Options, text: &str) -> Result<Rows> {
     context.need_on_topic(Operation::Read, &topic).await?;
     let (mut spans, mut passed_over) = (scan::spans_of(&context.clients.admin()?, &topic).await?, 0);
     if !options.from_beginning {

@@ -3,22 +3,22 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use ottla_http::Operation;
+use ottla_sql::executor::Executor;
+
 use ottla_link::panics::failpoint;
-use ottla_sql::catalog::Catalog;
+
 use ottla_sql::run::{Change, Incident, PushQuery};
 use ottla_sql::syntax::Query;
 use ottla_sql::{Type, Value, values};
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
-use super::{new_id, sources, spawn_endless};
-use crate::context::Context;
+use super::{new_id, spawn_endless};
+use crate::context::{Context, environment};
 use crate::error::Result;
 use crate::lock;
 use crate::rows::{ITEM_BYTES, Item, Kind, Output, Row, Rows};
 use crate::scan::{self, Merge, Spans};
-use crate::session::Session;
 
 /// After so long without a record, a query says why it may be printing nothing.
 const QUIET: Duration = Duration::from_millis(1_500);
@@ -46,24 +46,23 @@ struct Incidents {
     notices: Vec<String>,
 }
 
-pub(super) async fn start(context: &Context, session: &Session, query: &Query, text: &str) -> Result<Rows> {
-    let (mut catalog, mut incidents) = (Catalog::clone(&context.catalog), Incidents::default());
-    for relation in query.relations() {
-        let mut found = sources::find(context, &relation.name).await?;
-        context.need_on_topic(Operation::Read, &found.source.topic).await?;
-        incidents.notices.extend(found.notice);
-        found.source.name.clone_from(&relation.name.text);
-        catalog.declare(found.source.for_query(query));
-    }
+pub(super) async fn start(
+    context: &Context,
+    executor: &Executor<'_, Context>,
+    query: &Query,
+    text: &str,
+) -> Result<Rows> {
+    let (catalog, notices) = executor.catalog_of(query).await?;
+    let incidents = Incidents { notices, ..Incidents::default() };
     let (id, incidents) = (new_id("transient"), Arc::new(Mutex::new(incidents)));
     let (log, logged_as, counted) =
         (context.server().map(|it| Arc::clone(&it.log)), id.clone(), Arc::clone(&incidents));
-    let environment = context.environment(move |incident| {
+    let environment = environment(context.registry.clone(), move |incident| {
         log.iter().for_each(|log| log.incident(&logged_as, &incident));
         lock(&counted).add(&incident);
     });
-    let settings = context.settings(session)?;
-    let query = block_in_place(|| PushQuery::new(&catalog, query, &settings, &environment))?;
+    let settings = &executor.settings;
+    let query = block_in_place(|| PushQuery::new(&catalog, query, settings, &environment))?;
     let (mut spans, mut passed_over) = (Spans::new(), 0);
     for (topic, is_from_start) in query.inputs() {
         let mut of_topic = scan::spans_of(&context.clients.admin()?, topic).await?;

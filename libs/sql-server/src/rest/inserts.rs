@@ -6,6 +6,7 @@ use axum::response::Response;
 use futures_util::{StreamExt as _, stream};
 use ottla_http::Operation;
 use ottla_kafka::Producer;
+use ottla_sql::executor::Host as _;
 use ottla_sql::run::Inserter;
 use ottla_sql::syntax::{self, ExprKind, SourceKind};
 use ottla_sql::topics::check_writable;
@@ -76,7 +77,7 @@ async fn inserter(context: &Context, target: &str) -> Result<Inserter> {
     }
     check_writable(&source.topic)?;
     context.need_on_topic(Operation::Write, &source.topic).await?;
-    Ok(block_in_place(|| Inserter::new(source, &context.environment(|_| {})))?)
+    Ok(block_in_place(|| Inserter::new(source, &context.environment()))?)
 }
 
 impl Inserts {

@@ -8,6 +8,7 @@ use axum::response::Response;
 use futures_util::{StreamExt as _, stream};
 use ottla_http::Operation;
 use ottla_link::panics::{contain, failpoint};
+use ottla_sql::executor::Session;
 use ottla_sql::syntax::{self, CustomTypes, Statement};
 use ottla_sql::{Type, values};
 use serde_json::{Value as Json, json};
@@ -17,10 +18,9 @@ use super::{
 };
 use crate::context::Context;
 use crate::error::{Code, Result};
-use crate::query;
 use crate::rows::{Item, Kind, Row, Rows};
 use crate::server::shares::{self, Asked};
-use crate::session::Session;
+use crate::{query, statement};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Framing {
@@ -43,6 +43,8 @@ struct Writer {
     last: Json,
     /// Those of a bounded query, which become its `finalMessage`.
     reports: Vec<String>,
+    /// The rows until the `LIMIT` of a pull query on a stream.
+    left: Option<u64>,
 }
 
 pub(super) async fn query(context: Context, headers: HeaderMap, body: Bytes) -> Result<Response> {
@@ -86,6 +88,7 @@ async fn answer(
         has_notices: headers.contains_key(NOTICES),
         last: json!({"finalMessage": "Query Completed"}),
         reports: Vec::new(),
+        left: rows.stream_limit,
     };
     let is_push = rows.kind != Kind::Bounded;
     let texts = stream::once(async move {
@@ -93,7 +96,7 @@ async fn answer(
         // Only our own clients take a second header, and so see the progress before it.
         let failure = if takes_columns { None } else { rows.settle().await.err() };
         writer.types = rows.columns.iter().map(|(_, ty)| ty.clone()).collect();
-        let head = writer.head(&rows.id, &rows.columns);
+        let head = writer.head(&rows);
         let items = stream::iter(failure.map(Err)).chain(rows);
         stream::iter([head]).chain(stream::unfold(Some((items, writer)), |state| async {
             let (mut rows, mut writer) = state?;
@@ -117,11 +120,12 @@ async fn answer(
 async fn start(context: &Context, mut session: Session, text: &str, lines_before: usize) -> Result<Rows> {
     let pieces = syntax::split(text);
     for (index, piece) in pieces.iter().enumerate() {
-        let parsed = session.parse(piece.text, piece.line + lines_before, context.catalog.types())?;
+        let parsed =
+            statement::parse(&session, piece.text, piece.line + lines_before, context.catalog.types())?;
         if index + 1 == pieces.len() {
             return query::start(context, &session, &parsed).await;
         }
-        if session.apply(&parsed.statement)?.is_none() {
+        if session.apply(&parsed)?.is_none() {
             break;
         }
     }
@@ -129,7 +133,7 @@ async fn start(context: &Context, mut session: Session, text: &str, lines_before
 }
 
 impl Writer {
-    fn head(&self, id: &str, columns: &[(String, Type)]) -> String {
+    fn head(&self, Rows { id, columns, keys, .. }: &Rows) -> String {
         let (names, types): (Vec<_>, Vec<_>) =
             columns.iter().map(|(name, ty)| (name, ty.to_string())).unzip();
         let mut head = json!({"queryId": id, "columnNames": names, "columnTypes": types});
@@ -141,7 +145,12 @@ impl Writer {
             Framing::Delimited => format!("{head}\n"),
             Framing::Array => format!("[{head}"),
             Framing::Objects => {
-                let schema: Vec<_> = columns.iter().map(|(name, ty)| format!("`{name}` {ty}")).collect();
+                let role = |at| if keys.get(at) == Some(&true) { " KEY" } else { "" };
+                let schema: Vec<_> = columns
+                    .iter()
+                    .enumerate()
+                    .map(|(at, (name, ty))| format!("`{name}` {ty}{}", role(at)))
+                    .collect();
                 let head = json!({"header": {"queryId": id, "schema": schema.join(", ")}});
                 format!("[{head}{}", if self.kind == Kind::Push { ",\n" } else { "" })
             }
@@ -153,12 +162,15 @@ impl Writer {
         let (mut chunk, is_objects) = (String::new(), self.framing == Framing::Objects);
         let aside = match item {
             None if is_objects && self.kind == Kind::Push => return format!("{}]\n", self.last),
-            None if is_objects && !self.reports.is_empty() => {
+            None if is_objects && (self.left.is_some() || !self.reports.is_empty()) => {
+                let end = if self.left == Some(0) { "Limit Reached" } else { "Query Completed" };
+                self.reports.extend(self.reports.is_empty().then(|| end.into()));
                 return format!(",\n{}]\n", json!({"finalMessage": self.reports.join(" ")}));
             }
             None => return if self.framing == Framing::Delimited { chunk } else { "]\n".into() },
             Some(Ok(Item::Rows(rows))) => {
                 failpoint("select", "response");
+                self.left = self.left.map(|left| left.saturating_sub(rows.len() as u64));
                 rows.iter().for_each(|row| self.row(&mut chunk, row));
                 return chunk;
             }
@@ -181,7 +193,7 @@ impl Writer {
                 self.has_notices.then(|| json!({"progress": [done, total]}))
             }
             Some(Err(error)) if is_objects => {
-                self.reports.clear();
+                (self.reports, self.left) = Default::default();
                 self.last = json!({"errorMessage": error.entity()});
                 (self.kind != Kind::Push).then(|| self.last.clone())
             }
@@ -266,6 +278,7 @@ mod tests {
             types: vec![Type::BigInt],
             has_notices: false,
             reports: Vec::new(),
+            left: None,
             last,
         };
         let rows =

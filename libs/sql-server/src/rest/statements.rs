@@ -3,13 +3,13 @@
 use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
+use ottla_sql::executor::Session;
 use ottla_sql::syntax::{self, CustomTypes, Piece, Statement};
 use tokio::task::block_in_place;
 
 use super::{JSON, KSQL_JSON, Request, accepted, lines_before, respond};
 use crate::context::Context;
 use crate::error::{Code, Error, Result};
-use crate::session::Session;
 use crate::statement::{self, echo};
 
 /// The entities of one request, as JSON.
@@ -33,7 +33,12 @@ pub(super) async fn ksql(mut context: Context, headers: HeaderMap, body: Bytes) 
         let mut entities = String::new();
         for piece in syntax::split(&script) {
             context.catalog = server.own_context().catalog;
-            let parsed = match session.parse(piece.text, piece.line + lines_before, context.catalog.types()) {
+            let parsed = match statement::parse(
+                &session,
+                piece.text,
+                piece.line + lines_before,
+                context.catalog.types(),
+            ) {
                 Ok(parsed) => parsed,
                 Err(error) => return error.of_statement(piece.text, &entities),
             };
@@ -67,23 +72,23 @@ fn check(
 ) -> Result<(), (Error, String)> {
     let (mut types, mut bytes) = (CustomTypes::clone(context.catalog.types()), 0);
     for piece in pieces {
-        let parsed = session.parse(piece.text, piece.line + lines_before, &types);
+        let parsed = statement::parse(&session, piece.text, piece.line + lines_before, &types);
         let parsed = parsed.map_err(|error| (error, piece.text.to_owned()))?;
-        let failed = |error| (parsed.blame(error), echo(&parsed));
-        session.apply(&parsed.statement).map_err(failed)?;
+        let failed = |error: Error| (error.at(&parsed), echo(&parsed));
+        session.apply(&parsed).map_err(|error| failed(error.into()))?;
         // Variables can make a short request long.
         bytes += parsed.text.len();
-        match &parsed.statement {
+        match parsed.statement() {
             _ if bytes > RESPONSE_BYTES_MAX => {
                 return Err(failed(
                     Code::BadRequest.because(format!("A request has at most {RESPONSE_BYTES_MAX} bytes.")),
                 ));
             }
             _ if parsed.is_query() => return Err(failed(statement::misplaced_query())),
-            Statement::CreateType { name, definition, .. } => {
+            Some(Statement::CreateType { name, definition, .. }) => {
                 _ = types.entry(name.text.clone()).or_insert(definition.clone());
             }
-            Statement::DropType { name, .. } => _ = types.remove(&name.text),
+            Some(Statement::DropType { name, .. }) => _ = types.remove(&name.text),
             _ => {}
         }
     }

@@ -10,6 +10,7 @@ use ottla_kafka::ProducerRecord;
 use ottla_kafka::admin::NewTopic;
 use ottla_link::process::{now_ms, warn_once};
 use ottla_sql::bounded::Report;
+use ottla_sql::executor::Session;
 use ottla_sql::run::Incident;
 use ottla_sql::syntax::quoted_text;
 use serde_json::{Value as Json, json};
@@ -19,8 +20,7 @@ use super::Server;
 use super::config::LogConfig;
 use crate::error::Result;
 use crate::lock;
-use crate::session::Session;
-use crate::statement::changes;
+use crate::statement::{self, changes};
 
 /// Entries that wait for the producer; further ones are only counted.
 const WAITING_MAX: usize = 10_000;
@@ -158,7 +158,7 @@ pub(super) async fn start(server: &Arc<Server>, mut entries: mpsc::Receiver<Stri
         let text = format!(
             "CREATE STREAM IF NOT EXISTS {stream} ({COLUMNS}) WITH (KAFKA_TOPIC={topic}, VALUE_FORMAT='JSON');"
         );
-        let parsed = session.parse(&text, 1, &BTreeMap::new())?;
+        let parsed = statement::parse(&session, &text, 1, &BTreeMap::new())?;
         changes::write(server, &server.own_context(), &session, &parsed).await?;
     }
     let server = Arc::clone(server);

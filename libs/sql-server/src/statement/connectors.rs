@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use axum::http::Method;
 use ottla_http::Operation;
-use ottla_sql::entity::{items, text};
+use ottla_sql::entity::{items, text, warning};
 use ottla_sql::syntax::{Literal, Property};
 use serde_json::{Value as Json, json};
 
-use super::warning;
 use crate::context::Context;
 use crate::error::{Code, Result};
 
@@ -26,7 +25,11 @@ pub(super) async fn create(
     let config = Json::from_iter(properties.iter().map(|it| (it.key.text.clone(), literal(&it.value))));
     if call(context, Method::GET, &path(name), &Json::Null).await?.is_some() {
         let sentence = format!("Connector {name} already exists");
-        return if if_not_exists { Ok(warning(sentence)) } else { Err(Code::BadStatement.because(sentence)) };
+        return if if_not_exists {
+            Ok(warning(&sentence))
+        } else {
+            Err(Code::BadStatement.because(sentence))
+        };
     }
     let plugins = get(context, "/connector-plugins").await?;
     let other_kind = if is_source { "sink" } else { "source" };
@@ -44,7 +47,7 @@ pub(super) async fn drop(context: &Context, name: &str, if_exists: bool) -> Resu
     context.need_on_cluster(Operation::Alter).await?;
     match call(context, Method::DELETE, &path(name), &Json::Null).await? {
         Some(_) => Ok(json!({"@type": "drop_connector", "connectorName": name})),
-        None if if_exists => Ok(warning(missing(name).message)),
+        None if if_exists => Ok(warning(&missing(name).message)),
         None => Err(missing(name)),
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::format::{Encoding, Format, Observed, RowWriter};
+use crate::format::{Encoding, Format, Guess, Observed, RowWriter};
 use crate::syntax::{MAX_COLUMNS, Query, SelectItem, SourceKind, quoted};
 use crate::{Error, ErrorKind, Result, Type};
 
@@ -44,8 +44,11 @@ pub struct Source {
     #[serde(skip)]
     pub(crate) observed: Option<Arc<Observed>>,
     /// So many columns at the end are left out of `*`.
-    #[serde(skip)]
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) unlisted: usize,
+    /// A persistent query has this in place of `observed`.
+    #[serde(default, skip_serializing_if = "Option::is_none", rename = "guess_v1")]
+    pub(crate) guess: Option<Guess>,
     /// The query that reads it has a `*`.
     #[serde(skip)]
     pub(crate) is_starred: bool,
@@ -119,6 +122,7 @@ impl Source {
             is_derived: false,
             statement: String::new(),
             observed: None,
+            guess: None,
             unlisted: 0,
             is_starred: false,
         }
@@ -134,8 +138,7 @@ impl Source {
             .collect()
     }
 
-    /// With those of `ROWVAL`, `ROWBYTES` and `ROWHEADERS` that a query names. It is not to be
-    /// stored.
+    /// With those of `ROWVAL`, `ROWBYTES` and `ROWHEADERS` that a query names.
     #[doc(hidden)]
     #[must_use]
     pub fn for_query(self, query: &Query) -> Self {
@@ -195,6 +198,18 @@ impl Source {
             field(name, ty, written.filter(|_| *role == Role::Value), written)
         };
         self.columns.iter().map(column).collect()
+    }
+
+    /// An undeclared topic as a persistent query keeps it, under the name that the query has for
+    /// it.
+    pub(crate) fn into_stored(self, name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            guess: self.observed.as_deref().map(Observed::guess),
+            observed: None,
+            is_starred: false,
+            ..self
+        }
     }
 
     /// Whether `*` has the column.
@@ -321,4 +336,9 @@ pub(crate) fn noun(kind: SourceKind) -> &'static str {
         SourceKind::Stream => "stream",
         SourceKind::Table => "table",
     }
+}
+
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(count: &usize) -> bool {
+    *count == 0
 }

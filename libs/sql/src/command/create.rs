@@ -246,6 +246,9 @@ impl Decider<'_> {
             (None | Some(Format::None), Some([]), _) => Format::None,
             (Some(_), Some([]), _) => return Err(with.blame("KEY_FORMAT", "is NONE after PARTITION BY NULL")),
             (Some(format), ..) => format,
+            (None, _, Format::Kafka) if parent.guess.is_some() && !kafka_holds(&plan.columns[..keys]) => {
+                Format::Json
+            }
             // KAFKA holds one column, and a join on several has no clause of its own for the key.
             (None, _, Format::None | Format::Kafka)
                 if keys > 1 && plan.joins.iter().any(|it| it.key_width > 1) =>
@@ -257,11 +260,10 @@ impl Decider<'_> {
             }
             (None, _, inherited) => inherited,
         };
-        let mut sink = self.empty(
-            create,
-            [key, with.format(false)?.unwrap_or(parent.value_format.format)],
-            Some(parent),
-        )?;
+        let is_text = parent.guess.is_some() && parent.value_format.format == Format::Kafka;
+        let value =
+            with.format(false)?.unwrap_or(if is_text { Format::Json } else { parent.value_format.format });
+        let mut sink = self.empty(create, [key, value], Some(parent))?;
         (sink.columns, sink.window) = (plan.columns.clone(), plan.window);
         self.choose_wrapping(create, &mut sink, [keys == 1, plan.values.len() == 1])?;
         for is_key in [true, false] {
@@ -433,6 +435,15 @@ impl Decider<'_> {
             quoted(&old.name)
         )))
     }
+}
+
+/// No statement has chosen the format KAFKA for an undeclared topic, so it is kept only where it
+/// can be.
+fn kafka_holds(keys: &[Column]) -> bool {
+    keys.len() <= 1
+        && keys.iter().all(|it| {
+            matches!(it.ty, Type::Integer | Type::BigInt | Type::Double | Type::String | Type::Bytes)
+        })
 }
 
 pub(super) fn topic_name(create: &Create, settings: &Settings) -> Result<String> {

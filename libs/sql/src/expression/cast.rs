@@ -222,7 +222,7 @@ pub(crate) fn trim(text: &str) -> &str {
 }
 
 /// The value of a primitive type that a text spells exactly.
-pub(super) fn parse(text: &str, to: &Type) -> Option<Value> {
+pub(crate) fn parse(text: &str, to: &Type) -> Option<Value> {
     let trimmed = trim(text);
     Some(match *to.base() {
         _ if to.is(Label::Interval) => Interval::parse(trimmed)?.into(),

@@ -7,6 +7,7 @@ use ottla_schema::Schema;
 use ottla_schema::json::{Json, Reader};
 use ottla_schema::topic::{self, Decoded, Headers, Meaning, Names, Origin};
 use ottla_schema::wire::SchemaId;
+use serde::{Deserialize, Serialize};
 
 use super::shape::{Needs, Shape, common, folded, merged};
 use super::{Encoding, Format, Nullables, RawRecord, Registry, registered};
@@ -26,6 +27,13 @@ pub(crate) struct Observed {
     topic: String,
     pub(super) key: Part,
     pub(super) value: Part,
+}
+
+/// As much of [`Observed`] as it takes to read further records into its columns.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Guess {
+    has_logical_types: bool,
+    has_envelopes: bool,
 }
 
 /// The keys, or the values.
@@ -75,6 +83,16 @@ impl Observed {
             Part { reader, has_logical_types, ..Part::default() }
         });
         Self { topic: topic.to_owned(), key, value }
+    }
+
+    pub(super) fn of_guess(topic: &str, registry: Option<&Arc<dyn Registry>>, guess: Guess) -> Self {
+        let mut observed = Self::new(topic, registry, guess.has_logical_types);
+        observed.value.envelope = guess.has_envelopes.then(Shape::default);
+        observed
+    }
+
+    pub(crate) fn guess(&self) -> Guess {
+        Guess { has_logical_types: self.value.has_logical_types, has_envelopes: self.value.has_envelopes() }
     }
 
     /// With `may_mix`, values of several kinds make their column text.

@@ -8,7 +8,7 @@ use ottla_schema::{DataError, Schema};
 
 use super::Format;
 use super::conversion::{Conversion, Fit};
-use super::observed::{ENVELOPE, Part};
+use super::observed::{ENVELOPE, Observed, Part};
 use super::reader::{Layout, ReadError};
 use super::registered::{Registry, SchemaReader};
 use crate::catalog::Source;
@@ -52,7 +52,9 @@ impl StructuredReader {
         registry: Option<Arc<dyn Registry>>,
     ) -> Result<Self> {
         let (encoding, columns) = source.part(is_key);
-        let part = source.observed.as_ref().map(|it| if is_key { &it.key } else { &it.value });
+        let stored = source.guess.map(|guess| Observed::of_guess(&source.topic, registry.as_ref(), guess));
+        let part =
+            source.observed.as_deref().or(stored.as_ref()).map(|it| if is_key { &it.key } else { &it.value });
         let schemas = match (part, encoding.whole(&columns)) {
             (Some(part), _) => Schemas::Anywhere(Box::new(part.clone())),
             _ if encoding.format != Format::Json => {

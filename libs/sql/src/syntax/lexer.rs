@@ -68,6 +68,15 @@ pub(super) struct Token {
     pub span: Span,
 }
 
+/// The tokens of a statement with their places: words in lower case, names and strings without
+/// quotes.
+pub fn words(text: &str) -> impl Iterator<Item = (String, Span)> {
+    tokens(text).map(|Token { kind, span }| match kind {
+        Kind::Quoted(word) | Kind::String(word) | Kind::Escaped(word) => (word, span),
+        _ => (text[span.start..span.end].to_lowercase(), span),
+    })
+}
+
 pub(super) fn is_reserved(word: &str) -> bool {
     RESERVED.binary_search(&word).is_ok()
 }

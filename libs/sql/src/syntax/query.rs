@@ -116,6 +116,26 @@ pub struct Order {
 }
 
 impl Query {
+    /// `SELECT *`
+    pub(crate) fn star(span: Span) -> Self {
+        Self {
+            distinct: false,
+            select: vec![SelectItem::All { source: None, span }],
+            from: None,
+            joins: Vec::new(),
+            window: None,
+            filter: None,
+            group_by: Vec::new(),
+            partition_by: Vec::new(),
+            having: None,
+            emit: None,
+            order_by: Vec::new(),
+            limit: None,
+            offset: None,
+            span,
+        }
+    }
+
     /// Whether it names such a column or field, in any case.
     #[doc(hidden)]
     pub fn names(&self, wanted: &str) -> bool {

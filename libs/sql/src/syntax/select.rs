@@ -1,7 +1,8 @@
 //! The tree of a bounded query: [`Query`] is one block of it, which may read other blocks.
 
 use super::{CustomTypes, Expr, Name, Query, Relation};
-use crate::Result;
+use crate::values::postgres;
+use crate::{Result, Type};
 
 /// The names, errors and meanings of functions that a bounded query has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -162,6 +163,17 @@ impl From<&Query> for Select {
 impl From<Origin> for FromItem {
     fn from(origin: Origin) -> Self {
         Self { origin, columns: Vec::new(), using: None }
+    }
+}
+
+impl Dialect {
+    /// The id by which PostgreSQL's protocol names a type. In ksqlDB's dialect an array is `json`.
+    pub fn type_id(self, ty: &Type) -> u32 {
+        postgres::type_id(if self == Self::Ksql && !ty.is_primitive() {
+            const { &Type::Struct(Vec::new()) }
+        } else {
+            ty
+        })
     }
 }
 

@@ -99,7 +99,7 @@ impl Statement {
         match &*self.tokens[0] {
             "PRINT" => Kind::Print,
             "SELECT" if self.tokens.iter().any(|token| token == "EMIT") => Kind::Push,
-            "SELECT" => Kind::Bounded,
+            "SELECT" | "WITH" | "VALUES" | "TABLE" | "(" => Kind::Bounded,
             _ => Kind::Other,
         }
     }

@@ -64,20 +64,24 @@ struct Fed {
 }
 
 impl Follower {
-    pub(super) fn start(cx: &mut Context, statement: &Statement, scan: Scan) -> Result<Self> {
+    pub(super) fn start(
+        cx: &mut Context,
+        statement: Option<&Statement>,
+        catalog: Catalog,
+        scan: Scan,
+    ) -> Result<Self> {
         let (kind, from_start, advice) = match statement {
-            Statement::Query(query) => {
-                let (push, from_start) = Push::start(cx, query, &scan)?;
+            Some(Statement::Query(query)) => {
+                let (push, from_start) = Push::start(cx, query, catalog, &scan)?;
                 (
                     Follows::Push(Box::new(push)),
                     from_start,
                     "SET 'auto.offset.reset'='earliest'; reads them too",
                 )
             }
-            Statement::Print { topic, from_beginning, interval, limit } => {
+            Some(Statement::Print { from_beginning, interval, limit, .. }) => {
                 let (interval, left) = (interval.unwrap_or(1).max(1), limit.unwrap_or(u64::MAX));
-                let from_start =
-                    Vec::from_iter(from_beginning.then(|| cx.topic(topic, "topic")).transpose()?);
+                let from_start = if *from_beginning { scan.topics.clone() } else { Vec::new() };
                 (
                     Follows::Print { guesser: Guesser::default(), interval, seen: 0, left },
                     from_start,
@@ -126,16 +130,14 @@ impl Follower {
 
 impl Push {
     /// With the topics that it reads from their beginning.
-    fn start(cx: &mut Context, query: &Query, scan: &Scan) -> Result<(Self, Vec<String>)> {
-        let (mut catalog, mut first) = (Catalog::clone(&cx.catalog), None);
-        for relation in query.relations() {
-            let mut source = cx.source(&relation.name, scan)?;
-            source.name.clone_from(&relation.name.text);
-            first.get_or_insert_with(|| (source.name.clone(), source.topic.clone()));
-            catalog.declare(source.for_query(query));
-        }
+    fn start(cx: &mut Context, query: &Query, catalog: Catalog, scan: &Scan) -> Result<(Self, Vec<String>)> {
+        let first = query
+            .from
+            .as_ref()
+            .and_then(|it| catalog.source(&it.name.text))
+            .map(|it| (it.name.clone(), it.topic.clone()));
         let (own, settings, now_ms, seed) =
-            (query.clone(), cx.settings.clone(), cx.now.wall, cx.rng.next_u64());
+            (query.clone(), cx.session.settings.clone(), cx.now.wall, cx.rng.next_u64());
         let plan = move || {
             let (outside, environment) = Outside::environment(now_ms, seed);
             PushQuery::new(&catalog, &own, &settings, &environment).map(|query| Task { query, outside })

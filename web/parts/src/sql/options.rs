@@ -1,9 +1,8 @@
 //! [`Options`]: the command lines of `ksql` and `ottla sql`.
 
-use std::collections::BTreeMap;
-
 use ottla_client::Target;
 use ottla_playground::parts::Command;
+use ottla_sql::executor::Session;
 use ottla_sql::printer::Format;
 use ottla_tools::Exit;
 
@@ -17,6 +16,7 @@ ksql [OPTIONS] [http://localhost:8088]                       also keeps queries 
   -e, --execute SQL        runs these statements; without any there is a prompt
   -f, --file FILE          runs a script, up to the first statement that fails
   -d, --define NAME=VALUE  a variable, for ${NAME} in a statement
+  --dialect ksql|postgres  for ottla sql: whose names, errors and functions a query has
   --output table|csv|json";
 
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub(crate) struct Options {
     pub(super) has_server: bool,
     pub(super) bootstrap: Vec<Target>,
     pub(super) format: Format,
-    pub(super) variables: BTreeMap<String, String>,
+    pub(super) session: Session,
     /// Without one there is a prompt.
     pub(super) script: Option<String>,
 }
@@ -39,7 +39,7 @@ impl Options {
             has_server: command.name == "ksql",
             bootstrap: Target::parse_list(BOOTSTRAP).unwrap_or_default(),
             format: Format::Table,
-            variables: BTreeMap::new(),
+            session: Session::default(),
             script: None,
         };
         let mut words = command.arguments.iter().map(String::as_str).filter(|word| *word != "--");
@@ -72,8 +72,9 @@ impl Options {
             }
             "-d" | "--define" => {
                 let (name, value) = value?.split_once('=').ok_or("NAME=VALUE is wanted")?;
-                self.variables.insert(name.trim().to_owned(), value.to_owned());
+                self.session.define(name.trim(), value).map_err(|error| error.to_string())?;
             }
+            "--dialect" if !self.has_server => self.session.dialect = value?.parse()?,
             "--output" => self.format = value?.parse()?,
             "--bootstrap-server" if !self.has_server => self.bootstrap = Target::parse_list(value?)?,
             _ => return Err("this tab does not have that option. See --help".to_owned()),

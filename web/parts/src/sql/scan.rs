@@ -15,6 +15,7 @@ pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Scan {
+    pub(super) topics: Vec<String>,
     partitions: Vec<TopicPartition>,
     /// Complete once [`Self::has_ends`].
     pub(super) ends: Offsets,
@@ -26,15 +27,17 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    pub(super) fn start<'a>(
+    pub(super) fn start(
         now: Instant,
         consumer: &mut Consumer,
         cluster: &Cluster,
-        topics: impl Iterator<Item = &'a str>,
+        topics: Vec<String>,
     ) -> Self {
-        let each =
-            |topic: &'a str| (0..cluster.partition_count(topic)).map(move |index| (topic.into(), index));
-        let scan = Self { partitions: topics.flat_map(each).collect(), ..Self::default() };
+        let partitions = topics
+            .iter()
+            .flat_map(|it| (0..cluster.partition_count(it)).map(move |index| (it.into(), index)))
+            .collect();
+        let scan = Self { partitions, topics, ..Self::default() };
         scan.assign(now, consumer, Offset::End);
         scan
     }

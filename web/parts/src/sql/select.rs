@@ -7,9 +7,16 @@ use std::sync::Arc;
 use ottla_client::ConsumerRecord;
 use ottla_client::assignor::TopicPartition;
 use ottla_sql::bounded::{Input, Options, Plan};
+use ottla_sql::executor::{Bounded, Found, Relation};
 use ottla_sql::printer::Cell;
-use ottla_sql::syntax::Query;
+use ottla_sql::run::Materialization;
+use ottla_sql::syntax::SourceKind;
 use ottla_sql::{Error, ErrorKind, Result, Type, Value};
+use ottla_tools::Output;
+
+use super::News;
+use super::scan::Scan;
+use super::statement::{Context, in_memory};
 
 const MEMORY_BYTES_MAX: usize = 32 << 20;
 /// A join can give many more rows than a terminal keeps.
@@ -60,28 +67,56 @@ impl Table {
     }
 }
 
-/// The result, and sentences on the records that were skipped. Each input comes with its records.
-pub(super) fn run(
-    query: &Query,
-    inputs: Vec<(Input, Vec<&ConsumerRecord>)>,
-    now_ms: i64,
-    seed: u64,
-) -> Result<(Table, Vec<String>)> {
-    let (inputs, records): (Vec<_>, Vec<_>) = inputs.into_iter().unzip();
-    let mut plan = Plan::new(query, inputs, Options { memory_bytes_max: MEMORY_BYTES_MAX, now_ms, seed })?;
+/// Runs a query over the records of the scan, or over the stored rows of its table, and prints its
+/// result.
+pub(super) fn answer(
+    cx: &mut Context,
+    out: &mut Output,
+    text: &str,
+    query: &Bounded,
+    scan: &Scan,
+    stored: Option<&[ConsumerRecord]>,
+) -> Result<()> {
+    let input = |relation: &Relation| match relation.found() {
+        Some(found) if stored.is_some() => Input::materialized(Materialization::source(&found.source), None),
+        Some(found) => relation.input(None).with_records(scan.of(&found.source.topic).count() as u64),
+        None => relation.input(None),
+    };
+    let options =
+        Options { memory_bytes_max: MEMORY_BYTES_MAX, now_ms: cx.now.wall, seed: cx.rng.next_u64() };
+    let mut plan = query.plan(query.relations.iter().map(input).collect(), options)?;
     let mut table =
-        Table { names: plan.columns().iter().map(|(name, _)| name.clone()).collect(), rows: Vec::new() };
-    for scan in plan.scans().to_vec() {
-        for record in &records[scan.input] {
-            if !plan.is_satisfied() {
-                plan.push(&(*record).into())?;
-                take_rows(&mut plan, &mut table)?;
+        Table { names: query.columns(&plan).into_iter().map(|(name, _)| name).collect(), rows: Vec::new() };
+    for it in plan.scans().to_vec() {
+        match &query.relations[it.input] {
+            Relation::Rows(_, rows) => rows.iter().try_for_each(|row| plan.push_row(row.clone()))?,
+            Relation::Records(found) => {
+                for record in scan.of(&found.source.topic).chain(stored.unwrap_or_default()) {
+                    plan.push(&record.into()).and_then(|()| take_rows(&mut plan, &mut table))?;
+                }
             }
         }
         plan.end_scan()?;
     }
-    take_rows(&mut plan, &mut table)?;
-    Ok((table, plan.report().warnings()))
+    take_rows(&mut plan, &mut table).and_then(|()| query.check(&plan))?;
+    let mut printer = cx.printer(table.names.clone());
+    in_memory(table.rows.iter().try_for_each(|row| printer.row(row.clone())));
+    in_memory(printer.flush().and_then(|()| printer.count(table.rows.len() as u64, false)));
+    out.stdout += &String::from_utf8_lossy(printer.out());
+    out.stderr.extend(query.warnings(&plan).into_iter().map(|warning| warning + "\n"));
+    cx.news.extend(query.relations.iter().find_map(Relation::found).map(|Found { source, .. }| {
+        News::Answered(Answer {
+            kind: if source.kind == SourceKind::Table { Kind::Pull } else { Kind::Batch },
+            is_new: true,
+            text: query.select.as_query().map_or(text.to_owned(), ToString::to_string),
+            source: (source.name.clone(), source.topic.clone()),
+            is_grouped: query.select.queries().any(|it| !it.group_by.is_empty()),
+            read: scan.ends.iter().map(|(partition, end)| (partition.clone(), 0..*end)).collect(),
+            count: table.rows.len(),
+            table: Arc::new(table),
+        })
+    }));
+    Ok(())
 }
 
 fn take_rows(plan: &mut Plan, table: &mut Table) -> Result<()> {

@@ -1,21 +1,20 @@
 //! [`Work`]: one statement, step by step, and the [`Context`] that statements share.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_client::{
-    AutoOffsetReset, Consumer, ConsumerConfig, ConsumerRecord, LinkEvent, Producer, ProducerConfig, RecordId,
-    SessionConfig,
+    AutoOffsetReset, Consumer, ConsumerConfig, ConsumerRecord, LinkEvent, Producer, ProducerConfig,
+    ProducerRecord, RecordId, SessionConfig,
 };
-use ottla_sql::bounded::{self, Input};
-use ottla_sql::catalog::{Catalog, Settings, Source};
+use ottla_sql::catalog::Catalog;
+use ottla_sql::executor::{self, Body, Bounded, Executor, Outcome, Parsed, Relation, Session};
 use ottla_sql::printer::{Format, Medium, Printer};
-use ottla_sql::run::Materialization;
-use ottla_sql::syntax::{self, Name, Query, SourceKind, Statement, Values};
-use ottla_sql::{Error, Result, entity, topics};
+
+use ottla_sql::syntax::Statement;
+use ottla_sql::{Error, Result, entity};
 use ottla_state_topic::{Barrier, StateTopic};
 use ottla_tools::{Output, ToolCx};
 use serde_json::Value as Json;
@@ -24,11 +23,11 @@ use super::admin::Admin;
 use super::change::Change;
 use super::clients::{self, Client, Links};
 use super::follow::Follower;
+use super::host::Snapshot;
 use super::options::Options;
 use super::scan::Scan;
-use super::select::{self, Answer, Kind};
-use super::server::{Outside, ServerState};
-use super::{News, describe};
+use super::server::ServerState;
+use super::{News, select};
 
 /// A statement that has not begun to give rows after this time fails.
 const PATIENCE_MS: i64 = 30_000;
@@ -41,8 +40,7 @@ pub(super) struct Context {
     pub(super) now: Now,
     pub(super) rng: Rng,
     pub(super) format: Format,
-    pub(super) settings: Settings,
-    pub(super) variables: BTreeMap<String, String>,
+    pub(super) session: Session,
     pub(super) catalog: Arc<Catalog>,
     /// It is `ksql`.
     pub(super) has_server: bool,
@@ -75,17 +73,28 @@ enum Step {
     /// Waits for metadata after this epoch.
     Topics(u64),
     Catalog(Barrier),
-    Stores(Box<Query>, Source),
-    Read(Statement, Scan),
+    Stores(Box<Parsed>, Box<Bounded>),
+    Read(Box<Parsed>, Scan),
     Follow(Box<Follower>),
     Insert(RecordId),
     Change(Box<Change>),
     Done,
 }
 
+/// A statement that needs no more of the executor.
+enum Prepared {
+    Entity(Json),
+    Insert(ProducerRecord),
+    Change(Box<executor::Change>),
+    /// With the id of the query whose stores have its table.
+    Pull(String, Bounded),
+    Bounded(Bounded),
+    Follow(Catalog),
+}
+
 impl Context {
     pub(super) fn new(options: Options, server: Option<ServerState>, rng: Rng) -> Self {
-        let Options { has_server, bootstrap, format, variables, .. } = options;
+        let Options { has_server, bootstrap, format, .. } = options;
         let session = SessionConfig { bootstrap, client_id: "ottla-sql".into(), ..SessionConfig::default() };
         let mut consumer = Consumer::standalone(ConsumerConfig {
             session: session.clone(),
@@ -100,8 +109,7 @@ impl Context {
             now: Now::default(),
             rng,
             format,
-            settings: Settings::default(),
-            variables,
+            session: options.session,
             catalog: Arc::default(),
             has_server,
             server,
@@ -169,46 +177,18 @@ impl Context {
         let mut bytes = Vec::new();
         in_memory(entity::print(&mut bytes, self.format, Medium::Terminal, entity));
         out.stdout += &String::from_utf8_lossy(&bytes);
+        out.stderr.extend(entity::items(&entity["warnings"]).map(|it| entity::text(&it["message"]) + "\n"));
     }
 
     pub(super) fn printer(&self, names: Vec<String>) -> Printer<Vec<u8>> {
         in_memory(Printer::start(Vec::new(), self.format, Medium::Terminal, names))
     }
 
-    /// `noun` says what else the name might have been.
-    pub(super) fn topic(&self, name: &Name, noun: &str) -> Result<String> {
-        let names = || self.admin.cluster().topics.keys().map(|topic| &**topic);
-        let declared = self.catalog.sources().map(|source| source.name.as_str());
-        let known = declared.chain(names().filter(|topic| !topics::is_internal(topic)));
-        let topic = topics::named(name, names())?.map(str::to_owned);
-        topic.ok_or_else(|| Error::unknown(noun, &name.text, known).at(name.span))
-    }
-
-    fn topic_of(&self, name: &Name) -> Result<String> {
-        let declared = self.catalog.source(&name.text).map(|source| Ok(source.topic.clone()));
-        declared.unwrap_or_else(|| self.topic(name, "stream, table or topic"))
-    }
-
-    /// A stream or table, else a topic with the columns that its records seem to have.
-    pub(super) fn source(&self, name: &Name, scan: &Scan) -> Result<Source> {
-        if let Some(source) = self.catalog.source(&name.text) {
-            return Ok(source.clone());
-        }
-        let topic = self.topic_of(name)?;
-        let samples: Vec<_> = scan.of(&topic).map(|it| (it.key.as_deref(), it.value.as_deref())).collect();
-        bounded::infer(&topic, &samples, None)
-    }
-
-    pub(super) fn scan(&mut self, topics: &[String]) -> Result<Scan> {
+    pub(super) fn scan(&mut self, topics: Vec<String>) -> Result<Scan> {
         if let Some(topic) = topics.iter().find(|topic| self.admin.cluster().partition_count(topic) == 0) {
             return Err(Error::invalid(format!("The topic {topic} does not exist.")));
         }
-        Ok(Scan::start(
-            self.now.monotonic,
-            &mut self.consumer,
-            self.admin.cluster(),
-            topics.iter().map(String::as_str),
-        ))
+        Ok(Scan::start(self.now.monotonic, &mut self.consumer, self.admin.cluster(), topics))
     }
 }
 
@@ -274,26 +254,19 @@ impl Work {
                 Some(commands) if !commands.has_passed(*barrier) => None,
                 _ => Some(self.dispatch(cx, out)?),
             },
-            Step::Stores(query, table) => match cx.table.take() {
-                Some(Some(records)) => {
-                    let input = Input::materialized(Materialization::source(table), None);
-                    Some(answer(
-                        cx,
-                        out,
-                        query,
-                        vec![(table.clone(), input, records.iter().collect())],
-                        None,
-                    )?)
-                }
+            Step::Stores(parsed, query) => match cx.table.take() {
+                Some(Some(stored)) => Some(
+                    select::answer(cx, out, &parsed.text, query, &Scan::default(), Some(&stored))
+                        .map(|()| Step::Done)?,
+                ),
                 // While the stores are not whole, the table's topic serves.
-                Some(None) => Some(Step::Read(
-                    Statement::Query(query.clone()),
-                    cx.scan(std::slice::from_ref(&table.topic))?,
-                )),
+                Some(None) => {
+                    Some(Step::Read(parsed.clone(), cx.scan(topics_of(query).map(String::from).collect())?))
+                }
                 None => None,
             },
-            Step::Read(statement, scan) => match scan.has_records(now, &mut cx.consumer)? {
-                true => Some(with_records(cx, out, statement, std::mem::take(scan))?),
+            Step::Read(parsed, scan) => match scan.has_records(now, &mut cx.consumer)? {
+                true => Some(execute(cx, out, parsed, std::mem::take(scan))?),
                 false => None,
             },
             Step::Follow(follower) => follower.advance(cx, out)?.then_some(Step::Done),
@@ -316,53 +289,95 @@ impl Work {
 
     /// The topics and the catalogue are up to date.
     fn dispatch(&mut self, cx: &mut Context, out: &mut Output) -> Result<Step> {
-        use Statement::{Alter, Create, CreateType, Drop, DropType, InsertInto, Pause, Resume, Terminate};
-        self.text = syntax::substitute(&self.text, &cx.variables)?.into_owned();
-        let statement = syntax::parse(&self.text, cx.catalog.types())?;
-        let topics = match &statement {
-            Statement::Query(query) => {
-                if let Some((table, id)) = kept_table(cx, query) {
-                    cx.wanted_table = Some(id);
-                    return Ok(Step::Stores(query.clone(), table));
-                }
-                query.relations().map(|relation| cx.topic_of(&relation.name)).collect::<Result<_>>()?
-            }
-            Statement::Describe { name, .. } if cx.catalog.source(&name.text).is_none() => {
-                vec![cx.topic_of(name)?]
-            }
-            Statement::Print { topic, .. } => vec![cx.topic(topic, "topic")?],
-            Statement::InsertValues(values) => return insert(cx, values),
-            Create(_)
-            | InsertInto { .. }
-            | Drop { .. }
-            | Alter { .. }
-            | CreateType { .. }
-            | DropType { .. }
-            | Terminate(_)
-            | Pause(_)
-            | Resume(_) => {
-                return Ok(Step::Change(Box::new(Change::decide(cx, &statement, &self.text)?)));
-            }
-            _ => return describe::run(cx, out, &statement).map(|()| Step::Done),
+        let parsed = cx.session.parse(&self.text, self.line, cx.catalog.types());
+        self.text.clone_from(parsed.as_ref().map_or_else(|(_, text)| text, |parsed| &parsed.text));
+        let parsed = parsed.map_err(|(error, _)| error)?;
+        let Some(entities) = cx.session.apply(&parsed)? else {
+            return execute(cx, out, &parsed, Scan::default());
         };
-        Ok(Step::Read(statement, cx.scan(&topics)?))
+        if let Some(Statement::Set { key, value }) = parsed.statement() {
+            out.stdout += &format!("'{key}' is now '{value}'.\n");
+        }
+        entities.iter().for_each(|entity| cx.print(out, entity));
+        Ok(Step::Done)
     }
 }
 
-/// The table of a pull query, and the id of the query whose stores have it.
-fn kept_table(cx: &Context, query: &Query) -> Option<(Source, String)> {
-    let is_pull = cx.has_server && query.emit.is_none() && query.joins.is_empty() && !query.needs_records();
-    let table = cx.catalog.source(&query.from.as_ref().filter(|_| is_pull)?.name.text)?;
-    let keeper = cx.catalog.writers_of(&table.name).find(|it| it.is_materialized() && it.sink == *table)?;
-    Some((table.clone(), keeper.id.clone()))
+/// The scan has all records of its topics.
+fn execute(cx: &mut Context, out: &mut Output, parsed: &Parsed, scan: Scan) -> Result<Step> {
+    let may_pull = cx.has_server && scan.topics.is_empty();
+    Ok(
+        match Snapshot::attempt(cx, &scan, async |host, executor| {
+            prepare(host, &executor, parsed, may_pull).await
+        })? {
+            Err(topics) => Step::Read(parsed.clone().into(), cx.scan(topics)?),
+            Ok(Prepared::Entity(entity)) => {
+                cx.print(out, &entity);
+                Step::Done
+            }
+            Ok(Prepared::Insert(record)) => insert(cx, record),
+            Ok(Prepared::Change(change)) => Step::Change(Change::start(cx, *change)?.into()),
+            Ok(Prepared::Pull(keeper, query)) => {
+                cx.wanted_table = Some(keeper);
+                Step::Stores(parsed.clone().into(), query.into())
+            }
+            Ok(Prepared::Bounded(query)) => {
+                select::answer(cx, out, &parsed.text, &query, &scan, None).map(|()| Step::Done)?
+            }
+            Ok(Prepared::Follow(catalog)) => {
+                Step::Follow(Follower::start(cx, parsed.statement(), catalog, scan)?.into())
+            }
+        },
+    )
 }
 
-fn insert(cx: &mut Context, values: &Values) -> Result<Step> {
-    cx.catalog
-        .source(&values.target.text)
-        .iter()
-        .try_for_each(|target| topics::check_writable(&target.topic))?;
-    let record = cx.catalog.insert(values, &Outside::environment(cx.now.wall, cx.rng.next_u64()).1)?;
+async fn prepare(
+    host: &Snapshot<'_>,
+    executor: &Executor<'_, Snapshot<'_>>,
+    parsed: &Parsed,
+    may_pull: bool,
+) -> Result<Prepared> {
+    Ok(match (executor.execute(parsed).await?, &parsed.body) {
+        (Outcome::Entity(entity), _) => Prepared::Entity(entity),
+        (Outcome::Insert(record), _) => Prepared::Insert(record),
+        (Outcome::Change, _) if !host.cx.has_server => {
+            Prepared::Change(executor.declare(parsed).await?.into())
+        }
+        (Outcome::Change, _) => Prepared::Change(
+            executor.decide(parsed, &executor.undeclared(parsed.statement()).await?).await?.into(),
+        ),
+        (_, Body::Select(select)) => {
+            let query = executor.bounded(select).await?;
+            if let ([Relation::Records(table)], true) = (&query.relations[..], may_pull)
+                && let Some(keeper) = &table.keeper
+            {
+                return Ok(Prepared::Pull(keeper.id.clone(), query));
+            }
+            host.read(topics_of(&query)).await;
+            Prepared::Bounded(query)
+        }
+        (_, Body::Other(Statement::Query(query))) => {
+            let (catalog, _) = executor.catalog_of(query).await?;
+            host.read(catalog.sources().map(|source| &*source.topic)).await;
+            Prepared::Follow(catalog)
+        }
+        (_, Body::Other(Statement::Print { topic, .. })) => {
+            host.read([&*executor.topic(topic, "topic").await?]).await;
+            Prepared::Follow(Catalog::default())
+        }
+        _ => {
+            return Err(Error::invalid(
+                "The tab has no ASSERT, and no statements about connectors: use curl localhost:8083/connectors.",
+            ));
+        }
+    })
+}
+
+fn topics_of(query: &Bounded) -> impl Iterator<Item = &str> {
+    query.relations.iter().filter_map(Relation::found).map(|found| &*found.source.topic)
+}
+
+fn insert(cx: &mut Context, record: ProducerRecord) -> Step {
     let producer = cx.producer.get_or_insert_with(|| {
         let config =
             ProducerConfig { session: cx.admin.session().config().clone(), ..ProducerConfig::default() };
@@ -370,66 +385,7 @@ fn insert(cx: &mut Context, values: &Values) -> Result<Step> {
         producer.session().forbid_topic_creation();
         producer
     });
-    Ok(Step::Insert(producer.send(cx.now, record)))
-}
-
-/// Goes on with a statement whose topics have been read.
-fn with_records(cx: &mut Context, out: &mut Output, statement: &Statement, scan: Scan) -> Result<Step> {
-    match statement {
-        Statement::Query(query) if query.emit.is_none() => {
-            let sources: Vec<_> = query
-                .relations()
-                .map(|it| Ok((&it.name, cx.source(&it.name, &scan)?)))
-                .collect::<Result<_>>()?;
-            let inputs = sources.iter().map(|(name, source)| {
-                let input =
-                    if cx.catalog.source(&name.text).is_some() { Input::source } else { Input::topic };
-                let records: Vec<_> = scan.of(&source.topic).collect();
-                (source.clone(), input(source.clone(), None).with_records(records.len() as u64), records)
-            });
-            let inputs = inputs.collect();
-            answer(cx, out, query, inputs, Some(&scan))
-        }
-        Statement::Describe { name, extended } => {
-            let mut description = describe::source(cx, &cx.source(name, &scan)?, *extended);
-            description["sourceDescription"]["type"] = "TOPIC".into();
-            cx.print(out, &description);
-            Ok(Step::Done)
-        }
-        _ => Ok(Step::Follow(Box::new(Follower::start(cx, statement, scan)?))),
-    }
-}
-
-/// Runs a bounded query, and prints its result.
-fn answer(
-    cx: &mut Context,
-    out: &mut Output,
-    query: &Query,
-    inputs: Vec<(Source, Input, Vec<&ConsumerRecord>)>,
-    scan: Option<&Scan>,
-) -> Result<Step> {
-    let first = inputs.first().map(|(source, ..)| source.clone());
-    let inputs = inputs.into_iter().map(|(_, input, records)| (input, records)).collect();
-    let (table, warnings) = select::run(query, inputs, cx.now.wall, cx.rng.next_u64())?;
-    let mut printer = cx.printer(table.names.clone());
-    in_memory(table.rows.iter().try_for_each(|row| printer.row(row.clone())));
-    in_memory(printer.flush().and_then(|()| printer.count(table.rows.len() as u64, false)));
-    out.stdout += &String::from_utf8_lossy(printer.out());
-    out.stderr.extend(warnings.iter().map(|warning| format!("{warning}\n")));
-    cx.news.extend(first.map(|source| {
-        let ends = scan.iter().flat_map(|scan| &scan.ends);
-        News::Answered(Answer {
-            kind: if source.kind == SourceKind::Table { Kind::Pull } else { Kind::Batch },
-            is_new: true,
-            text: query.to_string(),
-            source: (source.name, source.topic),
-            is_grouped: !query.group_by.is_empty(),
-            read: ends.map(|(partition, end)| (partition.clone(), 0..*end)).collect(),
-            count: table.rows.len(),
-            table: Arc::new(table),
-        })
-    }));
-    Ok(Step::Done)
+    Step::Insert(producer.send(cx.now, record))
 }
 
 pub(super) fn in_memory<T>(written: io::Result<T>) -> T {

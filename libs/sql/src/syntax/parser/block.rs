@@ -2,7 +2,7 @@
 
 use super::{MAX_DEPTH, Parser, too_deep};
 use crate::syntax::select::{Block, Clauses, NamedQuery, Origin, SetOperator};
-use crate::syntax::{Name, Relation};
+use crate::syntax::{Name, Query, Relation};
 use crate::{Error, ErrorKind, Result};
 
 /// The most `SELECT`s, set operations and relations of one statement together.
@@ -68,7 +68,7 @@ impl Parser<'_> {
                 match self.select.blocks.pop_if(|it| !is_parenthesised && matches!(it, Block::Select(..))) {
                     Some(Block::Select(query, clauses)) => (query, clauses),
                     _ => {
-                        let mut query = self.star();
+                        let mut query = Box::new(Query::star(self.span()));
                         query.from = Some(Relation { schema: None, name: Name::new("RESULT"), alias: None });
                         (
                             query,

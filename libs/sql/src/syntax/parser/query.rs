@@ -25,7 +25,7 @@ impl Parser<'_> {
 
     /// All that comes before `ORDER BY`.
     pub(super) fn select(&mut self) -> Result<(Box<Query>, Clauses)> {
-        let (mut query, mut clauses) = (self.star(), Clauses::default());
+        let (mut query, mut clauses) = (Box::new(Query::star(self.span())), Clauses::default());
         if self.is_bounded && self.eat("TABLE") {
             return self.relations(&mut query, &mut clauses.from).map(|()| (query, clauses));
         }
@@ -64,29 +64,6 @@ impl Parser<'_> {
                 .max(clauses.windows.len()),
         )?;
         Ok((query, clauses))
-    }
-
-    /// `SELECT *`, at the current token.
-    pub(super) fn star(&self) -> Box<Query> {
-        let (span, (from, joins, window, filter, group_by, partition_by)) = (self.span(), Default::default());
-        let (select, (having, emit, order_by, limit, offset)) =
-            (vec![SelectItem::All { source: None, span }], Default::default());
-        Box::new(Query {
-            distinct: false,
-            select,
-            from,
-            joins,
-            window,
-            filter,
-            group_by,
-            partition_by,
-            having,
-            emit,
-            order_by,
-            limit,
-            offset,
-            span,
-        })
     }
 
     pub(super) fn order_and_limit(&mut self, query: &mut Query) -> Result<()> {

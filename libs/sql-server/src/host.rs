@@ -1,0 +1,190 @@
+//! The cluster as the executor of statements sees it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_http::Operation;
+use ottla_kafka::ConsumerRecord;
+use ottla_kafka::admin::ConfigResource;
+use ottla_sql::catalog::{Catalog, PersistentQuery, Settings};
+use ottla_sql::command::TopicFacts;
+use ottla_sql::executor::{Host, Permission, Status, Topics};
+use ottla_sql::run::Environment;
+use serde_json::{Value as Json, json};
+
+use crate::context::{Context, environment};
+use crate::error::{Error, Result};
+use crate::scan::{self, Scan, Spans};
+use crate::server::processing_log::without_values;
+
+/// The records that are looked at, at each end of a topic.
+const SAMPLE_RECORDS: i64 = 1_000;
+const SAMPLE_BYTES_MAX: usize = 8 << 20;
+
+impl Host for Context {
+    type Error = Error;
+
+    fn catalog(&self) -> &Arc<Catalog> {
+        &self.catalog
+    }
+
+    fn environment(&self) -> Environment {
+        environment(self.registry.clone(), |_| {})
+    }
+
+    fn status(&self, query: &PersistentQuery) -> Option<Status> {
+        let server = self.server()?;
+        let mut errors = server.persistent.errors_of(&query.id);
+        errors.iter_mut().filter(|_| self.has_logins()).for_each(|(_, it)| *it = without_values(it));
+        let (group, has_failed) =
+            (query.application_id(&server.config.service_id), server.persistent.has_failed(&query.id));
+        Some(Status { server: server.authority.clone(), group, has_failed, errors })
+    }
+
+    async fn topics(&self) -> Result<Topics> {
+        let listed = self.clients.admin()?.list_topics().await?;
+        let mut topics: Topics = listed
+            .iter()
+            .map(|it| (it.name.clone(), it.partitions.iter().map(|it| it.replicas.len()).collect()))
+            .collect();
+        // The brokers do not know the caller's address.
+        if let Some(access) = &self.access {
+            let names: Vec<&str> = listed.iter().map(|topic| topic.name.as_str()).collect();
+            let allowed = access.caller.topics_allowing(Operation::Describe, names.into_iter()).await?;
+            topics.retain(|name, _| allowed.contains(name.as_str()));
+        }
+        Ok(topics)
+    }
+
+    async fn sample(&self, topic: &str) -> Result<Vec<ConsumerRecord>> {
+        let mut spans = scan::spans_of(&self.clients.admin()?, topic).await?;
+        spans.retain(|_, span| !span.is_empty());
+        let each = (SAMPLE_RECORDS / spans.len().max(1) as i64).max(10);
+        let tails =
+            spans.iter().map(|(it, span)| (it.clone(), (span.end - each).max(span.start + each)..span.end));
+        let tails: Spans = tails.collect();
+        // The first offsets may be those of aborted transactions, or have been compacted away.
+        let (mut samples, newest) = tokio::try_join!(first(self, spans, each), first(self, tails, each))?;
+        samples.extend(newest);
+        Ok(samples)
+    }
+
+    async fn facts(&self, name: &str) -> Result<Option<TopicFacts>> {
+        let Some(topic) = self.clients.topic(name).await? else { return Ok(None) };
+        let configs = self.clients.admin()?.describe_configs(ConfigResource::Topic(name)).await;
+        Ok(Some(TopicFacts {
+            partitions: topic.partitions.len() as i32,
+            replicas: topic.partitions.first().map_or(1, |first| first.replicas.len() as i16),
+            retention_ms: configs.ok().and_then(|it| it.get("retention.ms")?.value.as_ref()?.parse().ok()),
+        }))
+    }
+
+    async fn consumers(&self) -> Result<BTreeMap<String, (usize, usize)>> {
+        let (admin, mut counts) = (self.clients.admin()?, BTreeMap::<String, (usize, usize)>::new());
+        for group in admin.list_groups().await? {
+            // Groups of other kinds, and those that have just gone, have no consumers.
+            let Ok(group) = admin.describe_group(&group.group_id).await else { continue };
+            let mut of_group = BTreeSet::new();
+            for member in &group.members {
+                for topic in member.assignment.iter().map(|it| it.topic.to_string()).collect::<BTreeSet<_>>()
+                {
+                    let (members, groups) = counts.entry(topic.clone()).or_default();
+                    *members += 1;
+                    *groups += usize::from(of_group.insert(topic));
+                }
+            }
+        }
+        Ok(counts)
+    }
+
+    fn skipped(&self, query: &PersistentQuery) -> Option<String> {
+        self.server().and_then(|server| server.persistent.error_stats(&server.log, &query.id))
+    }
+
+    async fn offsets(&self, query: &PersistentQuery) -> Option<Json> {
+        let (group, admin) = (self.status(query)?.group, self.clients.admin().ok()?);
+        let (committed, mut topics) = (admin.list_group_offsets(&group).await.ok()?, Vec::new());
+        for source in &query.sources {
+            let spans = scan::spans_of(&admin, &source.topic).await.ok()?;
+            let offsets = spans.into_iter().map(|(partition, span)| {
+                json!({
+                    "partition": partition.partition, "logStartOffset": span.start, "logEndOffset": span.end,
+                    "consumerOffset": committed.get(&partition).map_or(0, |it| it.offset),
+                })
+            });
+            topics.push(json!({"kafkaTopic": source.topic, "offsets": Json::from_iter(offsets)}));
+        }
+        Some(json!({"groupId": group, "topicSummaries": topics}))
+    }
+
+    fn push_queries(&self) -> Vec<(String, String)> {
+        self.server().map(|server| server.transient.list()).unwrap_or_default()
+    }
+
+    fn properties(&self) -> (Settings, &[(String, String)]) {
+        self.server().map(|it| (it.config.defaults.clone(), &*it.config.shown)).unwrap_or_default()
+    }
+
+    fn compute<T>(&self, work: impl FnOnce() -> T) -> T {
+        tokio::task::block_in_place(work)
+    }
+
+    async fn latest_catalog(&self) -> Arc<Catalog> {
+        let mut context = self.clone();
+        if let Some(server) = self.server() {
+            server.refresh(&mut context).await;
+        }
+        context.catalog
+    }
+
+    async fn visible_catalog(&self) -> Result<Arc<Catalog>> {
+        if self.is_administrator().await? {
+            return Ok(Arc::clone(&self.catalog));
+        }
+        let topics = self.topics().await?;
+        Ok(self.catalog.only(|name| topics.contains_key(name)).into())
+    }
+
+    fn has_logins(&self) -> bool {
+        self.server().is_some_and(|server| server.cluster.has_logins())
+    }
+
+    fn user(&self) -> Option<String> {
+        self.access.as_ref()?.caller.user()
+    }
+
+    async fn need(&self, permission: Permission<'_>) -> Result {
+        match permission {
+            Permission::DescribeCluster => self.need_on_cluster(Operation::Describe).await,
+            Permission::Describe(topic) => self.need_on_topic(Operation::Describe, topic).await,
+            Permission::Read(topic) => self.need_on_topic(Operation::Read, topic).await,
+            Permission::Write(topic) => self.need_on_topic(Operation::Write, topic).await,
+        }
+    }
+}
+
+/// The first records of each span.
+async fn first(context: &Context, spans: Spans, each: i64) -> Result<Vec<ConsumerRecord>> {
+    let config = context.clients.config.clone().set("max.partition.fetch.bytes", "262144");
+    let (mut scan, mut by_partition, mut bytes) =
+        (Scan::start(&config, spans)?, BTreeMap::<_, Vec<_>>::new(), 0);
+    while bytes < SAMPLE_BYTES_MAX
+        && let Some(records) = scan.next().await?
+    {
+        for mut record in records {
+            let partition = record.partition;
+            let taken = by_partition.entry(partition).or_default();
+            if taken.len() as i64 >= each || bytes >= SAMPLE_BYTES_MAX {
+                scan.advance(ottla_kafka::TopicPartition { topic: record.topic, partition }, i64::MAX)?;
+                continue;
+            }
+            // Copies, so that the fetch is not kept.
+            let headers = record.headers.iter_mut().flat_map(|(name, value)| value.iter_mut().chain([name]));
+            for part in record.key.iter_mut().chain(&mut record.value).chain(headers) {
+                (bytes, *part) = (bytes + part.len(), part.to_vec().into());
+            }
+            taken.push(record);
+        }
+    }
+    Ok(by_partition.into_values().flatten().collect())
+}

@@ -1,0 +1,65 @@
+//! The lines of `COPY … TO STDOUT`.
+
+use super::wire::Failure;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct CopyFormat {
+    pub(super) has_header: bool,
+    is_csv: bool,
+    delimiter: String,
+    null: String,
+}
+
+impl CopyFormat {
+    /// Takes the options in parentheses, or in their older form.
+    pub(super) fn read(mut words: &[&str]) -> Result<Self, Failure> {
+        let (mut is_csv, mut has_header, mut delimiter, mut null) = (false, false, None, None);
+        while let [word, rest @ ..] = words {
+            words = rest;
+            match (&*word.to_lowercase(), rest.strip_prefix(&["as"]).unwrap_or(rest)) {
+                ("with" | "(" | "," | ")" | "format" | "text" | "encoding" | "utf8" | "utf-8", _) => {}
+                ("csv", _) => is_csv = true,
+                ("header" | "true" | "on" | "1", _) => has_header = true,
+                ("false" | "off" | "0", _) => has_header = false,
+                ("delimiter", [value @ ("," | ";" | "|" | ":" | " " | "\t"), rest @ ..]) => {
+                    (delimiter, words) = (Some(*value), rest)
+                }
+                ("null", [value, rest @ ..]) if value.len() <= 64 => (null, words) = (Some(*value), rest),
+                _ => {
+                    return Err(Failure::unsupported(
+                        "COPY takes FORMAT text or csv, HEADER, NULL and a usual DELIMITER.",
+                    ));
+                }
+            }
+        }
+        let usual = if is_csv { [",", ""] } else { ["\t", "\\N"] };
+        Ok(Self {
+            has_header,
+            is_csv,
+            delimiter: delimiter.unwrap_or(usual[0]).into(),
+            null: null.unwrap_or(usual[1]).into(),
+        })
+    }
+
+    pub(super) fn line(&self, fields: impl Iterator<Item = Option<String>>) -> String {
+        Vec::from_iter(fields.map(|field| field.map_or(self.null.clone(), |text| self.escaped(text))))
+            .join(&self.delimiter)
+            + "\n"
+    }
+
+    fn escaped(&self, text: String) -> String {
+        if !self.is_csv {
+            let escapes =
+                [("\\", "\\"), ("\n", "n"), ("\r", "r"), ("\t", "t"), (&self.delimiter, &self.delimiter)];
+            escapes.into_iter().fold(text, |text, (from, to)| text.replace(from, &format!("\\{to}")))
+        } else if text == self.null
+            || text == "\\."
+            || text.contains(&self.delimiter)
+            || text.contains(['"', '\n', '\r'])
+        {
+            format!("\"{}\"", text.replace('"', "\"\""))
+        } else {
+            text
+        }
+    }
+}

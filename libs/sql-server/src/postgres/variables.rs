@@ -1,0 +1,169 @@
+//! PostgreSQL's variables and transactions. A variable that would change a result is obeyed or
+//! refused.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::wire::{Failure, Wire};
+
+pub(super) const READ_ONLY: &str = "transaction_read_only";
+pub(super) const READ_ONLY_DEFAULT: &str = "default_transaction_read_only";
+const TIMEOUT: &str = "statement_timeout";
+const VALUE_BYTES_MAX: usize = 256;
+
+/// Those that a client is told at the start. They never change: times are in UTC, text is UTF-8.
+pub(super) const REPORTED: &[(&str, &str)] = &[
+    ("server_version", "16.0"),
+    ("server_encoding", "UTF8"),
+    ("client_encoding", "UTF8"),
+    ("DateStyle", "ISO, MDY"),
+    ("IntervalStyle", "postgres"),
+    ("TimeZone", "UTC"),
+    ("integer_datetimes", "on"),
+    ("standard_conforming_strings", "on"),
+];
+const OTHERS: &[(&str, &str)] = &[
+    ("application_name", ""),
+    ("default_table_access_method", "heap"),
+    ("default_transaction_isolation", "read committed"),
+    ("max_identifier_length", "249"),
+    ("max_index_keys", "32"),
+    ("search_path", "public"),
+    ("server_version_num", "160000"),
+    ("transaction_isolation", "read committed"),
+    (READ_ONLY_DEFAULT, "off"),
+    (TIMEOUT, "0"),
+];
+
+type Values = BTreeMap<String, String>;
+
+#[derive(Debug)]
+pub(super) struct Variables {
+    /// As of the login, for `RESET`.
+    first: Values,
+    session: Values,
+    /// They end with the transaction, or without one with the client's turn.
+    local: Values,
+    pub(super) transaction: Option<Transaction>,
+}
+
+/// No statement is held back for its end.
+#[derive(Debug)]
+pub(super) struct Transaction {
+    before: Values,
+    pub(super) has_written: bool,
+}
+
+impl Variables {
+    pub(super) fn new(startup: &Values, wire: &mut Wire) -> Result<Self, Failure> {
+        let session = REPORTED
+            .iter()
+            .chain(OTHERS)
+            .map(|(name, value)| (name.to_lowercase(), (*value).into()))
+            .collect();
+        let mut variables = Self { first: Values::new(), session, local: Values::new(), transaction: None };
+        let options = startup.get("options").into_iter().flat_map(|it| it.split_whitespace());
+        let options = options
+            .filter_map(|it| it.strip_prefix("--").or(it.strip_prefix("-c")).unwrap_or(it).split_once('='));
+        for (name, value) in options.chain(startup.iter().map(|(name, value)| (&**name, &**value))) {
+            match variables.set(&name.to_lowercase().replace('-', "_"), Some(value), false) {
+                // JDBC names its machine's zone unasked, and psql its encoding. Both take those of
+                // the response.
+                Err(failure) if name == "TimeZone" && startup.contains_key(name) => {
+                    wire.notice(&failure.message)
+                }
+                Err(_) if name == "client_encoding" => {}
+                other => other?,
+            }
+        }
+        Ok(Self { first: variables.session.clone(), ..variables })
+    }
+
+    pub(super) fn all(&self) -> Values {
+        let mut all = self.session.clone();
+        all.insert(READ_ONLY.into(), self.session[READ_ONLY_DEFAULT].clone());
+        all.into_iter().chain(self.local.clone()).collect()
+    }
+
+    pub(super) fn is_read_only(&self) -> bool {
+        self.local.get(READ_ONLY).unwrap_or(&self.session[READ_ONLY_DEFAULT]) == "on"
+    }
+
+    pub(super) fn timeout(&self) -> Duration {
+        duration(self.local.get(TIMEOUT).unwrap_or(&self.session[TIMEOUT]))
+            .filter(|it| !it.is_zero())
+            .unwrap_or(Duration::MAX)
+    }
+
+    pub(super) fn set(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<(), Failure> {
+        let Some(value) = value.or(self.first.get(name).map(String::as_str)) else { return Ok(()) };
+        if let Some(value) = checked(name, value)? {
+            self.local.remove(name);
+            if is_local || name == READ_ONLY { &mut self.local } else { &mut self.session }
+                .insert(name.into(), value);
+        }
+        Ok(())
+    }
+
+    pub(super) fn reset(&mut self) {
+        self.session.clone_from(&self.first);
+    }
+
+    pub(super) fn begin(&mut self) {
+        self.local.entry(READ_ONLY.into()).or_insert(self.session[READ_ONLY_DEFAULT].clone());
+        self.transaction.get_or_insert(Transaction { before: self.session.clone(), has_written: false });
+    }
+
+    pub(super) fn end(&mut self, is_commit: bool, is_chained: bool) {
+        if let Some(transaction) = self.transaction.take().filter(|_| !is_commit) {
+            self.session = transaction.before;
+        }
+        self.local.retain(|name, _| is_chained && name == READ_ONLY);
+        if is_chained {
+            self.begin();
+        }
+    }
+}
+
+/// The value to keep. There is none for a variable that has this value anyway, or only tunes
+/// PostgreSQL.
+fn checked(name: &str, value: &str) -> Result<Option<String>, Failure> {
+    let refusal = match (name, &*value.to_lowercase()) {
+        (READ_ONLY | READ_ONLY_DEFAULT, "on" | "true" | "yes" | "t" | "1") => return Ok(Some("on".into())),
+        (READ_ONLY | READ_ONLY_DEFAULT, "off" | "false" | "no" | "f" | "0") => return Ok(Some("off".into())),
+        (READ_ONLY | READ_ONLY_DEFAULT, _) => "A transaction's access mode is on or off.",
+        (TIMEOUT, _) if duration(value).is_none() => {
+            "statement_timeout is a number of milliseconds, or a time such as 5s."
+        }
+        (TIMEOUT | "application_name", _) => return Ok(Some(format!("{value:.VALUE_BYTES_MAX$}"))),
+        ("timezone", zone) if !is_utc(zone) => {
+            "The time zone of a session is UTC. For another one, write: value AT TIME ZONE 'Asia/Seoul'."
+        }
+        ("client_encoding", encoding) if !matches!(encoding, "utf8" | "utf-8" | "unicode") => {
+            "The only client_encoding is UTF8."
+        }
+        ("datestyle", style) if ["sql", "german", "postgres"].iter().any(|it| style.contains(it)) => {
+            "The only DateStyle is ISO."
+        }
+        ("standard_conforming_strings", "off" | "false" | "0") => "standard_conforming_strings is always on.",
+        ("role", role) if role != "none" => "A session keeps the user that has logged in.",
+        _ => return Ok(None),
+    };
+    Err(Failure::unsupported(refusal))
+}
+
+/// Also `Etc/GMT+0` and `INTERVAL '+00:00' HOUR TO MINUTE`.
+fn is_utc(zone: &str) -> bool {
+    let name = zone.trim_start_matches("etc/").replace(['+', '-', '0', ':'], "");
+    matches!(
+        &*name,
+        "" | "utc" | "uct" | "gmt" | "z" | "zulu" | "universal" | "interval" | "intervalhourtominute"
+    )
+}
+
+fn duration(text: &str) -> Option<Duration> {
+    text.parse()
+        .map(Duration::from_millis)
+        .ok()
+        .or_else(|| text.parse::<jiff::SignedDuration>().ok()?.try_into().ok())
+}

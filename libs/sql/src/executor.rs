@@ -1,0 +1,204 @@
+//! The executor of statements, for the server, `ottla sql` and the playground.
+//!
+//! It asks its [`Host`] about the cluster, and changes nothing. The records to write and the topics
+//! to create are its [`Outcome`], so a host that cannot wait may drop a statement and run it again.
+
+#![allow(missing_docs, async_fn_in_trait, reason = "only our own crates are hosts")]
+
+mod changes;
+mod descriptions;
+mod listings;
+mod narrowing;
+mod session;
+mod sources;
+mod system;
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::Arc;
+
+use ottla_client::{ConsumerRecord, ProducerRecord};
+use serde_json::Value as Json;
+
+pub use self::changes::Change;
+pub use self::session::{Body, Parsed, Session};
+pub use self::sources::{Bounded, Found, Relation};
+use crate::catalog::{Catalog, PersistentQuery, Settings};
+use crate::command::TopicFacts;
+use crate::run::Environment;
+use crate::syntax::{Show, Statement, Values};
+use crate::topics::check_writable;
+use crate::{Error, Result, entity};
+
+/// The refusal of a statement by `ottla sql`.
+pub const NEEDS_SERVER: &str =
+    "This statement needs a server: start one by ksql-server-start, and give it to ksql.";
+
+/// By name, the number of replicas of each partition.
+pub type Topics = BTreeMap<String, Vec<usize>>;
+
+/// The cluster as one caller sees it. The defaults are those of a cluster without logins.
+pub trait Host {
+    type Error: From<Error> + Display;
+
+    fn catalog(&self) -> &Arc<Catalog>;
+
+    fn environment(&self) -> Environment;
+
+    /// `None` without a server.
+    fn status(&self, query: &PersistentQuery) -> Option<Status>;
+
+    /// The topics that the caller may describe.
+    async fn topics(&self) -> Result<Topics, Self::Error>;
+
+    /// Some of the oldest records, then some of the newest.
+    async fn sample(&self, topic: &str) -> Result<Vec<ConsumerRecord>, Self::Error>;
+
+    /// `None` if there is no such topic.
+    async fn facts(&self, topic: &str) -> Result<Option<TopicFacts>, Self::Error>;
+
+    /// The consumers and the groups of each topic.
+    async fn consumers(&self) -> Result<BTreeMap<String, (usize, usize)>, Self::Error>;
+
+    /// A line on the records that a query has skipped.
+    fn skipped(&self, _: &PersistentQuery) -> Option<String> {
+        None
+    }
+
+    /// An entry of `queryOffsetSummaries`.
+    async fn offsets(&self, _: &PersistentQuery) -> Option<Json> {
+        None
+    }
+
+    /// The ids and texts of the push queries that run.
+    fn push_queries(&self) -> Vec<(String, String)> {
+        Vec::new()
+    }
+
+    /// The first properties of a session, and further ones that are only shown.
+    fn properties(&self) -> (Settings, &[(String, String)]) {
+        Default::default()
+    }
+
+    /// Runs work that is long, or may wait for the registry.
+    fn compute<T>(&self, work: impl FnOnce() -> T) -> T {
+        work()
+    }
+
+    /// With the changes that other servers have made a moment ago.
+    async fn latest_catalog(&self) -> Arc<Catalog> {
+        Arc::clone(self.catalog())
+    }
+
+    /// Without the streams, tables and queries on topics that the caller may not describe.
+    async fn visible_catalog(&self) -> Result<Arc<Catalog>, Self::Error> {
+        Ok(Arc::clone(self.catalog()))
+    }
+
+    fn has_logins(&self) -> bool {
+        false
+    }
+
+    fn user(&self) -> Option<String> {
+        None
+    }
+
+    async fn need(&self, _: Permission<'_>) -> Result<(), Self::Error> {
+        Ok(())
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Permission<'a> {
+    DescribeCluster,
+    Describe(&'a str),
+    Read(&'a str),
+    Write(&'a str),
+}
+
+/// A persistent query at one server.
+#[derive(Clone, Debug, Default)]
+pub struct Status {
+    /// `host:port`
+    pub server: String,
+    pub group: String,
+    pub has_failed: bool,
+    /// With their times, the newest first.
+    pub errors: Vec<(i64, String)>,
+}
+
+/// The part of a statement that is left to the host.
+#[derive(Debug)]
+pub enum Outcome {
+    /// As ksqlDB's `/ksql` gives it.
+    Entity(Json),
+    Insert(ProducerRecord),
+    /// See [`Executor::decide`], or without a server [`Executor::declare`].
+    Change,
+    /// See [`Executor::bounded`], [`Executor::catalog_of`] and [`Executor::topic`].
+    Rows,
+    /// It is about connectors, or an `ASSERT` that waits.
+    External,
+}
+
+#[derive(Debug)]
+pub struct Executor<'a, H> {
+    host: &'a H,
+    session: &'a Session,
+    /// The session's properties on top of the host's.
+    pub settings: Settings,
+}
+
+impl<'a, H: Host> Executor<'a, H> {
+    pub fn new(host: &'a H, session: &'a Session) -> Result<Self> {
+        let mut settings = host.properties().0;
+        session.settings.iter().try_for_each(|(key, value)| settings.set(key, value))?;
+        Ok(Self { host, session, settings })
+    }
+
+    /// For a statement that [`Session::apply`] has not carried out.
+    pub async fn execute(&self, parsed: &Parsed) -> Result<Outcome, H::Error> {
+        use Statement::{AssertSchema, AssertTopic, CreateConnector, DescribeConnector, DropConnector};
+        let statement = match &parsed.body {
+            Body::Explain(select) => {
+                return self.explain_bounded(select, &parsed.text).await.map(Outcome::Entity);
+            }
+            Body::Other(statement) if !parsed.is_query() => statement,
+            _ => return Ok(Outcome::Rows),
+        };
+        Ok(Outcome::Entity(match statement {
+            _ if parsed.is_change() => return Ok(Outcome::Change),
+            Statement::InsertValues(values) => return self.insert(values).await.map(Outcome::Insert),
+            Statement::Show(Show::Connectors { .. } | Show::ConnectorPlugins)
+            | CreateConnector { .. }
+            | DescribeConnector(_)
+            | DropConnector { .. }
+            | AssertTopic { .. }
+            | AssertSchema { .. } => return Ok(Outcome::External),
+            Statement::Show(show) => self.show(*show).await?,
+            Statement::Describe { name, extended } => self.describe(name, *extended).await?,
+            Statement::DescribeAll { kind, extended } => self.describe_all(*kind, *extended).await?,
+            Statement::DescribeFunction(name) => entity::function(name)?,
+            Statement::ExplainQuery(id) => self.explain_query(id).await?,
+            Statement::Explain(statement) => self.explain(statement).await?,
+            Statement::RunScript(_) => {
+                return Err(Error::invalid("RUN SCRIPT reads no file here: use ksql --file FILE.").into());
+            }
+            Statement::AlterSystem { .. } => return Err(Error::not_built("ALTER SYSTEM").into()),
+            _ => return Err(Error::invalid("This statement is for the scripts of ksql-test-runner.").into()),
+        }))
+    }
+
+    async fn insert(&self, values: &Values) -> Result<ProducerRecord, H::Error> {
+        // Making the record may register a schema.
+        let catalog = match self.host.catalog().source(&values.target.text) {
+            Some(target) => {
+                check_writable(&target.topic)?;
+                self.host.need(Permission::Write(&target.topic)).await?;
+                Arc::clone(self.host.catalog())
+            }
+            None => self.host.visible_catalog().await?,
+        };
+        Ok(self.host.compute(|| catalog.insert(values, &self.host.environment()))?)
+    }
+}

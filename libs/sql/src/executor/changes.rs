@@ -1,0 +1,175 @@
+//! The statements that change the catalogue.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value as Json, json};
+
+use super::{Executor, Found, Host, NEEDS_SERVER, Parsed};
+use crate::catalog::{Catalog, PersistentQuery};
+use crate::command::{Decision, Effect, Request};
+use crate::syntax::{Query, SourceKind, Statement};
+use crate::topics::{self, check_writable};
+use crate::{Error, Result, entity};
+
+const OFFSET_RESET: &str = "auto.offset.reset";
+
+/// A statement that is not refused. Its host creates the topics, commits the offsets of
+/// [`Self::pinned`], writes the command, waits for the queries to follow it, and then deletes.
+#[derive(Clone, Debug)]
+pub struct Change {
+    pub decision: Decision,
+    /// The catalogue with the command.
+    pub after: Catalog,
+    pub started: Option<PersistentQuery>,
+    pub warnings: Vec<String>,
+    is_creation: bool,
+}
+
+impl<H: Host> Executor<'_, H> {
+    /// The topics without a declaration that a statement's query reads.
+    pub async fn undeclared(&self, statement: Option<&Statement>) -> Result<Vec<Found>, H::Error> {
+        let (Some(query), mut all) = (statement.and_then(query_of), Vec::new()) else {
+            return Ok(Vec::new());
+        };
+        for name in Vec::from_iter(
+            query.relations().map(|it| &it.name).filter(|it| self.host.catalog().source(&it.text).is_none()),
+        ) {
+            let topics = self.host.topics().await?;
+            let Some(topic) = topics::named(name, topics.keys().map(String::as_str))? else { continue };
+            let mut found = self.infer(topic).await?;
+            let is_taken = matches!(statement, Some(Statement::Create(create)) if create.name == *name);
+            let refusal = match found.notice.take() {
+                _ if is_taken => {
+                    Some(format!("The query reads the topic {topic}, so its result needs another name."))
+                }
+                _ if found.sampled == Some(0) => Some(format!(
+                    "The topic {topic} has no records to take columns from. Declare them by CREATE STREAM."
+                )),
+                notice => notice,
+            };
+            refusal.map_or(Ok(()), |sentence| Err(Error::invalid(sentence).at(name.span)))?;
+            found.source = found.source.for_query(query).into_stored(&name.text);
+            all.push(found);
+        }
+        Ok(all)
+    }
+
+    /// For a statement that [`Parsed::is_change`], with the result of [`Self::undeclared`].
+    pub async fn decide(&self, parsed: &Parsed, undeclared: &[Found]) -> Result<Change, H::Error> {
+        let (before, statement) =
+            (self.host.catalog(), parsed.statement().expect("a bounded query is no change"));
+        let decision = self
+            .with_request(before, statement, undeclared, |catalog, request| {
+                catalog.decide(statement, &parsed.text, request)
+            })
+            .await?;
+        let mut after = Catalog::clone(before);
+        decision.command.iter().try_for_each(|command| after.replay(command))?;
+        let started = after.queries().find(|query| before.query(&query.id).is_none()).cloned();
+        started.iter().try_for_each(|query| check_writable(&query.sink.topic))?;
+        for effect in &decision.effects {
+            if let Effect::CreateTopic { name, .. } | Effect::DeleteTopic(name) = effect {
+                check_writable(name)?;
+            }
+        }
+        let warning = |it: &Found| {
+            format!(
+                "The query keeps the columns that {} records of {} have shown. It reads no new fields, and skips and \
+             counts a record that does not fit.",
+                it.sampled.unwrap_or(0),
+                it.source.topic
+            )
+        };
+        Ok(Change {
+            decision,
+            after,
+            started,
+            warnings: undeclared.iter().map(warning).collect(),
+            is_creation: matches!(statement, Statement::Create(_)),
+        })
+    }
+
+    /// Without a server, a statement can give a topic columns or name a type until its process
+    /// exits.
+    pub async fn declare(&self, parsed: &Parsed) -> Result<Change, H::Error> {
+        match parsed.statement() {
+            Some(it @ (Statement::CreateType { .. } | Statement::Create(_))) if query_of(it).is_none() => {}
+            _ => return Err(Error::invalid(NEEDS_SERVER).into()),
+        }
+        let mut change = self.decide(parsed, &[]).await?;
+        let Decision { effects, command, message, .. } = &mut change.decision;
+        if let Some(Effect::CreateTopic { name, .. }) = effects.first() {
+            return Err(Error::invalid(format!(
+                "There is no topic {name}, and ottla sql creates none: a server does, by ksql."
+            ))
+            .into());
+        } else if command.is_some() {
+            *message = format!("{}, for this session only", message.trim_end_matches('.'));
+        }
+        Ok(change)
+    }
+
+    /// Looks up the topics that a statement names.
+    pub(super) async fn with_request<T>(
+        &self,
+        known: &Catalog,
+        statement: &Statement,
+        undeclared: &[Found],
+        plan: impl FnOnce(&Catalog, &Request<'_>) -> Result<T>,
+    ) -> Result<T, H::Error> {
+        let (mut catalog, mut settings, mut topics) = (known.clone(), self.settings.clone(), BTreeMap::new());
+        undeclared
+            .iter()
+            .filter(|it| known.source(&it.source.name).is_none())
+            .for_each(|it| catalog.declare(it.source.clone()));
+        // The table then has the rows that the same SELECT has given. A declared stream keeps
+        // ksqlDB's default.
+        let has_stream = query_of(statement)
+            .iter()
+            .flat_map(|it| it.relations())
+            .filter_map(|it| known.source(&it.name.text))
+            .any(|it| it.kind == SourceKind::Stream);
+        if !undeclared.is_empty() && !has_stream && settings.get(OFFSET_RESET).is_none() {
+            settings.set(OFFSET_RESET, "earliest")?;
+        }
+        for name in catalog.topics_of(statement, &settings) {
+            topics.extend(self.host.facts(&name).await?.map(|facts| (name, facts)));
+        }
+        let (registry, owner) = (self.host.environment().registry, self.session.user.as_deref());
+        let request = Request { settings: &settings, owner, cluster: &topics, registry: registry.as_deref() };
+        Ok(self.host.compute(|| plan(&catalog, &request))?)
+    }
+}
+
+impl Change {
+    /// A new query with `latest`, and the topics at whose present ends it begins. It would
+    /// otherwise miss the records that come before its group has formed, or before its first
+    /// commit.
+    pub fn pinned(&self) -> Option<(&PersistentQuery, Vec<String>)> {
+        let query = self.started.as_ref().filter(|it| it.settings.get(OFFSET_RESET) != Some("earliest"))?;
+        let topics: Vec<_> = query
+            .sources
+            .iter()
+            .filter(|it| it.kind == SourceKind::Stream)
+            .map(|it| it.topic.clone())
+            .collect();
+        (!topics.is_empty()).then_some((query, topics))
+    }
+
+    pub fn entity(&self, sequence_number: i64) -> Json {
+        if self.is_creation && self.decision.command.is_none() {
+            return entity::warning(&self.decision.message);
+        }
+        let mut entity = entity::status(&self.decision, sequence_number);
+        entity["warnings"] = self.warnings.iter().map(|message| json!({"message": message})).collect();
+        entity
+    }
+}
+
+fn query_of(statement: &Statement) -> Option<&Query> {
+    match statement {
+        Statement::Create(create) => create.query.as_ref(),
+        Statement::InsertInto { query, .. } | Statement::Query(query) => Some(query),
+        _ => None,
+    }
+}

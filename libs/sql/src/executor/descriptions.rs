@@ -1,0 +1,114 @@
+//! `DESCRIBE` and `EXPLAIN`.
+
+use serde_json::{Value as Json, json};
+
+use super::{Executor, Found, Host, Permission};
+use crate::Error;
+use crate::bounded::Options;
+use crate::catalog::{Column, PersistentQuery, Role, Source};
+use crate::entity::{self, explained, fields};
+use crate::syntax::{Name, Select, SourceKind, Statement};
+
+impl<H: Host> Executor<'_, H> {
+    pub(super) async fn describe(&self, name: &Name, extended: bool) -> Result<Json, H::Error> {
+        let Found { source, sampled, notice, .. } = self.find(name).await?;
+        self.host.need(Permission::Describe(&source.topic)).await?;
+        let mut description = self.described(&source, extended).await?;
+        if sampled.is_some() {
+            description["type"] = "TOPIC".into();
+        }
+        let warnings = Json::from_iter(notice.map(|message| json!({"message": message})));
+        Ok(json!({"@type": "sourceDescription", "sourceDescription": description, "warnings": warnings}))
+    }
+
+    pub(super) async fn describe_all(&self, kind: SourceKind, extended: bool) -> Result<Json, H::Error> {
+        let mut descriptions = Vec::new();
+        for source in self.sources(kind).await? {
+            descriptions.push(self.described(source, extended).await?);
+        }
+        Ok(json!({"@type": "source_descriptions", "sourceDescriptions": descriptions}))
+    }
+
+    async fn described(&self, source: &Source, extended: bool) -> Result<Json, H::Error> {
+        // The texts of queries name other topics.
+        let sees_queries = self.host.need(Permission::DescribeCluster).await.is_ok();
+        let readers: Vec<_> = self.host.catalog().readers_of(&source.name).filter(|_| sees_queries).collect();
+        let writers: Vec<_> = self.host.catalog().writers_of(&source.name).filter(|_| sees_queries).collect();
+        let (mut shape, mut offsets) = (None, Vec::new());
+        if extended {
+            shape = self
+                .host
+                .facts(&source.topic)
+                .await?
+                .map(|it| (it.partitions as usize, it.replicas as usize));
+            for query in &writers {
+                offsets.extend(self.host.offsets(query).await);
+            }
+        }
+        let skipped = Vec::from_iter(readers.iter().chain(&writers).filter_map(|it| self.host.skipped(it)));
+        let mut description =
+            entity::described(source, extended, shape.unwrap_or_default(), [&readers, &writers], |it| {
+                self.state(it)
+            });
+        (description["queryOffsetSummaries"], description["errorStats"]) =
+            (offsets.into(), skipped.join("\n").into());
+        Ok(description)
+    }
+
+    pub(super) async fn explain_query(&self, id: &Name) -> Result<Json, H::Error> {
+        let queries = self.persistent_queries().await?;
+        let unknown = || Error::unknown("query", &id.text, queries.iter().map(|it| &*it.id)).at(id.span);
+        let query = queries.iter().find(|query| query.id == id.text).ok_or_else(unknown)?;
+        Ok(query_description(self.persistent(query), "PERSISTENT"))
+    }
+
+    pub(super) fn persistent(&self, query: &PersistentQuery) -> Json {
+        let mut description = explained(&query.id, &query.statement, query.explain().ok().as_ref());
+        (description["queryType"], description["state"]) = ("PERSISTENT".into(), self.state(query).into());
+        description["overriddenProperties"] = Json::from_iter(query.settings.iter());
+        if let Some(status) = self.host.status(query) {
+            let error = |(ms, message)| json!({"timestamp": ms, "errorMessage": message, "type": "UNKNOWN"});
+            description["queryErrors"] = status.errors.into_iter().map(error).collect();
+            description["ksqlHostQueryStatus"] = json!({status.server: description["state"]});
+            description["consumerGroupId"] = status.group.into();
+        }
+        description
+    }
+
+    pub(super) async fn explain(&self, statement: &Statement) -> Result<Json, H::Error> {
+        self.host.need(Permission::DescribeCluster).await?;
+        let (text, catalog) = (statement.to_string(), self.host.visible_catalog().await?);
+        let undeclared = self.undeclared(Some(statement)).await?;
+        let plan = self
+            .with_request(&catalog, statement, &undeclared, |catalog, request| {
+                catalog.explain(statement, &text, request)
+            })
+            .await?;
+        let kind = if matches!(statement, Statement::Query(_)) { "PUSH" } else { "PERSISTENT" };
+        Ok(query_description(explained("", &text, Some(&plan)), kind))
+    }
+
+    /// A bounded query has no topology.
+    pub(super) async fn explain_bounded(&self, select: &Select, text: &str) -> Result<Json, H::Error> {
+        self.host.need(Permission::DescribeCluster).await?;
+        let query = self.bounded(select).await?;
+        let inputs = query.relations.iter().map(|it| it.input(self.host.environment().registry)).collect();
+        let plan =
+            self.host.compute(|| query.plan(inputs, Options { memory_bytes_max: 0, now_ms: 0, seed: 0 }))?;
+        let columns = query
+            .columns(&plan)
+            .into_iter()
+            .map(|(name, ty)| Column::new(name, ty.unlabelled().with_precisions(), Role::Value));
+        let mut description =
+            explained("", &select.as_query().map_or(text.to_owned(), |it| format!("{it};")), None);
+        description["fields"] = fields(&Vec::from_iter(columns));
+        description["sources"] =
+            select.relations().iter().map(|relation| relation.name.text.as_str()).collect();
+        Ok(query_description(description, "PULL"))
+    }
+}
+
+fn query_description(mut description: Json, kind: &str) -> Json {
+    description["queryType"] = kind.into();
+    json!({"@type": "queryDescription", "queryDescription": description})
+}

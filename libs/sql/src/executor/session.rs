@@ -1,0 +1,136 @@
+//! The properties and variables of one user, which hold for the statements that follow.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value as Json, json};
+
+use crate::catalog::Settings;
+use crate::functions::SessionFacts;
+use crate::syntax::{self, CustomTypes, Dialect, Select, Show, Statement};
+use crate::{Error, Result};
+
+/// The names and values of a session's variables together.
+const VARIABLES_BYTES_MAX: usize = 1 << 20;
+
+#[derive(Clone, Debug, Default)]
+pub struct Session {
+    pub settings: Settings,
+    pub variables: BTreeMap<String, String>,
+    /// A command keeps it as the owner of its query.
+    pub user: Option<String>,
+    pub dialect: Dialect,
+    pub facts: SessionFacts,
+}
+
+/// A statement with the text that it was read from, after the variables were replaced.
+#[derive(Clone, Debug)]
+pub struct Parsed {
+    pub body: Body,
+    pub text: String,
+    /// The number of the text's first line in its script.
+    pub line: usize,
+}
+
+#[derive(Clone, Debug)]
+pub enum Body {
+    Select(Select),
+    Explain(Select),
+    /// A query here has `EMIT`.
+    Other(Statement),
+}
+
+impl Session {
+    /// An error comes with the text that its place refers to.
+    pub fn parse(&self, written: &str, line: usize, types: &CustomTypes) -> Result<Parsed, (Error, String)> {
+        let text = syntax::substitute(written, &self.variables)
+            .map_err(|error| (error, written.to_owned()))?
+            .into_owned();
+        let body = Select::parse(&text, types, self.dialect).and_then(|select| match select {
+            Some((select, false)) => Ok(Body::Select(select)),
+            Some((select, true)) => Ok(Body::Explain(select)),
+            None => syntax::parse(&text, types).map(Body::Other),
+        });
+        Ok(Parsed { body: body.map_err(|error| (error, text.clone()))?, text, line })
+    }
+
+    /// Carries out a statement that concerns only the session, and gives its entities.
+    pub fn apply(&mut self, parsed: &Parsed) -> Result<Option<Vec<Json>>> {
+        match parsed.statement() {
+            Some(Statement::Set { key, value }) => self.settings.set(key, value)?,
+            Some(Statement::Unset { key }) => _ = self.settings.unset(key),
+            Some(Statement::Define { name, value }) => self.define(name, value)?,
+            Some(Statement::Undefine { name }) => self.undefine(name),
+            Some(Statement::Show(Show::Variables)) => {
+                let all: Json = self
+                    .variables
+                    .iter()
+                    .map(|(name, value)| json!({"name": name, "value": value}))
+                    .collect();
+                return Ok(Some(vec![json!({"@type": "variables", "variables": all})]));
+            }
+            _ => return Ok(None),
+        }
+        Ok(Some(Vec::new()))
+    }
+
+    pub fn define(&mut self, name: &str, value: &str) -> Result<()> {
+        self.undefine(name);
+        let bytes: usize = self.variables.iter().map(|(name, value)| name.len() + value.len() + 256).sum();
+        if bytes + name.len() + value.len() > VARIABLES_BYTES_MAX {
+            return Err(Error::invalid(format!(
+                "A session's variables have at most {VARIABLES_BYTES_MAX} bytes."
+            )));
+        }
+        self.variables.insert(name.to_owned(), value.to_owned());
+        Ok(())
+    }
+
+    fn undefine(&mut self, name: &str) {
+        self.variables.retain(|known, _| !known.eq_ignore_ascii_case(name));
+    }
+}
+
+impl Parsed {
+    /// `None` for a bounded query.
+    pub fn statement(&self) -> Option<&Statement> {
+        if let Body::Other(statement) = &self.body { Some(statement) } else { None }
+    }
+
+    /// Whether it gives rows over time, and not an entity.
+    pub fn is_query(&self) -> bool {
+        matches!(self.body, Body::Select(_) | Body::Other(Statement::Query(_) | Statement::Print { .. }))
+    }
+
+    /// Whether it becomes a command.
+    pub fn is_change(&self) -> bool {
+        use Statement::{Alter, Create, CreateType, Drop, DropType, InsertInto, Pause, Resume, Terminate};
+        matches!(self.statement(), Some(Create(_) | InsertInto { .. } | Drop { .. } | Alter { .. }))
+            || matches!(
+                self.statement(),
+                Some(CreateType { .. } | DropType { .. } | Terminate(_) | Pause(_) | Resume(_))
+            )
+    }
+
+    /// Whether it changes anything outside of its session.
+    pub fn writes(&self) -> bool {
+        use Statement::{CreateConnector, DropConnector, InsertValues};
+        self.is_change()
+            || matches!(
+                self.statement(),
+                Some(InsertValues(_) | CreateConnector { .. } | DropConnector { .. })
+            )
+    }
+
+    /// Its first words, before anything that could be a value or a secret.
+    pub fn summary(&self) -> String {
+        let text = match &self.body {
+            Body::Other(statement) => statement.to_string(),
+            Body::Select(select) | Body::Explain(select) => {
+                select.as_query().map_or("SELECT".into(), ToString::to_string)
+            }
+        };
+        let is_name =
+            |word: &&str| !word.contains(['\'', '(']) && !word.starts_with(|it: char| it.is_ascii_digit());
+        text.split_whitespace().take_while(is_name).collect::<Vec<_>>().join(" ")
+    }
+}

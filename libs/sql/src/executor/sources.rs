@@ -1,0 +1,265 @@
+//! The meaning of a name: a stream or table, else a topic whose columns are inferred.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ottla_client::ConsumerRecord;
+use ottla_schema::topic::schema_id;
+
+use super::{Executor, Host, Permission, Topics, system};
+use crate::bounded::{self, Input, Options, Plan};
+use crate::catalog::{Catalog, PersistentQuery, Source};
+use crate::error::state;
+use crate::format::Registry;
+use crate::functions::SessionFacts;
+use crate::syntax::{self, Dialect, Expr, ExprKind, Name, Query, Select};
+use crate::topics::{self, is_internal};
+use crate::{Error, Result, Type, Value};
+
+#[derive(Clone, Debug)]
+pub struct Found {
+    pub source: Source,
+    /// The number of records that the columns of an undeclared topic were guessed from.
+    pub sampled: Option<u64>,
+    pub notice: Option<String>,
+    /// The query whose stores can be read in place of a table's topic.
+    pub keeper: Option<Box<PersistentQuery>>,
+}
+
+/// A bounded query whose names have been looked up.
+#[derive(Clone, Debug)]
+pub struct Bounded {
+    pub select: Select,
+    /// One for each of [`Select::relations`].
+    pub relations: Vec<Relation>,
+    pub notices: BTreeSet<String>,
+    pub(super) facts: Arc<SessionFacts>,
+    /// `ksql.fail.on.deserialization.error`
+    fails_on_error: Option<bool>,
+}
+
+#[derive(Clone, Debug)]
+pub enum Relation {
+    Records(Box<Found>),
+    Rows(Vec<(String, Type)>, Vec<Vec<Value>>),
+}
+
+impl<H: Host> Executor<'_, H> {
+    pub async fn bounded(&self, select: &Select) -> Result<Bounded, H::Error> {
+        let mut facts = self.session.facts.clone();
+        facts.user = self.host.user().unwrap_or(facts.user);
+        let tables = if system::is_asked(select) { self.tables().await? } else { Vec::new() };
+        facts.tables =
+            tables.iter().map(|it| it.name.clone()).chain(system::names().map(String::from)).collect();
+        let fails_on_error = self.settings.flag("ksql.fail.on.deserialization.error");
+        let mut query = Bounded {
+            select: select.clone(),
+            relations: Vec::new(),
+            notices: BTreeSet::new(),
+            facts: facts.into(),
+            fails_on_error,
+        };
+        for (position, named) in select.relations().iter().enumerate() {
+            let twin = select.relations()[..position]
+                .iter()
+                .position(|it| (&it.schema, &it.name) == (&named.schema, &named.name));
+            let relation = match (system::find(named, select.dialect())?, twin) {
+                (Some(view), _) => self.system_table(view, &tables, &mut query).await?,
+                (None, Some(twin)) => query.relations[twin].clone(),
+                (None, None) => {
+                    let mut found = self.find(&named.name).await?;
+                    self.host.need(Permission::Read(&found.source.topic)).await?;
+                    found.keeper.take_if(|_| select.needs_records());
+                    query.notices.extend(found.notice.take());
+                    Relation::Records(found.into())
+                }
+            };
+            query.relations.push(relation);
+        }
+        Ok(query)
+    }
+
+    /// A catalogue in which each relation of a push query is declared, and the notices on them.
+    pub async fn catalog_of(&self, query: &Query) -> Result<(Catalog, Vec<String>), H::Error> {
+        let (mut catalog, mut notices) = (Catalog::default(), Vec::new());
+        for relation in Vec::from_iter(query.relations()) {
+            let mut found = self.find(&relation.name).await?;
+            self.host.need(Permission::Read(&found.source.topic)).await?;
+            notices.extend(found.notice);
+            found.source.name.clone_from(&relation.name.text);
+            catalog.declare(found.source.for_query(query));
+        }
+        Ok((catalog, notices))
+    }
+
+    pub async fn find(&self, name: &Name) -> Result<Found, H::Error> {
+        let mut catalog = Arc::clone(self.host.catalog());
+        if self.declared(&catalog, &name.text).is_none() {
+            catalog = self.host.latest_catalog().await;
+        }
+        if let Some(source) = self.declared(&catalog, &name.text) {
+            // Any user may have declared the name before a topic got it.
+            let topics = if self.host.has_logins() { self.host.topics().await? } else { Topics::new() };
+            let shadowed =
+                topics.keys().find(|it| it.eq_ignore_ascii_case(&source.name) && **it != source.topic);
+            if shadowed.is_none() || topics.contains_key(&source.topic) {
+                let notice = shadowed.map(|it| {
+                    format!("{} is declared over the topic {}, not {it}.", source.name, source.topic)
+                });
+                let keeper =
+                    catalog.writers_of(&source.name).find(|it| it.is_materialized() && it.sink == *source);
+                return Ok(Found {
+                    source: source.clone(),
+                    sampled: None,
+                    notice,
+                    keeper: keeper.cloned().map(Box::new),
+                });
+            }
+        }
+        self.infer(&self.topic(name, "stream, table or topic").await?).await
+    }
+
+    /// PostgreSQL writes a name without quotes in lower case, and ksqlDB has stored it in upper
+    /// case.
+    pub(super) fn declared<'c>(&self, catalog: &'c Catalog, name: &str) -> Option<&'c Source> {
+        let is_folded = self.session.dialect == Dialect::Postgres && !name.contains(char::is_uppercase);
+        catalog.source(name).or_else(|| catalog.source(&name.to_uppercase()).filter(|_| is_folded))
+    }
+
+    /// The topic of exactly this name, else the only one that differs from it in case.
+    pub async fn topic(&self, name: &Name, noun: &str) -> Result<String, H::Error> {
+        let topics = self.host.topics().await?;
+        if let Some(topic) = topics::named(name, topics.keys().map(String::as_str))? {
+            return Ok(topic.to_owned());
+        }
+        // A topic that the caller may not describe is not listed.
+        self.host.need(Permission::Describe(&name.text)).await?;
+        let catalog = self.host.visible_catalog().await?;
+        let known =
+            catalog.sources().map(|it| &it.name).chain(topics.keys().filter(|topic| !is_internal(topic)));
+        Err(Error::unknown(noun, &name.text, known.map(String::as_str))
+            .with_state(state::UNDEFINED_TABLE)
+            .at(name.span)
+            .into())
+    }
+
+    pub(super) async fn infer(&self, topic: &str) -> Result<Found, H::Error> {
+        self.host.need(Permission::Read(topic)).await?;
+        let samples = self.host.sample(topic).await?;
+        let (source, notice) = self.host.compute(|| self.infer_from(topic, &samples))?;
+        Ok(Found { source, sampled: Some(samples.len() as u64), notice, keeper: None })
+    }
+
+    /// Bytes can look like the id of a schema by chance, so a topic can be read without the
+    /// registry.
+    fn infer_from(&self, topic: &str, samples: &[ConsumerRecord]) -> Result<(Source, Option<String>)> {
+        let has_logical_types = self.settings.flag("ottla.sql.logical.types") != Some(false);
+        let registry = self.host.environment().registry;
+        let infer = |registry| {
+            bounded::infer_from(topic, samples.iter().map(Into::into), registry, has_logical_types)
+        };
+        let needs_registry = samples.iter().any(|it| {
+            [(&it.key, true), (&it.value, false)].into_iter().any(|(part, is_key)| {
+                part.as_ref().is_some_and(|bytes| schema_id(bytes, &it.headers, is_key).is_some())
+            })
+        });
+        let cause = match registry.as_ref().map(|registry| infer(Some(registry))) {
+            None => needs_registry
+                .then(|| "None is set (--schema-registry, ksql.schema.registry.url).".to_owned()),
+            Some(Ok(source)) => return Ok((source, None)),
+            Some(Err(error)) => Some(error.to_string()),
+        };
+        let notice =
+            |cause| format!("{topic} seems to have a schema, but is read without a registry. {cause}");
+        Ok((infer(None)?, cause.map(notice)))
+    }
+}
+
+impl Bounded {
+    pub fn plan(&self, inputs: Vec<Input>, options: Options) -> Result<Plan> {
+        let mut plan = Plan::of(&self.select, inputs, options)?;
+        plan.set_session(Arc::clone(&self.facts));
+        Ok(plan)
+    }
+
+    pub fn columns(&self, plan: &Plan) -> Vec<(String, Type)> {
+        // Clients of PostgreSQL look for the columns of its views in lower case.
+        let is_view = self.select.dialect() == Dialect::Ksql
+            && matches!(self.relations.first(), Some(Relation::Rows(..)));
+        plan.columns()
+            .iter()
+            .map(|(name, ty)| (if is_view { name.to_lowercase() } else { name.clone() }, ty.clone()))
+            .collect()
+    }
+
+    /// A query in ksqlDB's language whose conditions narrow the rows that the stores of a table
+    /// have to give.
+    pub fn lookup(&self, table: &Source) -> Query {
+        use ExprKind::{Between, Column, Compare, In, Literal, Or};
+        let only = self.select.as_query().filter(|query| query.joins.is_empty());
+        if let (Some(query), Dialect::Ksql) = (only, self.select.dialect()) {
+            return query.clone();
+        }
+        let means_the_same = |it: &Expr| {
+            matches!(
+                it.kind,
+                Literal(_) | Column { .. } | Compare { .. } | In { .. } | Between { .. } | Or(_)
+            )
+        };
+        let conditions = only
+            .iter()
+            .flat_map(|it| &it.filter)
+            .flat_map(Expr::conjuncts)
+            .filter(|it| it.walk().all(means_the_same));
+        let mut filter = Expr::new(ExprKind::And(conditions.cloned().chain([Expr::flag(true)]).collect()));
+        let mut pending = vec![&mut filter];
+        while let Some(expr) = pending.pop() {
+            if let Column { name, .. } = &mut expr.kind
+                && table.position(&name.text).is_err()
+            {
+                name.text = name.text.to_uppercase();
+            }
+            pending.extend(expr.operands_mut());
+        }
+        let from = syntax::Relation { schema: None, name: Name::new(&table.name), alias: None };
+        Query { from: Some(from), filter: Some(filter), ..Query::star(Default::default()) }
+    }
+
+    /// The sentences that go with the result of a run.
+    pub fn warnings(&self, plan: &Plan) -> Vec<String> {
+        self.notices
+            .iter()
+            .cloned()
+            .chain(plan.mixed_fields(&self.select))
+            .chain(plan.report().warnings())
+            .collect()
+    }
+
+    /// PostgreSQL's drivers show no notices, so in its dialect a value that was lost is an error.
+    pub fn check(&self, plan: &Plan) -> Result<()> {
+        let report = plan.report();
+        let has_lost = self
+            .fails_on_error
+            .map_or(report.unfit > 0, |fails| fails && report.unfit + report.unreadable > 0);
+        if !has_lost || self.select.dialect() == Dialect::Ksql {
+            return Ok(());
+        }
+        let advice = "To accept that: SET 'ksql.fail.on.deserialization.error'='false';";
+        Err(Error::invalid(format!("{} {advice}", report.warnings().join(" "))).with_state(state::DATA))
+    }
+}
+
+impl Relation {
+    /// For the records of its topic, or for its rows.
+    pub fn input(&self, registry: Option<Arc<dyn Registry>>) -> Input {
+        match self {
+            Self::Records(found) if found.sampled.is_some() => Input::topic(found.source.clone(), registry),
+            Self::Records(found) => Input::source(found.source.clone(), registry),
+            Self::Rows(columns, rows) => Input::rows(columns.clone()).with_records(rows.len() as u64),
+        }
+    }
+
+    pub fn found(&self) -> Option<&Found> {
+        if let Self::Records(found) = self { Some(found) } else { None }
+    }
+}

@@ -1,0 +1,104 @@
+//! [`Snapshot`]: the cluster as the executor of statements sees it in a tab.
+//!
+//! A world is copied at each checkpoint, and a future cannot be. So a statement is polled once. If
+//! it lacks a topic's records, it is dropped, and runs again when they have been read.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::task::{self, Poll, Waker};
+
+use ottla_client::ConsumerRecord;
+use ottla_sql::catalog::{Catalog, PersistentQuery};
+use ottla_sql::command::TopicFacts;
+use ottla_sql::executor::{Executor, Host, Status, Topics};
+use ottla_sql::run::Environment;
+use ottla_sql::topics::SERVICE_ID_DEFAULT;
+use ottla_sql::{Error, Result};
+
+use super::PORT;
+use super::scan::Scan;
+use super::server::Outside;
+use super::statement::Context;
+
+pub(super) struct Snapshot<'a> {
+    pub(super) cx: &'a Context,
+    scan: &'a Scan,
+    seed: u64,
+    lacking: Cell<Vec<String>>,
+}
+
+impl Snapshot<'_> {
+    /// The result of the work, or the topics that it needs.
+    pub(super) fn attempt<T>(
+        cx: &mut Context,
+        scan: &Scan,
+        work: impl AsyncFnOnce(&Snapshot<'_>, Executor<'_, Snapshot<'_>>) -> Result<T>,
+    ) -> Result<Result<T, Vec<String>>> {
+        let host = Snapshot { seed: cx.rng.next_u64(), cx, scan, lacking: Cell::default() };
+        let work = std::pin::pin!(work(&host, Executor::new(&host, &host.cx.session)?));
+        match work.poll(&mut task::Context::from_waker(Waker::noop())) {
+            Poll::Ready(result) => result.map(Ok),
+            Poll::Pending => Ok(Err([scan.topics.clone(), host.lacking.take()].concat())),
+        }
+    }
+
+    /// Goes on only if the scan has the records of these topics.
+    pub(super) async fn read(&self, topics: impl IntoIterator<Item = &str>) {
+        let lacking: Vec<_> =
+            topics.into_iter().map(String::from).filter(|it| !self.scan.topics.contains(it)).collect();
+        if !lacking.is_empty() {
+            self.lacking.set(lacking);
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+impl Host for Snapshot<'_> {
+    type Error = Error;
+
+    fn catalog(&self) -> &Arc<Catalog> {
+        &self.cx.catalog
+    }
+
+    fn environment(&self) -> Environment {
+        Outside::environment(self.cx.now.wall, self.seed).1
+    }
+
+    fn status(&self, query: &PersistentQuery) -> Option<Status> {
+        let failure = self.cx.server.as_ref()?.failures.get(&query.id);
+        Some(Status {
+            server: format!("localhost:{PORT}"),
+            group: query.application_id(SERVICE_ID_DEFAULT),
+            has_failed: failure.is_some(),
+            errors: Vec::from_iter(failure.map(|message| (self.cx.now.wall, message.clone()))),
+        })
+    }
+
+    async fn topics(&self) -> Result<Topics> {
+        let topics = self.cx.admin.cluster().topics.iter();
+        Ok(topics
+            .map(|(name, it)| {
+                (name.to_string(), it.partitions.values().map(|it| it.replicas.len()).collect())
+            })
+            .collect())
+    }
+
+    async fn sample(&self, topic: &str) -> Result<Vec<ConsumerRecord>> {
+        self.read([topic]).await;
+        Ok(self.scan.of(topic).cloned().collect())
+    }
+
+    async fn facts(&self, topic: &str) -> Result<Option<TopicFacts>> {
+        let replicas = self.topics().await?.remove(topic).unwrap_or_default();
+        Ok(replicas.first().map(|first| TopicFacts {
+            partitions: replicas.len() as i32,
+            replicas: *first as i16,
+            retention_ms: None,
+        }))
+    }
+
+    async fn consumers(&self) -> Result<BTreeMap<String, (usize, usize)>> {
+        Err(Error::invalid("The tab has no SHOW TOPICS EXTENDED: use kafka-consumer-groups.sh."))
+    }
+}
