@@ -53,6 +53,8 @@ keys! {
     PERSISTENT_MAX = "ksql.query.persistent.active.limit", Number(1_000, 1..=QUERIES_MAX);
     /// The `host:port` of PostgreSQL's protocol, for psql, JDBC and psycopg.
     POSTGRES_LISTENER = "ottla.sql.postgres.listener", OptionalText("none");
+    /// Whether the server runs without that listener if its port is taken, as with `ottla up`.
+    POSTGRES_OPTIONAL = "ottla.sql.postgres.optional", Flag(false);
     /// Whose names, errors and functions a query has at that listener. Tools need `postgres` to
     /// list tables.
     POSTGRES_DIALECT = "ottla.sql.postgres.dialect", Choice("ksql", "ksql or postgres");

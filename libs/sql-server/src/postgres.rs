@@ -37,7 +37,7 @@ pub(crate) use self::parameters::fuzz;
 use self::variables::Variables;
 use self::wire::{Failure, Wire};
 use crate::context::Context;
-use crate::keys::{POSTGRES_DIALECT, POSTGRES_LISTENER, POSTGRES_SSL, POSTGRES_TLS};
+use crate::keys::{POSTGRES_DIALECT, POSTGRES_LISTENER, POSTGRES_OPTIONAL, POSTGRES_SSL, POSTGRES_TLS};
 use crate::lock;
 use crate::server::Server;
 
@@ -66,7 +66,13 @@ impl Listener {
             .then(|| Acceptor::new(&keys.within(POSTGRES_SSL.name.trim_end_matches(".ssl."))))
             .transpose()?;
         let failed = |error| POSTGRES_LISTENER.blame(keys, format!("{address}: {error}; it is HOST:PORT"));
-        let socket = TcpListener::bind(address).await.map_err(failed)?;
+        let socket = match TcpListener::bind(address).await {
+            Err(error) if POSTGRES_OPTIONAL.get(keys)? => {
+                tracing::warn!("PostgreSQL's protocol is off: {address}: {error}; see {POSTGRES_LISTENER}");
+                return Ok(None);
+            }
+            bound => bound.map_err(failed)?,
+        };
         Ok(Some(Self {
             address: socket.local_addr().map_err(failed)?,
             socket,

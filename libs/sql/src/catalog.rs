@@ -10,8 +10,8 @@ mod source;
 use std::collections::BTreeMap;
 
 pub(crate) use self::query::PLANNER_VERSION;
-pub(crate) use self::query::Purpose;
 pub use self::query::{Explanation, PersistentQuery};
+pub(crate) use self::query::{Purpose, SinkOrder};
 pub use self::settings::Settings;
 pub use self::source::{Column, Role, Source, SourceWindow, TimestampColumn};
 pub(crate) use self::source::{PSEUDO_COLUMNS, WINDOW_BOUNDS, is_reserved, noun};

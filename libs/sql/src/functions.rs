@@ -107,7 +107,7 @@ pub struct Signature {
     pub result: String,
 }
 
-/// All functions, by category.
+/// All functions.
 pub fn all() -> impl Iterator<Item = &'static Function> + Clone {
     TABLE.iter().copied().flatten()
 }

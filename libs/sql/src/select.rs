@@ -98,8 +98,9 @@ pub(crate) fn check_count(count: usize, things: &str) -> Result<()> {
 
 /// Each use of an alias is a copy of its expression, and so is each field of `->*`.
 pub(crate) fn check_copies(nodes: usize, place: &Expr) -> Result<()> {
-    let message =
-        || format!("Aliases and ->* stand for more than {MAX_COPIED_NODES} terms (MAX_COPIED_NODES).");
+    let message = || {
+        format!("Aliases and short forms stand for more than {MAX_COPIED_NODES} terms (MAX_COPIED_NODES).")
+    };
     if nodes > MAX_COPIED_NODES {
         Err(Error::new(ErrorKind::Limit, message()).at(place.span))
     } else {

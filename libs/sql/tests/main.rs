@@ -1,6 +1,6 @@
 //! The suites of SQL's language.
 
-mod duckdb;
+mod random;
 mod session;
 mod statements;
 mod table_faults;

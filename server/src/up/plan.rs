@@ -148,16 +148,10 @@ impl Wanted {
 
     /// A listener that the user has named keeps the default dialect.
     fn open_postgres(&mut self) {
-        const KEY: &str = "ottla.sql.postgres.listener";
-        match self.keys.written(KEY).is_none().then(|| TcpListener::bind(POSTGRES)) {
-            Some(Ok(_)) => {
-                self.keys.set_default(KEY, POSTGRES);
-                self.keys.set_default("ottla.sql.postgres.dialect", "postgres");
+        if self.keys.written("ottla.sql.postgres.listener").is_none() {
+            for (key, value) in [("listener", POSTGRES), ("dialect", "postgres"), ("optional", "true")] {
+                self.keys.set_default(&format!("ottla.sql.postgres.{key}"), value);
             }
-            Some(Err(_)) => eprintln!(
-                "PostgreSQL's protocol is off, since {POSTGRES} is taken: see --override sql.{KEY}."
-            ),
-            None => {}
         }
     }
 

@@ -1,5 +1,6 @@
 import java.math.BigDecimal;
 import java.sql.Connection;
+import java.sql.DatabaseMetaData;
 import java.sql.DriverManager;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
@@ -23,9 +24,29 @@ public final class Jdbc {
             expect(true, connection.isValid(0));
             expect(Connection.TRANSACTION_READ_COMMITTED, connection.getTransactionIsolation());
             expect("public", connection.getSchema());
+            metadata(connection.getMetaData());
             prepared(connection);
             inPortions(connection);
         }
+    }
+
+    private static void metadata(DatabaseMetaData all) throws SQLException {
+        expect(List.of("ottla"), texts(all.getCatalogs(), "TABLE_CAT"));
+        expect(true, texts(all.getSchemas(), "TABLE_SCHEM").contains("public"));
+        expect(List.of("of_java"), texts(all.getTables(null, "public", "of_j%", new String[] {"TABLE"}), "TABLE_NAME"));
+        expect(List.of("time", "timestamp"), texts(all.getColumns(null, null, "of_java", "t%"), "TYPE_NAME"));
+        expect(true, texts(all.getTypeInfo(), "TYPE_NAME").contains("int8"));
+        expect(false, all.getPrimaryKeys(null, "public", "of_java").next());
+        expect(false, all.getImportedKeys(null, "public", "of_java").next());
+        expect(false, all.getIndexInfo(null, "public", "of_java", false, true).next());
+    }
+
+    private static List<String> texts(ResultSet rows, String column) throws SQLException {
+        List<String> texts = new ArrayList<>();
+        while (rows.next()) {
+            texts.add(rows.getString(column));
+        }
+        return texts;
     }
 
     /** After five runs the driver prepares the statement at the server, and takes binary results. */
@@ -44,7 +65,7 @@ public final class Jdbc {
                     expect(List.of(9007199254740993L, 1.5, MONEY, MOMENT),
                         List.of(rows.getLong("l"), rows.getDouble("f"), rows.getBigDecimal("m"), rows.getTimestamp("ts")));
                     expect(LocalTime.of(23, 59), rows.getObject("t", LocalTime.class));
-                    expect(List.of("[1,2]", 2), List.of(rows.getString("a"), rows.getBytes("y").length));
+                    expect(List.of(2, 2), List.of(((Object[]) rows.getArray("a").getArray())[1], rows.getBytes("y").length));
                     expect(22, rows.getMetaData().getPrecision(5));
                 }
             }

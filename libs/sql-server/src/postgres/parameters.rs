@@ -88,6 +88,11 @@ async fn infer(
             ExprKind::Call { name, arguments, .. } if name.text == "quantified" => {
                 plain_type(&arguments[0], &columns).map(|ty| Type::Array(ty.into()))
             }
+            ExprKind::Cast { to, .. }
+                if matches!(to.label(), Some(Label::Class | Label::Type | Label::Namespace)) =>
+            {
+                None
+            }
             ExprKind::Cast { to, .. } => Some(to.clone()),
             ExprKind::Compare { .. }
             | ExprKind::Between { .. }

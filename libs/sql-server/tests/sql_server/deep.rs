@@ -24,9 +24,9 @@ const REPLICATED: &[(&str, &str)] = &[
 const TOTALS: &str = "SELECT account, COUNT(*) AS n, SUM(amount) AS total FROM payments GROUP BY account";
 
 #[test]
-fn jdbc_prepares_statements_and_fetches_in_portions() {
+fn jdbc_lists_columns_prepares_statements_and_fetches_in_portions() {
     for site in sites() {
-        let (_server, port) = with_all_types(&site, "of_java");
+        let (_server, port) = with_all_types(&site, "of_java", "postgres");
         let driver = format!("{}/*", tools().join("postgres-jdbc").display());
         run(java_with(&driver, "tests/clients/sql/Jdbc.java", &[&port])).ok();
     }

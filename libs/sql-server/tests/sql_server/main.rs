@@ -4,6 +4,7 @@
 
 mod deep;
 mod formats;
+mod language;
 mod panics;
 mod postgres;
 mod rest;

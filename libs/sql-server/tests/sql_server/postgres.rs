@@ -9,9 +9,15 @@ use ottla_tests::program::{Ended, command, run};
 use crate::site::{Server, Site, assert_has, sites};
 
 /// A server with a stream of every type, whose name is the service's; and its port.
-pub fn with_all_types(site: &Site, name: &str) -> (Server, String) {
+pub fn with_all_types(site: &Site, name: &str, dialect: &str) -> (Server, String) {
     let [port] = free_ports();
-    let server = site.server(name, &[("ottla.sql.postgres.listener", &format!("127.0.0.1:{port}"))]);
+    let server = site.server(
+        name,
+        &[
+            ("ottla.sql.postgres.listener", &format!("127.0.0.1:{port}")),
+            ("ottla.sql.postgres.dialect", dialect),
+        ],
+    );
     server.ksql(&format!(
         "CREATE STREAM {name} (b BOOLEAN, i INT, l BIGINT, f DOUBLE, m DECIMAL(22, 2), s STRING, y BYTES, d DATE,
           t TIME, ts TIMESTAMP, a ARRAY<INT>) WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='JSON', PARTITIONS=1);
@@ -32,7 +38,7 @@ pub fn psql(connection: &str, statements: &[&str]) -> Ended {
 #[test]
 fn psql_asks_topics_and_goes_on_after_an_error() {
     for site in sites() {
-        let (_server, port) = with_all_types(&site, "of_psql");
+        let (_server, port) = with_all_types(&site, "of_psql", "ksql");
         let connection = format!("host=127.0.0.1 port={port}");
         let row = "t|1|9007199254740993|1.5|-12345678901234567890.05|김's|\\xff00|1969-12-31|23:59:00|2024-02-29 01:02:03.45|[1,2]\n";
         assert_eq!(psql(&connection, &["SELECT * FROM public.of_psql LIMIT 1"]).ok(), row);
@@ -56,8 +62,17 @@ fn psql_asks_topics_and_goes_on_after_an_error() {
 #[test]
 fn psycopg_and_asyncpg_bind_parameters_and_cancel() {
     for site in sites() {
-        let (_server, port) = with_all_types(&site, "of_python");
+        let (_server, port) = with_all_types(&site, "of_python", "ksql");
         let python = ottla_tests::program::python().display().to_string();
         run(command(&[&python, "tests/clients/sql/postgres_drivers.py", &port])).ok();
+    }
+}
+
+#[test]
+fn sqlalchemy_reflects_a_stream() {
+    for site in sites() {
+        let (_server, port) = with_all_types(&site, "reflected", "postgres");
+        let python = ottla_tests::program::python().display().to_string();
+        run(command(&[&python, "tests/clients/sql/reflection.py", &port])).ok();
     }
 }

@@ -145,3 +145,17 @@ fn the_client_of_npm_speaks_http_2() {
         run(command(&["node", "tests/clients/sql/ksqldb_client.cjs", &server.0.url])).ok();
     }
 }
+
+#[test]
+fn a_pull_query_marks_a_tables_key_and_the_end_of_a_stream() {
+    for site in sites() {
+        let server = site.server("pulled", &[]);
+        let with = "WITH (KAFKA_TOPIC='pulled', VALUE_FORMAT='JSON', PARTITIONS=1)";
+        server.ksql(&format!(
+            "CREATE TABLE t (id INT PRIMARY KEY, n INT) {with}; CREATE STREAM s (n INT) {with};"
+        ));
+        let pull = |name| server.post("/query", &json!({"ksql": format!("SELECT * FROM {name};")})).json();
+        assert_eq!(pull("t")[0]["header"]["schema"], "`ID` INTEGER KEY, `N` INTEGER");
+        assert_eq!(pull("s")[1], json!({"finalMessage": "Query Completed"}));
+    }
+}

@@ -53,6 +53,28 @@ fn a_backlog_is_counted_whole_and_a_late_record_is_reported() {
 }
 
 #[test]
+fn a_window_behind_another_query_counts_a_backlog_whole() {
+    for site in sites() {
+        let (server, now) = (site.server("chained", &[]), now_ms());
+        declare(&site, &server, "STREAM taps (page INT, t BIGINT)", 4, ", TIMESTAMP='t'");
+        let page = |i: i64| (i % 9 > 0).then_some(i % 7);
+        site.write(
+            (0..2_000)
+                .map(|i| record("taps", i % 4, &json!({"page": page(i), "t": now - (2_000 - i) * 120_000}))),
+        );
+        for (name, rest) in [("kept", "WHERE t > 0"), ("moved", "PARTITION BY page")] {
+            server.ksql(&format!("{EARLIEST} CREATE STREAM {name} AS SELECT * FROM taps {rest};"));
+            server.until_rows(&format!("SELECT COUNT(*) FROM {name};"), &json!([[2_000]]));
+            server.ksql(&format!(
+                "{EARLIEST} CREATE TABLE of_{name} AS SELECT t % 7, COUNT(*) AS n FROM {name}
+                 WINDOW TUMBLING (SIZE 1 HOUR, RETENTION 30 DAYS, GRACE PERIOD 0 HOURS) GROUP BY t % 7;"
+            ));
+            server.until_rows(&format!("SELECT SUM(n) FROM of_{name};"), &json!([[2_000]]));
+        }
+    }
+}
+
+#[test]
 fn added_partitions_and_a_recreated_topic_are_read_from_their_start() {
     for site in sites() {
         let server = site.server("growing", &[]);

@@ -3,6 +3,7 @@
 use ottla_streams::StreamsConfig;
 use serde::{Deserialize, Serialize};
 
+use super::settings::SINK_ORDERED;
 use super::{Column, Settings, Source, SourceWindow};
 use crate::plan::{Plan, Target};
 use crate::run::{Environment, Job};
@@ -45,6 +46,17 @@ pub struct PersistentQuery {
     /// The partitions of each source when the query was made; none in version 1 of the planner.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) partitions: Vec<i32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) sink_order: Option<SinkOrder>,
+}
+
+/// How each partition of a stream gets its rows by time, as the windows of its readers need them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum SinkOrder {
+    /// A row stays in the partition of its source.
+    InPlace,
+    /// Rows pass a repartition topic that has as many partitions as the sink.
+    Merged(i32),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,6 +140,20 @@ impl PersistentQuery {
         let plan = self.plan()?;
         let job = Job::persistent(&plan, self, &Environment::default())?;
         Ok(Explanation::of(&plan, Some(self.sink.name.clone()), &job))
+    }
+
+    /// For a sink of so many partitions.
+    pub(crate) fn choose_sink_order(&mut self, partitions: i32) -> Result<()> {
+        let (plan, has_tasks) = (self.plan()?, self.partitions.iter().any(|count| *count > 1));
+        let stays = self.partitions == [partitions]
+            && plan.partition_by.is_none()
+            && self.sources[0].key_format.format == self.sink.key_format.format;
+        self.sink_order = match self.settings.flag(SINK_ORDERED).unwrap_or(!stays) {
+            _ if !has_tasks || plan.kind == SourceKind::Table || plan.window.is_some() => None,
+            true => Some(SinkOrder::Merged(partitions)),
+            false => stays.then_some(SinkOrder::InPlace),
+        };
+        Ok(())
     }
 
     pub(crate) fn plan(&self) -> Result<Plan> {

@@ -11,6 +11,7 @@ use crate::{Error, ErrorKind, Result};
 const STREAMS_PREFIX: &str = "ksql.streams.";
 /// The user vouches that one partitioner has placed the keys of all sides of a join.
 const COPARTITIONED: &str = "ottla.sql.join.copartitioned";
+pub(super) const SINK_ORDERED: &str = "ottla.sql.sink.ordered";
 
 /// The values that a property takes.
 #[derive(Clone, Copy)]
@@ -54,6 +55,7 @@ const KNOWN: &[(&str, Values)] = &[
 /// itself, so that no query keeps them. None is an address, a login, a file or an id.
 const OF_ONE_QUERY: &[(&str, Values)] = &[
     (COPARTITIONED, Values::Boolean),
+    (SINK_ORDERED, Values::Boolean),
     ("isolation.level consumer.isolation.level", Values::OneOf(&["read_committed", "read_uncommitted"])),
     ("compression.type", Values::OneOf(&["none", "gzip", "snappy", "lz4", "zstd"])),
     ("replication.factor", Values::From(-1)),

@@ -48,6 +48,11 @@ impl Decider<'_> {
         let topic = self.topic(create, &source, plan.as_ref())?;
         let registrations = self.registrations(&mut source, plan.is_some())?;
         let mut query = self.query_of(create, &source)?;
+        let partitions = match topic {
+            Some(Effect::CreateTopic { partitions, .. }) => partitions,
+            _ => self.facts(&source)?.partitions,
+        };
+        query.iter_mut().try_for_each(|query| query.choose_sink_order(partitions))?;
         if let Some(old) = old {
             self.replace(old, &source, query.as_mut()).map_err(|error| error.at(name.span))?;
         }
@@ -95,15 +100,16 @@ impl Decider<'_> {
                 Error::invalid(format!("The query gives a table, and {name} is a stream.")).at(select.span)
             );
         }
-        self.facts(&sink)?;
+        let partitions = self.facts(&sink)?.partitions;
         let registrations = self.registrations(&mut sink, true)?;
-        let query = self.query(
+        let mut query = self.query(
             query_id.clone(),
             Purpose::Insert,
             select.to_string(),
             self.catalog.sources_of(select)?,
             sink,
         )?;
+        query.choose_sink_order(partitions)?;
         let change = Change::Put { source: None, query: Some(query) };
         let decision = self.decision(
             change,
@@ -391,6 +397,7 @@ impl Decider<'_> {
             select,
             planner_version: PLANNER_VERSION,
             partitions,
+            sink_order: None,
         };
         local_task(query.build(&Environment::default())?.topology, &query.settings).map(|_| query)
     }
@@ -422,8 +429,8 @@ impl Decider<'_> {
             }
             (None, Some(running), Some(query)) => {
                 (query.id, query.is_paused) = (running.id.clone(), running.is_paused);
-                (query.planner_version, query.partitions) =
-                    (running.planner_version, running.partitions.clone());
+                (query.planner_version, query.partitions, query.sink_order) =
+                    (running.planner_version, running.partitions.clone(), running.sink_order);
                 if running.plan()?.state == query.plan()?.state {
                     return Ok(());
                 }

@@ -213,12 +213,20 @@ impl<'a> Compiler<'a> {
         {
             return functions::call_with(self, &operator.to_string(), operands.into());
         }
-        for side in [0, 1].into_iter().filter(|_| self.is_postgres()) {
-            if let Some((text, ty)) = operands[side].as_text().zip(operands[1 - side].ty.as_ref()) {
-                operands[side] = parse_literal(text, ty)?;
+        self.type_literals(operands.iter_mut().collect())?;
+        arithmetic::compile(operator, operands, self.scope.rules)
+    }
+
+    /// In PostgreSQL a quoted literal has no type until it meets a number or a boolean.
+    pub(crate) fn type_literals(&self, nodes: Vec<&mut Node>) -> Result<()> {
+        let ty =
+            nodes.iter().filter_map(|it| it.ty.clone()).find(|it| it.is_number() || *it == Type::Boolean);
+        for node in nodes.into_iter().filter(|_| self.is_postgres()) {
+            if let Some((text, ty)) = node.as_text().zip(ty.as_ref()) {
+                *node = parse_literal(text, ty)?;
             }
         }
-        arithmetic::compile(operator, operands, self.scope.rules)
+        Ok(())
     }
 
     fn concat(&mut self, parts: &[Expr]) -> Result<Node> {
@@ -272,7 +280,8 @@ impl<'a> Compiler<'a> {
                 None => Test::is_true(self.condition(when, "WHEN")?),
             });
         }
-        let results = self.nodes(branches.iter().map(|(_, then)| then).chain(otherwise))?;
+        let mut results = self.nodes(branches.iter().map(|(_, then)| then).chain(otherwise))?;
+        self.type_literals(results.iter_mut().collect())?;
         let (results, ty) = unify_results(results, self.is_standard(), "CASE")?;
         let ty = ty
             .or(self.is_postgres().then_some(Type::String))

@@ -279,7 +279,10 @@ impl Test {
             }
             Some(ty) => compare(&cast::cast(left, &Type::String, ty)?, &right),
             None if self.may_be_instants => Some(values::standard_order(left, &right)),
-            None => compare(left, &right),
+            // In PostgreSQL, NaN is the greatest number.
+            None => {
+                compare(left, &right).or_else(|| context.is_postgres.then(|| values::order(left, &right)))
+            }
         };
         Ok(Some(match self.operator {
             Equal => order.is_some_and(Ordering::is_eq),

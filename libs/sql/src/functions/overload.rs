@@ -41,6 +41,14 @@ pub(super) fn resolve(compiler: &mut Compiler<'_>, function: &Function, exprs: &
             _ => Argument::Value(compiler.node(expr)?),
         });
     }
+    if ["COALESCE", "GREATEST", "LEAST", "NULLIF"].contains(&function.name) {
+        compiler.type_literals(
+            arguments
+                .iter_mut()
+                .filter_map(|it| if let Argument::Value(node) = it { Some(node) } else { None })
+                .collect(),
+        )?;
+    }
     bind(compiler, function, arguments)
 }
 

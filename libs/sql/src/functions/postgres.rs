@@ -78,6 +78,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
         &[form("text STRING, length INTEGER, padding STRING? -> STRING", |call| pad(call, true))]),
     OWN.function("REGEXP_REPLACE", r"It replaces the first match, or with the flag 'g' all. \1 is the first group.",
         &[form("text STRING, pattern STRING, replacement STRING, flags STRING? -> STRING", replace)]),
+    OWN.function("REGEXP_SPLIT_TO_ARRAY", "The pattern is one of PostgreSQL.",
+        &[form("text STRING, pattern STRING -> ARRAY<STRING>", text::split)]),
     OWN.function("REPLACE", "An empty old part changes nothing.",
         &[form("text STRING, old STRING, new STRING -> STRING", |call| {
             if call.text(1).is_empty() { Ok(call.value(0).clone()) } else { super::text::replace(call) }
@@ -92,7 +94,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
             length => Ok(characters(call, call.integer(1)..call.integer(1).saturating_add(length))),
         }),
         form("text STRING, pattern STRING -> STRING", |call| {
-            Ok(text::first_match(call)?.and_then(|groups| groups.into_iter().next()).into())
+            Ok(text::matches(call)?.pop().and_then(|groups| groups.into_iter().next()).into())
         }),
     ]),
     OWN.function("TRUNC", "A decimal keeps so many places.", rounding!(f64::trunc, RoundingMode::Down)),

@@ -30,7 +30,7 @@ impl SessionFacts {
 }
 
 const fn function(name: &'static str, forms: &'static [Form]) -> Function {
-    Category(if name.as_bytes()[0] == b'_' { "TABLE" } else { "SESSION" }).function(name, "", forms)
+    Category("SESSION").function(name, "", forms)
 }
 
 /// A topic has no comments, defaults, indexes, constraints or sequences.
@@ -98,7 +98,11 @@ pub(super) const FUNCTIONS: &[Function] = &[
         .each(&["name STRING -> REGTYPE", "id REGTYPE -> STRING"])]),
     function("REGNAMESPACE", &[form("#", |call| object(call, Label::Namespace))
         .each(&["name STRING -> REGNAMESPACE", "id REGNAMESPACE -> STRING"])]),
-    function("_PG_EXPANDARRAY", &[form("array ARRAY<T> -> STRUCT<X T, N INTEGER>", |call| {
+    function("PG_STAT_GET_NUMSCANS", NO_NUMBER), function("PG_BACKEND_PID", NO_NUMBER),
+    Category("TABLE").function("PG_GET_KEYWORDS", "", &[form("-> STRUCT<WORD STRING, CATCODE STRING>", |_| {
+        Ok(Value::Array(RESERVED.iter().map(|it| Value::Struct(vec![it.to_lowercase().into(), "R".into()])).collect()))
+    })]),
+    Category("TABLE").function("_PG_EXPANDARRAY", "", &[form("array ARRAY<T> -> STRUCT<X T, N INTEGER>", |call| {
         Ok(Value::Array(call.array(0).iter().zip(1..).map(|(x, n)| Value::Struct(vec![x.clone(), n.into()])).collect()))
     })]),
 ];

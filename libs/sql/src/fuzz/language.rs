@@ -2,7 +2,7 @@
 
 use crate::bounded::{Input, Options, Plan, infer};
 use crate::format::RawRecord;
-use crate::syntax::{self, CustomTypes, Query, Statement};
+use crate::syntax::{self, CustomTypes, Dialect, Select};
 use crate::{ErrorKind, Result};
 
 const OPTIONS: Options = Options { memory_bytes_max: 1 << 20, now_ms: 0, seed: 0 };
@@ -16,14 +16,14 @@ pub(super) fn script(bytes: &[u8]) {
         let Ok(text) = syntax::substitute(piece.text, &[("a".into(), "'한".into())].into()) else {
             continue;
         };
-        let outcome = syntax::parse(&text, &types).and_then(|statement| {
+        let outcome = syntax::parse(&text, &types).map(|statement| {
             match syntax::parse(&statement.to_string(), &types) {
                 Err(error) if error.kind() == ErrorKind::Limit => {}
                 again => assert_eq!(again.as_ref(), Ok(&statement), "{text}"),
             }
-            if let Statement::Query(query) = statement { run(&query, &RECORDS) } else { Ok(()) }
         });
-        if let Err(error) = outcome {
+        let runs = [Dialect::Ksql, Dialect::Postgres].map(|dialect| run(&text, dialect, &RECORDS));
+        for error in runs.into_iter().chain([outcome]).filter_map(Result::err) {
             assert!(!error.show(&text, piece.line).is_empty());
         }
     }
@@ -31,16 +31,20 @@ pub(super) fn script(bytes: &[u8]) {
 
 /// The columns that are inferred from lines make a statement, and read those lines.
 pub(super) fn samples(bytes: &[u8]) {
-    let Ok(Statement::Query(query)) = syntax::parse("SELECT * FROM t", &CustomTypes::new()) else { return };
-    let outcome = run(&query, &bytes.split(|byte| *byte == b'\n').collect::<Vec<_>>());
+    let outcome =
+        run("SELECT * FROM t", Dialect::Ksql, &bytes.split(|byte| *byte == b'\n').collect::<Vec<_>>());
     assert!(outcome.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Limit), "{outcome:?}");
 }
 
-fn run(query: &Query, values: &[&[u8]]) -> Result<()> {
+fn run(text: &str, dialect: Dialect, values: &[&[u8]]) -> Result<()> {
+    let Some((query, _)) = Select::parse(text, &CustomTypes::new(), dialect)? else { return Ok(()) };
     let source = infer("t", &values.iter().map(|value| (None, Some(*value))).collect::<Vec<_>>(), None)?;
     syntax::parse(&source.statement, &CustomTypes::new())?;
-    let mut plan =
-        Plan::new(query, query.relations().map(|_| Input::topic(source.clone(), None)).collect(), OPTIONS)?;
+    let mut plan = Plan::of(
+        &query,
+        query.relations().iter().map(|_| Input::topic(source.clone(), None)).collect(),
+        OPTIONS,
+    )?;
     for _ in 0..plan.scans().len() {
         values
             .iter()
@@ -62,7 +66,11 @@ mod tests {
     const QUERIES: &str = "\
         SELECT a , - b * 2 AS x , c || 'y' , s -> a -> b [ 1 ] FROM t WHERE a IN ( 1 , 2.5 ) OR c LIKE '_%' ORDER BY x LIMIT 1
         SELECT t . c , SUM ( u . a ) , COUNT ( DISTINCT u . b ) FROM t FULL JOIN t u ON t . a = u . b GROUP BY 1 HAVING NOT NULL
-        SELECT EXPLODE ( TRANSFORM ( ARRAY [ a , NULL ] , x => CASE WHEN x < 0 THEN CAST ( x AS DECIMAL ( 3 , 1 ) ) END ) ) FROM t";
+        SELECT EXPLODE ( TRANSFORM ( ARRAY [ a , NULL ] , x => CASE WHEN x < 0 THEN CAST ( x AS DECIMAL ( 3 , 1 ) ) END ) ) FROM t
+        WITH u ( a ) AS ( VALUES ( 1 ) UNION SELECT a FROM t ) SELECT * FROM u NATURAL JOIN t , LATERAL ( SELECT u . a ) v
+        SELECT ( SELECT MAX ( b ) FROM t u WHERE u . a = t . a ) , a > ALL ( SELECT b FROM t EXCEPT SELECT t . a ) FROM t
+        SELECT SUM ( b ) OVER ( ORDER BY a RANGE 1 PRECEDING ) , NTILE ( 2 ) OVER ( ) FROM t GROUP BY ROLLUP ( a , b )
+        SELECT TO_CHAR ( NOW ( ) - a * INTERVAL '1 mon 2:03' , 'FMDay HH' ) , s ->> 'a' FROM t , UNNEST ( '{1, NULL}' :: INT [ ] ) n";
 
     /// Words and bytes of the texts are repeated, dropped and exchanged.
     fn mutate(texts: &[&str], rounds: usize, entry: fn(&[u8])) {

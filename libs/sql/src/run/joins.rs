@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use ottla_client::partitioner::murmur2;
 use ottla_streams::{JoinWindows, KStream, KTable};
 
 use super::Evaluator;
@@ -158,10 +157,6 @@ impl Keyer {
             // NULL equals nothing, but outer joins need the other parts. Sinks drop this window.
             key.window = Some((self.number, self.number));
         }
-        let mut bytes = Vec::new();
-        let is_routed =
-            self.router.as_ref().is_some_and(|router| router.write(&key.values, &mut bytes) == Ok(true));
-        key.route = is_routed.then(|| (murmur2(&bytes) & i32::MAX).cast_unsigned());
-        key
+        key.routed(self.router.as_ref())
     }
 }

@@ -4,10 +4,12 @@
 //! times and strings sort as their values do, so a range of keys is a range of a store.
 
 use bytes::Bytes;
+use ottla_client::partitioner::murmur2;
 use ottla_schema::decimal;
 use ottla_streams::{ErrorKind, Result, Serde, not_null};
 
 use crate::Value;
+use crate::format::PartWriter;
 
 const VERSION: u8 = 1;
 /// A type is less deep, so deeper bytes were not written by a query.
@@ -50,6 +52,13 @@ pub(crate) struct Row(pub Option<Vec<Value>>);
 impl Key {
     pub(crate) fn of(values: Vec<Value>) -> Self {
         Self { values, window: None, route: None }
+    }
+
+    /// The same, bound for the partition that it has in the writer's format.
+    pub(super) fn routed(self, writer: Option<&PartWriter>) -> Self {
+        let mut bytes = Vec::new();
+        let is_written = writer.is_some_and(|it| it.write(&self.values, &mut bytes) == Ok(true));
+        Self { route: is_written.then(|| (murmur2(&bytes) & i32::MAX).cast_unsigned()), ..self }
     }
 }
 

@@ -14,9 +14,9 @@ use super::push::CLIENT_TOPIC;
 use super::row::{Key, Row};
 use super::table::{Materialization, Rows};
 use super::{Environment, Evaluator, joins};
-use crate::catalog::{PersistentQuery, Purpose, Settings};
+use crate::catalog::{PersistentQuery, Purpose, Settings, SinkOrder};
 use crate::expression::{Context, Expression};
-use crate::format::RowWriter;
+use crate::format::{PartWriter, RowWriter};
 use crate::plan::Plan;
 use crate::select::Explosion;
 use crate::syntax::SourceKind;
@@ -74,7 +74,15 @@ impl Job {
             if let Some(stamper) = Stamper::new(&query.sink, &assembly.evaluator)? {
                 result = result.named("Timestamp").process_values(move || stamper.clone(), &[]);
             }
-            result.named("Sink").to(Produced::from(&*query.sink.topic).encoder(RowWriter::new(&query.sink)?));
+            if let Some(SinkOrder::Merged(partitions)) = query.sink_order {
+                let router = PartWriter::new(&query.sink, true)?;
+                result = result
+                    .named("Route")
+                    .select_key(move |key, _| key.clone().routed(Some(&router)))
+                    .merge_by_time("Order", partitions);
+            }
+            let sink = Produced::from(&*query.sink.topic).keeps_partition(query.sink_order.is_some());
+            result.named("Sink").to(sink.encoder(RowWriter::new(&query.sink)?));
         }
         let table = (plan.kind == SourceKind::Table).then(|| {
             let rows = match Finisher::new(&assembly) {

@@ -115,6 +115,7 @@ struct Parser<'a> {
     variables: Vec<String>,
     /// The parts of all custom types that were used, each of which is a copy.
     custom_parts: usize,
+    copied_nodes: usize,
 }
 
 impl<'a> Parser<'a> {
@@ -143,6 +144,7 @@ impl<'a> Parser<'a> {
             height: 0,
             variables: Vec::new(),
             custom_parts: 0,
+            copied_nodes: 0,
         };
         let read = read(&mut parser)?;
         if *parser.kind() == Kind::End { Ok(read) } else { Err(parser.expected("the end of the statement")) }

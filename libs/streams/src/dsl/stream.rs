@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::{KGroupedStream, KTable, Materialized, Place};
-use crate::topology::NodeKind;
+use crate::topology::{NodeKind, Timing};
 use crate::{Context, Data, Error, Processor, Produced, Record, Result, Serde, Shared};
 
 /// Records that each stand for themselves.
@@ -211,6 +211,18 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         let name = self.place.name.clone().unwrap_or_else(|| self.place.numbered("KSTREAM-REPARTITION"));
         self.place.refuse_store(&name);
         Self::at(self.place.repartition::<K, V>(&name, partitions))
+    }
+
+    /// Repartitions all records, with or without a key. With watermarks they come out by time.
+    #[doc(hidden)]
+    pub fn merge_by_time(&self, name: &str, partitions: i32) -> Self {
+        let [sink, topic, source] = ["sink", "repartition", "source"].map(|it| format!("{name}-{it}"));
+        let merged = self.place.through::<K, V>([&sink, &topic, &source], Some(partitions));
+        Self::at(
+            merged
+                .then(name, NodeKind::step(|cx, record: Record<K, V>| cx.forward(record)))
+                .timed(Timing { keeps_order: true, ..Timing::default() }),
+        )
     }
 
     /// Groups by the present key, for an aggregation. It repartitions if the key may have changed.

@@ -158,8 +158,11 @@ impl<V: Serde, V2: Serde, R: Data> Side<V, V2, R> {
         let stores: Vec<_> =
             [self.partners].into_iter().chain(self.join.unmatched.map(|it| it.store)).collect();
         let Join { windows, unmatched, .. } = self.join;
-        let timing =
-            Timing { grace_ms: Some(windows.grace_ms), emits_on_close: unmatched.is_some(), looks_up: false };
+        let timing = Timing {
+            grace_ms: Some(windows.grace_ms),
+            emits_on_close: unmatched.is_some(),
+            ..Timing::default()
+        };
         keeper
             .then(name, NodeKind::processor::<K, V, K, R, _>(move || self.clone()))
             .using(&stores)

@@ -112,7 +112,7 @@ impl Topology {
             let own: Vec<_> =
                 self.repartition_topics.iter_mut().filter(|it| topics.contains(&&it.0)).collect();
             if own.len() == topics.len() {
-                own.into_iter().for_each(|it| it.1 = Some(count));
+                own.into_iter().for_each(|it| it.1 = it.1.or(Some(count)));
             }
         }
     }

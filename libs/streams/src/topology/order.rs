@@ -15,6 +15,8 @@ pub(crate) struct Timing {
     pub looks_up: bool,
     /// It emits when a window closes, and is punctuated if only the watermark has moved.
     pub emits_on_close: bool,
+    /// It passes records on to readers that may have windows.
+    pub keeps_order: bool,
 }
 
 /// Empty without `ottla.watermarks`.
@@ -39,7 +41,7 @@ pub(crate) struct Writer {
 impl Timing {
     /// False for the source of a table that is only looked up.
     pub fn is_of_events(self) -> bool {
-        self.looks_up || self.grace_ms.is_some()
+        self.looks_up || self.keeps_order || self.grace_ms.is_some()
     }
 }
 
@@ -101,6 +103,7 @@ fn needs(plan: &Plan, source: NodeId) -> Timing {
         grace_ms: all().filter_map(|it| it.grace_ms).min(),
         looks_up: all().any(|it| it.looks_up),
         emits_on_close: all().any(|it| it.emits_on_close),
+        keeps_order: all().any(|it| it.keeps_order),
     }
 }
 

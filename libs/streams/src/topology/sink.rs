@@ -16,6 +16,7 @@ pub struct Produced<K, V> {
     /// Bytes at the end of a key that do not count for its partition.
     pub(crate) window_bytes: usize,
     encoder: Option<Box<dyn Encoder<K, V>>>,
+    keeps_partition: bool,
 }
 
 /// Writes records by a schema that is known only at run time.
@@ -43,7 +44,13 @@ impl<K: Serde, V: Serde> Produced<K, V> {
     }
 
     fn new(topic: Topic<K, V>) -> Self {
-        Self { topic, partitioner: None, window_bytes: K::WINDOW_BYTES, encoder: None }
+        Self {
+            topic,
+            partitioner: None,
+            window_bytes: K::WINDOW_BYTES,
+            encoder: None,
+            keeps_partition: false,
+        }
     }
 
     /// Writes by `encoder`, in place of the types' own formats.
@@ -51,6 +58,13 @@ impl<K: Serde, V: Serde> Produced<K, V> {
     #[must_use]
     pub fn encoder(self, encoder: impl Encoder<K, V>) -> Self {
         Self { window_bytes: encoder.window_bytes(), encoder: Some(Box::new(encoder)), ..self }
+    }
+
+    /// Whether a record without a key goes to the partition of its task, and so keeps its order.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keeps_partition(self, keeps_partition: bool) -> Self {
+        Self { keeps_partition, ..self }
     }
 
     /// Sends each record to the partition of this number, modulo the topic's count of partitions.
@@ -88,6 +102,7 @@ impl<K: Serde, V: Serde> Produced<K, V> {
                 let inner = &key[..key.len().saturating_sub(self.window_bytes)];
                 Some((murmur2(inner) & i32::MAX).cast_unsigned())
             }
+            (None, None) if self.keeps_partition => Some(cx.task.id.partition.cast_unsigned()),
             (None, _) => record.key.partition_number().filter(|_| self.encoder.is_none()),
         };
         let (route, timestamp) = (spread.map_or(Route::Any, Route::Spread), Some(record.timestamp));

@@ -6,7 +6,7 @@ use crate::suites::suites;
 use crate::tools;
 
 pub fn gate(given: &Given) -> Outcome {
-    duckdb(given, 1, 1_000)
+    random(given, 1, 1_000)
 }
 
 pub fn deep(given: &Given) -> Outcome {
@@ -15,10 +15,10 @@ pub fn deep(given: &Given) -> Outcome {
         suites(&[suite]).env("OTTLA_SQL_SEEDS", seeds).run(given)?;
     }
     (0..given.by_depth([1, 10, 100]))
-        .try_for_each(|round| duckdb(given, given.seed.wrapping_add(round), 5_000))
+        .try_for_each(|round| random(given, given.seed.wrapping_add(round), 5_000))
 }
 
-fn duckdb(given: &Given, seed: u64, queries: u64) -> Outcome {
+fn random(given: &Given, seed: u64, queries: u64) -> Outcome {
     tools::python()?;
-    suites(&["sql::duckdb"]).env("OTTLA_TEST_SEED", seed).env("OTTLA_TEST_QUERIES", queries).run(given)
+    suites(&["sql::random"]).env("OTTLA_TEST_SEED", seed).env("OTTLA_TEST_QUERIES", queries).run(given)
 }

@@ -18,7 +18,7 @@ use super::News;
 use super::scan::Scan;
 use super::statement::{Context, in_memory};
 
-const MEMORY_BYTES_MAX: usize = 32 << 20;
+pub(super) const MEMORY_BYTES_MAX: usize = 32 << 20;
 /// A join can give many more rows than a terminal keeps.
 const ROWS_MAX: usize = 20_000;
 
@@ -119,7 +119,7 @@ pub(super) fn answer(
     Ok(())
 }
 
-fn take_rows(plan: &mut Plan, table: &mut Table) -> Result<()> {
+pub(super) fn take_rows(plan: &mut Plan, table: &mut Table) -> Result<()> {
     while let Some(values) = plan.next_row()? {
         if table.rows.len() == ROWS_MAX {
             return Err(Error::new(

@@ -6,7 +6,7 @@ use std::ops::Range;
 use ottla_client::assignor::TopicPartition;
 use ottla_playground::View;
 use ottla_playground::parts::Sight;
-use ottla_sql::bounded::Input;
+use ottla_sql::bounded::{Input, Options, Plan};
 use ottla_sql::catalog::PersistentQuery;
 use ottla_sql::run::Materialization;
 use ottla_sql::syntax::{self, CustomTypes, SourceKind, Statement};
@@ -126,5 +126,10 @@ fn table(server: &Server, query: &PersistentQuery) -> Option<Table> {
     let records = server.stored(&query.id)?;
     let Ok(Statement::Query(all)) = syntax::parse(ALL_ROWS, &CustomTypes::new()) else { return None };
     let input = Input::materialized(Materialization::source(&query.sink), None);
-    Some(select::run(&all, vec![(input, records.iter().collect())], 0, 0).ok()?.0)
+    let options = Options { memory_bytes_max: select::MEMORY_BYTES_MAX, now_ms: 0, seed: 0 };
+    let mut plan = Plan::new(&all, vec![input], options).ok()?;
+    let mut table =
+        Table { names: plan.columns().iter().map(|(name, _)| name.clone()).collect(), rows: Vec::new() };
+    records.iter().try_for_each(|record| plan.push(&record.into())).and_then(|()| plan.end_scan()).ok()?;
+    select::take_rows(&mut plan, &mut table).ok().map(|()| table)
 }

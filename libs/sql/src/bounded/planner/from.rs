@@ -138,7 +138,7 @@ impl Planner<'_> {
         }
         let array = Compiler::run(&space.scope, &call, functions::compile_table_call)?;
         let columns = match (array.ty().cloned().unwrap_or(Type::String), call.as_call()) {
-            (Type::Struct(fields), Some(("JSON_EACH_TEXT" | "JSONB_EACH_TEXT", _))) => {
+            (Type::Struct(fields), Some((name, _))) if !matches!(name, "EXPLODE" | "UNNEST") => {
                 fields.into_iter().map(|(name, ty)| (self.label(&name), ty)).collect()
             }
             (ty, _) => vec![(qualifier.text.clone(), ty)],
@@ -220,6 +220,10 @@ impl Relations {
         {
             space.elements.push((name.clone(), column.clone()));
         }
+        space.row = (self.relations.is_empty() && space.scope.rules.is_postgres).then(|| {
+            let fields = relation.star.iter().map(|(name, column)| (Name::new(name), column.clone()));
+            (relation.qualifier.clone(), Expr::new(ExprKind::Struct(fields.collect())))
+        });
         self.relations.push(relation);
         Ok(())
     }

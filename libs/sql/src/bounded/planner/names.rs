@@ -27,6 +27,8 @@ pub(super) struct Namespace {
     pub merged: Vec<(String, Expr)>,
     /// The functions in `FROM` whose alias also names their value.
     pub elements: Vec<(String, Expr)>,
+    /// The alias of the only relation, which in PostgreSQL also names its whole row.
+    pub row: Option<(String, Expr)>,
 }
 
 pub(super) struct Enclosing {
@@ -37,7 +39,7 @@ pub(super) struct Enclosing {
 
 impl Namespace {
     pub(super) fn new(scope: &Scope) -> Self {
-        Self { scope: scope.clone(), merged: Vec::new(), elements: Vec::new() }
+        Self { scope: scope.clone(), merged: Vec::new(), elements: Vec::new(), row: None }
     }
 
     /// The qualified expression. `a.b` is also the field of a struct.
@@ -167,6 +169,9 @@ impl Planner<'_> {
                 if BARE_FUNCTIONS.contains(&&*function) && (function != "USER" || self.is_postgres()) =>
             {
                 Ok(Expr::call(&function, Vec::new()))
+            }
+            (None, None) if let Some((_, row)) = space.row.as_ref().filter(|it| it.0 == name.text) => {
+                Ok(row.clone())
             }
             _ => space.find(source, name),
         }

@@ -284,17 +284,16 @@ impl Bound {
             grouped.push(Column::new(None, "", Type::Integer).computed(call));
         }
         let call = |aggregate: Aggregate| {
-            Ok(Call {
-                filter: conditions(scope, &aggregate.filter, "FILTER")?,
-                keys: compile(scope, aggregate.order.iter().map(|key| &key.expr))?,
-                order: aggregate
-                    .order
-                    .iter()
-                    .enumerate()
-                    .map(|(column, key)| SortKey::new(column, key))
-                    .collect(),
-                aggregate,
-            })
+            let mut keys = compile(scope, aggregate.order.iter().map(|key| &key.expr))?;
+            let mut order = Vec::from_iter(
+                aggregate.order.iter().enumerate().map(|(column, key)| SortKey::new(column, key)),
+            );
+            // PostgreSQL finds the distinct values by sorting them, and queries rely on that.
+            if aggregate.is_distinct && keys.is_empty() && aggregate.name().ends_with("_AGG") {
+                keys.push(aggregate.input.clone());
+                order.push(SortKey { column: 0, descending: false, nulls_first: false });
+            }
+            Ok(Call { filter: conditions(scope, &aggregate.filter, "FILTER")?, keys, order, aggregate })
         };
         let calls = aggregates.into_iter().map(call).collect::<Result<_>>()?;
         *scope = grouped;

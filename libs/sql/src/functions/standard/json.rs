@@ -28,10 +28,9 @@ pub(in crate::functions) const FUNCTIONS: &[Function] = &[
     JSON.function("JSON_GET_TEXT", "The same as a text, also written a->>'x'.",
         &[form("json JSON, key # -> STRING", |call| get(call, text)).each(KEYS)]),
     JSON.function("JSON_HAS_KEY", "Whether an object has the field, or an array the string, also written a ? 'x'.", &[
-        // A struct has each field of any record, so NULL stands for one that this record lacks.
         form("json ANY, key STRING -> BOOLEAN", |call| Ok(match parse_any(call)? {
             Json::Array(all) => all.iter().any(|it| it.as_str() == Some(call.text(1))),
-            json => json.get(call.text(1)).is_some_and(|it| !it.is_null() || call.ty(0).is_primitive()),
+            json => json.get(call.text(1)).is_some_and(|it| is_there(call, it)),
         }.into())),
     ]),
     JSON.function("JSON_TYPEOF", "One of object, array, string, number, boolean and null.",
@@ -44,12 +43,16 @@ pub(in crate::functions) const FUNCTIONS: &[Function] = &[
         &[form("json JSON -> JSON", |call| Ok(Value::Array(elements(call)?.iter().map(json).collect())))]),
     TABLE.function("JSON_ARRAY_ELEMENTS_TEXT", "A row for the text of each element.",
         &[form("json JSON -> STRING", |call| Ok(Value::Array(elements(call)?.iter().map(text).collect())))]),
+    TABLE.function("JSON_EACH", "A row for the name and the value of each field.",
+        &[form("json ANY -> STRUCT<KEY STRING, VALUE JSON>", |call| {
+            fields(call, |name, value| Value::Struct(vec![name.into(), json(value)]))
+        })]),
     TABLE.function("JSON_EACH_TEXT", "A row for the name and the text of each field.",
-        &[form("json JSON -> STRUCT<KEY STRING, VALUE STRING>", |call| {
+        &[form("json ANY -> STRUCT<KEY STRING, VALUE STRING>", |call| {
             fields(call, |name, value| Value::Struct(vec![name.into(), text(value)]))
         })]),
     TABLE.function("JSON_OBJECT_KEYS", "A row for the name of each field.",
-        &[form("json JSON -> STRING", |call| fields(call, |name, _| name.into()))]),
+        &[form("json ANY -> STRING", |call| fields(call, |name, _| name.into()))]),
 ];
 
 fn json(json: &Json) -> Value {
@@ -66,6 +69,11 @@ fn argument(call: &Call<'_>, index: usize) -> String {
 
 fn parse_any(call: &Call<'_>) -> Result<Json, Failure> {
     Ok(call.value(0).as_str().map_or_else(|| Json::parse(argument(call, 0)), Json::parse)?)
+}
+
+/// A struct has each field of any record, so NULL stands for one that this record lacks.
+fn is_there(call: &Call<'_>, field: &Json) -> bool {
+    !field.is_null() || call.ty(0).is_primitive()
 }
 
 fn object(call: &mut Call<'_>) -> Outcome {
@@ -108,8 +116,10 @@ pub(in crate::functions) fn elements(call: &Call<'_>) -> Result<Vec<Json>, Failu
 }
 
 fn fields(call: &Call<'_>, row: fn(&str, &Json) -> Value) -> Outcome {
-    let Json::Object(fields) = Json::parse(call.text(0))? else { return fail("the JSON is no object") };
-    Ok(Value::Array(fields.iter().map(|(name, value)| row(name, value)).collect()))
+    let Json::Object(fields) = parse_any(call)? else { return fail("the JSON is no object") };
+    Ok(Value::Array(
+        fields.iter().filter(|(_, it)| is_there(call, it)).map(|(name, value)| row(name, value)).collect(),
+    ))
 }
 
 pub(super) fn contains(call: &mut Call<'_>) -> Outcome {

@@ -1,5 +1,6 @@
 //! Functions of strings, and PostgreSQL's regular expressions.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use ottla_pattern::JavaPattern;
@@ -10,6 +11,7 @@ use crate::functions::{Call, Category, Function, SEQUENCES, form};
 use crate::values::postgres;
 
 const TEXT: Category = Category("STRING");
+const TABLE: Category = Category("TABLE");
 const REGEX: Category = Category("REGULAR EXPRESSION");
 
 /// The pieces of PostgreSQL's patterns that Java's write otherwise.
@@ -82,7 +84,13 @@ pub(in crate::functions) const FUNCTIONS: &[Function] = &[
             Ok((!pattern(call, call.text(2))?.find_all(call.text(0))?.is_empty()).into())
         })]),
     REGEX.function("REGEXP_MATCH", "The groups of the first match, or the match if there are none.",
-        &[form("text STRING, pattern STRING, flags STRING? -> ARRAY<STRING>", |call| Ok(first_match(call)?.into()))]),
+        &[form("text STRING, pattern STRING, flags STRING? -> ARRAY<STRING>", |call| Ok(matches(call)?.pop().into()))]),
+    TABLE.function("REGEXP_MATCHES", "A row for the groups of the first match, or with the flag 'g' of each.",
+        &[form("text STRING, pattern STRING, flags STRING? -> ARRAY<STRING>", |call| {
+            Ok(Value::Array(matches(call)?.into_iter().map(Value::Array).collect()))
+        })]),
+    TABLE.function("REGEXP_SPLIT_TO_TABLE", "A row for each part between the matches.",
+        &[form("text STRING, pattern STRING -> STRING", split)]),
 ];
 
 fn set<'a>(call: &Call<'a>) -> impl Fn(char) -> bool + 'a {
@@ -146,14 +154,28 @@ pub(in crate::functions) fn pattern(call: &Call<'_>, flags: &str) -> Result<Arc<
     )
 }
 
-pub(in crate::functions) fn first_match(call: &Call<'_>) -> Result<Option<Vec<Value>>, Failure> {
-    let (pattern, text) = (pattern(call, call.text(2))?, call.text(0));
-    let group = |number| {
-        Ok(pattern
-            .find_group(text, number)?
-            .into_iter()
-            .next()
-            .map(|span| span.map(|span| &text[span]).into()))
-    };
-    (pattern.group_count().min(1)..=pattern.group_count()).map(group).collect()
+/// The groups of the first match, or with the flag `g` of each.
+pub(in crate::functions) fn matches(call: &mut Call<'_>) -> Result<Vec<Vec<Value>>, Failure> {
+    let (pattern, text, mut all) = (pattern(call, call.text(2))?, call.text(0), Vec::new());
+    for number in pattern.group_count().min(1)..=pattern.group_count() {
+        let spans = pattern.find_group(text, number)?;
+        all.resize(if call.text(2).contains('g') { spans.len() } else { spans.len().min(1) }, Vec::new());
+        for (groups, span) in all.iter_mut().zip(spans) {
+            groups.push(call.context.keep(Cow::Owned(span.map(|span| &text[span]).into()))?);
+        }
+    }
+    Ok(all)
+}
+
+/// An empty match splits only between two characters of a part.
+pub(in crate::functions) fn split(call: &mut Call<'_>) -> Outcome {
+    let (text, mut start, mut parts) = (call.text(0), 0, Vec::new());
+    for found in pattern(call, "")?.find_all(text)? {
+        if !found.is_empty() || (start < found.start && found.start < text.len()) {
+            call.context.spend(size_of::<Value>())?;
+            parts.push(text[std::mem::replace(&mut start, found.end)..found.start].into());
+        }
+    }
+    parts.push(text[start..].into());
+    Ok(Value::Array(parts))
 }

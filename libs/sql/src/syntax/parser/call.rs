@@ -44,6 +44,11 @@ impl Parser<'_> {
         if !self.eat(")") {
             return Err(self.expected("',' or ')'"));
         }
+        if let ("COUNT", [only]) = (&*call.name.text, &mut call.arguments[..])
+            && let Some(Extension::Row(values)) = only.extension()
+        {
+            only.kind = ExprKind::Struct((1..).map(|it| Name::new(format!("F{it}"))).zip(values).collect());
+        }
         if ["PERCENTILE_CONT", "PERCENTILE_DISC", "MODE"].contains(&&*call.name.text)
             && self.eat_all(&["WITHIN", "GROUP", "("])
         {

@@ -177,18 +177,53 @@ impl Parser<'_> {
             return self.quantified(left, operator, is_all);
         }
         let right = self.value()?;
-        match (left.extension(), right.extension(), operator) {
-            (
-                Some(Extension::Row(left)),
-                Some(Extension::Row(right)),
-                Comparison::Equal | Comparison::NotEqual,
-            ) if left.len() == right.len() => {
-                let pairs =
-                    left.into_iter().zip(right).map(|(left, right)| left.compared(operator, right)).collect();
-                Ok(if operator == Comparison::Equal { ExprKind::And(pairs) } else { ExprKind::Or(pairs) })
+        match (left.extension(), right.extension()) {
+            (Some(Extension::Row(left)), Some(Extension::Row(right))) if left.len() == right.len() => {
+                self.row_comparison(left.into_iter().zip(right), operator)
             }
             _ => Ok(left.compared(operator, right).kind),
         }
+    }
+
+    /// The first pair that differs decides.
+    fn row_comparison(
+        &mut self,
+        pairs: impl ExactSizeIterator<Item = (Expr, Expr)>,
+        operator: Comparison,
+    ) -> Result<ExprKind> {
+        let strict = match operator {
+            Comparison::Less | Comparison::LessOrEqual => Comparison::Less,
+            Comparison::Greater | Comparison::GreaterOrEqual => Comparison::Greater,
+            _ => {
+                let all = pairs.map(|(left, right)| left.compared(operator, right)).collect();
+                return Ok(if operator == Comparison::Equal {
+                    ExprKind::And(all)
+                } else {
+                    ExprKind::Or(all)
+                });
+            }
+        };
+        let (count, mut equal, mut branches) = (pairs.len(), Vec::new(), Vec::new());
+        for ((left, right), number) in pairs.zip(1..) {
+            let mut branch = equal.iter().map(|it| self.copy(it)).collect::<Result<Vec<_>>>()?;
+            branch.push(
+                self.copy(&left)?
+                    .compared(if number == count { operator } else { strict }, self.copy(&right)?),
+            );
+            branches.push(Expr::new(ExprKind::And(branch)));
+            equal.push(left.compared(Comparison::Equal, right));
+        }
+        self.height += 1;
+        Ok(ExprKind::Or(branches))
+    }
+
+    /// For a form that stands for several uses of its operand.
+    pub(super) fn copy(&mut self, expr: &Expr) -> Result<Expr> {
+        if expr.walk().any(|it| it.extension().is_some()) {
+            return Err(Error::not_built("In this place, a subquery").at(expr.span));
+        }
+        self.copied_nodes += expr.walk().count() + expr.to_string().len() / size_of::<Expr>();
+        crate::select::check_copies(self.copied_nodes, expr).map(|()| expr.clone())
     }
 
     fn quantified(&mut self, value: Expr, operator: Comparison, is_all: bool) -> Result<ExprKind> {
@@ -251,20 +286,29 @@ impl Parser<'_> {
         } else if self.eat("IN") {
             self.is_in(*value)
         } else if let Some(ignores_case) = self.choose(&[("LIKE", false), ("ILIKE", true)]) {
-            let folded = |text: Box<Expr>| {
-                if ignores_case { Box::new(Expr::call("LCASE", vec![*text])) } else { text }
-            };
-            let (value, pattern) = (folded(value), folded(self.boxed(Precedence::Concat)?));
-            self.height += usize::from(ignores_case);
-            let escape = self.clause("ESCAPE", Self::escape)?.or(self.is_postgres().then_some('\\'));
-            Ok(ExprKind::Like {
-                value,
-                pattern,
-                escape: escape.map(|it| if ignores_case { it.to_ascii_lowercase() } else { it }),
-            })
+            self.like(*value, ignores_case)
         } else {
             Err(self.expected("BETWEEN, IN or LIKE"))
         }
+    }
+
+    fn like(&mut self, value: Expr, ignores_case: bool) -> Result<ExprKind> {
+        let folded = |text| Box::new(if ignores_case { Expr::call("LCASE", vec![text]) } else { text });
+        let has_list = self.is_bounded && self.eat_all(&["ANY", "(", "ARRAY", "["]);
+        let mut patterns = if has_list { self.list_until("]", Self::value)? } else { vec![self.value()?] };
+        self.height += usize::from(ignores_case) + usize::from(has_list);
+        let escape = self.clause("ESCAPE", Self::escape)?.or(self.is_postgres().then_some('\\'));
+        let escape = escape.map(|it| if ignores_case { it.to_ascii_lowercase() } else { it });
+        let like = |value, pattern| ExprKind::Like { value: folded(value), pattern: folded(pattern), escape };
+        if !has_list {
+            return Ok(like(value, patterns.remove(0)));
+        }
+        self.expect(")")?;
+        patterns
+            .into_iter()
+            .map(|it| Ok(Expr::new(like(self.copy(&value)?, it))))
+            .collect::<Result<_>>()
+            .map(ExprKind::Or)
     }
 
     fn escape(&mut self) -> Result<char> {

@@ -35,7 +35,12 @@ impl Parser<'_> {
             clauses.distinct_on = self.parenthesised(Self::expression)?;
         }
         query.distinct = !(self.is_postgres() && self.eat("ALL")) && self.eat("DISTINCT");
-        query.select = self.list(Self::select_item)?;
+        // EXISTS needs no columns.
+        let is_tested =
+            matches!(&self.tokens[self.position.saturating_sub(3)].kind, Kind::Word(it) if it == "EXISTS");
+        if !(is_tested && self.is(0, "FROM")) {
+            query.select = self.list(Self::select_item)?;
+        }
         self.clause("FROM", |parser| parser.relations(&mut query, &mut clauses.from))?;
         if !self.is(2, "AS") {
             query.window = self.clause("WINDOW", Self::window)?;

@@ -1,4 +1,4 @@
-//! Random bounded queries give the rows that DuckDB gives for the same text.
+//! Random bounded queries give the rows of DuckDB, and in the dialect `postgres` of PostgreSQL.
 //!
 //! `OTTLA_TEST_SEED` and `OTTLA_TEST_QUERIES` choose the queries.
 
@@ -8,8 +8,9 @@ use std::process::Command;
 
 use ottla_sql::bounded::{Input, Options, Plan, infer};
 use ottla_sql::format::RawRecord;
-use ottla_sql::syntax::{self, SourceKind, Statement};
+use ottla_sql::syntax::{Dialect, Select, SourceKind};
 use ottla_sql::values;
+use ottla_tests::databases::{DATABASE, PASSWORD, Postgres, USER};
 use ottla_tests::program;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -57,16 +58,16 @@ fn records(name: &str, count: i64, random: &mut StdRng) -> Vec<Record> {
     (0..count).map(record).collect()
 }
 
-fn duckdb_table(name: &str, records: &[Record]) -> [String; 3] {
+fn peer_table(name: &str, records: &[Record]) -> [String; 3] {
     let rows = records.iter().map(|Record { partition, offset, timestamp_ms, key, value }| {
         let field =
             |name| value.as_ref().map_or("null".into(), |value| value[name].to_string().replace('"', "'"));
         let fields = ["k", "n", "x", "s", "f"].map(field).join(", ");
         format!("('{key}', {fields}, {timestamp_ms}, {partition}, {offset}, {})", value.is_some())
     });
-    let columns = "rowkey TEXT, k BIGINT, n BIGINT, x DOUBLE, s TEXT, f BOOLEAN, rowtime BIGINT, rowpartition INT, \
+    let columns = "rowkey TEXT, k BIGINT, n BIGINT, x FLOAT8, s TEXT, f BOOLEAN, rowtime BIGINT, rowpartition INT, \
                    rowoffset BIGINT, has_value BOOLEAN";
-    let latest = "QUALIFY rowoffset = MAX(rowoffset) OVER (PARTITION BY rowkey) AND has_value";
+    let latest = "WHERE rowoffset IN (SELECT MAX(rowoffset) FROM all_t GROUP BY rowkey) AND has_value";
     [
         format!("CREATE TABLE all_{name} ({columns})"),
         format!("INSERT INTO all_{name} VALUES {}", rows.collect::<Vec<_>>().join(", ")),
@@ -74,9 +75,9 @@ fn duckdb_table(name: &str, records: &[Record]) -> [String; 3] {
     ]
 }
 
-fn ask_duckdb(statements: &[String]) -> Vec<Json> {
+fn ask_peer(statements: &[String], url: Option<String>) -> Vec<Json> {
     let mut python = Command::new(program::python());
-    python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/duckdb/answer.py"));
+    python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/random/answer.py")).args(url);
     serde_json::from_str(&program::run_with(python, &json!(statements).to_string()).ok()).unwrap()
 }
 
@@ -101,14 +102,15 @@ impl Topics {
     }
 
     /// Feeds only what the scans ask for, so that a wrong seek loses rows.
-    fn ask(&self, text: &str) -> ottla_sql::Result<Vec<Json>> {
-        let Statement::Query(query) = syntax::parse(text, &Default::default())? else { panic!("{text}") };
+    fn ask(&self, text: &str, dialect: Dialect) -> ottla_sql::Result<Vec<Json>> {
+        let (query, _) = Select::parse(text, &Default::default(), dialect)?.unwrap();
         let topics: Vec<_> = query
             .relations()
-            .map(|it| self.0.iter().find(|topic| topic.0 == it.name.text).unwrap())
+            .iter()
+            .map(|it| self.0.iter().find(|topic| topic.0 == it.name.text.to_uppercase()).unwrap())
             .collect();
         let options = Options { memory_bytes_max: 1 << 28, now_ms: 0, seed: 0 };
-        let mut plan = Plan::new(&query, topics.iter().map(|topic| topic.1.clone()).collect(), options)?;
+        let mut plan = Plan::of(&query, topics.iter().map(|topic| topic.1.clone()).collect(), options)?;
         for scan in plan.scans().to_vec() {
             for partition in (0..PARTITIONS as i32).filter(|partition| scan.partitions.contains(partition)) {
                 let records = topics[scan.input].2.iter().filter(|(record, _)| record.partition == partition);
@@ -148,38 +150,50 @@ fn comparable(rows: &[Json], is_ordered: bool) -> Vec<String> {
 }
 
 /// The first row that differs, or an error of either side.
-fn difference(topics: &Topics, query: &str, answer: &Json) -> Option<String> {
-    let Some(expected) = answer.as_array() else { return Some(format!("DuckDB refuses it: {answer}")) };
-    let rows = match topics.ask(query) {
+fn difference(topics: &Topics, query: &str, dialect: Dialect, answer: &Json) -> Option<String> {
+    let Some(expected) = answer.as_array() else { return Some(format!("The peer refuses it: {answer}")) };
+    let rows = match topics.ask(query, dialect) {
         Ok(rows) => rows,
         Err(error) => return Some(error.show(query, 1)),
     };
-    let [ours, theirs] = [&rows, expected].map(|rows| comparable(rows, query.contains("ORDER BY")));
+    let [ours, theirs] = [&rows, expected].map(|rows| comparable(rows, query.contains("\nORDER BY")));
     let row = (0..ours.len().max(theirs.len())).find(|row| ours.get(*row) != theirs.get(*row))?;
-    Some(format!("row {row} is {:?}, but in DuckDB {:?}", ours.get(row), theirs.get(row)))
+    Some(format!("row {row} is {:?}, but at the peer {:?}", ours.get(row), theirs.get(row)))
 }
 
 #[test]
 fn random_queries_give_the_rows_of_duckdb() {
+    compare(Dialect::Ksql, None);
+}
+
+#[test]
+fn random_queries_give_the_rows_of_postgresql() {
+    let postgres = Postgres::start();
+    compare(
+        Dialect::Postgres,
+        Some(format!("postgresql://{USER}:{PASSWORD}@127.0.0.1:{}/{DATABASE}", postgres.port())),
+    );
+}
+
+fn compare(dialect: Dialect, url: Option<String>) {
     let setting =
         |name: &str, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let (seed, count) = (setting("OTTLA_TEST_SEED", 1), setting("OTTLA_TEST_QUERIES", 1000));
     let mut random = StdRng::seed_from_u64(seed);
-    let (mut topics, mut statements) = (Topics(Vec::new()), vec!["SET integer_division = true".to_owned()]);
+    let (mut topics, mut statements) = (Topics(Vec::new()), Vec::new());
     for (name, count) in RELATIONS {
         let records = records(name, count, &mut random);
-        statements.extend(duckdb_table(name, &records));
+        statements.extend(peer_table(name, &records));
         topics.add(name, records);
     }
-    let mut generator = Generator::new(random);
+    let mut generator = Generator::new(random, dialect == Dialect::Postgres);
     let queries: Vec<String> = (0..count).map(|_| generator.query()).collect();
-    let answers = ask_duckdb(&[statements.clone(), queries.clone()].concat());
+    let answers = ask_peer(&[statements.clone(), queries.clone()].concat(), url);
 
     let answers = &answers[statements.len()..];
-    let wrong = queries
-        .iter()
-        .zip(answers)
-        .filter_map(|(query, answer)| Some(format!("{query}\n    {}", difference(&topics, query, answer)?)));
+    let wrong = queries.iter().zip(answers).filter_map(|(query, answer)| {
+        Some(format!("{query}\n    {}", difference(&topics, query, dialect, answer)?))
+    });
     let wrong: Vec<String> = wrong.collect();
     assert!(wrong.is_empty(), "seed {seed}: {} queries differ:\n{}", wrong.len(), wrong.join("\n"));
     let with_rows = answers.iter().filter(|answer| **answer != json!([])).count() as u64;
