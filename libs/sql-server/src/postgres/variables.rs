@@ -146,6 +146,11 @@ fn checked(name: &str, value: &str) -> Result<Option<String>, Failure> {
             "The only DateStyle is ISO."
         }
         ("standard_conforming_strings", "off" | "false" | "0") => "standard_conforming_strings is always on.",
+        ("transform_null_equals", "on" | "true" | "1") => "transform_null_equals is always off.",
+        ("intervalstyle", "iso_8601" | "sql_standard" | "postgres_verbose") => {
+            "The only IntervalStyle is postgres."
+        }
+        ("bytea_output", "escape") => "The only bytea_output is hex.",
         ("role", role) if role != "none" => "A session keeps the user that has logged in.",
         _ => return Ok(None),
     };

@@ -96,7 +96,7 @@ async fn answer(
         // Only our own clients take a second header, and so see the progress before it.
         let failure = if takes_columns { None } else { rows.settle().await.err() };
         writer.types = rows.columns.iter().map(|(_, ty)| ty.clone()).collect();
-        let head = writer.head(&rows);
+        let head = writer.head(&rows.id, &rows.columns, &rows.keys);
         let items = stream::iter(failure.map(Err)).chain(rows);
         stream::iter([head]).chain(stream::unfold(Some((items, writer)), |state| async {
             let (mut rows, mut writer) = state?;
@@ -133,7 +133,7 @@ async fn start(context: &Context, mut session: Session, text: &str, lines_before
 }
 
 impl Writer {
-    fn head(&self, Rows { id, columns, keys, .. }: &Rows) -> String {
+    fn head(&self, id: &str, columns: &[(String, Type)], keys: &[bool]) -> String {
         let (names, types): (Vec<_>, Vec<_>) =
             columns.iter().map(|(name, ty)| (name, ty.to_string())).unzip();
         let mut head = json!({"queryId": id, "columnNames": names, "columnTypes": types});
@@ -285,7 +285,7 @@ mod tests {
             [false, true].map(|is_tombstone| Row { values: vec![Value::Int64(i64::MAX)], is_tombstone });
         let items =
             [Some(Ok(Item::Rows(rows.into()))), Some(Ok(Item::Notice("hint".into()))), Some(end), None];
-        writer.head("id", &[("N".into(), Type::BigInt)]) + &items.map(|item| writer.chunk(item)).concat()
+        writer.head("id", &[("N".into(), Type::BigInt)], &[]) + &items.map(|item| writer.chunk(item)).concat()
     }
 
     #[test]

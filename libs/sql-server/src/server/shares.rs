@@ -109,7 +109,7 @@ pub(crate) fn local(server: &Arc<Server>, keeper: &PersistentQuery, query: &Quer
         };
         let first = share().flatten().ok_or_else(moved)?;
         output.send(Part::Share(first.clone())).await?;
-        while !lookup.is_done() {
+        while !(lookup.is_done() || first.partitions.is_empty()) {
             let page = server.persistent.with_instance(&id, |instance| {
                 failpoint("select", "pull");
                 instance.table.as_ref()?.records(instance.streams.stores(), &mut lookup).ok()

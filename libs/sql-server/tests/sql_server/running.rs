@@ -56,12 +56,12 @@ fn a_backlog_is_counted_whole_and_a_late_record_is_reported() {
 fn a_window_behind_another_query_counts_a_backlog_whole() {
     for site in sites() {
         let (server, now) = (site.server("chained", &[]), now_ms());
-        declare(&site, &server, "STREAM taps (page INT, t BIGINT)", 4, ", TIMESTAMP='t'");
+        declare(&site, &server, "STREAM taps (k STRING KEY, page INT, t BIGINT)", 4, ", TIMESTAMP='t'");
         let page = |i: i64| (i % 9 > 0).then_some(i % 7);
-        site.write(
-            (0..2_000)
-                .map(|i| record("taps", i % 4, &json!({"page": page(i), "t": now - (2_000 - i) * 120_000}))),
-        );
+        site.write((0..2_000).map(|i| {
+            record("taps", i % 4, &json!({"page": page(i), "t": now - (2_000 - i) * 120_000}))
+                .with_key(format!("k{}", i % 20))
+        }));
         for (name, rest) in [("kept", "WHERE t > 0"), ("moved", "PARTITION BY page")] {
             server.ksql(&format!("{EARLIEST} CREATE STREAM {name} AS SELECT * FROM taps {rest};"));
             server.until_rows(&format!("SELECT COUNT(*) FROM {name};"), &json!([[2_000]]));
@@ -111,6 +111,32 @@ fn added_partitions_and_a_recreated_topic_are_read_from_their_start() {
         site.topic("growing", 3, &[]);
         (0..4).for_each(|_| write(3, 2));
         all_have(54);
+    }
+}
+
+#[test]
+fn a_window_waits_for_partitions_that_were_just_added() {
+    for site in sites() {
+        let (server, now) = (site.server("widened", &[]), now_ms());
+        declare(&site, &server, "STREAM wider (page INT, t BIGINT)", 1, ", TIMESTAMP='t'");
+        server.ksql(
+            "CREATE TABLE of_wider AS SELECT page, COUNT(*) AS n FROM wider
+            WINDOW TUMBLING (SIZE 1 HOUR, RETENTION 30 DAYS, GRACE PERIOD 0 HOURS) GROUP BY page;",
+        );
+        for (count, rows) in [(1, 0..500), (3, 500..1_000)] {
+            if count > 1 {
+                wait(site.admin().create_partitions("wider", count as i32)).unwrap();
+            }
+            let described = || wait(site.admin().describe_topic("wider")).ok();
+            eventually("the topic has grown", || {
+                described().filter(|it| it.partitions.len() as i64 == count)
+            });
+            let row = |i: i64| {
+                record("wider", i % count, &json!({"page": i % 7, "t": now - (1_000 - i) * 120_000}))
+            };
+            site.write(rows.clone().map(row));
+            server.until_rows("SELECT SUM(n) FROM of_wider;", &json!([[rows.end]]));
+        }
     }
 }
 

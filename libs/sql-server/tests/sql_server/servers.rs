@@ -47,6 +47,13 @@ fn two_servers_share_a_table_and_answer_for_each_other() {
             eventually("it knows the other", || (hosts() == 2).then_some(()));
         }
 
+        site.topic("few", 1, &[r#"{"g":1}"#]);
+        first.ksql("SET 'auto.offset.reset'='earliest'; CREATE TABLE small AS SELECT g, COUNT(*) FROM few GROUP BY g;");
+        // One of the two has no partition of it.
+        for server in [&first, &second].repeat(20) {
+            server.until_rows("SELECT * FROM small;", &json!([[1, 1]]));
+        }
+
         second.0.kill();
         first.until_rows("SELECT COUNT(*), SUM(n) FROM tally;", &json!([[40, 40]]));
         vote();

@@ -148,7 +148,9 @@ impl PersistentQuery {
         let stays = self.partitions == [partitions]
             && plan.partition_by.is_none()
             && self.sources[0].key_format.format == self.sink.key_format.format;
-        self.sink_order = match self.settings.flag(SINK_ORDERED).unwrap_or(!stays) {
+        // A row also moves if its producer has placed the key by another partitioner than Java's.
+        let may_move = !stays || self.sink.keys().next().is_some();
+        self.sink_order = match self.settings.flag(SINK_ORDERED).unwrap_or(may_move) {
             _ if !has_tasks || plan.kind == SourceKind::Table || plan.window.is_some() => None,
             true => Some(SinkOrder::Merged(partitions)),
             false => stays.then_some(SinkOrder::InPlace),

@@ -131,9 +131,14 @@ impl Node {
             Operation::Struct(fields) => each(fields, frame, context).map(Value::Struct),
             Operation::Map(keys, values) => map(keys, values, frame, context),
             Operation::Call(call) => call.evaluate(frame, context),
-            Operation::TryCast(value) => value
-                .evaluate(frame, context)
-                .map(|it| self.cast_value(value, &it, true, context).unwrap_or_default()),
+            Operation::TryCast(value) => value.evaluate(frame, context).map(|it| {
+                match (&value.ty, &self.ty) {
+                    // ksqlDB's cast takes any other text for false.
+                    (Some(from @ Type::String), Some(to @ Type::Boolean)) => postgres::cast(&it, from, to),
+                    _ => self.cast_value(value, &it, true, context),
+                }
+                .unwrap_or_default()
+            }),
             Operation::Outer(slot) => Ok(context.outer.get(*slot).cloned().unwrap_or_default()),
             Operation::Subquery(subquery, arguments) => ask(&**subquery, arguments, frame, context),
         };

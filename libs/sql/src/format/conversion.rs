@@ -66,6 +66,7 @@ impl Conversion {
             (Type::String, ..) if kind.is_primitive() && kind != Kind::Bytes => scalar(),
             (Type::Integer | Type::Date | Type::Time, ..) if is_narrow => scalar(),
             (Type::BigInt | Type::Timestamp, ..) if is_whole => scalar(),
+            (Type::Integer, ..) if is_whole && is_guessed && meaning.is_none() => scalar(),
             (Type::Double, ..) if is_number && is_guessed && kind != Kind::Float64 => exact(),
             (Type::Double, ..) if is_number => scalar(),
             (Type::Decimal { .. }, ..) if is_exact => scalar(),

@@ -118,6 +118,9 @@ pub(super) const FUNCTIONS: &[Function] = &[
 
 fn abs(call: &mut Call<'_>) -> Outcome {
     Ok(match call.value(0) {
+        Value::Int32(i32::MIN) | Value::Int64(i64::MIN) if call.context.is_postgres => {
+            return fail("the integer is out of range");
+        }
         Value::Int32(number) => number.wrapping_abs().into(),
         Value::Int64(number) => number.wrapping_abs().into(),
         Value::Decimal(number) => number.abs().into(),

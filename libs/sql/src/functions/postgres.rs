@@ -54,6 +54,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         })]),
     OWN.function("ENCODE", "Bytes as a text in 'hex' or 'base64'.",
         &[form("bytes #, format STRING -> STRING", |call| match call.text(1) {
+            _ if call.text(0).contains('\\') => fail("cast the text to bytea"),
             "hex" => Ok(hex::encode(call.bytes(0)).into()),
             "base64" => Ok(Vec::from_iter(call.bytes(0).chunks(57).map(|it| BASE64_STANDARD.encode(it))).join("\n").into()),
             _ => fail("the format is 'hex' or 'base64'"),

@@ -40,6 +40,7 @@ impl Merge {
             let Some(lanes) = &queue.lanes else { continue };
             has_silent |= lanes.has_silent();
             let Some(head) = lanes.head() else { continue };
+            has_silent |= lanes.may_lack_writer(head);
             // A row of a table comes before an event of the same time.
             let rank = (head.time, lanes.timing.is_of_events());
             if oldest.is_none_or(|(its, _, _)| rank < its) {
@@ -133,12 +134,14 @@ fn holds_up(task: &Task, lanes: &Lanes, head: Moment, lead_ms: Option<i64>) -> b
     let (settings, is_table) = (&task.plan.settings, !lanes.timing.is_of_events());
     let mut behind = lanes.silent().filter(|lane| lane.reached.time - i64::from(is_table) < head.time);
     settings.task_idle_ms_max >= 0
-        && behind.any(|lane| {
-            let time = lane.reached.time.max(lane.passed_time);
-            let is_far =
-                lanes.timing.grace_ms.and(lead_ms).is_some_and(|ms| time < head.time.saturating_sub(ms));
-            let has_waited = |since, ms| lane.complete_at > since && lane.complete_at.ms_since(since) >= ms;
-            !has_waited(head.since, settings.task_idle_ms_max)
-                || is_far && !has_waited(head.since.max(lane.reached.since), settings.watermark_idle_ms)
-        })
+        && (lanes.may_lack_writer(head)
+            || behind.any(|lane| {
+                let time = lane.reached.time.max(lane.passed_time);
+                let is_far =
+                    lanes.timing.grace_ms.and(lead_ms).is_some_and(|ms| time < head.time.saturating_sub(ms));
+                let has_waited =
+                    |since, ms| lane.complete_at > since && lane.complete_at.ms_since(since) >= ms;
+                !has_waited(head.since, settings.task_idle_ms_max)
+                    || is_far && !has_waited(head.since.max(lane.reached.since), settings.watermark_idle_ms)
+            }))
 }

@@ -174,13 +174,10 @@ impl StreamThread {
         self.admin.tick(self.now.monotonic, &mut self.events);
         self.write(compressors)?;
         self.advance_commit()?;
-        let (owned, epoch) = (self.tasks(), self.member.epoch);
+        let owned = self.tasks();
         let progress = || self.tasks.values().filter_map(|it| it.progress(&self.restorer)).collect();
         self.member.tick(&self.plan, &mut self.admin, owned, progress, &mut self.events)?;
-        if self.member.epoch != epoch && !self.plan.order.upstream.is_empty() {
-            // An input may have grown, and its new tasks have to be waited for wherever they run.
-            self.admin.refresh();
-        }
+
         self.follow_assignment()?;
         if self.close_by.is_none() {
             self.globals.advance(&self.plan, &mut self.restorer, &mut self.admin, &mut self.events)?;

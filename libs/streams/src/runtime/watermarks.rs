@@ -34,6 +34,8 @@ pub(super) struct Watermarks {
 #[derive(Clone, Default)]
 struct Round {
     began_at: Instant,
+    /// The round waits for later metadata than this, since an input may have grown.
+    metadata_epoch: Option<u64>,
     ask: Call,
     committed: Option<BTreeMap<Partition, Committed>>,
     /// The questions for ends that are open, one for each leader.
@@ -76,11 +78,12 @@ impl StreamThread {
         let mut round = match self.watermarks.round.take() {
             Some(round) => round,
             None if self.next_round().is_some_and(|at| at <= now) => {
-                Round { began_at: now, ..Round::default() }
+                let metadata_epoch = (!self.plan.order.upstream.is_empty()).then(|| self.admin.refresh());
+                Round { began_at: now, metadata_epoch, ..Round::default() }
             }
             None => return Ok(()),
         };
-        if round.committed.is_none() {
+        if round.committed.is_none() && round.metadata_epoch < Some(self.admin.session().metadata_epoch()) {
             let topics =
                 self.plan.order.upstream.iter().flat_map(|id| self.plan.subtopologies[id].sources.keys());
             let count = |topic| self.admin.session().cluster().partition_count(topic);
@@ -148,9 +151,8 @@ impl Watermarks {
                 continue;
             };
             let known = writers(plan, admin, &queue.partition.0);
-            if known < lanes.writers() {
-                admin.refresh_after_backoff();
-            }
+            lanes.add_writers(known);
+            lanes.counted_at = since;
             for index in 0..lanes.writers() {
                 let id = TaskId { subtopology: writer.subtopology, partition: index as i32 };
                 let names = || writer.sources.iter().map(|node| &plan.topology.nodes[*node].name);

@@ -32,6 +32,8 @@ pub(crate) struct Lanes {
     pub is_shared: bool,
     pub bytes_max: usize,
     pub count: usize,
+    /// It has a lane for each partition that the inputs had at this moment.
+    pub counted_at: Instant,
     bytes: usize,
     /// By the partition of their writers.
     lanes: Vec<Lane>,
@@ -93,6 +95,7 @@ impl Lanes {
             is_shared,
             bytes_max: usize::MAX,
             count: 0,
+            counted_at: Instant(0),
             bytes: 0,
             lanes: offsets.iter().copied().map(Lane::at).collect(),
             heads: BinaryHeap::new(),
@@ -223,6 +226,11 @@ impl Lanes {
 
     pub fn has_silent(&self) -> bool {
         !self.empty.is_empty()
+    }
+
+    /// Whether a partition that was added upstream may have older records than this one.
+    pub fn may_lack_writer(&self, head: Moment) -> bool {
+        self.is_shared && self.counted_at < head.since
     }
 
     pub fn head(&self) -> Option<Moment> {

@@ -138,7 +138,8 @@ impl Planner<'_> {
         }
         let array = Compiler::run(&space.scope, &call, functions::compile_table_call)?;
         let columns = match (array.ty().cloned().unwrap_or(Type::String), call.as_call()) {
-            (Type::Struct(fields), Some((name, _))) if !matches!(name, "EXPLODE" | "UNNEST") => {
+            (ty, Some((name, _))) if name.contains("_ARRAY_ELEMENTS") => vec![(self.label("VALUE"), ty)],
+            (Type::Struct(fields), Some((name, _))) if name.contains("_EACH") => {
                 fields.into_iter().map(|(name, ty)| (self.label(&name), ty)).collect()
             }
             (ty, _) => vec![(qualifier.text.clone(), ty)],
@@ -219,6 +220,13 @@ impl Relations {
             && *name == relation.qualifier
         {
             space.elements.push((name.clone(), column.clone()));
+        }
+        // The name of a function's relation stands for its value, unless a column has that name.
+        if let (Source::Elements { are_rows: false, .. }, [(_, column)]) =
+            (&relation.source, &relation.star[..])
+            && space.scope.columns().iter().all(|it| !it.name.eq_ignore_ascii_case(&relation.qualifier))
+        {
+            space.merged.push((relation.qualifier.clone(), column.clone()));
         }
         space.row = (self.relations.is_empty() && space.scope.rules.is_postgres).then(|| {
             let fields = relation.star.iter().map(|(name, column)| (Name::new(name), column.clone()));

@@ -96,10 +96,16 @@ fn member<'a>(json: &'a Json, name: Option<&str>, position: Option<i64>) -> Opti
 }
 
 fn get(call: &Call<'_>, result: fn(&Json) -> Value) -> Outcome {
+    if call.text(1).starts_with("$.") && !call.context.is_postgres {
+        return fail("for a path, use EXTRACTJSONFIELD");
+    }
     Ok(member(&Json::parse(call.text(0))?, call.value(1).as_str(), call.value(1).as_i64()).map(result).into())
 }
 
 fn path(call: &Call<'_>, result: fn(&Json) -> Value) -> Outcome {
+    if call.array(1).iter().any(Value::is_null) {
+        return Ok(Value::Null);
+    }
     let mut steps = call.array(1).iter().chain(call.from(1)).filter_map(Value::as_str);
     Ok(steps
         .try_fold(&Json::parse(call.text(0))?, |json, step| member(json, Some(step), step.parse().ok()))

@@ -65,9 +65,11 @@ pub(in crate::functions) const FUNCTIONS: &[Function] = &[
     TEXT.function("STARTS_WITH", "Whether the text starts with the part.",
         &[form("text STRING, part STRING -> BOOLEAN", |call| Ok(call.text(0).starts_with(call.text(1)).into()))]),
     TEXT.function("STRING_TO_ARRAY", "The parts between the delimiters. An empty text has none.",
-        &[form("text STRING, delimiter STRING -> ARRAY<STRING>", |call| {
-            Ok(Value::Array(parts(call)?.into_iter().map(Value::from).collect()))
-        })]),
+        &[form("text STRING, delimiter STRING -> ARRAY<STRING>", |call| match (call.value(0), call.value(1)) {
+            (Value::Null, _) => Ok(Value::Null),
+            (_, Value::Null) => fail("the delimiter is NULL"),
+            _ => Ok(Value::Array(parts(call)?.into_iter().map(Value::from).collect())),
+        }).takes_null()]),
     TEXT.function("STRPOS", "The position of a part, or 0, also written POSITION(part IN text).",
         &[form("text STRING, part STRING -> INTEGER", |call| {
             Ok(call.text(0).split_once(call.text(1)).map_or(0, |(before, _)| before.chars().count() as i32 + 1).into())

@@ -45,15 +45,21 @@ impl Parser<'_> {
     /// A cast of the value to the type that follows.
     pub(super) fn cast_to(&mut self, value: Expr) -> Result<ExprKind> {
         let (was_select, start) = (std::mem::replace(&mut self.is_select, true), self.position);
+        let (is_uuid, is_char) = (self.is(0, "UUID"), self.is(0, "CHAR") || self.is(0, "CHARACTER"));
         let to = self.ty()?;
         self.is_select = was_select;
         let length = self.tokens[start..self.position]
             .iter()
-            .find_map(|it| self.text[it.span.start..it.span.end].parse().ok());
+            .find_map(|it| self.text[it.span.start..it.span.end].parse().ok())
+            .or((is_char && self.position == start + 1).then_some(1));
         Ok(match length.filter(|_| self.is_postgres() && to == Type::String) {
             Some(length) => {
                 self.height += 1;
                 Expr::call("LEFT", vec![value.cast(to), Expr::number(length)]).kind
+            }
+            None if is_uuid && self.is_postgres() && to == Type::String => {
+                self.height += 1;
+                Expr::call("LOWER", vec![value.cast(to)]).kind
             }
             None => value.cast(to).kind,
         })
