@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use ottla_tools::CHECK;
+use ottla_tools::{BALANCER_COMMANDS, CHECK};
 
 use crate::help::HELP;
 use crate::output::{refuse, say};
@@ -40,7 +40,9 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             [directory] if !directory.starts_with('-') => install::run(Path::new(directory)),
             _ => refuse("USAGE: ottla install-tools DIR"),
         },
-        Some((tool, rest)) if tools::is_tool(tool) => tools::run(tool, rest),
+        Some((tool, rest)) if tools::is_tool(tool) || BALANCER_COMMANDS.contains(&&**tool) => {
+            tools::run(tool, rest)
+        }
         Some((option, [])) if option == "--version" || option == "-V" => {
             say(&format!("ottla {}\n", crate::VERSION))
         }

@@ -11,6 +11,10 @@ Ottla: Apache Kafka's protocol and log format, in one binary.
   ottla server [FILE] [--override KEY=VALUE]... [--log LEVELS]
       Runs a node as FILE says, a server.properties of Kafka's. Without FILE: a node of its own on 127.0.0.1:9092 with
       its data in ./data, formatted when it is not there, and its page on http://127.0.0.1:8080.
+  ottla server --join HOST:PORT [FILE], ottla up --join HOST:PORT [FILE]
+      Runs a further node of that broker's cluster, which takes its share of the replicas.
+  ottla status, ottla remove NODE, ottla replicas TOPIC COUNT
+      Says whether a cluster is balanced; drains and removes a node; changes a replication factor. Each has its own --help.
   ottla schema-registry-start [FILE], ottla connect-distributed [FILE], ottla ksql-server-start [FILE]
       Runs one part, beside any Kafka: a schema registry, a worker of Connect, a server of SQL. Each has its own --help.
   ottla lake [FILE], ottla lake add TOPIC, ottla lake list, ottla lake remove TOPIC

@@ -10,6 +10,7 @@ pub mod format;
 mod help;
 pub mod install;
 mod java_options;
+mod join;
 pub mod keys;
 mod lag;
 mod output;

@@ -19,6 +19,7 @@ pub(crate) struct ServerArguments {
     pub file: Option<PathBuf>,
     pub overrides: Vec<String>,
     log: Option<String>,
+    join: Option<String>,
 }
 
 /// The settings of a file and of overrides, the later over the earlier.
@@ -33,9 +34,13 @@ pub(crate) fn serve(arguments: &[String], is_zookeeper: bool, started: Instant) 
     if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
         return say(HELP);
     }
-    end(parse_server(arguments).and_then(|ServerArguments { file, overrides, log }| {
+    end(parse_server(arguments).and_then(|ServerArguments { file, overrides, log, join }| {
         logging::start(log.as_deref())?;
-        node::run(Given::read(file.as_deref(), &overrides)?.admit(is_zookeeper)?, started)
+        let mut given = Given::read(file.as_deref(), &overrides)?;
+        if !is_zookeeper {
+            crate::join::prepare(&mut given, join.as_deref())?;
+        }
+        node::run(given.admit(is_zookeeper)?, started)
     }))
 }
 
@@ -66,6 +71,7 @@ pub(crate) fn parse_server(arguments: &[String]) -> Result<ServerArguments, Stri
         };
         match option {
             "--override" => parsed.overrides.push(value()?),
+            "--join" => parsed.join = Some(value()?),
             "--log" => parsed.log = Some(value()?),
             _ if option.starts_with('-') => {
                 return Err(format!("{option} is no option of ottla server: see ottla --help"));
@@ -190,6 +196,7 @@ mod tests {
             file: Some("x.properties".into()),
             overrides: vec!["a=b".into(), "c=d".into()],
             log: Some("debug".into()),
+            join: None,
         };
         assert_eq!(parsed, Ok(expected));
         assert_eq!(parse(&["a=b.properties"]).expect("a file").file, Some("a=b.properties".into()));

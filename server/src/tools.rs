@@ -69,7 +69,7 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 
 /// The same with Confluent's tools for schemas.
 pub(crate) fn all_names() -> impl Iterator<Item = &'static str> {
-    let all = names();
+    let all = names().chain(["kafka-remove-brokers"]);
     #[cfg(feature = "registry")]
     let all = all.chain(schemas::names());
     all

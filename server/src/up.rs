@@ -38,6 +38,8 @@ struct Arguments {
     overrides: Overrides,
     #[arg(long, value_name = "LEVELS")]
     log: Option<String>,
+    #[arg(long, value_name = "HOST:PORT")]
+    join: Option<String>,
     file: Option<PathBuf>,
 }
 
@@ -76,7 +78,9 @@ fn serve(arguments: &Arguments, started: Instant) -> Result<(), String> {
 }
 
 /// The node's settings, and the parts with theirs.
-fn read(Arguments { without, overrides, file, .. }: &Arguments) -> Result<(Given, Vec<Wanted>), String> {
+fn read(
+    Arguments { without, overrides, file, join, .. }: &Arguments,
+) -> Result<(Given, Vec<Wanted>), String> {
     let mut given = Given::read(file.as_deref(), &overrides.settings)?;
     let mut wanted = Vec::from(PARTS.map(|part| Wanted { part, keys: Keys::default(), login: None }));
     for (name, setting) in std::mem::take(&mut given.settings) {
@@ -91,9 +95,10 @@ fn read(Arguments { without, overrides, file, .. }: &Arguments) -> Result<(Given
         }
     }
     wanted.retain(|it| without.iter().all(|name| name != it.part.name));
+    crate::join::prepare(&mut given, join.as_deref())?;
     let mut config = given.resolve(false)?.config;
     node::localize(&mut config);
-    if given.file.is_none() || other_controllers(&config).is_empty() {
+    if given.file.is_none() || join.is_some() || other_controllers(&config).is_empty() {
         let is_given =
             |key: &str| key == "listeners" || key == "log.dirs" && config.settings.text("log.dir").is_some();
         let defaults = SINGLE_NODE.iter().chain(&NO_DELAYS).filter(|(key, _)| !is_given(key));

@@ -55,7 +55,7 @@ assert [name for _, name in socket.if_nameindex() if name.startswith(("eth", "en
 class Machine:
     """This system's files under a scratch layer, with the disk and a user data's commands."""
 
-    def __init__(self, place: Folder, device: str, script: str, binary: str) -> None:
+    def __init__(self, place: Folder, device: str, script: str, binary: str, *network: str) -> None:
         self.place, base = place, place.path / f"machine-{len(place.processes)}"
         self.root, self.data = base / "root", base / "root/var/lib/ottla"
         disk = "".join(re.findall(r"volume='vol-(\w+)'", script))
@@ -69,7 +69,9 @@ class Machine:
             cp -a /dev/null /dev/urandom dev; cp -a {device} dev/nvme1n1; cp {binary} srv/ottla
             ln -s /dev/nvme1n1 dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_vol{disk}
             printf '#!/bin/sh\\necho "$@" >> /systemctl\\n' > usr/local/sbin/systemctl
-            chmod +x usr/local/sbin/systemctl
+            touch {place.path}/parameter parameter; mount --bind {place.path}/parameter parameter
+            echo 'case $2 in put-*) cat > /parameter;; *) cat /parameter;; esac' > usr/local/sbin/aws
+            chmod +x usr/local/sbin/*
             ln -s /bin/true usr/local/sbin/apt-get""",
         )
         place.run(
@@ -87,7 +89,8 @@ class Machine:
                 re.findall(r"(\w+)=(.*)", (self.root / f"etc/systemd/system/{name}.service").read_text())
             )
             user = f"--userspec={unit['User']}"
-            self.processes.append(place.start("chroot", user, str(self.root), *unit["ExecStart"].split()))
+            command = ["chroot", user, str(self.root), *unit["ExecStart"].split()]
+            self.processes.append(place.start(*network, *command))
         until("the node is ready", lambda: requests.get("http://127.0.0.1:8080/ready", timeout=PATIENCE_S).ok)
 
     def terminate(self) -> None:
@@ -113,8 +116,12 @@ class Ec2(unittest.TestCase):
         (place.path / "terraform.tfvars").write_text(
             'binary_url = "file:///srv/ottla"\nclients = ["203.0.113.7/32"]\n'
         )
-        self.device = place.run("sh", "-c", "truncate -s 2G disk && losetup --find --show disk").strip()
-        self.addCleanup(place.run, "losetup", "--detach", self.device)
+        self.device = self.disk("disk")
+
+    def disk(self, name: str) -> str:
+        device = self.place.run("sh", "-c", f"truncate -s 2G {name} && losetup --find --show {name}").strip()
+        self.addCleanup(self.place.run, "losetup", "--detach", device)
+        return str(device)
 
     def test_a_new_deployment_keeps_its_disk(self) -> None:
         self.use(None)
@@ -147,6 +154,27 @@ class Ec2(unittest.TestCase):
         self.assertEqual(deleted, {"aws_instance", "aws_volume_attachment", "aws_eip_association"})
         self.assertIn("kept", self.use_everything(self.boot(OTTLA)))
 
+    def test_a_second_node_joins_and_takes_over(self) -> None:
+        self.use(None)
+        run, machine = self.place.run, self.boot(OTTLA)
+        self.write_record(machine)
+        machine.terminate()
+        further = 'resource "aws_instance" "further" {\nroot_block_device { volume_size = 8 }\n}'
+        (self.place.path / "further_override.tf").write_text(further)
+        machine = self.boot(OTTLA, "-var=nodes=2")
+        self.assertEqual(self.deleted("-var=nodes=3"), set())
+        pid = self.place.start("unshare", "--net", "sleep", "infinity").pid
+        until("it has a network", lambda: Path(f"/proc/{pid}/comm").read_text() == "sleep\n")
+        network, host = ["nsenter", "--net", f"--target={pid}"], self.values["aws_eip.further"]["public_ip"]
+        run("sh", "-ec", f"ip link add a up type veth peer b netns {pid}; ip route add {host} dev a")
+        run(*network, "sh", "-ec", f"ip l set lo up; ip l set b up; ip a add {host} peer {self.host} dev b")
+        Machine(self.place, self.disk("2"), self.values["aws_instance.further"]["user_data"], OTTLA, *network)
+        login = [f"--bootstrap-server={host}:9092", f"--command-config={machine.data}/client.properties"]
+        has(run(OTTLA, "status", "--wait", *login), f"{host}:9092")
+        has(run(OTTLA, "remove", "1", *login), "is removed")
+        read = ["--topic=t", "--from-beginning", "--max-messages=1"]
+        has(run(OTTLA, "kafka-console-consumer", *login, *read), "before")
+
     def publish_image(self) -> None:
         self.ssm.put_parameter(
             Name="/debian", Value=next(self.images)["ImageId"], Type="String", Overwrite=True
@@ -174,11 +202,13 @@ class Ec2(unittest.TestCase):
         self.tofu("apply", "-auto-approve", *options)
         state = json.loads((self.place.path / "terraform.tfstate").read_text())
         self.outputs = {name: it["value"] for name, it in state["outputs"].items()}
-        values = {it["type"]: it["instances"][0]["attributes"] for it in state["resources"]}
-        self.assertEqual([rule["to_port"] for rule in values["aws_security_group"]["ingress"]], [9092])
-        self.host = values["aws_eip"]["public_ip"]
+        made = [(f"{it['type']}.{it['name']}", one) for it in state["resources"] for one in it["instances"]]
+        self.values = values = {name: one["attributes"] for name, one in made}
+        ports = {rule["to_port"] for rule in values["aws_security_group.ottla"]["ingress"]}
+        self.assertEqual(ports, {9092, 9093} if "aws_eip.further" in values else {9092})
+        self.host = values["aws_eip.ottla"]["public_ip"]
         self.place.run("ip", "address", "replace", self.host, "dev", "lo")
-        return Machine(self.place, self.device, values["aws_instance"]["user_data"], binary)
+        return Machine(self.place, self.device, values["aws_instance.ottla"]["user_data"], binary)
 
     def write_record(self, machine: Machine) -> None:
         login = f"--bootstrap-server {self.host}:9092 --producer.config /var/lib/ottla/certs/admin.properties"

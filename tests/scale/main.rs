@@ -52,6 +52,9 @@ fn main() {
     );
     let moved = format!("{} partitions led by others, {} changed", figures.led, figures.moved);
     println!("| a dead broker's partitions moved | {:.2?} | {} | {moved} |", figures.burial, of(steps::BURY));
+    for (case, (moves, time)) in figures.plans {
+        println!("| a step of the planner {case} | {time:.2?} | | {moves} moves begun |");
+    }
     println!("| memory of the image | | | {} bytes a partition |", per_partition(figures.image_bytes));
 }
 
@@ -64,6 +67,7 @@ struct Figures {
     led: usize,
     moved: usize,
     burial: Duration,
+    plans: [(&'static str, (usize, Duration)); 2],
 }
 
 fn measure(partitions: i32) -> Figures {
@@ -74,9 +78,11 @@ fn measure(partitions: i32) -> Figures {
     let image_bytes = resident_bytes().saturating_sub(before);
     let mut leader = Leader::new(image);
     let ((), changes) = timed(|| steps::change(&mut leader));
+    let resting = timed(|| steps::plan(&leader, Vec::new()));
     leader.fall_silent(DEAD);
     let ((led, moved), burial) = timed(|| steps::bury(&mut leader));
-    Figures { snapshot_bytes, loading, image_bytes, changes, led, moved, burial }
+    let plans = [("at rest", resting), ("for a lost broker", timed(|| steps::plan(&leader, vec![DEAD])))];
+    Figures { snapshot_bytes, loading, image_bytes, changes, led, moved, burial, plans }
 }
 
 fn timed<T>(act: impl FnOnce() -> T) -> (T, Duration) {

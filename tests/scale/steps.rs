@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_core::config::BrokerConfig;
-use ottla_core::controller::{ControllerRequest, ControllerResponse, Decisions};
+use ottla_core::controller::{ControllerRequest, ControllerResponse, Decisions, balancer};
 use ottla_core::coordinator::{Append, Appended, Runtime, Token};
 use ottla_core::ids::ConnectionId;
 use ottla_core::metadata::{MetadataDelta, MetadataImage, MetadataState, MetadataVersion, record};
@@ -145,6 +145,13 @@ pub fn bury(leader: &mut Leader) -> (usize, usize) {
     });
     let leaders: Vec<i32> = changes.collect();
     (leaders.iter().filter(|leader| **leader >= 0).count(), leaders.len())
+}
+
+/// One step of the planner, while these brokers are lost: the moves that it begins.
+pub fn plan(leader: &Leader, lost: Vec<i32>) -> usize {
+    let mut config = BrokerConfig::resolve(BTreeMap::new(), true).expect("the defaults").config;
+    config.confluent_balancer_enable = true;
+    balancer::next_moves(leader.follower.image(), &config, lost).len()
 }
 
 /// What was written, encoded as it goes to disk, committed at once.

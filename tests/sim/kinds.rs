@@ -248,6 +248,19 @@ pub fn appends() -> Kind {
     }
 }
 
+/// A cluster that grows and shrinks.
+pub fn growth() -> Kind {
+    Kind {
+        name: "growing clusters",
+        option: "--growth ",
+        faults: names(delivery::growth::FAULTS),
+        checkers: names(delivery::growth::Promise::ALL),
+        mutations: Mutation::BALANCER,
+        run: |seed, mutation, _| delivered(delivery::growth::run(seed, mutation)),
+        ..transactions()
+    }
+}
+
 fn delivered<P: std::fmt::Debug>(report: delivery::Report<P>) -> Shown {
     Shown {
         hash: report.hash,

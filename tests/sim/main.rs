@@ -19,7 +19,7 @@ use ottla_core::sim::scenario::run;
 use runner::Kind;
 
 const USAGE: &str =
-    "sim [--log | --quorum | --cluster | --groups | --zookeeper | --transactions | --shares | --appends | --playground | --careless] [--seeds N] [--from S] [--seed S] [--mutations] [--hashes]
+    "sim [--log | --quorum | --cluster | --groups | --zookeeper | --transactions | --shares | --appends | --growth | --playground | --careless] [--seeds N] [--from S] [--seed S] [--mutations] [--hashes]
     [--lessons] [--fixed] [--seconds N]
     [--steps N] [--without BITS]";
 
@@ -77,6 +77,7 @@ fn options() -> Result<Options, String> {
             "--transactions" => options.kind = kinds::transactions(),
             "--shares" => options.kind = kinds::shares(),
             "--appends" => options.kind = kinds::appends(),
+            "--growth" => options.kind = kinds::growth(),
             "--playground" => options.kind = kinds::playground(),
             "--careless" => options.kind = kinds::careless(),
             "--steps" => options.trim.steps = u32::try_from(number()?).unwrap_or(u32::MAX),
@@ -103,6 +104,7 @@ fn main() -> ExitCode {
         kinds::zookeeper(),
         kinds::transactions(),
         kinds::shares(),
+        kinds::growth(),
     ];
     let passed = match options() {
         Ok(options) if options.mutations => planted::hunt(&with_bugs, options.from),

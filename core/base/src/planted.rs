@@ -160,9 +160,29 @@ pub enum Mutation {
     AssignedBeforeRevoked,
     /// A start takes a missing log directory for a new one, and creates its partitions anew.
     MissingDirectoryReplaced,
+    /// The balancer takes a new replica for one in sync.
+    AddedReplicaTrusted,
+    /// The balancer takes a replica out of the ISR before its successor is in it.
+    ReplicaDroppedFirst,
+    /// The balancer moves leaders between brokers whose counts differ by one.
+    LevelsGapOfOne,
+    /// The balancer plans as if the moves under way had not begun.
+    MovesUnderWayNotCounted,
+    /// A cluster that grows keeps its one voter.
+    VotersNotAdded,
 }
 
 impl Mutation {
+    /// Those that show when a cluster grows and shrinks.
+    #[doc(hidden)]
+    pub const BALANCER: &[Self] = &[
+        Self::AddedReplicaTrusted,
+        Self::ReplicaDroppedFirst,
+        Self::LevelsGapOfOne,
+        Self::MovesUnderWayNotCounted,
+        Self::VotersNotAdded,
+    ];
+
     /// Those that the worlds of a broker show.
     pub const BROKER: [Self; 37] = [
         Self::HighWatermarkTooHigh,

@@ -9,6 +9,8 @@
 
 pub mod admin;
 pub mod assignor;
+#[doc(hidden)]
+pub mod balancer;
 pub mod cluster;
 pub mod consumer;
 pub mod membership;

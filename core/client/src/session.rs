@@ -79,6 +79,8 @@ pub struct Session {
     updates: u64,
     /// Refreshes in a row that have failed, or left a topic without its leaders.
     failed_refreshes: u32,
+    /// The brokers that have failed in a row.
+    failed_brokers: usize,
     retry_backoff_max_ms: i64,
     may_create_topics: bool,
 }
@@ -122,6 +124,7 @@ impl Session {
             epoch: 0,
             updates: 0,
             failed_refreshes: 0,
+            failed_brokers: 0,
             may_create_topics: true,
         }
     }
@@ -357,6 +360,7 @@ impl Session {
                 self.cluster.update(&answer, all);
                 self.updates += 1;
                 self.trouble = None;
+                self.failed_brokers = 0;
                 if stale {
                     self.refresh = Refresh::Due(now);
                     return;
@@ -389,7 +393,8 @@ impl Session {
     fn try_another(&mut self, now: Instant, failure: Failure) {
         self.trouble = Some(failure);
         self.turn = self.turn.wrapping_add(1);
-        if self.turn.is_multiple_of(self.cluster.brokers.len().max(1)) {
+        self.failed_brokers = self.failed_brokers.saturating_add(1);
+        if self.failed_brokers >= self.cluster.brokers.len() {
             // No known broker answers: fall back to the bootstrap addresses.
             self.cluster.brokers.clear();
         }

@@ -124,6 +124,8 @@ pub enum LinkOwner {
     Shard(ottla_base::ids::ShardId),
     /// What serves the clients of ZooKeeper, to the others of its ensemble.
     ZooKeeper,
+    /// The active controller, to brokers for the sizes of their replicas.
+    Balancer,
 }
 
 /// A piece of a frame.

@@ -3,6 +3,7 @@
 use ottla_base::small_map::{SmallMap, SmallSet};
 use ottla_node::broker::cluster_view::is_internal;
 use ottla_node::metadata::MetadataImage;
+use ottla_node::metadata::goals::Goals;
 use ottla_protocol::{Str, Uuid};
 
 use super::headline::{Headline, counted, listed, short};
@@ -127,16 +128,20 @@ pub fn replicas_on(image: &MetadataImage, broker: i32) -> usize {
 
 fn has_joined(image: &MetadataImage, id: i32) -> Headline {
     let count = replicas_on(image, id);
+    let (ko, en) = match Goals::stored(image).is_automatic {
+        true => ("balancer가 복제본을 나눠 줍니다", "the balancer gives it its share"),
+        false => ("저절로 옮겨지지 않습니다", "nothing moves by itself"),
+    };
     Headline::new(
         [
             "broker 합류",
             "새 broker가 클러스터에 들어왔습니다",
-            &format!("broker {id} · 복제본 {count}개 · 저절로 옮겨지지 않습니다"),
+            &format!("broker {id} · 복제본 {count}개 · {ko}"),
         ],
         [
             "broker joins",
             &format!("Broker {id} joined the cluster"),
-            &format!("{} · nothing moves by itself", counted(&count, "replica")),
+            &format!("{} · {en}", counted(&count, "replica")),
         ],
     )
 }

@@ -23,7 +23,9 @@ use std::collections::VecDeque;
 
 use ottla_protocol::Uuid;
 use ottla_sim::ProcessId;
-use ottla_tools::{DUMP_LOG, Environment, Exit, Output, STORAGE, TOOLS, Tool, ToolEvent, ZOOKEEPER_SHELL};
+use ottla_tools::{
+    BALANCER_COMMANDS, DUMP_LOG, Environment, Exit, Output, STORAGE, TOOLS, Tool, ToolEvent, ZOOKEEPER_SHELL,
+};
 
 pub use self::files::absolute;
 pub use self::help::HelpLine;
@@ -306,6 +308,12 @@ impl Terminal {
             DUMP_LOG => return self.dump_log(world, arguments),
             ZOOKEEPER_SHELL => return self.run(world, files, tool, arguments),
             tool if TOOLS.contains(&tool) => return self.run(world, files, tool, arguments),
+            "ottla"
+                if let [command, rest @ ..] = arguments
+                    && BALANCER_COMMANDS.contains(&&**command) =>
+            {
+                return self.run(world, files, command, rest);
+            }
             tool if self.part(world, files, tool, arguments) => return,
             _ => {}
         }

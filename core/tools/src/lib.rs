@@ -9,6 +9,7 @@
 mod acls;
 pub mod admin;
 mod api_versions;
+mod balancer;
 pub mod check;
 pub mod client_config;
 mod client_metrics;
@@ -48,6 +49,8 @@ mod zookeeper_shell;
 
 use std::fmt::Debug;
 
+#[doc(hidden)]
+pub use balancer::COMMANDS as BALANCER_COMMANDS;
 pub use check::{CHECK, Check};
 pub use console_consumer::FIRST_READ_MAX;
 pub use dump_log::{DUMP_LOG, DumpLent, DumpLog};
@@ -262,6 +265,7 @@ pub fn start(
         "kafka-streams-application-reset" => streams_groups::application_reset::start(arguments, environment),
         "kafka-streams-groups" => streams_groups::start(arguments, environment),
         "kafka-leader-election" => leader_election::start(arguments, environment),
+        name if BALANCER_COMMANDS.contains(&name) => balancer::start(name, arguments, environment),
         _ => return None,
     };
     Some(started.map(Tool::Other))

@@ -15,6 +15,8 @@ use super::{Output, ToolCx, ToolEvent};
 pub enum Next {
     /// With its next step.
     Proceed,
+    /// The same, at this time.
+    ProceedAt(Instant),
     /// With the same one, after a while.
     Again,
     /// As its user says: with [`Steps::hear`], once a line was typed.
@@ -144,6 +146,7 @@ impl Runner {
             };
             match next {
                 Next::Proceed => self.admin.proceed(now),
+                Next::ProceedAt(at) => self.admin.proceed(at),
                 Next::Again => self.admin.again(now),
                 Next::Listen => self.is_listening = true,
                 Next::Exit(code) => self.admin.exit(code),

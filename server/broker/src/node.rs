@@ -3,6 +3,8 @@
 mod console;
 pub mod format;
 pub mod joining;
+#[doc(hidden)]
+pub mod membership;
 pub mod znodes;
 
 use std::any::Any;
@@ -89,6 +91,12 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
     let http = bind_http(&config).await?;
     let zookeeper = zookeeper::bind(&mut config).await?;
     advertise(&mut config, &kafka);
+    let implied = membership::implied_listener(&config, &config.listeners);
+    if let Some(listener) =
+        implied.as_ref().and(membership::implied_listener(&config, &config.advertised_listeners))
+    {
+        config.advertised_controller_listeners = vec![listener];
+    }
     let ports = ports(&kafka, &zookeeper, &http);
 
     let config = Arc::new(config);
@@ -127,12 +135,25 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
     for listener in controllers {
         serve(listener, &of_controllers, [&forever, &forever]);
     }
+    if let Some(listener) = implied {
+        let (driver, dispatcher, stops) = (
+            Arc::clone(&driver),
+            dispatcher.clone(),
+            Stops { listener: forever.clone(), connections: forever },
+        );
+        tokio::spawn(async move {
+            membership::bind_when_joined(&driver, &listener)
+                .await
+                .serve(driver, of_controllers, dispatcher, stops)
+                .await
+        });
+    }
     if config.process_roles.broker {
         tokio::select! {
             () = driver.let_in() => {}
             () = joining::tell_of_waiting(&config) => {}
             () = http::serve_probes(&http, limits.of_the_page(&config), &security) => {}
-            signal = signals.next() => {
+            signal = signals.next_or_removal(&driver) => {
                 tracing::info!(target: "kafka.server", signal, "stopping before the cluster has let the broker in");
                 end_at_once_on_the_next(signals);
                 return stop(&driver, &dispatcher).await;
@@ -176,7 +197,7 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
     }
     announce(&config, &addresses, &pages, &console.parts, started);
 
-    let signal = signals.next().await;
+    let signal = signals.next_or_removal(&driver).await;
     tracing::info!(target: "kafka.server", signal, "stopping");
     end_at_once_on_the_next(signals);
     console.lag.stop();
@@ -399,6 +420,13 @@ impl Signals {
             terminate: listen(SignalKind::terminate())?,
             interrupt: listen(SignalKind::interrupt())?,
         })
+    }
+
+    async fn next_or_removal(&mut self, driver: &Driver<FileStore>) -> &'static str {
+        tokio::select! {
+            signal = self.next() => signal,
+            removal = membership::removal(driver) => removal,
+        }
     }
 
     async fn next(&mut self) -> &'static str {

@@ -1,4 +1,4 @@
-# One machine on EC2 with Ottla, its parts and its console, behind TLS and passwords. ../README.md is the manual.
+# A machine on EC2 with Ottla, its parts and its console, behind TLS and passwords. ../README.md is the manual.
 #
 #   terraform init
 #   terraform apply -var binary_url=https://… -var 'clients=["203.0.113.7/32"]' -var 'console_clients=["203.0.113.7/32"]'
@@ -76,10 +76,11 @@ data "aws_ssm_parameter" "debian" {
 
 locals {
   ports = {
-    kafka     = { number = 9092, clients = var.clients }
-    console   = { number = 8443, clients = var.console_clients }
-    zookeeper = { number = 2181, clients = var.zookeeper_clients }
-    ssh       = { number = 22, clients = var.ssh_clients }
+    kafka      = { number = 9092, clients = concat(var.clients, local.peers) }
+    controller = { number = 9093, clients = local.peers }
+    console    = { number = 8443, clients = var.console_clients }
+    zookeeper  = { number = 2181, clients = var.zookeeper_clients }
+    ssh        = { number = 22, clients = var.ssh_clients }
   }
   address        = aws_eip.ottla.public_ip
   serial_console = "aws ec2 get-console-output --region ${data.aws_region.current.name} --latest --output text --instance-id ${aws_instance.ottla.id}"
@@ -131,12 +132,16 @@ resource "aws_instance" "ottla" {
   instance_type          = var.instance_type
   key_name               = var.key_name
   vpc_security_group_ids = [aws_security_group.ottla.id]
+  iam_instance_profile   = one(aws_iam_instance_profile.node[*].name)
   # A machine runs its user data only once.
   user_data_replace_on_change = true
   user_data = templatefile("${path.module}/user-data.sh", {
     binary_url = var.binary_url
     address    = local.address
     volume_id  = aws_ebs_volume.topics.id
+    node_id    = 1
+    join       = ""
+    secret     = local.secret
   })
 
   metadata_options {
@@ -169,7 +174,7 @@ resource "aws_eip_association" "ottla" {
 }
 
 output "bootstrap_servers" {
-  value = "${local.address}:9092"
+  value = join(",", formatlist("%s:9092", local.addresses))
 }
 
 output "console" {
@@ -193,4 +198,113 @@ output "log" {
 
 output "renew_certificate" {
   value = "ssh admin@${local.address} sudo -u kafka ottla certs /var/lib/ottla/certs --host ${local.address} > /dev/null"
+}
+
+# The nodes beyond the first. They join it, and get its authority and its password through the Parameter Store.
+
+variable "nodes" {
+  description = "The number of machines. Before you lower it, run `ottla remove` for the nodes with the highest ids."
+  type        = number
+  default     = 1
+}
+
+locals {
+  further   = var.nodes - 1
+  shared    = min(local.further, 1)
+  addresses = concat([aws_eip.ottla.public_ip], aws_eip.further[*].public_ip)
+  peers     = local.further > 0 ? formatlist("%s/32", local.addresses) : []
+  secret    = join("", aws_ssm_parameter.authority[*].arn)
+}
+
+resource "aws_ssm_parameter" "authority" {
+  count = local.shared
+  name  = "/ottla/${aws_ebs_volume.topics.id}"
+  type  = "SecureString"
+  value = "The first node has not started yet."
+
+  lifecycle {
+    ignore_changes = [value]
+  }
+}
+
+resource "aws_iam_role" "node" {
+  count       = local.shared
+  name_prefix = "ottla-"
+  assume_role_policy = jsonencode({
+    Version   = "2012-10-17"
+    Statement = [{ Effect = "Allow", Action = "sts:AssumeRole", Principal = { Service = "ec2.amazonaws.com" } }]
+  })
+}
+
+resource "aws_iam_role_policy" "node" {
+  count = local.shared
+  role  = aws_iam_role.node[0].name
+  policy = jsonencode({
+    Version   = "2012-10-17"
+    Statement = [{ Effect = "Allow", Action = ["ssm:GetParameter", "ssm:PutParameter"], Resource = local.secret }]
+  })
+}
+
+resource "aws_iam_instance_profile" "node" {
+  count       = local.shared
+  name_prefix = "ottla-"
+  role        = aws_iam_role_policy.node[0].role
+}
+
+resource "aws_ebs_volume" "further" {
+  count             = local.further
+  availability_zone = aws_ebs_volume.topics.availability_zone
+  size              = var.disk_gb
+  type              = "gp3"
+  encrypted         = true
+  final_snapshot    = true
+}
+
+resource "aws_instance" "further" {
+  count                       = local.further
+  ami                         = data.aws_ssm_parameter.debian.value
+  availability_zone           = aws_ebs_volume.topics.availability_zone
+  instance_type               = var.instance_type
+  key_name                    = var.key_name
+  vpc_security_group_ids      = [aws_security_group.ottla.id]
+  iam_instance_profile        = aws_iam_instance_profile.node[0].name
+  user_data_replace_on_change = true
+  user_data = templatefile("${path.module}/user-data.sh", {
+    binary_url = var.binary_url
+    address    = aws_eip.further[count.index].public_ip
+    volume_id  = aws_ebs_volume.further[count.index].id
+    node_id    = count.index + 2
+    join       = "${local.address}:9092"
+    secret     = local.secret
+  })
+
+  metadata_options {
+    http_tokens = "required"
+  }
+
+  root_block_device {
+    encrypted = true
+  }
+
+  lifecycle {
+    ignore_changes = [ami]
+  }
+}
+
+resource "aws_volume_attachment" "further" {
+  count                          = local.further
+  device_name                    = "/dev/sdf"
+  volume_id                      = aws_ebs_volume.further[count.index].id
+  instance_id                    = aws_instance.further[count.index].id
+  stop_instance_before_detaching = true
+}
+
+resource "aws_eip" "further" {
+  count = local.further
+}
+
+resource "aws_eip_association" "further" {
+  count         = local.further
+  instance_id   = aws_instance.further[count.index].id
+  allocation_id = aws_eip.further[count.index].id
 }

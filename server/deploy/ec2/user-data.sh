@@ -3,6 +3,10 @@
 # main.tf fills in the next three values. As user data by hand, write them in yourself.
 # shellcheck disable=SC2016
 url='${binary_url}' host='${address}' volume='${volume_id}'
+# These matter only in a cluster, where the secret is the ARN of a parameter.
+# shellcheck disable=SC2016
+id='${node_id}' join='${join}' secret='${secret}'
+[[ $secret = arn:* ]] || id=1 join='' secret=''
 set -euo pipefail
 data=/var/lib/ottla
 certs=$data/certs
@@ -35,6 +39,7 @@ write_unit() {
 [Unit]
 After=network-online.target $3
 RequiresMountsFor=$data
+StartLimitIntervalSec=0
 [Service]
 User=kafka
 WorkingDirectory=$data
@@ -58,21 +63,42 @@ UNIT
 umask 077
 touch "$data/local.properties"
 mkdir -p "$data/files"
+
+# The first node of a cluster hands its authority and its password to the others.
+parameter() {
+  aws ssm "$@" --region "$(cut -d: -f4 <<< "$secret")" --name "/$(cut -d/ -f2- <<< "$secret")"
+}
+[ -z "$secret" ] || command -v aws || { apt-get update && apt-get install -y --no-install-recommends awscli; }
+until [ -z "$join" ] || [ -s "$certs/admin.password" ]; do
+  parameter get-parameter --with-decryption --query Parameter.Value --output text | base64 -d | tar -xzC "$data" || sleep 5
+done
 security=$(ottla certs "$certs" --host "$host" | grep -v '^#\|listeners=')
+while [ -n "$secret" ] && [ -z "$join" ]; do
+  tar -czC "$data" certs/{ca.pem,ottla-ca.key,admin.password} | base64 |
+    parameter put-parameter --overwrite --type SecureString --value file:///dev/stdin && break
+  sleep 5
+done
+
+bound=127.0.0.1 told=127.0.0.1 command=up
+[ -z "$secret" ] || bound='' told=$host
+[ -z "$join" ] || command="server --join $join"
 roles="process.roles=broker,controller
-listeners=SASL_SSL://:9092,CONTROLLER://127.0.0.1:9093"
+listeners=SASL_SSL://:9092,CONTROLLER://$bound:9093
+advertised.listeners=SASL_SSL://$host:9092,CONTROLLER://$told:9093"
 controller=
 
 # An earlier release kept the metadata in a process of its own. That stays, and now demands the node's certificate.
 if [ -e "$data/zookeeper/meta.properties" ]; then
   controller=ottla-controller.service
   roles="process.roles=broker
-listeners=SASL_SSL://:9092"
+listeners=SASL_SSL://:9092
+advertised.listeners=SASL_SSL://$host:9092"
   cat > /etc/ottla/controller.properties <<PROPERTIES
 $security
 process.roles=controller
 $(grep '^node.id=' "$data/zookeeper/meta.properties")
-listeners=CONTROLLER://127.0.0.1:9093
+listeners=CONTROLLER://$bound:9093
+advertised.listeners=CONTROLLER://$told:9093
 controller.quorum.bootstrap.servers=127.0.0.1:9093
 log.dirs=$data/zookeeper
 ottla.http.listeners=
@@ -80,12 +106,13 @@ ottla.zookeeper.secure.listeners=127.0.0.1:2182
 PROPERTIES
 fi
 
+[ -n "$join" ] || roles+="
+controller.quorum.bootstrap.servers=127.0.0.1:9093
+connect.ottla.connect.file.roots=$data/files"
 cat - "$data/local.properties" > /etc/ottla/server.properties <<PROPERTIES
 $security
 $roles
-node.id=1
-advertised.listeners=SASL_SSL://$host:9092
-controller.quorum.bootstrap.servers=127.0.0.1:9093
+node.id=$id
 log.dirs=$data/kafka
 offsets.topic.replication.factor=1
 transaction.state.log.replication.factor=1
@@ -94,7 +121,6 @@ share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 ottla.https.listeners=0.0.0.0:8443
 ottla.zookeeper.secure.listeners=0.0.0.0:2181
-connect.ottla.connect.file.roots=$data/files
 PROPERTIES
 
 cat > "$data/client.properties" <<PROPERTIES
@@ -106,7 +132,7 @@ PROPERTIES
 # The user's number may differ from that on an earlier machine.
 chown -R kafka: "$data" /etc/ottla
 umask 022
-write_unit ottla 'up /etc/ottla/server.properties' "$controller"
+write_unit ottla "$command /etc/ottla/server.properties" "$controller"
 if [ -n "$controller" ]; then
   write_unit ottla-controller 'server /etc/ottla/controller.properties' ''
   systemctl enable --now ottla-controller

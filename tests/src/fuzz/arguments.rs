@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use ottla_core::client::balancer::Report;
 use ottla_core::record::Compressors;
 use ottla_core::rng::Rng;
 use ottla_core::time::Now;
-use ottla_core::tools::{Check, DumpLog, Environment, Output, TOOLS, ToolCx, ToolEvent, start};
+use ottla_core::tools::{
+    BALANCER_COMMANDS, Check, DumpLog, Environment, Output, TOOLS, ToolCx, ToolEvent, start,
+};
 
 use super::Choices;
 
@@ -102,13 +105,15 @@ const WORDS: &[&str] = &[
 
 pub fn run(input: &[u8]) {
     let mut choices = Choices(input);
-    let tool = choices.below(TOOLS.len() + 2);
+    _ = Report::parse(&format!("balancer 1\n{}", String::from_utf8_lossy(input)));
+    let tools = [&TOOLS[..], &BALANCER_COMMANDS].concat();
+    let tool = choices.below(tools.len() + 2);
     let mut words = Vec::new();
     while !choices.is_over() && words.len() < 24 {
         words.push(word(&mut choices));
     }
-    let Some(name) = TOOLS.get(tool) else {
-        _ = if tool == TOOLS.len() { Check::start(&words).err() } else { DumpLog::start(&words).err() };
+    let Some(name) = tools.get(tool) else {
+        _ = if tool == tools.len() { Check::start(&words).err() } else { DumpLog::start(&words).err() };
         return;
     };
     let files = BTreeMap::from([("f".to_owned(), words.join("\n"))]);

@@ -28,7 +28,9 @@ pub use crate::controller::Incarnation as Myself;
 use crate::controller::{ControllerEvent, ControllerRequest, ControllerResponse, registration_request};
 use crate::coordinator::Token;
 use crate::machine::{Cx, Effect, Machine};
-use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration, Published};
+use crate::metadata::{
+    BrokerRegistration, ConfigResourceType, MetadataImage, PartitionRegistration, Published,
+};
 use crate::replication::{AlterPartitions, DirectoryAssignments, IsrAnswer, IsrProposal};
 
 /// Pause before something that failed is tried again, ms.
@@ -101,6 +103,9 @@ pub struct Lifecycle {
     failed: SmallMap<Uuid, Option<Instant>>,
     /// Those that the heartbeat under way tells of.
     said_failed: Vec<Uuid>,
+    /// The paths of its directories, and those of them that take no new replicas.
+    paths: Vec<(String, Uuid)>,
+    cordoned: Vec<Uuid>,
     /// It stops once it has left.
     is_stopping: bool,
 }
@@ -193,8 +198,32 @@ impl Lifecycle {
             assign_due: None,
             failed: SmallMap::new(),
             said_failed: Vec::new(),
+            paths: Vec::new(),
+            cordoned: Vec::new(),
             is_stopping: false,
         }
+    }
+
+    pub(super) fn with_paths(mut self, paths: Vec<(String, Uuid)>) -> Self {
+        self.paths = paths;
+        self.follow_cordons();
+        self
+    }
+
+    fn follow_cordons(&mut self) {
+        let in_force = self.published.image.in_force(&self.config);
+        self.cordoned =
+            self.paths.iter().filter(|(path, _)| in_force.is_cordoned(path)).map(|(_, id)| *id).collect();
+        self.due = if self.has_cordons() { Some(Instant(0)) } else { self.due };
+    }
+
+    /// Here or in its registration.
+    fn has_cordons(&self) -> bool {
+        let image = &self.published.image;
+        let registered = image.broker(self.config.node_id).and_then(|it| it.cordoned_directories.as_ref());
+        self.published.offset >= 0
+            && image.features.metadata_version().has_cordoned_directories()
+            && (!self.cordoned.is_empty() || registered.is_some_and(|it| !it.is_empty()))
     }
 
     /// Which broker it is, in which of its lives.
@@ -221,9 +250,12 @@ impl Lifecycle {
         }
     }
 
-    /// Whether the cluster has other nodes, or there is a failure that only heartbeats report.
+    /// Whether the cluster has other nodes, or there is a failure or a cordon, which only heartbeats report.
     fn has_company(&self) -> bool {
-        !self.is_alone || self.published.image.brokers().count() > 1 || !self.failed.is_empty()
+        !self.is_alone
+            || self.published.image.brokers().count() > 1
+            || !self.failed.is_empty()
+            || self.has_cordons()
     }
 
     fn has_directories(&self) -> bool {
@@ -260,7 +292,7 @@ impl Lifecycle {
                     want_fence: self.published.offset < epoch,
                     want_shut_down: matches!(self.phase, Phase::Leaving { .. }),
                     offline_log_dirs: self.said_failed.clone(),
-                    ..BrokerHeartbeatRequest::default()
+                    cordoned_log_dirs: self.has_cordons().then(|| self.cordoned.clone()),
                 })
             }
             Phase::Resigning | Phase::Left | Phase::Stopped => return,
@@ -468,6 +500,16 @@ impl Lifecycle {
         let id = self.config.node_id;
         let is_led_by_another = self.published.leader_id != published.leader_id;
         self.published = published;
+        if self.due.is_none()
+            || self
+                .published
+                .delta
+                .configs_changed
+                .iter()
+                .any(|it| it.kind == ConfigResourceType::Broker.code())
+        {
+            self.follow_cordons();
+        }
         let is_fenced = self.published.image.broker(id).is_none_or(|broker| broker.fenced);
         // While it is fenced, every piece of news may be what it waits for. A new controller does
         // not know yet which connection is whose.

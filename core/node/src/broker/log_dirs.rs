@@ -467,6 +467,15 @@ impl<S: LogStore> LogDirs<S> {
         self.directories.iter().filter(|directory| directory.is_online()).filter_map(|directory| directory.id)
     }
 
+    /// The same with their paths.
+    pub(super) fn paths(&self) -> Vec<(String, Uuid)> {
+        self.directories
+            .iter()
+            .filter(|it| it.is_online())
+            .filter_map(|it| Some((it.path.clone(), it.id?)))
+            .collect()
+    }
+
     /// The directories that do not serve.
     pub fn offline(&self) -> impl Iterator<Item = &str> {
         self.directories

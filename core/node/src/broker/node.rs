@@ -113,7 +113,8 @@ impl<S: LogStore> Node<S> {
             directories: log_dirs.online().collect(),
             previous_epoch: if lacks_replicas { -1 } else { log_dirs.previous_broker_epoch() },
         };
-        let lifecycle = Lifecycle::new(config.clone(), count, me, published.clone(), is_alone);
+        let lifecycle = Lifecycle::new(config.clone(), count, me, published.clone(), is_alone)
+            .with_paths(log_dirs.paths());
         let (connections, quotas) = (BTreeMap::new(), Quotas::new(&config));
         let levels = Levels::default();
         Ok(Self {

@@ -49,6 +49,7 @@ pub fn linked<S: LogStore>(owner: LinkOwner, event: LinkEvent) -> Message<S> {
     match owner {
         LinkOwner::Controller => Message::Controller(ControllerEvent::Link(event)),
         LinkOwner::Shard(id) => Message::Shard(id, ShardEvent::Link(event)),
+        LinkOwner::Balancer => Message::Controller(ControllerEvent::BalancerLink(event)),
         LinkOwner::ZooKeeper => Message::ZooKeeper(ZooKeeperEvent::Link(event)),
     }
 }

@@ -48,6 +48,7 @@ use crate::metadata::{MetadataDelta, MetadataImage, Published};
 use crate::metrics::{Measured, Meters};
 use crate::partition::Partition;
 use crate::replication::Throttles;
+use crate::replication::pacing::Pacing;
 
 /// The resource type of broker configurations in metadata.
 const BROKER_CONFIG: i8 = 4;
@@ -102,6 +103,7 @@ pub struct Shard<S: LogStore> {
     acknowledgements: Acknowledgements<S>,
     replicas: Replicas,
     throttles: Throttles,
+    pacing: Pacing,
     /// Partitions that could not be created, and the directory that refused: KAFKA_STORAGE_ERROR,
     /// until there is room.
     not_created: BTreeMap<TopicIdPartition, LogDirId>,
@@ -190,6 +192,7 @@ impl<S: LogStore> Shard<S> {
             acknowledgements: Acknowledgements::default(),
             replicas,
             throttles: Throttles::default(),
+            pacing: Pacing::default(),
             not_created: BTreeMap::new(),
             missing: BTreeMap::new(),
             occupied: BTreeMap::new(),

@@ -24,6 +24,9 @@ config_struct! {
         broker_heartbeat_interval_ms: i32 = "broker.heartbeat.interval.ms",
         broker_rack: Option<String> = "broker.rack",
         broker_session_timeout_ms: i32 = "broker.session.timeout.ms",
+        confluent_balancer_enable: bool = "confluent.balancer.enable",
+        confluent_balancer_heal_threshold_ms: i64 = "confluent.balancer.heal.broker.failure.threshold.ms",
+        confluent_balancer_throttle_bytes_per_second: i64 = "confluent.balancer.throttle.bytes.per.second",
         connection_failed_authentication_delay_ms: i32 = "connection.failed.authentication.delay.ms",
         connections_max_idle_ms: i64 = "connections.max.idle.ms",
         controlled_shutdown_enable: bool = "controlled.shutdown.enable",
@@ -38,6 +41,7 @@ config_struct! {
         controller_quota_window_num: i32 = "controller.quota.window.num",
         controller_quota_window_size_seconds: i32 = "controller.quota.window.size.seconds",
         controller_socket_timeout_ms: i32 = "controller.socket.timeout.ms",
+        cordoned_log_dirs: Vec<String> = "cordoned.log.dirs",
         default_replication_factor: i32 = "default.replication.factor",
         delegation_token_expiry_check_interval_ms: i64 = "delegation.token.expiry.check.interval.ms",
         delegation_token_expiry_time_ms: i64 = "delegation.token.expiry.time.ms",
@@ -200,6 +204,22 @@ impl BrokerConfig {
     /// Whether consumers are sent to replicas near them (KIP-392).
     pub fn selects_replicas(&self) -> bool {
         self.replica_selector_class.as_deref() == Some(RACK_AWARE_REPLICA_SELECTOR)
+    }
+
+    /// Whether a log directory takes no new replicas (KIP-1066).
+    pub(crate) fn is_cordoned(&self, log_dir: &str) -> bool {
+        self.cordoned_log_dirs.iter().any(|it| it == "*" || it == log_dir)
+    }
+
+    /// Checks a value of `cordoned.log.dirs` for this node, whose directories no controller knows.
+    pub(crate) fn check_cordoned(&self, list: &str) -> Result<(), ConfigError> {
+        let unknown = list
+            .split(',')
+            .map(str::trim)
+            .find(|it| !it.is_empty() && list.trim() != "*" && !self.log_dirs.iter().any(|own| own == it));
+        unknown.map_or(Ok(()), |it| {
+            Err(ConfigError::Rule(format!("cordoned.log.dirs is * or entries of log.dirs, which lacks {it}")))
+        })
     }
 
     /// Whether an acknowledgement waits for the disk.

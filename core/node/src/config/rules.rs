@@ -13,6 +13,10 @@ pub(super) fn check(config: &BrokerConfig, settings: &Settings) -> Result<(), (&
     check_listeners(config)?;
     check_advertised(config)?;
     config.check_groups()?;
+    let key = "cordoned.log.dirs";
+    config
+        .check_cordoned(settings.fixed.get(key).map_or("", |it| &it.value))
+        .map_err(|error| (key, error))?;
     check_numbers(config, settings)
 }
 

@@ -7,7 +7,9 @@ use ottla_log::LogStore;
 use ottla_log::record::{BatchBuilder, Compressors};
 
 use super::mutation_quotas::Asker;
-use super::{ControllerRequest, Decisions, MetadataReplica, QuorumFacts, Told, registration, reply};
+use super::{
+    ControllerRequest, ControllerResponse, Decisions, MetadataReplica, QuorumFacts, Told, registration, reply,
+};
 use crate::coordinator::{Decision, Runtime, Token};
 use crate::effect::Cx;
 use crate::metadata::{BrokerRegistration, MetadataRecord, MetadataState, MetadataVersion};
@@ -120,6 +122,22 @@ impl<S: LogStore> MetadataReplica<S> {
     ) -> Next<S> {
         let decision = Decision::records(records);
         Ok(self.append(cx, version, |runtime, now, log| runtime.carry_out(now, log, decision)).whole()?)
+    }
+
+    /// Writes records of the balancer. Its response waits for their commit.
+    pub(super) fn write_answered(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+        records: Vec<MetadataRecord>,
+        answer: Option<(Token, ControllerResponse)>,
+    ) -> Next<S> {
+        let decision = match answer {
+            Some((token, response)) => Decision::write(records, token, response),
+            None => Decision::records(records).divisible(),
+        };
+        Ok(self
+            .append(cx, self.metadata_version(), |runtime, now, log| runtime.carry_out(now, log, decision))
+            .even_if_full()?)
     }
 
     pub(super) fn metadata_version(&self) -> MetadataVersion {

@@ -17,7 +17,7 @@ use crate::config::{
     self, AlterOp, Alteration, BrokerConfig, ConfigError, Scope, validate_broker_configs,
     validate_client_metrics_configs, validate_group_configs, validate_topic_configs,
 };
-use crate::metadata::{ConfigResource, ConfigResourceType, MetadataImage};
+use crate::metadata::{ConfigResource, ConfigResourceType, MetadataImage, goals};
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// Patterns of client metrics subscriptions that are compiled for one request.
@@ -134,10 +134,12 @@ fn alter_resource(
         // Who was asked for them has taken them out.
         return Err(invalid_request(format!("Unknown resource type {kind}")));
     }
-    let alterations = parse(asked)?;
+    let mut alterations = parse(asked)?;
     check_name(image, broker, resource_type, name)?;
     let resource = ConfigResource::new(resource_type, name.detached());
-    let current = texts(&image.configs.of(&resource));
+    let mut current = texts(&image.configs.of(&resource));
+    current.retain(|key, _| !key.starts_with(goals::PREFIX));
+    alterations.retain(|it| !it.name.starts_with(goals::PREFIX));
     let alterations = if replace { with_removals(alterations, &current) } else { alterations };
     check_elr(image, &resource, resource_type, &alterations)?;
     let changes =

@@ -14,6 +14,7 @@ use super::cluster::Cluster;
 use super::heartbeats::Heartbeats;
 use super::leadership;
 use crate::metadata::features::{KRAFT_VERSION, METADATA_VERSION};
+use crate::metadata::goals::Goals;
 use crate::metadata::topics::is_reserved_directory;
 
 /// Decides whether a broker is let in. A new life of it begins fenced, in an epoch that is
@@ -97,7 +98,7 @@ fn check(
     {
         return Err(ErrorCode::DuplicateBrokerRegistration);
     }
-    if request.is_migrating_zk_broker {
+    if request.is_migrating_zk_broker || Goals::stored(image).has_left(image, request.broker_id) {
         return Err(ErrorCode::BrokerIdNotRegistered);
     }
     if image.features.metadata_version().has_directories() {

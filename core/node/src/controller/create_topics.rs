@@ -210,7 +210,13 @@ fn placed(
         }
         given => given,
     };
-    placement::place(image, rng, 0, partitions, replication_factor)
+    placement::place(
+        image,
+        rng,
+        0,
+        partitions,
+        replication_factor.max(placement::least_factor(image, config, &topic.name)),
+    )
 }
 
 fn assigned(image: &MetadataImage, topic: &CreatableTopic) -> Result<Vec<PartitionRegistration>, ApiError> {

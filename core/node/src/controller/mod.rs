@@ -15,6 +15,8 @@ mod alter_partition;
 mod alter_user_scram_credentials;
 mod apis;
 mod assign_replicas_to_dirs;
+#[doc(hidden)]
+pub mod balancer;
 mod broker_heartbeat;
 mod broker_registration;
 mod cluster;
@@ -63,6 +65,7 @@ use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_log::LogStore;
+use ottla_protocol::messages::AddRaftVoterResponse;
 use ottla_protocol::{ErrorCode, Uuid};
 pub use registration::{Incarnation, registration_request};
 pub use request::ControllerEvent;
@@ -70,6 +73,7 @@ pub use update_features::QuorumFacts;
 
 #[doc(hidden)]
 pub use self::MetadataReplica as Controller;
+use self::balancer::Balancer;
 use self::heartbeat_intervals::HeartbeatIntervals;
 use self::introduction::Introduction;
 use self::mutation_quotas::Asker;
@@ -80,6 +84,7 @@ use self::suspects::Suspects;
 use crate::config::BrokerConfig;
 use crate::coordinator::Token;
 use crate::effect::{Cx, Effect, LinkOwner, SyncCompletion, Waiter};
+use crate::metadata::goals::Goals;
 use crate::metadata::{LOST_LISTED_MS, MetadataDelta, MetadataImage, MetadataRecord, Published};
 use crate::quorum::raft::{Quorum, QuorumEffect, QuorumEvent, Request as QuorumRequest};
 use crate::quorum::{self, OpenError, Opened};
@@ -113,6 +118,7 @@ pub struct MetadataReplica<S: LogStore> {
     producer_ids: ProducerIds,
     suspects: Suspects,
     intervals: HeartbeatIntervals,
+    balancer: Balancer,
     /// Brokers that this node has lost sight of, and until when that is news.
     lost: SmallMap<i32, Instant>,
     /// The ids of the log directories that can be used.
@@ -183,6 +189,7 @@ pub fn open<S: LogStore>(
         introduction: Introduction::new(rng.uuid()),
         producer_ids: ProducerIds::default(),
         suspects: Suspects::default(),
+        balancer: Balancer::default(),
         lost: SmallMap::new(),
         intervals: HeartbeatIntervals::new(i64::from(config.broker_session_timeout_ms)),
         rng,
@@ -221,7 +228,12 @@ impl<S: LogStore> MetadataReplica<S> {
 
     /// When it wants a tick.
     pub fn deadline(&self) -> Option<Instant> {
-        let own = [self.quorum_deadline, self.snapshot_deadline(), self.brokers_deadline()];
+        let own = [
+            self.quorum_deadline,
+            self.snapshot_deadline(),
+            self.brokers_deadline(),
+            self.balancer.deadline(),
+        ];
         let others =
             [self.peers.deadline(), self.parked.deadline(self.has_leader()), self.introduction.deadline()];
         let suspicions = [self.suspects.deadline(), self.intervals.deadline()];
@@ -289,6 +301,20 @@ impl<S: LogStore> MetadataReplica<S> {
                 self.peers.forward_to_quorum(cx.now.monotonic, &leader, token, request, timeout_ms);
                 self.take_answers(cx)
             }
+            // `controller.quorum.auto.join.enable` would bring a removed node back.
+            ControllerEvent::Quorum { token, request: QuorumRequest::AddRaftVoter(request), .. }
+                if Goals::stored(&self.published).removed.contains(&request.voter_id) =>
+            {
+                let sentence =
+                    format!("Node {0} was removed: see ottla remove {0} --cancel", request.voter_id);
+                let response = AddRaftVoterResponse {
+                    error_code: ErrorCode::InvalidRequest.code(),
+                    error_message: Some(sentence.into()),
+                    throttle_time_ms: 0,
+                };
+                reply(cx, token, ControllerResponse::Quorum(quorum::raft::Response::AddRaftVoter(response)));
+                Ok(())
+            }
             ControllerEvent::Quorum { token, version, request, .. } => {
                 if let QuorumRequest::Fetch(fetch) = &request {
                     let id = fetch.replica_state.replica_id.max(fetch.replica_id);
@@ -305,6 +331,10 @@ impl<S: LogStore> MetadataReplica<S> {
             ControllerEvent::Link(event) => {
                 self.peers.handle(event);
                 self.take_answers(cx)
+            }
+            ControllerEvent::BalancerLink(event) => {
+                self.balancer_linked(cx, Some(event));
+                Ok(())
             }
             ControllerEvent::LinkRefused(link) => {
                 self.peers.refused(link);
@@ -337,6 +367,7 @@ impl<S: LogStore> MetadataReplica<S> {
                 }
                 self.look_at_suspects(cx)?;
                 self.look_after_brokers(cx)?;
+                self.balance(cx)?;
                 self.maybe_snapshot(cx)
             }
         }
@@ -375,7 +406,10 @@ impl<S: LogStore> MetadataReplica<S> {
             is_strict: request.is_strict(version),
             client_id: context.client_id,
         };
-        let effects = self.submit(cx, (token, asker), request)?;
+        let effects = match self.ask_balancer(cx.now, cx.traces.planted(), &request) {
+            Some((records, response)) => self.write_answered(cx, records, Some((token, response)))?,
+            None => self.submit(cx, (token, asker), request)?,
+        };
         self.carry_out(cx, effects.into())
     }
 
@@ -495,6 +529,7 @@ impl<S: LogStore> MetadataReplica<S> {
             self.take_answers(cx)?;
         }
         self.introduce(cx)?;
+        self.wake_balancer(cx);
         self.use_links(cx);
         self.quorum_deadline = self.quorum().deadline(cx.now.monotonic);
         Ok(())

@@ -4,6 +4,8 @@ use ottla_base::rng::Rng;
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::racks::Racks;
+use crate::config::BrokerConfig;
+use crate::metadata::goals::{COPIES, Goals, is_internal};
 use crate::metadata::topics::{DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED};
 use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration};
 use crate::request::ApiError;
@@ -22,7 +24,9 @@ pub fn place(
     };
     // A broker that is about to stop gets nothing; one that has stopped may be back soon.
     let stays = |broker: &&BrokerRegistration| broker.fenced || !broker.in_controlled_shutdown;
-    let usable = image.brokers().filter(stays).filter(|broker| !is_cordoned(broker));
+    let removed = Goals::stored(image).removed;
+    let usable =
+        image.brokers().filter(stays).filter(|broker| !is_cordoned(broker) && !removed.contains(&broker.id));
     let usable = usable.map(|broker| (broker.id, broker.rack.as_deref(), broker.fenced));
     let mut racks = Racks::new(rng, usable);
     let replicas = usize::try_from(replication_factor).unwrap_or(0);
@@ -44,7 +48,33 @@ pub fn place(
         .collect()
 }
 
-fn is_cordoned(broker: &BrokerRegistration) -> bool {
+/// Refuses new replicas, assigned by hand, on brokers that take none.
+pub(super) fn check_cordons<'a>(
+    image: &MetadataImage,
+    added: impl Iterator<Item = &'a i32>,
+) -> Result<(), ApiError> {
+    let removed = Goals::stored(image).removed;
+    let closed =
+        added.filter_map(|id| image.broker(*id)).find(|it| is_cordoned(it) || removed.contains(&it.id));
+    closed.map_or(Ok(()), |it| {
+        let cause =
+            if is_cordoned(it) { "all its log directories are cordoned" } else { "it is being removed" };
+        Err(ApiError::new(
+            ErrorCode::InvalidReplicaAssignment,
+            format!("The manual partition assignment includes broker {}, but {cause}.", it.id),
+        ))
+    })
+}
+
+/// The replicas that the balancer would raise a new topic to.
+pub(super) fn least_factor(image: &MetadataImage, config: &BrokerConfig, topic: &str) -> i16 {
+    let goals = Goals::of(image, config);
+    let usable =
+        image.brokers().filter(|it| it.is_active() && !is_cordoned(it) && !goals.removed.contains(&it.id));
+    if goals.is_automatic && is_internal(image, topic) { usable.take(COPIES).count() as i16 } else { 0 }
+}
+
+pub(super) fn is_cordoned(broker: &BrokerRegistration) -> bool {
     let Some(cordoned) = &broker.cordoned_directories else { return false };
     !broker.directories.is_empty() && broker.directories.iter().all(|directory| cordoned.contains(directory))
 }
@@ -57,6 +87,7 @@ pub fn assigned_partition(
     replication_factor: Option<usize>,
 ) -> Result<PartitionRegistration, ApiError> {
     validate_manual(image, replicas, replication_factor)?;
+    check_cordons(image, replicas.iter())?;
     new_partition(image, index, replicas.to_vec()).ok_or_else(|| {
         let sentence = format!(
             "All brokers specified in the manual partition assignment for partition {index} are fenced or in controlled \

@@ -81,6 +81,7 @@ impl<S: LogStore> MetadataReplica<S> {
             leader_id: self.quorum().leader_id().unwrap_or(-1),
             kraft_version: self.quorum().kraft_version(),
             lost: self.lost.clone(),
+            balance: self.balancer.report.clone(),
         }
     }
 

@@ -84,6 +84,10 @@ fn reassign(
         }
         Some(replicas) => {
             placement::validate_manual(cluster.image, replicas, None)?;
+            placement::check_cordons(
+                cluster.image,
+                replicas.iter().filter(|it| !partition.replicas.contains(it)),
+            )?;
             if !allow_change {
                 check_replication_factor(partition, replicas.len())?;
             }
@@ -95,7 +99,7 @@ fn reassign(
 
 /// Those that are new are added, those that are not wanted any more removed. What the request
 /// leaves as it is may still be on its way.
-fn move_to(change: &mut PartitionChange<'_>, partition: &PartitionRegistration, target: &[i32]) {
+pub(super) fn move_to(change: &mut PartitionChange<'_>, partition: &PartitionRegistration, target: &[i32]) {
     let difference = |one: &[i32], other: &[i32]| -> Vec<i32> {
         let sorted: BTreeSet<i32> = one.iter().copied().filter(|replica| !other.contains(replica)).into_set();
         sorted.into_iter().collect()
@@ -113,7 +117,10 @@ fn move_to(change: &mut PartitionChange<'_>, partition: &PartitionRegistration, 
 
 /// Reverts a reassignment to the original replicas. Returns true if only added replicas were in
 /// sync, so that the new leader may lack records.
-fn cancel(change: &mut PartitionChange<'_>, partition: &PartitionRegistration) -> Result<bool, ApiError> {
+pub(super) fn cancel(
+    change: &mut PartitionChange<'_>,
+    partition: &PartitionRegistration,
+) -> Result<bool, ApiError> {
     if !partition.is_reassigning() {
         return Err(ApiError::bare(ErrorCode::NoReassignmentInProgress));
     }

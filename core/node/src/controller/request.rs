@@ -62,6 +62,8 @@ pub enum ControllerEvent {
     },
     /// Something happened to a link to another replica.
     Link(LinkEvent),
+    /// The same for a link of the balancer.
+    BalancerLink(LinkEvent),
     /// The system where a link was to lead refuses connections, as it does where no process
     /// listens. That the link is closed follows.
     LinkRefused(LinkId),

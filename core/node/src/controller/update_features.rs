@@ -12,6 +12,7 @@ use super::cluster::Cluster;
 use crate::metadata::features::{
     ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, METADATA_VERSION, SUPPORTED,
 };
+use crate::metadata::goals::Goals;
 use crate::metadata::{ConfigResourceType, MetadataImage, MetadataVersion, VersionRange};
 use crate::request::ApiError;
 
@@ -182,7 +183,11 @@ fn unsupported(
     if by_broker.is_some() || !image.features.metadata_version().has_controller_registrations() {
         return by_broker;
     }
-    let others = || image.controllers().filter(|controller| controller.id != node_id);
+    // No record unregisters a controller.
+    let removed = Goals::stored(image).removed;
+    let others = || {
+        image.controllers().filter(|controller| controller.id != node_id && !removed.contains(&controller.id))
+    };
     let by_controller = others().find_map(|one| reason(format!("Controller {}", one.id), &one.features));
     let is_known = |voter: &i32| *voter == node_id || others().any(|controller| controller.id == *voter);
     let stranger = || voters.iter().find(|voter| !is_known(voter));

@@ -118,7 +118,11 @@ impl MetadataImage {
     /// A broker's configuration with what was set dynamically over it.
     pub fn in_force(&self, broker: &BrokerConfig) -> BrokerConfig {
         let texts = |configs: BTreeMap<Str, Str>| -> BTreeMap<String, String> {
-            configs.into_iter().map(|(key, value)| (key.into(), value.into())).into_map()
+            configs
+                .into_iter()
+                .filter(|(key, _)| !key.starts_with(super::goals::PREFIX))
+                .map(|(key, value)| (key.into(), value.into()))
+                .into_map()
         };
         broker.with_dynamic(texts(self.cluster_configs()), texts(self.broker_configs(broker.node_id)))
     }

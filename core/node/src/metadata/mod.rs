@@ -9,6 +9,8 @@ pub mod cluster;
 pub mod configs;
 pub mod delta;
 pub mod features;
+#[doc(hidden)]
+pub mod goals;
 pub mod group_configs;
 pub mod image;
 pub mod quotas;
@@ -58,13 +60,25 @@ pub struct Published {
     /// Brokers to which a link of this node has just broken, and until when it is worth waiting to
     /// hear who leads what they led.
     pub lost: SmallMap<i32, Instant>,
+    /// At the active controller, while its balancer has a goal.
+    #[doc(hidden)]
+    pub balance: Option<Arc<ottla_client::balancer::Report>>,
 }
 
 impl Published {
     /// An image as the first thing that a node learns: everything in it is new.
     pub fn first(image: MetadataImage, offset: i64, epoch: i32, kraft_version: i16) -> Arc<Self> {
         let delta = MetadataDelta::everything(&image);
-        Arc::new(Self { image, delta, offset, epoch, leader_id: -1, kraft_version, lost: SmallMap::new() })
+        Arc::new(Self {
+            image,
+            delta,
+            offset,
+            epoch,
+            leader_id: -1,
+            kraft_version,
+            lost: SmallMap::new(),
+            balance: None,
+        })
     }
 }
 

@@ -2,9 +2,11 @@
 //! Kafka's MBeans are known there: the type and the name of the bean in small letters, `_total` for
 //! what only grows.
 
+use std::collections::BTreeSet;
 use std::fmt::{Display, Write as _};
 
 use ottla_base::tree::BTreeMap;
+use ottla_client::balancer::{Report, State};
 use ottla_protocol::{ApiKey, Str};
 
 use super::clients::ClientMeters;
@@ -289,6 +291,22 @@ fn controller(text: &mut Text, facts: &Facts<'_>) {
     ] {
         text.gauge(&format!("kafka_controller_kafkacontroller_{end}"), help, value);
     }
+    published.balance.iter().for_each(|report| balancer(text, report));
+}
+
+fn balancer(text: &mut Text, report: &Report) {
+    let name = "ottla_balancer_state";
+    text.family(name, "gauge", "1 for the state that the cluster is in.");
+    for state in State::ALL {
+        text.sample(name, &[("state", &state.name())], u8::from(state == report.state));
+    }
+    let name = "ottla_balancer_reason";
+    text.family(name, "gauge", "1 for each cause of moves, obstacle and warning.");
+    for cause in BTreeSet::from_iter(report.reasons.iter().map(|it| &it.0)) {
+        text.sample(name, &[("cause", cause)], 1);
+    }
+    text.gauge("ottla_balancer_moves", "Moves that are under way or planned.", report.moves);
+    text.gauge("ottla_balancer_bytes_left", "The bytes that they have yet to copy.", report.bytes_left);
 }
 
 fn old_clients(text: &mut Text, clients: &OldClients) {

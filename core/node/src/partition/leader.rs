@@ -28,6 +28,8 @@ pub struct Leadership {
     isr: Vec<i32>,
     change: Option<Change>,
     followers: Vec<Follower>,
+    /// The replicas, but for one that a reassignment adds: producers do not wait for its first copy.
+    factor: usize,
     /// To be handed to the controller.
     proposal: Option<IsrProposal>,
     /// `replica.lag.time.max.ms`
@@ -95,6 +97,7 @@ impl Leadership {
             isr: Vec::new(),
             change: None,
             followers: Vec::new(),
+            factor: 1,
             proposal: None,
             lag_time_max_ms,
         };
@@ -119,6 +122,8 @@ impl Leadership {
         if joining.is_some_and(|broker| !registration.replicas.contains(&broker)) {
             (self.change, self.proposal) = (None, None);
         }
+        self.factor =
+            registration.replicas.len().saturating_sub(usize::from(registration.adding_replicas.len() == 1));
         let before = std::mem::take(&mut self.followers);
         let others = registration.replicas.iter().filter(|broker| **broker != self.node_id);
         self.followers = others
@@ -187,7 +192,7 @@ impl Leadership {
     }
 
     fn effective_min_isr(&self, min_insync_replicas: i32) -> usize {
-        usize::try_from(min_insync_replicas).unwrap_or(0).min(self.followers.len().saturating_add(1))
+        usize::try_from(min_insync_replicas).unwrap_or(0).min(self.factor)
     }
 
     /// The offset that the replicas' progress commits, or `None` while too few are in sync; the

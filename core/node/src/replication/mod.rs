@@ -7,6 +7,7 @@
 pub mod alter_partition;
 pub mod assign_directories;
 pub mod fetcher;
+pub(crate) mod pacing;
 mod session;
 pub mod throttle;
 

@@ -19,12 +19,14 @@ use super::transaction::Transaction;
 use super::tree::Tree;
 use super::wire::{self, Asked};
 use super::{Told, ZooKeeperNews};
+use crate::controller::balancer::voters;
 use crate::coordinator::{Runtime, Token};
 use crate::effect::{Cx, Effect, LinkOwner, SyncCompletion, Waiter};
+use crate::metadata::goals::Goals;
 use crate::metadata::{MetadataVersion, Published};
 use crate::quorum::checkpoint::{Checkpoint, SnapshotId};
 use crate::quorum::open::sync_first;
-use crate::quorum::raft::{Quorum, QuorumConfig, QuorumCx, QuorumEffect, QuorumEvent};
+use crate::quorum::raft::{Quorum, QuorumConfig, QuorumCx, QuorumEffect, QuorumEvent, Request};
 use crate::quorum::{OpenError, ToSync, join, quorum_state};
 use crate::replicated_log::{Appender, ReplicatedLog};
 
@@ -122,6 +124,12 @@ impl<S: LogStore> Replica<S> {
         data: &Bytes,
     ) -> Result<(), OpenError> {
         match Asked::decode(data) {
+            Ok(Asked::Quorum(_, Request::AddRaftVoter(it)))
+                if Goals::stored(&self.metadata.image).removed.contains(&it.voter_id) =>
+            {
+                reply(cx, token, None);
+                Ok(())
+            }
             Ok(Asked::Quorum(version, request)) => {
                 let event = self.log.request(token, version, request);
                 self.handle(cx, event)
@@ -290,6 +298,12 @@ impl<S: LogStore> Replica<S> {
         }
         self.decide(cx, |runtime, now, log| runtime.tick(now, log))?;
         self.follow_kraft_version(cx)?;
+        let goals = Goals::stored(&self.metadata.image);
+        if let Ok(Some(change)) =
+            voters::next_change(self.quorum(), cx.now, &self.metadata.image, &goals, &goals.removed)
+        {
+            self.handle(cx, change)?;
+        }
         self.maybe_snapshot(cx)
     }
 

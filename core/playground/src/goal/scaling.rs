@@ -2,6 +2,8 @@
 
 use std::str::FromStr;
 
+use ottla_node::metadata::goals::Goals;
+
 use super::Sight;
 use crate::scaling::replicas_on;
 use crate::view;
@@ -14,7 +16,7 @@ pub enum ScalingGoal {
     Brokers(usize),
     /// `moved TOPIC BROKER`: a reassignment has brought a replica there.
     Moved(String, i32),
-    /// `drained BROKER`: it serves, and holds no replica.
+    /// `drained BROKER`: it serves or the balancer has removed it, and it holds no replica.
     Drained(i32),
     /// `removed BROKER`: it is drained, down and unregistered.
     Removed(i32),
@@ -45,7 +47,10 @@ impl ScalingGoal {
         match self {
             Self::Brokers(count) => serving.count() == *count,
             Self::Moved(topic, broker) => sight.scaling.has_moved_to(topic, *broker),
-            Self::Drained(id) => serving.any(|broker| broker.id == *id) && replicas_on(image, *id) == 0,
+            Self::Drained(id) => {
+                (serving.any(|broker| broker.id == *id) || Goals::stored(image).has_left(image, *id))
+                    && replicas_on(image, *id) == 0
+            }
             Self::Removed(id) => sight.scaling.is_gone(sight.world, *id),
             Self::IsrBelow(topic, count) => sight
                 .topic(topic)

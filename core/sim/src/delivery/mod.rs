@@ -6,6 +6,8 @@
 pub mod appends;
 mod client;
 mod feeder;
+#[doc(hidden)]
+pub mod growth;
 pub mod shares;
 pub mod transactions;
 

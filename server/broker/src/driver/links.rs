@@ -114,7 +114,7 @@ impl<S: Durable> Driver<S> {
         let (settings, published) = (self.security.settings(), self.published());
         let mut endpoints = published.image.brokers().flat_map(|broker| &broker.endpoints);
         match (owner, endpoints.find(|it| it.host == target.host && it.port == target.port)) {
-            (LinkOwner::Shard(_), _) => (settings.to_brokers.clone(), false),
+            (LinkOwner::Shard(_) | LinkOwner::Balancer, _) => (settings.to_brokers.clone(), false),
             (LinkOwner::Controller, Some(endpoint)) => {
                 let has_tls = [Ssl.id(), SaslSsl.id()].contains(&endpoint.security_protocol);
                 let tls = settings.to_brokers.tls.as_ref().or(settings.to_controllers.tls.as_ref());

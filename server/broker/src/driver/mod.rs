@@ -217,9 +217,13 @@ impl<S: Durable> Driver<S> {
 
     /// Waits until the broker may serve clients: the cluster has let it in.
     pub async fn let_in(&self) {
+        self.until(|published| self.identity.is_let_in(&published.image)).await;
+    }
+
+    pub(crate) async fn until(&self, holds: impl Fn(&Published) -> bool) {
         loop {
             let published = self.published.notified();
-            if self.identity.is_let_in(&self.published().image) {
+            if holds(&self.published()) {
                 return;
             }
             published.await;

@@ -282,7 +282,7 @@ pub fn say_what_is_not_heeded(config: &BrokerConfig, image: &MetadataImage) {
 /// The first node of a cluster that has grown cannot tell from an empty disk that it has peers.
 pub(super) fn warn_of_unlisted_controllers(config: &BrokerConfig, image: &MetadataImage) {
     if other_controllers(config).is_empty() && image.controllers().any(|it| it.id != config.node_id) {
-        tracing::warn!(target: "kafka.server", "controller.quorum.bootstrap.servers names no other controller, though others have joined. Add them, or this node would begin a new cluster on an empty disk");
+        tracing::warn!(target: "kafka.server", "controller.quorum.bootstrap.servers names no other controller, though others have joined. Add them or start with --join, or this node would begin a new cluster on an empty disk");
     }
 }
 

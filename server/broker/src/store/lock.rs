@@ -20,7 +20,8 @@ pub struct DirectoryLocks {
 
 impl DirectoryLocks {
     /// Locks the directories that a node can use, unless its start is going to be refused.
-    pub(crate) fn for_start(config: &BrokerConfig) -> Result<Self, String> {
+    #[doc(hidden)]
+    pub fn for_start(config: &BrokerConfig) -> Result<Self, String> {
         let take = |directories: &[String]| Self::take_usable(directories.iter().map(String::as_str));
         Self::of_node(config, take, || quorum::check_start(&mut FileStore::for_reading(), config))
     }

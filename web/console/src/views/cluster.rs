@@ -1,5 +1,6 @@
 //! The first page: what is wrong, then throughput and lag, brokers, the quorum and disks.
 
+mod balance;
 mod findings;
 mod quorum;
 
@@ -24,6 +25,8 @@ pub(super) fn ClusterPage() -> Html {
     let groups = use_groups();
     let storage = use_storage();
     let quorum = use_load((), EVERY_MS, |()| quorum::describe());
+    let balance = use_load((), EVERY_MS, |()| balance::describe()).value().unwrap_or_default();
+    let balance = Option::as_ref(&balance).filter(|it| it.nodes.len() > 1);
     let connectors = use_load((), EVERY_MS, |()| http::get(Part::Connect, "connectors?expand=status"));
     let throughput = use_throughput("");
 
@@ -32,6 +35,7 @@ pub(super) fn ClusterPage() -> Html {
         let found = [
             findings::of_partitions(cluster),
             quorum::findings(&quorum),
+            balance.map(balance::findings).unwrap_or_default(),
             storage.value().map(|storage| findings::of_disks(&storage)).unwrap_or_default(),
             overview.as_deref().map(findings::of_groups).unwrap_or_default(),
             connectors.value().map(|connectors| findings::of_connectors(&connectors)).unwrap_or_default(),
@@ -42,6 +46,7 @@ pub(super) fn ClusterPage() -> Html {
             el("div", "grid-2", [throughput, lag_plot(overview.as_deref())]),
             groups.problem().as_ref().map(problem).unwrap_or_default(),
             section(t("브로커", "Brokers"), brokers(cluster)),
+            balance.map(balance::view).unwrap_or_default(),
             el(
                 "div",
                 "grid-2",

@@ -40,7 +40,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             return Some(Err(error));
         }
         if resource.resource_type != ConfigResourceType::BrokerLogger.code() {
-            let foreign = foreign(env, request, resource.resource_type, &resource.resource_name);
+            let foreign = foreign(env, request, resource.resource_type, &resource.resource_name)
+                .or_else(|| unknown_directory(env, resource));
             return foreign.filter(|_| alter_configs::parse(&resource.configs).is_ok()).map(Err);
         }
         let changes = changes(env, resource);
@@ -125,6 +126,14 @@ fn foreign<S: LogStore>(
         Err(_) => format!("Node id must be an integer, but it is: {name}"),
     };
     Some(ApiError::new(ErrorCode::InvalidRequest, sentence))
+}
+
+fn unknown_directory<S: LogStore>(env: &Env<'_, '_, S>, resource: &AlterConfigsResource) -> Option<ApiError> {
+    let is_own = resource.resource_type == ConfigResourceType::Broker.code()
+        && resource.resource_name.parse() == Ok(env.config.node_id);
+    let list =
+        resource.configs.iter().find(|it| is_own && *it.name == *"cordoned.log.dirs")?.value.as_ref()?;
+    Some(ApiError::new(ErrorCode::InvalidRequest, env.config.check_cordoned(list).err()?.to_string()))
 }
 
 /// The error for a tool at ZooKeeper's port that would change more than znodes can.

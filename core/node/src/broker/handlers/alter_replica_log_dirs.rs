@@ -23,9 +23,15 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     let asked: AlterReplicaLogDirsRequest = request.decode(body)?;
     // Of a replica that is asked to two places the last one counts.
     let mut moves: BTreeMap<&str, BTreeMap<i32, Result<LogDirId, ErrorCode>>> = BTreeMap::new();
+    let in_force = env.image().in_force(env.config);
     for directory in &asked.dirs {
         let known = (0..).zip(&env.config.log_dirs).find(|(_, path)| ***path == *directory.path);
         let known = known.map(|(id, _)| LogDirId(id)).ok_or(ErrorCode::LogDirNotFound);
+        let known = if in_force.is_cordoned(&directory.path) {
+            known.and(Err(ErrorCode::InvalidReplicaAssignment))
+        } else {
+            known
+        };
         for topic in directory.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
             let partitions = topic.partitions.iter().map(|partition| (*partition, known));
             moves.entry(&topic.name).or_default().extend(partitions);

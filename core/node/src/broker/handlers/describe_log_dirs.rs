@@ -83,6 +83,7 @@ fn response<S: LogStore>(env: &Env<'_, '_, S>, partial: &PendingLogDirs) -> Desc
             });
         }
     }
+    let in_force = env.image().in_force(env.config);
     let results = (0..).zip(&env.config.log_dirs).map(|(index, log_dir)| {
         let is_offline = partial.found.offline.iter().any(|offline| offline.0 == index);
         let (error, topics) = match is_offline {
@@ -100,7 +101,7 @@ fn response<S: LogStore>(env: &Env<'_, '_, S>, partial: &PendingLogDirs) -> Desc
             topics: topics.collect(),
             total_bytes: bytes(volume.map(|volume| volume.total)),
             usable_bytes: bytes(volume.map(|volume| volume.usable)),
-            ..DescribeLogDirsResult::default()
+            is_cordoned: in_force.is_cordoned(log_dir),
         }
     });
     DescribeLogDirsResponse { results: results.collect(), ..DescribeLogDirsResponse::default() }

@@ -108,8 +108,16 @@ impl House {
 
     fn publish_led_by(&mut self, leader_id: i32, delta: MetadataDelta) {
         let (image, offset) = (self.image.clone(), self.offset);
-        let published =
-            Published { image, delta, offset, epoch: 1, leader_id, kraft_version: 0, lost: SmallMap::new() };
+        let published = Published {
+            image,
+            delta,
+            offset,
+            epoch: 1,
+            leader_id,
+            kraft_version: 0,
+            lost: SmallMap::new(),
+            balance: None,
+        };
         self.tell(LifecycleEvent::Metadata(Arc::new(published)));
     }
 

@@ -320,6 +320,7 @@ fn a_topic_can_be_deleted_before_it_is_open() {
         leader_id: 1,
         kraft_version: 0,
         lost: SmallMap::new(),
+        balance: None,
     };
     world.handle(ShardEvent::Metadata(Arc::new(published)));
     let entries = world.store.list("data").unwrap();

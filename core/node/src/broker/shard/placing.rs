@@ -47,6 +47,7 @@ impl<S: LogStore> Shard<S> {
         if !delta.configs_changed.is_empty() || !delta.topics_deleted.is_empty() {
             self.throttles.configure(image, &self.in_force, self.shards);
         }
+        self.pacing.follow(&published, &self.in_force);
         if !delta.brokers_changed.is_empty() {
             self.brokers_changed(cx, image, delta.brokers_changed.iter().copied());
         }

@@ -348,6 +348,7 @@ impl<S: LogStore> Shard<S> {
             let position = |id: TopicIdPartition| {
                 let position = partitions.get(&id)?.fetch_position()?;
                 let pause_ms = throttle.pause_ms(now, id).filter(|_| !replicas.caught_up.contains(&id));
+                let pause_ms = pause_ms.or(self.pacing.pause_ms(now, id));
                 held_back.extend(pause_ms.map(|pause_ms| (id, pause_ms)));
                 if pause_ms.is_some() { None } else { Some(position) }
             };
@@ -455,11 +456,20 @@ impl<S: LogStore> Shard<S> {
             log_start_offset: data.log_start_offset,
             diverging,
         };
+        let start = partition.log_end_offset();
         let followed = partition.follow(cx, &data);
         if self.throttles.follower.concerns(id) {
             self.throttles.follower.record(now, id, data.records.len() as u64);
             let is_caught_up = data.high_watermark <= partition.log_end_offset();
             _ = if is_caught_up { caught_up.insert(id) } else { caught_up.remove(&id) };
+        } else {
+            self.pacing.record(
+                now,
+                id,
+                data.records.len(),
+                (start, partition.log_end_offset()),
+                data.high_watermark,
+            );
         }
         match followed {
             Followed::On { has_committed } => {

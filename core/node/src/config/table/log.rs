@@ -13,7 +13,7 @@ keys! { KEYS: Broker, internal = false;
     /// Effort of zstd when the broker compresses: the greater, the smaller and slower.
     "compression.zstd.level" Int = "3", Between(-131_072, 22), Medium, ClusterWide, Honoured;
     /// Directories that get no new replicas; `*` means all.
-    "cordoned.log.dirs" List = "", Distinct, Medium, PerBroker, NotBuilt;
+    "cordoned.log.dirs" List = "", Distinct, Medium, PerBroker, Honoured;
     /// How long the cleaner sleeps when nothing is to be compacted.
     "log.cleaner.backoff.ms" Long = "15000", AtLeast(0), Medium, ClusterWide, Honoured;
     /// Memory of all cleaner threads together for remembering keys.

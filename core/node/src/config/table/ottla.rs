@@ -3,6 +3,14 @@
 use super::rows::*;
 
 keys! { KEYS: Broker, internal = false;
+    /// Whether the controller moves replicas and chooses voters by itself. The first `--join` turns
+    /// it on, unless it is set.
+    "confluent.balancer.enable" Boolean = "false", Any, Medium, ClusterWide, Honoured;
+    /// How long a broker is down before the balancer replaces its replicas; -1 for never.
+    "confluent.balancer.heal.broker.failure.threshold.ms" Long = "900000", AtLeast(-1), Medium, ClusterWide, Honoured;
+    /// The rate at which a broker copies its new replicas, on top of their inflow, while the
+    /// balancer is on or has an order.
+    "confluent.balancer.throttle.bytes.per.second" Long = "10485760", AtLeast(1), Medium, ClusterWide, Honoured;
     /// Whether a broker that is gone is fenced before its session ends: its connection to the
     /// controller has closed, and its own address refuses connections twice. The same makes the
     /// controllers elect another one.

@@ -577,10 +577,15 @@ impl<S: LogStore> Quorum<S> {
                 Peer { id: number.saturating_neg(), host: host.clone(), port: *port }
             });
         let bootstrap: Vec<Peer> = bootstrap.collect();
-        if !bootstrap.is_empty() {
+        if !bootstrap.is_empty() && self.kraft_version() == 0 {
             return bootstrap;
         }
+        // The nodes that were listed may all have left since.
         let others = self.voters().ids().into_iter().filter(|id| *id != self.config.node_id);
-        others.filter_map(|id| self.voters().peer(id, &self.config.listener)).collect()
+        let is_new = |peer: &Peer| !self.config.bootstrap_servers.contains(&(peer.host.clone(), peer.port));
+        bootstrap
+            .into_iter()
+            .chain(others.filter_map(|id| self.voters().peer(id, &self.config.listener)).filter(is_new))
+            .collect()
     }
 }

@@ -145,6 +145,7 @@ impl Cluster {
             leader_id: 1,
             kraft_version: 0,
             lost: SmallMap::new(),
+            balance: None,
         });
         let hears = |id: &i32| !self.deaf.contains(id);
         for id in self.brokers.keys().copied().filter(hears).collect::<Vec<_>>() {

@@ -40,6 +40,7 @@ impl Tree {
             leader_id: 0,
             kraft_version: 1,
             lost: SmallMap::new(),
+            balance: None,
         };
         for change in changes(self.image.as_ref(), &published) {
             match change {

@@ -1,0 +1,156 @@
+//! Orders to the balancer of the active controller, and its report.
+//!
+//! They travel in Kafka's requests about reassignments, under names that no topic can have. So any
+//! broker checks their permissions and forwards them, also one of Apache Kafka.
+
+use std::fmt::{self, Display};
+
+use ottla_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use ottla_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
+use ottla_protocol::messages::{AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest};
+
+/// The refusal of a cluster that gives no report.
+pub const ABSENT: &str =
+    "The active controller has no balancer: it is Apache Kafka's, or an earlier Ottla's.";
+const STATUS: &str = "@status";
+const VERSION: &str = "balancer 1";
+
+/// The response has its outcome in the top-level error code and message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// Takes this node id, or for -1 a new one. The message of the response is the id.
+    Join(i32),
+    Remove(i32),
+    CancelRemoval(i32),
+    /// A topic and its replication factor.
+    Replicate(String, i32),
+}
+
+impl Order {
+    pub fn request(&self) -> AlterPartitionReassignmentsRequest {
+        let (name, &partition_index) = match self {
+            Self::Join(id) => ("@join".into(), id),
+            Self::Remove(id) => ("@remove".into(), id),
+            Self::CancelRemoval(id) => ("@keep".into(), id),
+            Self::Replicate(topic, factor) => (format!("@replicate {topic}").into(), factor),
+        };
+        let partitions = vec![ReassignablePartition { partition_index, replicas: None }];
+        AlterPartitionReassignmentsRequest {
+            topics: vec![ReassignableTopic { name, partitions }],
+            ..Default::default()
+        }
+    }
+
+    pub fn of(request: &AlterPartitionReassignmentsRequest) -> Option<Self> {
+        let [topic] = &request.topics[..] else { return None };
+        let number = topic.partitions.first()?.partition_index;
+        Some(match &*topic.name {
+            "@join" => Self::Join(number),
+            "@remove" => Self::Remove(number),
+            "@keep" => Self::CancelRemoval(number),
+            name => Self::Replicate(name.strip_prefix("@replicate ")?.into(), number),
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum State {
+    #[default]
+    Balanced,
+    Moving,
+    /// Nothing moves, though something should.
+    Blocked,
+}
+
+impl State {
+    pub const ALL: [Self; 3] = [Self::Balanced, Self::Moving, Self::Blocked];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Balanced => "balanced",
+            Self::Moving => "moving",
+            Self::Blocked => "blocked",
+        }
+    }
+}
+
+/// Its text is the message of a response: lines of fields between tabs. Unknown lines are skipped.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    pub state: State,
+    /// Under way or planned. Further ones may follow from these.
+    pub moves: usize,
+    pub bytes_left: i64,
+    pub nodes: Vec<Node>,
+    /// Each is a word for programs, and a sentence.
+    pub reasons: Vec<(String, String)>,
+    /// The topics whose replication factor is changing.
+    pub replicating: Vec<String>,
+    pub cluster_id: String,
+    /// The names of the controllers' listener, and of those that all brokers have.
+    pub listeners: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Node {
+    pub id: i32,
+    /// `up`, `down`, `cordoned`, `leaving`, or `controller` for one that is no broker.
+    pub state: String,
+    pub replicas: usize,
+    pub leaders: usize,
+    /// Its addresses for brokers, and as a voter. Either may be empty.
+    pub broker: String,
+    pub voter: String,
+}
+
+impl Report {
+    pub fn request() -> ListPartitionReassignmentsRequest {
+        let topic = ListPartitionReassignmentsTopics { name: STATUS.into(), partition_indexes: Vec::new() };
+        ListPartitionReassignmentsRequest { topics: Some(vec![topic]), ..Default::default() }
+    }
+
+    pub fn is_asked(request: &ListPartitionReassignmentsRequest) -> bool {
+        matches!(request.topics.as_deref(), Some([topic]) if *topic.name == *STATUS)
+    }
+
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut report = Self::default();
+        for line in text.strip_prefix(VERSION)?.lines() {
+            match Vec::from_iter(line.split('\t'))[..] {
+                ["cluster", id, state, moves, bytes, ..] => {
+                    report.state = State::ALL.into_iter().find(|it| it.name() == state)?;
+                    (report.cluster_id, report.moves, report.bytes_left) =
+                        (id.into(), moves.parse().ok()?, bytes.parse().ok()?);
+                }
+                ["node", id, state, replicas, leaders, broker, voter, ..] => report.nodes.push(Node {
+                    id: id.parse().ok()?,
+                    state: state.into(),
+                    replicas: replicas.parse().ok()?,
+                    leaders: leaders.parse().ok()?,
+                    broker: broker.into(),
+                    voter: voter.into(),
+                }),
+                ["reason", cause, sentence, ..] => report.reasons.push((cause.into(), sentence.into())),
+                ["replicating", topic, ..] => report.replicating.push(topic.into()),
+                ["listener", name, ..] => report.listeners.push(name.into()),
+                _ => {}
+            }
+        }
+        Some(report)
+    }
+}
+
+impl Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { cluster_id, state, moves, bytes_left, .. } = self;
+        writeln!(f, "{VERSION}\ncluster\t{cluster_id}\t{}\t{moves}\t{bytes_left}", state.name())?;
+        for Node { id, state, replicas, leaders, broker, voter } in &self.nodes {
+            writeln!(f, "node\t{id}\t{state}\t{replicas}\t{leaders}\t{broker}\t{voter}")?;
+        }
+        self.reasons.iter().try_for_each(|(cause, sentence)| writeln!(f, "reason\t{cause}\t{sentence}"))?;
+        self.replicating.iter().try_for_each(|topic| writeln!(f, "replicating\t{topic}"))?;
+        self.listeners.iter().try_for_each(|name| writeln!(f, "listener\t{name}"))
+    }
+}

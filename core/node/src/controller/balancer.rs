@@ -1,0 +1,219 @@
+//! The balancer: the active controller moves replicas and voters towards the cluster's [`Goals`].
+//!
+//! It stores no plan. Each step reads the metadata and writes ordinary reassignments, so a new
+//! controller just goes on. Without a goal it has no timer and sends no request.
+#![allow(
+    clippy::arithmetic_side_effects,
+    clippy::indexing_slicing,
+    reason = "its positions and counts are its own"
+)]
+
+mod layout;
+mod levelling;
+mod orders;
+mod planner;
+mod report;
+mod sizes;
+pub(crate) mod voters;
+
+use std::sync::Arc;
+
+use ottla_base::planted::{Mutation, Planted};
+use ottla_base::small_map::SmallMap;
+use ottla_base::time::{Instant, Now};
+use ottla_client::balancer::{Order, Report};
+use ottla_client::network::LinkEvent;
+use ottla_log::LogStore;
+use ottla_protocol::messages::{AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse};
+
+use self::layout::Facts;
+use self::sizes::Sizes;
+use super::cluster::Cluster;
+use super::{ApiError, ControllerRequest, ControllerResponse, MetadataReplica, Told, leadership};
+use crate::config::BrokerConfig;
+use crate::effect::{Cx, Effect, LinkOwner};
+use crate::metadata::goals::{self, Goals};
+use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::quorum::OpenError;
+use crate::quorum::raft::QuorumEvent;
+
+/// The pause after a step if the metadata changes, and if it does not.
+const PAUSE_MS: i64 = 20;
+const IDLE_MS: i64 = 1_000;
+/// A step reads every partition, so the pause grows with them.
+const PARTITIONS_PER_MS: usize = 200;
+/// After an operator's own reassignment or cancellation, which gives time to turn the balancer off.
+const YIELD_MS: i64 = 15_000;
+const HEAL_THRESHOLD: &str = "confluent.balancer.heal.broker.failure.threshold.ms";
+
+/// All of it begins anew with each leadership.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Balancer {
+    due: Option<Instant>,
+    /// No step comes before this.
+    earliest: Instant,
+    /// The end of the log at the last look at the goals.
+    seen_offset: i64,
+    down_since: SmallMap<i32, Instant>,
+    pub sizes: Sizes,
+    pub report: Option<Arc<Report>>,
+}
+
+/// The outcome of one step, none of which has happened yet.
+struct Step {
+    records: Vec<MetadataRecord>,
+    voter_change: Option<QuorumEvent>,
+    report: Report,
+    partitions: usize,
+}
+
+impl Balancer {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.due.map(|due| due.max(self.earliest))
+    }
+}
+
+/// The records of one step of the planner while these brokers are lost, for measurements.
+#[doc(hidden)]
+pub fn next_moves(image: &MetadataImage, config: &BrokerConfig, lost: Vec<i32>) -> Vec<MetadataRecord> {
+    let cluster = Cluster { image, config, planted: Planted::default() };
+    planner::plan(&Facts { cluster, goals: Goals::of(image, config), lost, disks: &SmallMap::new() }).records
+}
+
+impl<S: LogStore> MetadataReplica<S> {
+    /// Follows each change of the log or of the leader.
+    pub(super) fn wake_balancer(&mut self, cx: &mut Cx<'_, S, impl Told>) {
+        let (now, offset) =
+            (cx.now.monotonic, if self.log.leads() { self.quorum().log().end_offset() } else { 0 });
+        if std::mem::replace(&mut self.balancer.seen_offset, offset) == offset {
+            return;
+        }
+        let (image, voters) = (self.log.tip().tip(), self.log.quorum().voters());
+        let goals = Goals::of(image, &self.config);
+        if self.log.leads()
+            && (goals.is_active(image) || goals.removed.iter().any(|id| voters.get(*id).is_some()))
+        {
+            let since = |id| self.balancer.down_since.get(&id).copied().unwrap_or(now);
+            self.balancer.down_since =
+                image.brokers().filter(|it| it.fenced).map(|it| (it.id, since(it.id))).collect();
+            self.balancer.due = Some(now);
+        } else if self.balancer.due.take().is_some() {
+            self.balancer.down_since = SmallMap::new();
+            self.balancer.sizes.forget();
+            self.show_balance(cx, None);
+        }
+    }
+
+    pub(super) fn balance(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<(), OpenError> {
+        let now = cx.now.monotonic;
+        if self.balancer.deadline().is_none_or(|due| due > now) {
+            return Ok(());
+        }
+        let Step { records, voter_change, report, partitions } =
+            self.step(cx.now, self.facts(cx.now, cx.traces.planted()));
+        self.balancer.earliest = now.plus_ms(PAUSE_MS + (partitions / PARTITIONS_PER_MS) as i64);
+        self.balancer.due = Some(self.balancer.earliest.plus_ms(IDLE_MS));
+        self.balancer.sizes.ask(now, &self.published, &self.config, report.moves > 0);
+        self.show_balance(cx, Some(report));
+        let effects = self.write_answered(cx, records, None)?;
+        self.carry_out(cx, effects.into())?;
+        voter_change.map_or(Ok(()), |event| self.tell_quorum(cx, event))
+    }
+
+    pub(super) fn balancer_linked(&mut self, cx: &mut Cx<'_, S, impl Told>, event: Option<LinkEvent>) {
+        for effect in self.balancer.sizes.handle(cx.now.monotonic, &self.published, event) {
+            cx.effects.push(Effect::Link { owner: LinkOwner::Balancer, effect });
+        }
+    }
+
+    /// `None` for a request that is not for the balancer.
+    pub(super) fn ask_balancer(
+        &mut self,
+        now: Now,
+        planted: Planted,
+        request: &ControllerRequest,
+    ) -> Option<(Vec<MetadataRecord>, ControllerResponse)> {
+        match request {
+            ControllerRequest::ListPartitionReassignments(request) if Report::is_asked(request) => {
+                let facts = self.facts(now, planted);
+                let report = report::if_off(&facts, self.step(now, facts.clone()).report);
+                let response = ListPartitionReassignmentsResponse {
+                    error_message: Some(report.to_string().into()),
+                    ..Default::default()
+                };
+                Some((Vec::new(), ControllerResponse::ListPartitionReassignments(response)))
+            }
+            ControllerRequest::AlterPartitionReassignments(request) => {
+                let Some(order) = Order::of(request) else {
+                    self.balancer.earliest =
+                        self.balancer.due.map_or(self.balancer.earliest, |_| now.monotonic.plus_ms(YIELD_MS));
+                    return None;
+                };
+                let (records, (error_code, error_message)) =
+                    match orders::decide(self.facts(now, planted), self.quorum(), now, &order) {
+                        Ok((records, message)) => (records, (0, Some(message.into()))),
+                        Err(error) => (Vec::new(), ApiError::split(Err(error))),
+                    };
+                let response =
+                    AlterPartitionReassignmentsResponse { error_code, error_message, ..Default::default() };
+                Some((records, ControllerResponse::AlterPartitionReassignments(response)))
+            }
+            _ => None,
+        }
+    }
+
+    fn show_balance(&mut self, cx: &mut Cx<'_, S, impl Told>, report: Option<Report>) {
+        self.balancer_linked(cx, None);
+        if self.balancer.report.as_deref() != report.as_ref() && self.has_published {
+            self.balancer.report = report.map(Arc::new);
+            self.publish_again(cx);
+        }
+    }
+
+    fn facts(&self, now: Now, planted: Planted) -> Facts<'_> {
+        let (image, config) = (self.log.tip().tip(), &*self.config);
+        let threshold_ms = goals::setting(image, HEAL_THRESHOLD)
+            .and_then(|it| it.parse().ok())
+            .unwrap_or(config.confluent_balancer_heal_threshold_ms);
+        let lost = self
+            .balancer
+            .down_since
+            .iter()
+            .filter(|(_, since)| (0..=now.monotonic.ms_since(**since)).contains(&threshold_ms));
+        Facts {
+            cluster: Cluster { image, config, planted },
+            goals: Goals::of(image, config),
+            lost: lost.map(|(id, _)| *id).collect(),
+            disks: &self.balancer.sizes.disks,
+        }
+    }
+
+    /// A node is drained first, then loses its vote, and is unregistered last.
+    fn step(&self, now: Now, facts: Facts<'_>) -> Step {
+        let (Facts { cluster, goals, .. }, mut plan) = (&facts, planner::plan(&facts));
+        let is_drained = |id: &i32| plan.brokers.iter().all(|it| it.id != *id || it.held == 0);
+        let drained = Vec::from_iter(goals.removed.iter().copied().filter(is_drained));
+        let mut voter_change = voters::next_change(self.quorum(), now, cluster.image, goals, &drained);
+        if cluster.planted.is(Mutation::VotersNotAdded) && drained.is_empty() {
+            voter_change = Ok(None);
+        }
+        let gone = drained
+            .iter()
+            .filter(|id| self.quorum().voters().get(**id).is_none())
+            .find_map(|id| cluster.image.broker(*id));
+        if let Some(broker) = gone {
+            plan.records = leadership::unregister(*cluster, broker);
+        }
+        let report = report::of(&facts, &plan, self.quorum(), &voter_change);
+        plan.records.extend(Goals { factors: plan.factors, ..goals.clone() }.records(cluster.image));
+        Step {
+            records: plan.records,
+            voter_change: voter_change.ok().flatten(),
+            report,
+            partitions: plan.partitions,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

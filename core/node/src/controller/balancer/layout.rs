@@ -1,0 +1,313 @@
+//! [`Layout`]: where all replicas will be when the moves under way, and those planned, have ended.
+
+use std::ops::Range;
+
+use ottla_base::planted::Mutation;
+use ottla_base::small_map::SmallMap;
+use ottla_protocol::Uuid;
+
+use super::report::Cause;
+use super::sizes::Disk;
+use crate::controller::cluster::{Candidates, Cluster};
+use crate::controller::partition_change::PartitionChange;
+use crate::controller::{placement, reassignments};
+use crate::metadata::goals::Goals;
+use crate::metadata::{MetadataRecord, PartitionRegistration, TopicImage};
+
+/// The replicas that one broker copies at a time.
+const INCOMING_MAX: usize = 2;
+/// They are appended as one batch.
+const RECORDS_MAX: usize = 1_000;
+/// No move takes the last twentieth of a disk, up to this.
+const RESERVE_BYTES_MAX: i64 = 1 << 30;
+
+/// All that the planner knows.
+#[derive(Clone)]
+pub(super) struct Facts<'a> {
+    pub cluster: Cluster<'a>,
+    pub goals: Goals,
+    /// The brokers that have been down for too long.
+    pub lost: Vec<i32>,
+    /// Any of them may be missing.
+    pub disks: &'a SmallMap<i32, Disk>,
+}
+
+#[derive(Default)]
+pub(super) struct Plan {
+    pub records: Vec<MetadataRecord>,
+    pub brokers: Vec<Broker>,
+    /// How many things each cause concerns, and the first of them.
+    pub causes: SmallMap<Cause, (usize, String)>,
+    /// The ordered factors that are not reached yet.
+    pub factors: Vec<(Uuid, usize)>,
+    pub under_way: usize,
+    pub planned: usize,
+    pub bytes_left: i64,
+    pub partitions: usize,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Standing {
+    /// Only such a broker gets replicas.
+    Up,
+    Cordoned,
+    #[default]
+    Down,
+    Lost,
+    Leaving,
+}
+
+#[derive(Default)]
+pub(super) struct Broker {
+    pub id: i32,
+    pub standing: Standing,
+    /// 0 everywhere, unless all brokers have a rack.
+    pub rack: usize,
+    /// The partitions that name it now, and that it leads now.
+    pub held: usize,
+    pub led: usize,
+    /// After all moves.
+    pub replicas: i64,
+    pub preferred: i64,
+    incoming: usize,
+    used_bytes: i64,
+    /// 0 if it is not known.
+    pub total_bytes: i64,
+}
+
+pub(super) struct Partition<'a> {
+    pub topic: &'a TopicImage,
+    pub index: i32,
+    pub state: &'a PartitionRegistration,
+    /// It has a leader, does not move, and has no move planned.
+    pub is_free: bool,
+    slots: Range<u32>,
+}
+
+/// Brokers and partitions are named by their positions in it.
+pub(super) struct Layout<'a> {
+    pub facts: &'a Facts<'a>,
+    pub plan: Plan,
+    pub partitions: Vec<Partition<'a>>,
+    pub topics: Vec<Range<usize>>,
+    /// The racks that can get replicas.
+    pub racks: usize,
+    slots: Vec<usize>,
+}
+
+impl Plan {
+    pub(super) fn note(&mut self, cause: Cause, subject: impl FnOnce() -> String) {
+        self.causes.or_insert_with(cause, || (0, subject())).0 += 1;
+    }
+}
+
+impl Broker {
+    pub(super) fn is_up(&self) -> bool {
+        self.standing == Standing::Up
+    }
+
+    pub(super) fn is_going(&self) -> bool {
+        matches!(self.standing, Standing::Lost | Standing::Leaving)
+    }
+
+    /// How full its disks are with so many bytes more.
+    pub(super) fn percent(&self, bytes: i64) -> i64 {
+        (self.used_bytes + bytes).saturating_mul(100).checked_div(self.total_bytes).unwrap_or(0)
+    }
+
+    pub(super) fn has_room(&self, bytes: i64) -> bool {
+        self.total_bytes == 0
+            || bytes == 0
+            || self.used_bytes + bytes <= self.total_bytes - (self.total_bytes / 20).min(RESERVE_BYTES_MAX)
+    }
+}
+
+impl<'a> Layout<'a> {
+    pub(super) fn new(facts: &'a Facts<'a>) -> Self {
+        let (brokers, racks) = brokers(facts);
+        let (partitions, topics, slots) = Default::default();
+        let mut layout =
+            Self { facts, plan: Plan { brokers, ..Plan::default() }, partitions, topics, racks, slots };
+        for topic in facts.cluster.image.topics.by_id.values().filter(|it| !it.partitions.is_empty()) {
+            let start = layout.partitions.len();
+            topic.partitions.iter().for_each(|(index, state)| layout.add(topic, *index, state));
+            layout.topics.push(start..layout.partitions.len());
+        }
+        layout.plan.partitions = layout.partitions.len();
+        layout
+    }
+
+    fn add(&mut self, topic: &'a TopicImage, index: i32, state: &'a PartitionRegistration) {
+        let (start, at) = (self.slots.len() as u32, self.partitions.len());
+        let is_blind = self.facts.cluster.planted.is(Mutation::MovesUnderWayNotCounted);
+        let left_out = if is_blind { &state.adding_replicas } else { &state.removing_replicas };
+        for id in &state.replicas {
+            let position = self.position(*id);
+            self.plan.brokers[position].held += 1;
+            self.plan.brokers[position].led += usize::from(*id == state.leader);
+            self.slots.extend((!left_out.contains(id)).then_some(position));
+        }
+        let is_free = state.leader >= 0 && !state.is_reassigning();
+        self.partitions.push(Partition {
+            topic,
+            index,
+            state,
+            is_free,
+            slots: start..self.slots.len() as u32,
+        });
+        self.count(at, 1, 0);
+        for id in &state.adding_replicas {
+            let (position, left) = (self.position(*id), self.size(at) - self.size_at(at, *id));
+            self.plan.brokers[position].incoming += usize::from(state.leader >= 0);
+            self.plan.brokers[position].used_bytes += left;
+            self.plan.bytes_left += left;
+        }
+    }
+
+    /// A partition may name a broker that was unregistered.
+    pub(super) fn position(&mut self, id: i32) -> usize {
+        let brokers = &mut self.plan.brokers;
+        let guess = brokers.first().map_or(0, |first| first.id.abs_diff(id) as usize);
+        if brokers.get(guess).is_some_and(|it| it.id == id) {
+            return guess;
+        }
+        let found = brokers
+            .binary_search_by_key(&id, |it| it.id)
+            .ok()
+            .or_else(|| brokers.iter().position(|it| it.id == id));
+        found.unwrap_or_else(|| {
+            let standing = if self.facts.goals.is_automatic { Standing::Lost } else { Standing::Down };
+            brokers.push(Broker { id, standing, ..Broker::default() });
+            brokers.len() - 1
+        })
+    }
+
+    fn count(&mut self, at: usize, sign: i64, bytes: i64) {
+        for (rank, slot) in self.partitions[at].slots.clone().enumerate() {
+            let broker = &mut self.plan.brokers[self.slots[slot as usize]];
+            broker.replicas += sign;
+            broker.preferred += sign * i64::from(rank == 0);
+            broker.used_bytes += sign * bytes;
+        }
+    }
+
+    pub(super) fn replicas(&self, at: usize) -> &[usize] {
+        let Range { start, end } = self.partitions[at].slots;
+        &self.slots[start as usize..end as usize]
+    }
+
+    /// That of its largest replica.
+    pub(super) fn size(&self, at: usize) -> i64 {
+        self.partitions[at].state.replicas.iter().map(|id| self.size_at(at, *id)).max().unwrap_or(0)
+    }
+
+    fn size_at(&self, at: usize, broker: i32) -> i64 {
+        let Partition { topic, index, .. } = self.partitions[at];
+        self.facts
+            .disks
+            .get(&broker)
+            .and_then(|disk| disk.replicas.get(&(topic.id, index)))
+            .copied()
+            .unwrap_or(0)
+    }
+
+    /// Whether a broker's rack has another replica, apart from one that goes.
+    pub(super) fn shares_rack(&self, at: usize, broker: usize, going: Option<usize>) -> bool {
+        let is_beside = |it: &usize| {
+            *it != broker
+                && Some(*it) != going
+                && self.plan.brokers[*it].rack == self.plan.brokers[broker].rack
+        };
+        self.replicas(at).iter().any(is_beside)
+    }
+
+    /// Whether a move leaves the partition in at least as many racks.
+    pub(super) fn keeps_racks(&self, at: usize, from: usize, to: usize) -> bool {
+        !self.shares_rack(at, to, Some(from)) || self.shares_rack(at, from, None)
+    }
+
+    pub(super) fn note(&mut self, cause: Cause, at: usize) {
+        let Partition { topic, index, .. } = self.partitions[at];
+        self.plan.note(cause, || format!("{}-{index}", topic.name));
+    }
+
+    /// Plans to add, drop or replace one replica, or to swap the places of two. It begins now if its
+    /// broker has a turn.
+    pub(super) fn shift(&mut self, cause: Cause, at: usize, from: Option<usize>, to: Option<usize>) {
+        let (bytes, added) = (self.size(at), to.filter(|it| !self.replicas(at).contains(it)));
+        let swapped = |it: &usize| {
+            if Some(*it) == from {
+                to
+            } else if Some(*it) == to {
+                from
+            } else {
+                Some(*it)
+            }
+        };
+        let after =
+            Vec::from_iter(self.replicas(at).iter().filter_map(swapped).chain(to.filter(|_| from.is_none())));
+        let ids = Vec::from_iter(after.iter().map(|it| self.plan.brokers[*it].id));
+        self.count(at, -1, bytes);
+        self.partitions[at].slots = self.slots.len() as u32..(self.slots.len() + after.len()) as u32;
+        self.slots.extend(after);
+        self.count(at, 1, bytes);
+        self.note(cause, at);
+        (self.partitions[at].is_free, self.plan.planned) = (false, self.plan.planned + 1);
+        if let Some(broker) = added.map(|it| &mut self.plan.brokers[it]) {
+            (broker.incoming, self.plan.bytes_left) = (broker.incoming + 1, self.plan.bytes_left + bytes);
+            if broker.incoming > INCOMING_MAX {
+                return;
+            }
+        }
+        let (state, planted) = (self.partitions[at].state, self.facts.cluster.planted);
+        self.change(at, |change| {
+            reassignments::move_to(change, state, &ids);
+            if planted.is(Mutation::AddedReplicaTrusted) {
+                change.isr.extend(&change.adding);
+            } else if planted.is(Mutation::ReplicaDroppedFirst)
+                && state.isr.len() > 1
+                && !change.removing.is_empty()
+            {
+                change.adding.clear();
+                change.isr.retain(|it| ids.contains(it));
+            }
+        });
+    }
+
+    /// Writes a change of a partition, which then gets no other in this step.
+    pub(super) fn change(&mut self, at: usize, edit: impl FnOnce(&mut PartitionChange<'_>)) {
+        let (Partition { topic, index, state, .. }, cluster) = (&self.partitions[at], self.facts.cluster);
+        if self.plan.records.len() < RECORDS_MAX {
+            let mut change =
+                PartitionChange::new(cluster, cluster.rules(topic), state, Candidates::new(cluster.image));
+            edit(&mut change);
+            self.plan.records.extend(change.build(topic.id, *index).map(MetadataRecord::from));
+        }
+        self.partitions[at].is_free = false;
+    }
+}
+
+/// The registered brokers, and the number of racks of those that are up.
+fn brokers(Facts { cluster: Cluster { image, .. }, goals, lost, disks }: &Facts<'_>) -> (Vec<Broker>, usize) {
+    let staying = || image.brokers().filter(|it| !goals.removed.contains(&it.id));
+    // Half of the brokers at once is more likely an outage that passes.
+    let heals = goals.is_automatic && staying().filter(|it| it.fenced).count() * 2 < staying().count();
+    let names = image.brokers().map(|it| it.rack.as_ref()).collect::<Option<Vec<_>>>().unwrap_or_default();
+    let brokers = Vec::from_iter(image.brokers().map(|it| Broker {
+        id: it.id,
+        standing: match it.is_active() {
+            _ if goals.removed.contains(&it.id) => Standing::Leaving,
+            false if heals && lost.contains(&it.id) => Standing::Lost,
+            false => Standing::Down,
+            true if placement::is_cordoned(it) => Standing::Cordoned,
+            true => Standing::Up,
+        },
+        rack: names.iter().position(|name| Some(*name) == it.rack.as_ref()).unwrap_or(0),
+        used_bytes: disks.get(&it.id).map_or(0, |disk| disk.used_bytes),
+        total_bytes: disks.get(&it.id).map_or(0, |disk| disk.total_bytes),
+        ..Broker::default()
+    }));
+    let racks =
+        (0..brokers.len()).filter(|rack| brokers.iter().any(|it| it.is_up() && it.rack == *rack)).count();
+    (brokers, racks)
+}

@@ -1,0 +1,204 @@
+//! Levels replicas and then preferred leaders, within each topic and then over all.
+//!
+//! A move narrows a gap of two or more, and widens none that an earlier stage has closed. So it ends.
+
+use std::ops::Range;
+
+use ottla_base::planted::Mutation;
+
+use super::layout::{Broker, Layout};
+use super::planner::FULL_PERCENT;
+use super::report::Cause;
+
+/// The partitions that one step reads again, to plan ahead of its first move.
+const REREAD_MAX: usize = 30_000;
+/// Across a wider gap no move is wasted, so the search need not find the very widest.
+const WIDE_GAP: i64 = 8;
+
+/// How many replicas or preferred leaders of one topic each broker has.
+#[derive(Default)]
+pub(super) struct Counts {
+    by_broker: Vec<i64>,
+    topic: Range<usize>,
+    /// The last partition that they were asked for, with the replicas that it was counted with.
+    last: (usize, Vec<usize>),
+}
+
+#[derive(Clone, Copy)]
+struct Stage {
+    is_of_leaders: bool,
+    is_of_topic: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Move {
+    /// In the stage's own counts, and in the others.
+    gaps: (i64, i64),
+    at: usize,
+    from: usize,
+    to: usize,
+}
+
+impl Counts {
+    fn fill(&mut self, layout: &Layout<'_>, topic: Range<usize>, is_of_leaders: bool) {
+        self.by_broker.clear();
+        self.by_broker.resize(layout.plan.brokers.len(), 0);
+        for at in topic.clone() {
+            counted(layout.replicas(at), is_of_leaders).iter().for_each(|it| self.by_broker[*it] += 1);
+        }
+        self.topic = topic;
+    }
+
+    /// Those of a partition's topic. Between two calls only the first one's partition may change.
+    pub(super) fn of_topic_with(&mut self, layout: &Layout<'_>, at: usize) -> &[i64] {
+        let (last, before) = std::mem::replace(&mut self.last, (at, layout.replicas(at).to_vec()));
+        if self.topic.contains(&at) {
+            before.iter().for_each(|it| self.by_broker[*it] -= 1);
+            layout.replicas(last).iter().for_each(|it| self.by_broker[*it] += 1);
+        } else {
+            self.fill(layout, layout.topics[layout.topics.partition_point(|it| it.end <= at)].clone(), false);
+        }
+        &self.by_broker
+    }
+}
+
+fn counted(replicas: &[usize], is_of_leaders: bool) -> &[usize] {
+    if is_of_leaders { replicas.get(..1).unwrap_or_default() } else { replicas }
+}
+
+impl Stage {
+    fn total(self, broker: &Broker) -> i64 {
+        if self.is_of_leaders { broker.preferred } else { broker.replicas }
+    }
+}
+
+impl Layout<'_> {
+    pub(super) fn level(&mut self) {
+        let (mut topics, mut counts, mut budget) = (self.topics.clone(), Counts::default(), REREAD_MAX);
+        for (is_of_leaders, is_of_topic) in [(false, true), (false, false), (true, true), (true, false)] {
+            let stage = Stage { is_of_leaders, is_of_topic };
+            let totals = || self.plan.brokers.iter().filter(|it| it.is_up()).map(|it| stage.total(it));
+            let widest = totals().max().unwrap_or(0) - totals().min().unwrap_or(0);
+            if self.plan.planned > 0 || is_of_leaders && self.plan.under_way > 0 {
+                return;
+            } else if is_of_topic {
+                topics
+                    .chunks(1)
+                    .filter(|it| it[0].len() > 1)
+                    .for_each(|topic| self.narrow(stage, topic, i64::MAX, &mut counts, &mut budget));
+            } else if widest >= self.least_gap(stage) {
+                // Any topic will do for these moves, so the smallest go first.
+                topics.sort_by_cached_key(|topic| topic.clone().take(4).map(|at| self.size(at)).max());
+                self.narrow(stage, &topics, widest, &mut counts, &mut budget);
+            }
+        }
+    }
+
+    fn least_gap(&self, stage: Stage) -> i64 {
+        2 - i64::from(stage.is_of_leaders && self.facts.cluster.planted.is(Mutation::LevelsGapOfOne))
+    }
+
+    /// Each move crosses the widest gap, or the first that is wide `enough`.
+    fn narrow(
+        &mut self,
+        stage: Stage,
+        topics: &[Range<usize>],
+        mut enough: i64,
+        counts: &mut Counts,
+        budget: &mut usize,
+    ) {
+        while *budget > 0 {
+            let (mut best, mut read) = (None::<Move>, 0);
+            for topic in topics {
+                counts.fill(self, topic.clone(), stage.is_of_leaders);
+                self.search(stage, counts, &mut best);
+                read += topic.len();
+                if best.is_some_and(|it| it.gaps.0 >= enough) {
+                    break;
+                }
+            }
+            let Some(Move { gaps: (gap, _), at, from, to }) = best else { return };
+            self.shift(
+                if stage.is_of_leaders { Cause::Leaders } else { Cause::Levelling },
+                at,
+                Some(from),
+                Some(to),
+            );
+            (*budget, enough) = (budget.saturating_sub(read), if gap > WIDE_GAP { gap - 2 } else { gap });
+        }
+    }
+
+    /// Looks for a better move in one topic.
+    fn search(&self, stage: Stage, counts: &Counts, best: &mut Option<Move>) {
+        let (brokers, least) = (&self.plan.brokers, self.least_gap(stage));
+        let load = |it: usize| {
+            let (own, total) = (counts.by_broker[it], stage.total(&brokers[it]));
+            if stage.is_of_topic { (own, total) } else { (total, own) }
+        };
+        let up = || (0..brokers.len()).filter(|it| brokers[*it].is_up());
+        let (mut lowest_in_rack, mut ascending) = (vec![i64::MAX; brokers.len()], None);
+        up().for_each(|it| {
+            lowest_in_rack[brokers[it].rack] = lowest_in_rack[brokers[it].rack].min(load(it).0)
+        });
+        let lowest = lowest_in_rack.iter().copied().min().unwrap_or(0);
+        if up().all(|it| load(it).0 - lowest < least) {
+            return;
+        }
+        for at in counts.topic.clone().filter(|at| self.partitions[*at].is_free) {
+            let replicas = self.replicas(at);
+            for &from in counted(replicas, stage.is_of_leaders)
+                .iter()
+                .filter(|it| brokers[**it].is_up() && load(**it).0 - lowest >= least)
+            {
+                let (high, beaten) = (
+                    load(from),
+                    best.map_or((least, i64::MIN), |it| {
+                        (it.gaps.0, if stage.is_of_topic { it.gaps.1 } else { i64::MAX })
+                    }),
+                );
+                let to =
+                    |&to: &usize| Move { gaps: (high.0 - load(to).0, high.1 - load(to).1), at, from, to };
+                let helps = |it: &Move| it.gaps > beaten && (stage.is_of_topic || it.gaps.1 > 0);
+                let found = if stage.is_of_leaders {
+                    replicas
+                        .iter()
+                        .filter(|it| brokers[**it].is_up())
+                        .map(to)
+                        .filter(helps)
+                        .max_by_key(|it| it.gaps)
+                } else if high.0 - lowest_in_rack[brokers[from].rack] < least && self.is_in_each_rack_once(at)
+                {
+                    None
+                } else {
+                    let ascending: &Vec<_> = ascending.get_or_insert_with(|| {
+                        let mut all = Vec::from_iter(up());
+                        all.sort_by_key(|it| load(*it));
+                        all
+                    });
+                    ascending
+                        .iter()
+                        .map(to)
+                        .take_while(|it| it.gaps > beaten)
+                        .find(|it| helps(it) && self.allows(it))
+                };
+                *best = found.or(*best);
+            }
+        }
+    }
+
+    fn is_in_each_rack_once(&self, at: usize) -> bool {
+        self.replicas(at).len() == self.racks
+            && self
+                .replicas(at)
+                .iter()
+                .all(|it| self.plan.brokers[*it].is_up() && !self.shares_rack(at, *it, None))
+    }
+
+    /// No move fills a disk, unless the other is as full: nodes on one machine share theirs.
+    fn allows(&self, &Move { at, from, to, .. }: &Move) -> bool {
+        let (source, target) = (self.plan.brokers[from].percent(0), &self.plan.brokers[to]);
+        let are_alike = source + 1 >= FULL_PERCENT.max(target.percent(0));
+        let fits = |bytes| target.has_room(bytes) && (target.percent(bytes) <= FULL_PERCENT || are_alike);
+        !self.replicas(at).contains(&to) && self.keeps_racks(at, from, to) && fits(self.size(at))
+    }
+}

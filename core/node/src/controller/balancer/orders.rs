@@ -1,0 +1,146 @@
+//! An [`Order`] becomes a goal, unless it cannot succeed.
+
+use ottla_base::time::Now;
+use ottla_client::balancer::Order;
+use ottla_log::LogStore;
+use ottla_protocol::ErrorCode;
+
+use super::layout::Facts;
+use super::report::Cause;
+use super::{planner, voters};
+use crate::controller::ApiError;
+use crate::metadata::goals::{self, COPIES, ENABLE};
+use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::quorum::raft::Quorum;
+
+/// Each list of the goals has to fit the value of one setting. The oldest removal is forgotten.
+const LIST_MAX: usize = 1_000;
+
+/// The records to write, and the message of the response.
+pub(super) fn decide<S: LogStore>(
+    mut facts: Facts<'_>,
+    quorum: &Quorum<S>,
+    now: Now,
+    order: &Order,
+) -> Result<(Vec<MetadataRecord>, String), ApiError> {
+    let (image, config) = (facts.cluster.image, facts.cluster.config);
+    let outcome = match *order {
+        Order::Join(_) if quorum.kraft_version() == 0 => Err(voters::STATIC.into()),
+        Order::Join(id) => join(&mut facts, id),
+        Order::Remove(id) => remove(&mut facts, quorum, now, id),
+        Order::CancelRemoval(id) => {
+            let was_leaving = facts.goals.removed.extract_if(.., |it| *it == id).count() > 0;
+            Ok(format!(
+                "Node {id} {}.",
+                if was_leaving { "may stay in the cluster" } else { "is not being removed" }
+            ))
+        }
+        Order::Replicate(ref topic, factor) => replicate(&mut facts, topic, factor),
+    };
+    let message = outcome.map_err(|sentence| ApiError::new(ErrorCode::InvalidRequest, sentence))?;
+    let mut records = facts.goals.records(image);
+    if matches!(order, Order::Join(_)) && goals::setting(image, ENABLE).is_none() {
+        let is_on = config.confluent_balancer_enable || config.settings.text(ENABLE).is_none();
+        records.extend(goals::change(image, ENABLE, &is_on.to_string()));
+    }
+    Ok((records, message))
+}
+
+fn join(Facts { cluster, goals, .. }: &mut Facts<'_>, wanted: i32) -> Result<String, String> {
+    let image = cluster.image;
+    let replicas =
+        image.topics.by_id.values().flat_map(|it| it.partitions.values()).flat_map(|it| &it.replicas);
+    let known = image
+        .cluster
+        .brokers
+        .keys()
+        .chain(image.cluster.controllers.keys())
+        .chain(&goals.removed)
+        .chain(&goals.last_node)
+        .chain(replicas);
+    let id = if wanted >= 0 {
+        wanted
+    } else {
+        known.max().map_or(Some(1), |it| it.checked_add(1)).ok_or("No higher id is left. Set node.id.")?
+    };
+    if id == cluster.config.node_id || image.broker(id).is_some_and(|it| !it.fenced) {
+        return Err(format!("node.id={id} is that of a running node. Leave the key out to get a free id."));
+    } else if let Some(partition) = offline_at(image, id) {
+        return Err(format!(
+            "Node {id} has the last replica of {partition}, which an empty disk would lose. Mount its disk, or leave node.id out."
+        ));
+    }
+    goals.last_node = goals.last_node.max(Some(id));
+    goals.removed.retain(|it| *it != id);
+    Ok(id.to_string())
+}
+
+fn offline_at(image: &MetadataImage, broker: i32) -> Option<String> {
+    image.topics_by_name().find_map(|topic| {
+        let (index, _) =
+            topic.partitions.iter().find(|(_, it)| it.leader < 0 && it.replicas.contains(&broker))?;
+        Some(format!("{}-{index}", topic.name))
+    })
+}
+
+fn remove<S: LogStore>(
+    facts: &mut Facts<'_>,
+    quorum: &Quorum<S>,
+    now: Now,
+    id: i32,
+) -> Result<String, String> {
+    let (image, removed) = (facts.cluster.image, &mut facts.goals.removed);
+    let staying = Vec::from_iter(image.brokers().filter(|it| it.id != id && !removed.contains(&it.id)));
+    if removed.contains(&id) {
+        return Ok(String::new());
+    } else if image.broker(id).is_none() && quorum.voters().get(id).is_none() {
+        return Err(format!("The cluster has no node {id}."));
+    } else if staying.iter().all(|it| it.fenced) {
+        return Err(format!("Node {id} cannot be removed: no other broker would run."));
+    }
+    removed.drain(..removed.len().saturating_sub(LIST_MAX));
+    removed.push(id);
+    let checked = check(facts)
+        .and_then(|()| voters::next_change(quorum, now, image, &facts.goals, &facts.goals.removed));
+    checked.map_err(|reason| format!("Node {id} cannot be removed. {reason}"))?;
+    let rack = image
+        .broker(id)
+        .and_then(|it| it.rack.as_ref())
+        .filter(|rack| staying.iter().all(|it| it.rack.as_ref() != Some(rack)));
+    Ok(rack
+        .map(|rack| {
+            format!("Node {id} is the last in the rack {rack}, so replicas may come to share a rack.")
+        })
+        .unwrap_or_default())
+}
+
+fn replicate(facts: &mut Facts<'_>, name: &str, factor: i32) -> Result<String, String> {
+    let Facts { cluster, goals, .. } = facts;
+    let topic = cluster.image.topic(name).ok_or_else(|| format!("There is no topic {name}."))?;
+    let brokers = cluster.image.brokers().filter(|it| !goals.removed.contains(&it.id)).count();
+    let (factor, min_isr) = (usize::try_from(factor).unwrap_or(0), cluster.rules(topic).min_isr);
+    if !(1..=brokers).contains(&factor) {
+        return Err(format!("The replication factor is from 1 to {brokers}, the number of brokers."));
+    } else if factor < min_isr {
+        return Err(format!(
+            "{name} needs {min_isr} replicas for its min.insync.replicas. Lower that first."
+        ));
+    } else if goals.is_automatic && goals::is_internal(cluster.image, name) && factor < brokers.min(COPIES) {
+        return Err(format!("{name} is an internal topic, which keeps {} replicas.", brokers.min(COPIES)));
+    } else if goals.factors.len() >= LIST_MAX {
+        return Err(format!("The factors of {LIST_MAX} topics are changing. Wait for some of them."));
+    }
+    goals.factors.retain(|it| it.0 != topic.id);
+    goals.factors.push((topic.id, factor));
+    Ok(String::new())
+}
+
+/// Plans the removals alone, without the obstacles of healing.
+fn check(facts: &Facts<'_>) -> Result<(), String> {
+    let plan = planner::plan(&Facts { lost: Vec::new(), ..facts.clone() });
+    let obstacle = plan
+        .causes
+        .iter()
+        .find(|(cause, _)| matches!(cause, Cause::LastReplica | Cause::NoBroker | Cause::NoRoom));
+    obstacle.map_or(Ok(()), |(cause, subjects)| Err(cause.reason(subjects).1))
+}

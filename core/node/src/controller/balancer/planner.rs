@@ -1,0 +1,245 @@
+//! The planner: a pure function from the [`Facts`] to the next reassignments.
+//!
+//! A move changes one replica. The more urgent causes come first, and so get the brokers' turns.
+
+use std::ops::Range;
+
+use super::layout::{Facts, Layout, Partition, Plan, Standing};
+use super::levelling::Counts;
+use super::report::Cause;
+use crate::controller::partition_change::Election;
+use crate::controller::reassignments;
+use crate::metadata::goals::{COPIES, is_internal};
+
+/// A fuller disk is relieved, onto one that then stays well below, so that nothing moves back.
+pub(super) const FULL_PERCENT: i64 = 80;
+const ROOMY_PERCENT: i64 = 75;
+
+pub(super) fn plan(facts: &Facts<'_>) -> Plan {
+    let mut layout = Layout::new(facts);
+    (0..layout.partitions.len()).for_each(|at| layout.follow(at));
+    for (standing, cause) in [(Standing::Lost, Cause::Healing), (Standing::Leaving, Cause::Draining)] {
+        if layout.plan.brokers.iter().any(|it| it.standing == standing && it.replicas > 0) {
+            layout.each_partition(|layout, at, counts| layout.evacuate(at, counts, standing, cause));
+        }
+    }
+    let mut counts = Counts::default();
+    layout.topics.clone().into_iter().for_each(|topic| layout.replicate(topic, &mut counts));
+    if facts.goals.is_automatic {
+        if layout.racks > 1 {
+            layout.each_partition(Layout::spread);
+        }
+        layout.relieve_disks();
+        layout.level();
+        if facts.cluster.config.auto_leader_rebalance_enable {
+            (0..layout.partitions.len()).for_each(|at| layout.elect(at));
+        }
+    }
+    layout.plan
+}
+
+impl Layout<'_> {
+    fn each_partition(&mut self, mut plan: impl FnMut(&mut Self, usize, &mut Counts)) {
+        let mut counts = Counts::default();
+        (0..self.partitions.len()).for_each(|at| plan(self, at, &mut counts));
+    }
+
+    /// Notes what a partition waits for, and cancels a move that can never end.
+    fn follow(&mut self, at: usize) {
+        let Partition { state, is_free, .. } = self.partitions[at];
+        if is_free && state.isr.len() == state.replicas.len() {
+            return;
+        } else if state.leader < 0 {
+            return self.note(Cause::Offline, at);
+        }
+        let image = self.facts.cluster.image;
+        let is_awaited = |id| {
+            !state.isr.contains(id)
+                && (state.adding_replicas.is_empty() || state.adding_replicas.contains(id))
+        };
+        let awaited =
+            || self.replicas(at).iter().map(|it| &self.plan.brokers[*it]).filter(|it| is_awaited(&it.id));
+        let running = || awaited().filter_map(|it| image.broker(it.id).filter(|it| it.is_active()));
+        if !is_free
+            && awaited().any(|it| it.is_going())
+            && state.isr.iter().any(|it| !state.adding_replicas.contains(it))
+        {
+            self.change(at, |change| _ = reassignments::cancel(change, state));
+        } else if running().any(|it| state.directory(it.id).is_some_and(|its| !it.has_online_directory(its)))
+        {
+            self.note(Cause::FailedDirectory, at);
+        } else if running().next().is_some() {
+            self.plan.under_way += usize::from(!is_free);
+            self.note(if is_free { Cause::CatchingUp } else { Cause::Copying }, at);
+        }
+    }
+
+    fn evacuate(&mut self, at: usize, counts: &mut Counts, standing: Standing, cause: Cause) {
+        let Some(&from) = self.replicas(at).iter().find(|it| self.plan.brokers[**it].standing == standing)
+        else {
+            return;
+        };
+        let (Partition { topic, state, is_free, .. }, Facts { cluster, goals, .. }) =
+            (&self.partitions[at], self.facts);
+        let (factor, staying) = (
+            self.replicas(at).len(),
+            self.plan.brokers.iter().filter(|it| it.standing != Standing::Leaving).count(),
+        );
+        // An internal topic shrinks with its cluster, as it has grown with it.
+        let shrinks = goals.is_automatic
+            && factor > staying.max(1)
+            && is_internal(cluster.image, &topic.name)
+            && staying >= cluster.rules(topic).min_isr;
+        if state.leader < 0 {
+            self.note(Cause::LastReplica, at);
+        } else if shrinks || goals.factors.iter().any(|it| it.0 == topic.id && it.1 < factor) {
+            self.drop_replica(cause, at, from);
+        } else if *is_free || factor > staying {
+            self.add_replica(cause, at, Some(from), counts);
+        }
+    }
+
+    /// Towards the factor that was ordered, or that an internal topic needs.
+    fn replicate(&mut self, partitions: Range<usize>, counts: &mut Counts) {
+        let (topic, Facts { cluster, goals, .. }) = (self.partitions[partitions.start].topic, self.facts);
+        let ordered = goals.factors.iter().find(|it| it.0 == topic.id).copied();
+        let (least, most) = match ordered {
+            Some((_, factor)) => (factor, factor),
+            None if goals.is_automatic && is_internal(cluster.image, &topic.name) => {
+                (self.plan.brokers.iter().filter(|it| it.is_up()).take(COPIES).count(), usize::MAX)
+            }
+            None if self.replicas(partitions.start).len() == 1 && self.plan.brokers.len() > 1 => {
+                return self.plan.note(Cause::OneReplica, || topic.name.to_string());
+            }
+            None => return,
+        };
+        let is_open = |it: &Partition<'_>| it.state.is_reassigning() || it.state.replicas.len() != least;
+        self.plan.factors.extend(ordered.filter(|_| self.partitions[partitions.clone()].iter().any(is_open)));
+        for at in partitions {
+            if self.replicas(at).len() < least && self.partitions[at].is_free {
+                self.add_replica(Cause::Replicating, at, None, counts);
+            } else if self.replicas(at).len() > most {
+                let (counts, isr, brokers) =
+                    (counts.of_topic_with(self, at), &self.partitions[at].state.isr, &self.plan.brokers);
+                let spare = |it: &usize| {
+                    (
+                        !isr.contains(&brokers[*it].id),
+                        self.shares_rack(at, *it, None),
+                        counts[*it],
+                        brokers[*it].replicas,
+                    )
+                };
+                if let Some(from) = self.replicas(at).iter().copied().max_by_key(spare) {
+                    self.drop_replica(Cause::Replicating, at, from);
+                }
+            }
+        }
+    }
+
+    /// Into a further rack.
+    fn spread(&mut self, at: usize, counts: &mut Counts) {
+        let brokers = &self.plan.brokers;
+        let crowded =
+            self.replicas(at).iter().filter(|it| brokers[**it].is_up() && self.shares_rack(at, **it, None));
+        if let Some(&from) = crowded.max_by_key(|it| brokers[**it].replicas)
+            && self.partitions[at].is_free
+            && self.racks_of(at) < self.racks
+            && let Ok(to) = self.destination(at, Some(from), counts)
+            && !self.shares_rack(at, to, None)
+        {
+            self.shift(Cause::Racks, at, Some(from), Some(to));
+        }
+    }
+
+    fn racks_of(&self, at: usize) -> usize {
+        let racks = || self.replicas(at).iter().map(|it| self.plan.brokers[*it].rack);
+        racks().enumerate().filter(|(before, rack)| racks().take(*before).all(|it| it != *rack)).count()
+    }
+
+    fn relieve_disks(&mut self) {
+        let Facts { cluster, disks, .. } = self.facts;
+        let full =
+            self.plan.brokers.iter().map(|it| {
+                disks.get(&it.id).filter(|_| it.percent(0) > FULL_PERCENT).map(|disk| (it.id, disk))
+            });
+        let full = Vec::from_iter(full);
+        full.iter().flatten().for_each(|(id, _)| self.plan.note(Cause::FullDisk, || id.to_string()));
+        if full.iter().all(Option::is_none)
+            || !self.plan.brokers.iter().any(|it| it.is_up() && it.percent(0) < ROOMY_PERCENT)
+        {
+            return;
+        }
+        let going = Vec::from_iter(
+            full.iter().map(|it| it.map_or(0, |(id, disk)| disk.going_bytes(cluster.image, id))),
+        );
+        self.each_partition(|layout, at, _| {
+            let brokers = &layout.plan.brokers;
+            let is_full =
+                |it: &&usize| full[**it].is_some() && brokers[**it].percent(-going[**it]) > FULL_PERCENT;
+            let Some(&from) =
+                layout.replicas(at).iter().find(is_full).filter(|_| layout.partitions[at].is_free)
+            else {
+                return;
+            };
+            let bytes = layout.size(at);
+            let fits = |it: &usize| {
+                brokers[*it].total_bytes > 0
+                    && brokers[*it].percent(bytes) <= ROOMY_PERCENT
+                    && layout.keeps_racks(at, from, *it)
+            };
+            // A replica far below the mean size would free next to nothing.
+            if bytes > brokers[from].total_bytes / 100 / brokers[from].held.max(1) as i64
+                && let Some(to) = layout.takers(at).filter(fits).min_by_key(|it| brokers[*it].percent(bytes))
+            {
+                layout.shift(Cause::Relieving, at, Some(from), Some(to));
+            }
+        });
+    }
+
+    fn elect(&mut self, at: usize) {
+        let Partition { state, is_free, .. } = self.partitions[at];
+        if is_free
+            && !state.has_preferred_leader()
+            && state.replicas.first().is_some_and(|it| state.isr.contains(it))
+        {
+            self.change(at, |change| change.election = Election::Preferred);
+        }
+    }
+
+    fn add_replica(&mut self, cause: Cause, at: usize, from: Option<usize>, counts: &mut Counts) {
+        match self.destination(at, from, counts) {
+            Ok(to) if self.partitions[at].is_free => self.shift(cause, at, from, Some(to)),
+            Ok(_) => {}
+            Err(obstacle) => self.note(obstacle, at),
+        }
+    }
+
+    /// Only while all other replicas are in sync.
+    fn drop_replica(&mut self, cause: Cause, at: usize, from: usize) {
+        let Partition { state, is_free, .. } = self.partitions[at];
+        if is_free
+            && state.replicas.iter().all(|it| *it == self.plan.brokers[from].id || state.isr.contains(it))
+        {
+            self.shift(cause, at, Some(from), None);
+        }
+    }
+
+    fn takers(&self, at: usize) -> impl Iterator<Item = usize> {
+        (0..self.plan.brokers.len())
+            .filter(move |it| self.plan.brokers[*it].is_up() && !self.replicas(at).contains(it))
+    }
+
+    fn destination(&self, at: usize, from: Option<usize>, counts: &mut Counts) -> Result<usize, Cause> {
+        self.takers(at).next().ok_or(Cause::NoBroker)?;
+        let (brokers, bytes, counts) = (&self.plan.brokers, self.size(at), counts.of_topic_with(self, at));
+        let load = |it: &usize| {
+            (
+                self.racks > 1 && self.shares_rack(at, *it, from),
+                brokers[*it].percent(bytes) > FULL_PERCENT,
+                counts[*it],
+                brokers[*it].replicas,
+            )
+        };
+        self.takers(at).filter(|it| brokers[*it].has_room(bytes)).min_by_key(load).ok_or(Cause::NoRoom)
+    }
+}

@@ -1,0 +1,160 @@
+//! A plan in words: balanced, moving or blocked, and why.
+
+use ottla_client::balancer::{Node, Report, State};
+use ottla_log::LogStore;
+
+use super::layout::{Broker, Facts, Plan, Standing};
+use super::planner;
+use crate::metadata::goals::{ENABLE, Goals};
+use crate::quorum::raft::{Quorum, QuorumEvent};
+
+/// First the work, then the obstacles, then the warnings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cause {
+    Copying,
+    Healing,
+    Draining,
+    Replicating,
+    Racks,
+    Relieving,
+    Levelling,
+    Leaders,
+    CatchingUp,
+    LastReplica,
+    NoBroker,
+    NoRoom,
+    Offline,
+    FailedDirectory,
+    Down,
+    DownAndEmpty,
+    FullDisk,
+    OneReplica,
+}
+
+impl Cause {
+    /// Its word and its sentence, for so many things of which one is named.
+    #[rustfmt::skip]
+    pub(super) fn reason(self, (count, first): &(usize, String)) -> (String, String) {
+        let (word, sentence) = match self {
+            Self::Copying => ("copying", "New replicas are copying {}."),
+            Self::Healing => ("healing", "The replicas of a lost broker will be replaced in {}."),
+            Self::Draining => ("draining", "A leaving broker has yet to hand over {}."),
+            Self::Replicating => ("replicating", "The replication factor will change for {}."),
+            Self::Racks => ("racks", "A further rack will get a replica of {}."),
+            Self::Relieving => ("relieving", "A full disk will be relieved of {}."),
+            Self::Levelling => ("levelling", "Brokers with fewer replicas will take {}."),
+            Self::Leaders => ("leaders", "Brokers with fewer leaders will lead {}."),
+            Self::CatchingUp => ("catching_up", "Replicas are catching up with {}."),
+            Self::LastReplica => ("last_replica",
+                "The last replica of {} is down. Start its broker, or delete the topic."),
+            Self::NoBroker => ("no_broker",
+                "Too few brokers can take replicas for the replication factor of {}. \
+                 Let a node join, or lower the factor by ottla replicas."),
+            Self::NoRoom => ("no_room", "No disk has room for {}. Let a node join, or shorten the retention."),
+            Self::Offline => ("offline", "There is no leader for {}."),
+            Self::FailedDirectory => ("failed_directory",
+                "A log directory with {} has failed. Replace the disk, or remove the node."),
+            Self::Down | Self::DownAndEmpty => ("down", "Broker {} is down. Start it, or give it up by ottla remove."),
+            Self::FullDisk => ("full_disk", "The disks of broker {} are more than 80 % full."),
+            Self::OneReplica => ("one_replica", "There is only one replica of {}: see ottla replicas."),
+        };
+        let subjects = if *count > 1 { format!("{first} (and {} more)", count - 1) } else { first.clone() };
+        (word.into(), sentence.replace("{}", &subjects))
+    }
+}
+
+pub(super) fn of<S: LogStore>(
+    facts: &Facts<'_>,
+    plan: &Plan,
+    quorum: &Quorum<S>,
+    voter_change: &Result<Option<QuorumEvent>, String>,
+) -> Report {
+    let (image, mut causes) = (facts.cluster.image, plan.causes.clone());
+    for broker in plan.brokers.iter().filter(|it| matches!(it.standing, Standing::Down | Standing::Lost)) {
+        let cause = if broker.held > 0 { Cause::Down } else { Cause::DownAndEmpty };
+        causes.or_insert_with(cause, || (0, broker.id.to_string())).0 += 1;
+    }
+    let state = match (causes.keys().next(), voter_change) {
+        _ if !plan.records.is_empty() || matches!(voter_change, Ok(Some(_))) => State::Moving,
+        (Some(cause), _) if *cause <= Cause::CatchingUp => State::Moving,
+        (Some(cause), _) if *cause <= Cause::Down => State::Blocked,
+        (_, Err(_)) => State::Blocked,
+        _ => State::Balanced,
+    };
+    let of_voters = voter_change
+        .as_ref()
+        .map_or_else(|it| Some(it.clone()), |it| it.as_ref().map(|_| "The voters are changing.".into()));
+    let controllers =
+        quorum.voters().ids().into_iter().filter(|id| plan.brokers.iter().all(|it| it.id != *id));
+    let nodes = plan.brokers.iter().map(|it| (it.id, Some(it))).chain(controllers.map(|id| (id, None)));
+    let names = image.brokers().take(1).flat_map(|it| &it.endpoints).map(|it| &it.name);
+    let shared = names.filter(|name| image.brokers().all(|it| it.endpoint(name).is_some()));
+    Report {
+        state,
+        moves: plan.under_way + plan.planned,
+        bytes_left: plan.bytes_left,
+        nodes: nodes.map(|(id, broker)| node(facts, quorum, id, broker)).collect(),
+        reasons: causes
+            .iter()
+            .map(|(cause, subjects)| cause.reason(subjects))
+            .chain(of_voters.map(|it| ("voters".into(), it)))
+            .collect(),
+        replicating: plan
+            .factors
+            .iter()
+            .filter_map(|it| Some(image.topic_by_id(it.0)?.name.to_string()))
+            .collect(),
+        cluster_id: image.cluster_id.to_string(),
+        listeners: [&quorum.config().listener].into_iter().chain(shared).map(ToString::to_string).collect(),
+    }
+}
+
+/// A cluster without goals is balanced only if the balancer would have nothing to do.
+pub(super) fn if_off(facts: &Facts<'_>, mut report: Report) -> Report {
+    let goals = Goals { is_automatic: true, ..facts.goals.clone() };
+    if !facts.goals.is_automatic
+        && report.state == State::Balanced
+        && planner::plan(&Facts { goals, ..facts.clone() }).planned > 0
+    {
+        report.state = State::Blocked;
+        report.reasons.insert(
+            0,
+            ("off".into(), format!("Replicas or leaders would move, but the balancer is off: see {ENABLE}.")),
+        );
+    }
+    report
+}
+
+fn node<S: LogStore>(
+    Facts { cluster, goals, .. }: &Facts<'_>,
+    quorum: &Quorum<S>,
+    id: i32,
+    broker: Option<&Broker>,
+) -> Node {
+    let state = match broker.map(|it| it.standing) {
+        _ if goals.removed.contains(&id) => "leaving",
+        None => "controller",
+        Some(Standing::Up) => "up",
+        Some(Standing::Cordoned) => "cordoned",
+        Some(_) => "down",
+    };
+    let address = |host: &str, port: u16| {
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    };
+    let endpoint = cluster
+        .image
+        .broker(id)
+        .and_then(|it| it.endpoint(&cluster.config.inter_broker_listener_name).or(it.endpoints.first()));
+    Node {
+        id,
+        state: state.into(),
+        replicas: broker.map_or(0, |it| it.held),
+        leaders: broker.map_or(0, |it| it.led),
+        broker: endpoint.map(|it| address(&it.host, it.port)).unwrap_or_default(),
+        voter: quorum
+            .voters()
+            .peer(id, &quorum.config().listener)
+            .map(|it| address(&it.host, it.port))
+            .unwrap_or_default(),
+    }
+}

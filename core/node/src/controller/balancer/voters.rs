@@ -1,0 +1,87 @@
+//! The leader of a quorum chooses its voters: three across racks, once three nodes can vote.
+
+use ottla_base::time::Now;
+use ottla_log::LogStore;
+use ottla_protocol::messages::add_raft_voter_request::Listener;
+use ottla_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
+
+use crate::metadata::MetadataImage;
+use crate::metadata::goals::{COPIES, Goals};
+use crate::quorum::raft::{Quorum, QuorumEvent, ReplicaView, Request, RequestId};
+
+pub(super) const STATIC: &str = "The voters are fixed by controller.quorum.voters. Run kafka-features upgrade \
+    --feature kraft.version=1, and list the controllers in controller.quorum.bootstrap.servers instead.";
+
+/// The next request to the quorum itself, which may refuse it for now. The error says why one of the
+/// `leaving` nodes has to keep its vote.
+pub(crate) fn next_change<S: LogStore>(
+    quorum: &Quorum<S>,
+    now: Now,
+    image: &MetadataImage,
+    goals: &Goals,
+    leaving: &[i32],
+) -> Result<Option<QuorumEvent>, String> {
+    let Some(quorum_now) = quorum.describe(now) else { return Ok(None) };
+    let replicas = || quorum_now.voters.iter().chain(&quorum_now.observers);
+    let is_live = |it: &&ReplicaView| {
+        // Of a node's old disk and its new one, only one fetches.
+        !replicas()
+            .any(|other| other.key.id == it.key.id && other.last_fetch_timestamp > it.last_fetch_timestamp)
+            && now.wall.saturating_sub(it.last_caught_up_timestamp) < quorum.config().fetch_timeout_ms
+            && image.broker(it.key.id).is_none_or(|it| it.is_active())
+    };
+    let (going, staying): (Vec<&ReplicaView>, Vec<_>) =
+        quorum_now.voters.iter().partition(|it| leaving.contains(&it.key.id));
+    if going.is_empty() && (!goals.is_automatic || quorum.kraft_version() == 0) {
+        return Ok(None);
+    } else if quorum.kraft_version() == 0 {
+        return Err(STATIC.into());
+    }
+    let observers =
+        quorum_now.observers.iter().filter(is_live).filter(|it| !goals.removed.contains(&it.key.id));
+    // An observer with a voter's id is that node on a new disk.
+    let (renewed, candidates): (Vec<_>, Vec<_>) = observers
+        .filter_map(|it| Some((it.key, image.cluster.controllers.get(&it.key.id)?)))
+        .partition(|(key, _)| quorum.voters().get(key.id).is_some());
+    let rack = |id: i32| image.broker(id).and_then(|it| it.rack.as_ref());
+    let next = candidates
+        .iter()
+        .min_by_key(|(key, _)| staying.iter().filter(|it| rack(it.key.id) == rack(key.id)).count());
+    // Two voters bear no more failures than one.
+    let wanted = if staying.len() + candidates.len() >= COPIES { COPIES } else { 1 };
+    let stale = staying.iter().find(|it| {
+        staying.len() == COPIES && !is_live(it) && renewed.iter().any(|(key, _)| key.id == it.key.id)
+    });
+    let request = if let Some((key, controller)) = next.filter(|_| staying.len() < wanted) {
+        let listeners = controller
+            .endpoints
+            .iter()
+            .map(|it| Listener { name: it.name.clone(), host: it.host.clone(), port: it.port })
+            .collect();
+        Request::AddRaftVoter(AddRaftVoterRequest {
+            cluster_id: None,
+            voter_id: key.id,
+            voter_directory_id: key.directory_id,
+            listeners,
+            ..Default::default()
+        })
+    } else if let Some(ReplicaView { key, .. }) = going.iter().min_by_key(|it| is_live(it)).or(stale).copied()
+    {
+        if quorum_now.voters.iter().filter(is_live).filter(|it| it.key != *key).count() * 2
+            < quorum_now.voters.len()
+        {
+            return Err(format!(
+                "Without node {}, no majority of the voters would run. Start the others, or let a node join.",
+                key.id
+            ));
+        }
+        Request::RemoveRaftVoter(RemoveRaftVoterRequest {
+            cluster_id: None,
+            voter_id: key.id,
+            voter_directory_id: key.directory_id,
+        })
+    } else {
+        return Ok(None);
+    };
+    Ok(Some(QuorumEvent::Request { from: RequestId(u64::MAX), version: 0, request }))
+}

@@ -1,0 +1,109 @@
+//! [`Goals`]: what operators have asked of the balancer.
+//!
+//! They are stored as settings of the cluster, which every broker can replay. Only the controller
+//! writes those that begin with [`PREFIX`], whose number is the version of their format.
+
+use ottla_protocol::records::MetadataRecord;
+use ottla_protocol::records::metadata::ConfigRecord;
+use ottla_protocol::{Str, Uuid};
+
+use super::{ConfigResource, ConfigResourceType, MetadataImage};
+use crate::config::BrokerConfig;
+
+pub(crate) const PREFIX: &str = "ottla.balancer.v1.";
+pub(crate) const ENABLE: &str = "confluent.balancer.enable";
+const LAST_NODE: &str = "ottla.balancer.v1.last.node";
+const REMOVED: &str = "ottla.balancer.v1.removed.nodes";
+const FACTORS: &str = "ottla.balancer.v1.factors";
+/// The replicas of an internal topic, and the voters, of a cluster that has so many nodes.
+pub(crate) const COPIES: usize = 3;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Goals {
+    /// Without it only the orders below move anything.
+    pub is_automatic: bool,
+    /// The highest id that a join has taken. No id is given twice.
+    pub last_node: Option<i32>,
+    /// The nodes that are leaving or have left.
+    pub removed: Vec<i32>,
+    /// The replication factors that topics have yet to reach.
+    pub factors: Vec<(Uuid, usize)>,
+}
+
+impl Goals {
+    pub fn of(image: &MetadataImage, config: &BrokerConfig) -> Self {
+        let stored = Self::stored(image);
+        Self {
+            is_automatic: setting(image, ENABLE)
+                .map_or(config.confluent_balancer_enable, |_| stored.is_automatic),
+            ..stored
+        }
+    }
+
+    /// Without the settings of any node's file.
+    pub fn stored(image: &MetadataImage) -> Self {
+        let list = |key| setting(image, key).into_iter().flat_map(|it| it.split(','));
+        let factor =
+            |(id, factor): (&str, &str)| id.parse().ok().zip(factor.parse().ok().filter(|it| *it > 0));
+        Self {
+            is_automatic: setting(image, ENABLE).is_some_and(|it| it.eq_ignore_ascii_case("true")),
+            last_node: setting(image, LAST_NODE).and_then(|it| it.parse().ok()),
+            removed: list(REMOVED).filter_map(|it| it.parse().ok()).collect(),
+            factors: list(FACTORS).filter_map(|it| factor(it.split_once(':')?)).collect(),
+        }
+    }
+
+    /// Whether the balancer may move replicas.
+    pub(crate) fn is_active(&self, image: &MetadataImage) -> bool {
+        self.is_automatic
+            || !self.factors.is_empty()
+            || self.removed.iter().any(|id| image.broker(*id).is_some())
+    }
+
+    pub fn has_left(&self, image: &MetadataImage, broker: i32) -> bool {
+        self.removed.contains(&broker) && image.broker(broker).is_none()
+    }
+
+    /// The records that store its orders.
+    pub(crate) fn records(&self, image: &MetadataImage) -> Vec<MetadataRecord> {
+        let lists: [(_, Vec<_>); 3] = [
+            (LAST_NODE, self.last_node.iter().map(i32::to_string).collect()),
+            (REMOVED, self.removed.iter().map(i32::to_string).collect()),
+            (FACTORS, self.factors.iter().map(|(id, factor)| format!("{id}:{factor}")).collect()),
+        ];
+        lists.into_iter().filter_map(|(key, list)| change(image, key, &list.join(","))).collect()
+    }
+}
+
+/// A value that was set for all brokers.
+pub(crate) fn setting<'a>(image: &'a MetadataImage, key: &str) -> Option<&'a str> {
+    image
+        .configs
+        .value(&ConfigResource::new(ConfigResourceType::Broker, Str::default()), key)
+        .map(|it| it.trim())
+}
+
+/// An empty value deletes the setting.
+pub(crate) fn change(image: &MetadataImage, key: &str, value: &str) -> Option<MetadataRecord> {
+    let (resource_type, value) = (ConfigResourceType::Broker.code(), Some(value).filter(|it| !it.is_empty()));
+    (setting(image, key) != value).then(|| {
+        ConfigRecord {
+            resource_type,
+            resource_name: Str::default(),
+            name: key.into(),
+            value: value.map(Str::from),
+        }
+        .into()
+    })
+}
+
+/// Whether a topic holds the state of coordinators or of a part. Connect's come in threes.
+pub(crate) fn is_internal(image: &MetadataImage, topic: &str) -> bool {
+    const OF_CONNECT: [&str; 3] = ["-configs", "-offsets", "-status"];
+    let group = OF_CONNECT.iter().find_map(|end| topic.strip_suffix(end));
+    matches!(topic, "__consumer_offsets" | "__transaction_state" | "__share_group_state" | "_schemas")
+        || topic.starts_with("_ottla")
+        || topic.ends_with("ksql_processing_log")
+        || group
+            .is_some_and(|group| OF_CONNECT.iter().all(|end| image.topic(&format!("{group}{end}")).is_some()))
+}

@@ -1,0 +1,116 @@
+//! [`Pacing`]: while the balancer is at work, a replica that a reassignment adds is throttled.
+//!
+//! The state of its partition says so, and no setting has to be written or cleaned up. The rate comes
+//! on top of the partition's inflow, so every move ends.
+
+use ottla_base::ids::TopicIdPartition;
+use ottla_base::small_map::SmallMap;
+use ottla_base::time::Instant;
+
+use crate::config::BrokerConfig;
+use crate::metadata::goals::Goals;
+use crate::metadata::{MetadataImage, Published};
+
+/// A pause may end during a fetch that waits for other partitions. So much of that wait is made up.
+const CREDIT_SECONDS: f64 = 0.5;
+const PAUSE_MS_MAX: i64 = 1_000;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Pacing {
+    /// Bytes a second, which the replicas share. `None` while the balancer has no goal.
+    rate: Option<i64>,
+    /// Those of all shards of this broker.
+    replicas: SmallMap<TopicIdPartition, Option<Pace>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Pace {
+    /// How many bytes it was ahead of its rate at that time.
+    ahead: f64,
+    at: Instant,
+    high_watermark: i64,
+}
+
+impl Pacing {
+    pub(crate) fn follow(&mut self, Published { image, delta, .. }: &Published, in_force: &BrokerConfig) {
+        let changed = delta.partitions_changed.iter().flat_map(|(&topic_id, all)| {
+            all.iter().map(move |&partition| TopicIdPartition { topic_id, partition })
+        });
+        self.replicas.retain(|id, _| is_added(image, *id, in_force.node_id));
+        changed
+            .filter(|id| is_added(image, *id, in_force.node_id))
+            .for_each(|id| _ = self.replicas.or_default(id));
+        let is_paced = !self.replicas.is_empty() && Goals::of(image, in_force).is_active(image);
+        self.rate = is_paced.then_some(in_force.confluent_balancer_throttle_bytes_per_second);
+    }
+
+    /// A fetch has brought these bytes, for these offsets.
+    pub(crate) fn record(
+        &mut self,
+        now: Instant,
+        id: TopicIdPartition,
+        bytes: usize,
+        (start, end): (i64, i64),
+        high_watermark: i64,
+    ) {
+        let Some((rate, pace)) = self.share().zip(self.replicas.get_mut(&id)) else { return };
+        let bytes = bytes as f64;
+        let ahead = match *pace {
+            None => bytes,
+            Some(last) if start >= last.high_watermark => 0.0,
+            Some(last) => {
+                let inflow = high_watermark.saturating_sub(last.high_watermark).max(0) as f64 * bytes
+                    / end.saturating_sub(start).max(1) as f64;
+                last.ahead_at(now, rate) + bytes - inflow
+            }
+        };
+        *pace = Some(Pace { ahead, at: now, high_watermark });
+    }
+
+    pub(crate) fn pause_ms(&self, now: Instant, id: TopicIdPartition) -> Option<i64> {
+        let rate = self.share()?;
+        let ms = (self.replicas.get(&id)?.as_ref()?.ahead_at(now, rate) / rate * 1e3) as i64;
+        (ms > 0).then_some(ms.min(PAUSE_MS_MAX))
+    }
+
+    fn share(&self) -> Option<f64> {
+        Some(self.rate? as f64 / self.replicas.len() as f64)
+    }
+}
+
+impl Pace {
+    fn ahead_at(&self, now: Instant, rate: f64) -> f64 {
+        (self.ahead - rate * now.ms_since(self.at) as f64 / 1e3).max(self.ahead.min(-rate * CREDIT_SECONDS))
+    }
+}
+
+fn is_added(image: &MetadataImage, id: TopicIdPartition, broker: i32) -> bool {
+    image
+        .partition(id.topic_id, id.partition)
+        .is_some_and(|it| it.adding_replicas.contains(&broker) && !it.isr.contains(&broker))
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn a_backlog_takes_the_same_time_under_any_inflow() {
+        let id = TopicIdPartition { topic_id: Uuid::ONE, partition: 0 };
+        for bytes_per_ms in [0, 1, 20] {
+            let (mut pacing, mut offset) =
+                (Pacing { rate: Some(1_000), replicas: [(id, None)].into_iter().collect() }, 0);
+            let ms = (0..100_000).find(|ms| {
+                let (now, end) = (Instant(0).plus_ms(*ms), 20_000 + ms * bytes_per_ms);
+                if pacing.pause_ms(now, id).is_none() {
+                    pacing.record(now, id, 500, (offset, offset + 500), end);
+                    offset += 500;
+                }
+                offset >= end
+            });
+            assert!(matches!(ms, Some(18_000..21_000)), "{bytes_per_ms}: {ms:?}");
+        }
+    }
+}

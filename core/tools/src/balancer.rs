@@ -1,0 +1,195 @@
+//! `ottla status`, `ottla remove` and `ottla replicas`: the balancer's report, and orders to it.
+
+use std::fmt::Write as _;
+
+use ottla_base::time::Instant;
+use ottla_client::Reply;
+use ottla_client::balancer::{ABSENT, Node, Order, Report, State};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::{AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse};
+
+use super::admin::Admin;
+use super::client_config::admin_session;
+use super::failure::{Refusal, refusal};
+use super::options::{self, OptionSpec, Options, flag, value};
+use super::runner::{Next, Runner, Steps};
+use super::{Environment, Exit, Output, ToolCx};
+
+/// The commands of `ottla`, and Confluent's name for one of them.
+pub const COMMANDS: [&str; 4] = ["status", "remove", "replicas", "kafka-remove-brokers"];
+const POLL_MS: i64 = 1_000;
+/// An order that is blocked for so long ends the tool, and stays in force.
+const BLOCKED_MS_MAX: i64 = 60_000;
+
+static COMMON: [OptionSpec; 3] = [
+    value("bootstrap-server", "host:port", "A broker of the cluster. (default: localhost:9092)"),
+    value("command-config", "file", "A properties file for the admin client."),
+    flag("help", "Prints this."),
+];
+static WAIT: [OptionSpec; 1] = [flag("wait", "Waits until the cluster is balanced.")];
+static CANCEL: [OptionSpec; 1] = [flag("cancel", "Lets the node stay, or come back.")];
+static CONFLUENT: [OptionSpec; 3] = [
+    value("broker-id", "id", "The broker."),
+    flag("delete", "Removes it, as ottla remove does."),
+    flag("describe", "Shows the progress, as ottla status does."),
+];
+
+#[derive(Clone, Debug, Default)]
+struct Balancing {
+    order: Option<Order>,
+    is_accepted: bool,
+    waits: bool,
+    progress: String,
+    blocked_since: Option<Instant>,
+}
+
+pub fn start(name: &str, arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+    let (usage, own): (_, &[_]) = match name {
+        "status" => {
+            ("ottla status\nSays whether the cluster is balanced, moving or blocked, and why.", &WAIT)
+        }
+        "remove" => (
+            "ottla remove NODE\nMoves the node's replicas and its vote to others, and unregisters it.",
+            &CANCEL,
+        ),
+        "replicas" => ("ottla replicas TOPIC COUNT\nChanges the topic's replication factor.", &[]),
+        _ => ("kafka-remove-brokers --broker-id ID --delete", &CONFLUENT),
+    };
+    let (specs, usage) = ([&COMMON[..], own], format!("USAGE: {usage}"));
+    let (mut words, mut named) = (Vec::new(), Vec::<String>::new());
+    for argument in arguments {
+        let is_value = named
+            .last()
+            .is_some_and(|it| ["--bootstrap-server", "--command-config", "--broker-id"].contains(&&**it));
+        if is_value || argument.starts_with("--") {
+            named.push(argument.clone())
+        } else {
+            words.push(&**argument)
+        }
+    }
+    let mut options = Options::parse(&specs, &named).map_err(|sentence| Exit::usage(&specs, &sentence))?;
+    if options.has("help") {
+        return Err(Exit {
+            stdout: format!("{usage}\n{}", options::help(&specs)),
+            stderr: String::new(),
+            code: 0,
+        });
+    } else if !options.has("bootstrap-server") {
+        options.give("bootstrap-server", "localhost:9092".into());
+    }
+    let number =
+        |text: &str| text.parse().map_err(|_| Exit::usage(&specs, &format!("{text} is no number.\n{usage}")));
+    let order = match (name, &words[..], options.value("broker-id")) {
+        (_, [], _) if name == "status" || options.has("describe") => None,
+        ("remove", [id], _) if options.has("cancel") => Some(Order::CancelRemoval(number(id)?)),
+        ("remove", [id], _) => Some(Order::Remove(number(id)?)),
+        ("replicas", &[topic, count], _) => Some(Order::Replicate(topic.into(), number(count)?)),
+        (_, [], Some(id)) if options.has("delete") => Some(Order::Remove(number(id)?)),
+        _ => return Err(Exit::usage(&specs, &usage)),
+    };
+    Ok(Runner::new(
+        admin_session(&options, environment)?,
+        Balancing { order, waits: options.has("wait"), ..Balancing::default() },
+    ))
+}
+
+impl Steps for Balancing {
+    fn ask(&mut self, now: Instant, admin: &mut Admin) {
+        match self.order.as_ref().filter(|_| !self.is_accepted) {
+            Some(order) => admin.ask(now, &admin.anyone(), (0, 0), order.request()),
+            None => admin.ask(now, &admin.anyone(), (0, 0), Report::request()),
+        }
+    }
+
+    fn answered(&mut self, cx: &mut ToolCx<'_>, _: &Admin, replies: &[Reply]) -> Result<Next, Refusal> {
+        let is_of_order = self.order.is_some() && !self.is_accepted;
+        let (code, message) = match replies.first().filter(|it| it.body.is_ok()) {
+            Some(reply) if is_of_order => reply
+                .decode()
+                .map(|it: AlterPartitionReassignmentsResponse| (it.error_code, it.error_message))?,
+            Some(reply) => reply
+                .decode()
+                .map(|it: ListPartitionReassignmentsResponse| (it.error_code, it.error_message))?,
+            None => return Ok(Next::Again),
+        };
+        match (ErrorCode::of(code), message) {
+            (ErrorCode::None, Some(remark)) if is_of_order => {
+                remark.lines().for_each(|line| _ = writeln!(cx.output.stdout, "{line}"));
+                self.is_accepted = true;
+                Ok(if matches!(self.order, Some(Order::CancelRemoval(_))) {
+                    Next::Exit(0)
+                } else {
+                    Next::Proceed
+                })
+            }
+            (ErrorCode::None, text) => {
+                self.show(cx, &text.and_then(|it| Report::parse(&it)).ok_or(Refusal::terse(ABSENT))?)
+            }
+            (error, _) if error.is_retriable() => Ok(Next::Again),
+            (error, message) => Err(refusal(error, message.as_deref())),
+        }
+    }
+
+    fn refused(&self, output: &mut Output, refusal: Refusal) -> i32 {
+        _ = writeln!(output.stderr, "{}", refusal.message);
+        1
+    }
+}
+
+impl Balancing {
+    fn show(&mut self, cx: &mut ToolCx<'_>, report: &Report) -> Result<Next, Refusal> {
+        let (now, out) = (cx.now.monotonic, &mut cx.output.stdout);
+        let mut finish = |text: String| {
+            *out += &text;
+            Ok(Next::Exit(0))
+        };
+        let mut progress = match &self.order {
+            Some(Order::Remove(id)) => match report.nodes.iter().find(|it| it.id == *id) {
+                None => return finish(format!("Node {id} is removed.\n")),
+                Some(node) if node.state == "leaving" => {
+                    format!("node {id} has {} replicas; {}", node.replicas, headline(report))
+                }
+                Some(_) => return Err(Refusal::terse(format!("The removal of node {id} was cancelled."))),
+            },
+            Some(Order::Replicate(topic, count)) if !report.replicating.contains(topic) => {
+                return finish(format!("The replication factor of {topic} is {count}.\n"));
+            }
+            None if !self.waits || report.state == State::Balanced => {
+                return finish(headline(report) + &reasons(report) + &table(&report.nodes));
+            }
+            _ => headline(report),
+        };
+        self.blocked_since = self.blocked_since.or(Some(now)).filter(|_| report.state == State::Blocked);
+        progress.extend(self.blocked_since.map(|_| reasons(report)));
+        if std::mem::replace(&mut self.progress, progress) != self.progress {
+            *out += &self.progress;
+        }
+        match self.blocked_since {
+            Some(since) if now.ms_since(since) > BLOCKED_MS_MAX => {
+                Err(Refusal::terse("It goes on by itself once that is mended: see ottla status."))
+            }
+            _ => Ok(Next::ProceedAt(now.plus_ms(POLL_MS))),
+        }
+    }
+}
+
+fn headline(Report { state, moves, bytes_left, .. }: &Report) -> String {
+    match moves {
+        0 => format!("{}\n", state.name()),
+        _ => format!("{}: {moves} partitions, {:.1} MB left\n", state.name(), *bytes_left as f64 / 1e6),
+    }
+}
+
+fn reasons(report: &Report) -> String {
+    report.reasons.iter().flat_map(|(_, sentence)| ["  ", sentence, "\n"]).collect()
+}
+
+fn table(nodes: &[Node]) -> String {
+    let mut text = "\nNODE  STATE       VOTER  REPLICAS  LEADERS  ADDRESS\n".to_owned();
+    for Node { id, state, replicas, leaders, broker, voter } in nodes {
+        let (votes, address) =
+            (if voter.is_empty() { "no" } else { "yes" }, if broker.is_empty() { voter } else { broker });
+        _ = writeln!(text, "{id:<5} {state:<11} {votes:<6} {replicas:>8} {leaders:>8}  {address}");
+    }
+    text
+}

@@ -1,0 +1,69 @@
+//! A running node's part in a cluster that grows and shrinks.
+
+use std::time::Duration;
+
+use ottla_node::config::{BrokerConfig, Listener, SecurityProtocol};
+use ottla_node::metadata::Published;
+use ottla_node::metadata::goals::Goals;
+
+use crate::driver::Driver;
+use crate::listeners::kafka::KafkaListener;
+use crate::store::FileStore;
+
+/// The next port would be that of a second broker on the machine.
+const PORT_DISTANCE: u16 = 10_000;
+/// A node that is catching up may see a removal that was cancelled later.
+const CONFIRMATION: Duration = Duration::from_secs(3);
+
+/// An empty file in the directory of a removed node, which `--join` then does not choose.
+#[doc(hidden)]
+pub const REMOVED_FILE: &str = "ottla-removed-v1";
+
+/// The listener of a controller whose settings give it none. It is as open as the one between
+/// brokers, so there is none if that has TLS or logins.
+#[doc(hidden)]
+pub fn implied_listener(config: &BrokerConfig, among: &[Listener]) -> Option<Listener> {
+    let (name, beside) = (
+        config.controller_listener_names.first()?,
+        among.iter().find(|it| it.name == config.inter_broker_listener_name)?,
+    );
+    let is_implied = config.process_roles.controller
+        && beside.port > 0
+        && config.settings.text("controller.quorum.voters").is_none_or(str::is_empty)
+        && !config.listeners.iter().any(|it| config.is_controller_listener(&it.name))
+        && [config.security_protocol(name), beside.security_protocol] == [SecurityProtocol::Plaintext; 2];
+    let port = beside.port.checked_add(PORT_DISTANCE).unwrap_or_else(|| beside.port - 4 * PORT_DISTANCE);
+    is_implied.then(|| Listener { name: name.clone(), port, ..beside.clone() })
+}
+
+/// Binds the implied listener once a node joins, so a lone node opens no further port.
+pub(super) async fn bind_when_joined(driver: &Driver<FileStore>, listener: &Listener) -> KafkaListener {
+    // Only a sole voter has its metadata from the start.
+    driver.until(|it| it.offset < 0 || Goals::stored(&it.image).last_node.is_some()).await;
+    loop {
+        match KafkaListener::bind(listener, driver.config()).await {
+            Ok(bound) => return bound,
+            Err(error) => {
+                tracing::error!(target: "kafka.server", "other nodes cannot reach this controller: port {}: {error}. Free it, or add {}://HOST:PORT to listeners", listener.port, listener.name)
+            }
+        }
+        tokio::time::sleep(Duration::from_secs(5)).await;
+    }
+}
+
+/// Ends when `ottla remove` has unregistered this broker.
+pub(super) async fn removal(driver: &Driver<FileStore>) -> &'static str {
+    let BrokerConfig { node_id: id, process_roles, log_dirs, metadata_log_dir, .. } = &**driver.config();
+    let mark = std::path::Path::new(metadata_log_dir).join(REMOVED_FILE);
+    _ = std::fs::remove_file(&mark);
+    let has_left = |it: &Published| process_roles.broker && Goals::stored(&it.image).has_left(&it.image, *id);
+    loop {
+        driver.until(has_left).await;
+        tokio::time::sleep(CONFIRMATION).await;
+        if has_left(&driver.published()) {
+            tracing::warn!(target: "kafka.server", "node {id} was removed from its cluster, which needs nothing in {} any more. To start it again, first run ottla remove {id} --cancel", log_dirs.join(","));
+            _ = std::fs::write(mark, "");
+            return "removal";
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! `--join`: a new node learns its id and its controllers from any broker, and formats itself.
+//!
+//! What it has learnt or chosen is stored beside its metadata, and lies beneath its settings at each
+//! later start.
+
+mod broker;
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
+use std::path::{Path, PathBuf};
+
+use ottla_broker::node::{self, joining, membership};
+use ottla_broker::store::lock::DirectoryLocks;
+use ottla_client::Target;
+use ottla_client::balancer::Report;
+use ottla_node::config::{self, BrokerConfig, is_loopback, is_wildcard};
+use ottla_node::quorum::{FirstVoters, FormatOptions};
+
+use self::broker::Broker;
+use crate::serve::Given;
+
+const FILE: &str = "ottla-join-v1.properties";
+const CONTROLLERS: &str = "controller.quorum.bootstrap.servers";
+const FIRST_PORT: u16 = 9092;
+const LOOPBACK_ADVICE: &str = "Start that node with an address that other machines reach, such as \
+    --override listeners=PLAINTEXT://HOST:9092";
+
+/// Completes the settings of a node that joins now, or has joined earlier.
+pub(crate) fn prepare(given: &mut Given, addresses: Option<&str>) -> Result<(), String> {
+    if addresses.is_some() && !is_given(given, &["log.dirs", "log.dir"]) {
+        choose_directory(given)?;
+    }
+    let config = given.resolve(false)?.config;
+    let (path, cluster_id) =
+        (Path::new(&config.metadata_log_dir).join(FILE), joining::stored(&config, &["cluster.id"]));
+    if cluster_id.is_some() && path.exists() {
+        given.settings.splice(..0, Given::read(Some(&path), &[])?.settings);
+    }
+    let Some(addresses) = addresses else { return Ok(()) };
+    let joined = Broker::new(addresses, &config).and_then(|mut broker| match cluster_id {
+        Some(id) => rejoin(given, &mut broker, &id, &config),
+        None => join(given, &mut broker, &path),
+    });
+    joined.map_err(|sentence| format!("--join {addresses}: {sentence}"))
+}
+
+/// The log names the voters, so a whole cluster starts while none of its brokers answers.
+fn rejoin(
+    given: &mut Given,
+    broker: &mut Broker,
+    cluster_id: &str,
+    config: &BrokerConfig,
+) -> Result<(), String> {
+    match broker.report(false) {
+        Ok(report) if report.cluster_id != cluster_id => {
+            return Err(format!(
+                "{} belongs to another cluster. Give this node an empty directory by --override log.dirs=DIR",
+                config.metadata_log_dir
+            ));
+        }
+        Ok(report)
+            if config
+                .settings
+                .text(CONTROLLERS)
+                .or(config.settings.text("controller.quorum.voters"))
+                .is_none() =>
+        {
+            set(given, CONTROLLERS, &voters(&report))
+        }
+        Ok(_) => {}
+        Err(_) => {
+            tracing::info!(target: "kafka.server", "--join: no broker answers; starting as a node of the cluster {cluster_id}")
+        }
+    }
+    Ok(())
+}
+
+fn join(given: &mut Given, broker: &mut Broker, path: &Path) -> Result<(), String> {
+    let (report, first) = (broker.report(true)?, given.settings.len());
+    let chosen_host = (!is_given(given, &["listeners"])).then(|| own_address(broker.target())).transpose()?;
+    chosen_host.into_iter().for_each(|host| listen(given, host, FIRST_PORT));
+    let config = given.resolve(false)?.config;
+    check_listeners(&config, &report).and_then(|()| check_addresses(&config, &report, broker.target()))?;
+    let locks = DirectoryLocks::for_start(&config)?;
+    let id = broker.join(if is_given(given, &["node.id", "broker.id"]) { config.node_id } else { -1 })?;
+    if let Some(host) = chosen_host
+        .filter(|host| TcpListener::bind((*host, FIRST_PORT)).is_err() || is_here(&broker.target().host))
+    {
+        // Nodes that join at the same time on one machine try different ports.
+        let mut ports =
+            (FIRST_PORT - 1 + (id % 100) as u16..10_000).step_by(100).filter(|it| *it > FIRST_PORT);
+        given.settings.truncate(first);
+        listen(
+            given,
+            host,
+            ports
+                .find(|port| TcpListener::bind((host, *port)).is_ok())
+                .ok_or("no port is free: set listeners")?,
+        );
+    }
+    set(given, "node.id", &id.to_string());
+    set(given, CONTROLLERS, &voters(&report));
+    let lines: String =
+        given.settings[first..].iter().flat_map(|(key, it)| [key, "=", &it.value, "\n"]).collect();
+    let written = fs::create_dir_all(&config.metadata_log_dir)
+        .and_then(|()| File::create(path))
+        .and_then(|mut it| it.write_all(lines.as_bytes()).and_then(|()| it.sync_all()));
+    written.map_err(|error| format!("{}: {error}", path.display()))?;
+    let mut config = given.resolve(false)?.config;
+    node::localize(&mut config);
+    let options = FormatOptions {
+        voters: FirstVoters::Unknown,
+        cluster_id: Some(report.cluster_id),
+        ..FormatOptions::default()
+    };
+    node::format::write(&config, &options, node::seed()?)
+        .map(|_| drop(locks))
+        .map_err(|error| error.to_string())
+}
+
+/// Of `./data`, `./data-2` and so on, the first that no running node has. One whose node has
+/// joined comes before a new one.
+fn choose_directory(given: &mut Given) -> Result<(), String> {
+    let mut paths = Vec::from_iter(
+        (1..100).map(|it| PathBuf::from(if it == 1 { "./data".into() } else { format!("./data-{it}") })),
+    );
+    paths.retain(|it| !it.join(membership::REMOVED_FILE).exists());
+    paths.sort_by_key(|it| (!it.join(FILE).exists(), it.join("meta.properties").exists()));
+    for path in paths {
+        let directory = fs::create_dir_all(&path)
+            .and_then(|()| File::open(&path))
+            .map_err(|error| format!("{}: {error}", path.display()))?;
+        set(given, "log.dirs", &path.to_string_lossy());
+        // The node takes its own locks only later, so this one is kept for the life of the process.
+        if directory.try_lock().is_ok() && DirectoryLocks::for_start(&given.resolve(false)?.config).is_ok() {
+            std::mem::forget(directory);
+            return Ok(());
+        }
+    }
+    Err("no directory ./data-N is free: set log.dirs".into())
+}
+
+/// Clients of a listener that the node lacks would lose the partitions that move to it.
+fn check_listeners(config: &BrokerConfig, report: &Report) -> Result<(), String> {
+    let Some((of_controllers, of_brokers)) = report.listeners.split_first() else { return Ok(()) };
+    let is_lacking =
+        |name: &&String| config.process_roles.broker && config.listeners.iter().all(|it| it.name != **name);
+    let can_vote = config.listeners.iter().any(|it| it.name == *of_controllers)
+        || membership::implied_listener(config, &config.listeners).is_some();
+    if config.controller_listener_names.first() != Some(of_controllers) {
+        Err(format!("this cluster needs controller.listener.names={of_controllers}"))
+    } else if let Some(name) = of_brokers
+        .iter()
+        .find(is_lacking)
+        .or((config.process_roles.controller && !can_vote).then_some(of_controllers))
+    {
+        Err(format!(
+            "the other nodes have a listener {name}. Add {name}://HOST:PORT to listeners, with their settings for it"
+        ))
+    } else if config.settings.text("controller.quorum.voters").is_some_and(|it| !it.is_empty()) {
+        Err("the cluster chooses its voters: leave controller.quorum.voters out".into())
+    } else {
+        Ok(())
+    }
+}
+
+/// Nodes on several machines cannot name each other by loopback.
+fn check_addresses(config: &BrokerConfig, report: &Report, asked: &Target) -> Result<(), String> {
+    if is_here(&asked.host) {
+        return Ok(());
+    }
+    for node in report.nodes.iter().filter(|it| it.state != "down") {
+        for address in [&node.broker, &node.voter] {
+            if Target::parse_list(address)
+                .unwrap_or_default()
+                .iter()
+                .any(|it| is_loopback(&it.host) || is_wildcard(&it.host))
+            {
+                return Err(format!(
+                    "node {} is known by the loopback address {address}. {LOOPBACK_ADVICE}, and the same in advertised.listeners",
+                    node.id
+                ));
+            }
+        }
+    }
+    let own = config.advertised_listeners.iter().filter(|it| it.name == config.inter_broker_listener_name);
+    match own.chain(&config.advertised_controller_listeners).find(|it| is_loopback(&it.host)) {
+        Some(it) => Err(format!(
+            "the other nodes cannot reach the listener {} at {}: change listeners or advertised.listeners",
+            it.name, it.host
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Only an address of this machine can be bound.
+fn is_here(host: &str) -> bool {
+    UdpSocket::bind((host, 0)).is_ok()
+}
+
+/// The address from which this machine reaches another. No packet is sent.
+fn own_address(to: &Target) -> Result<IpAddr, String> {
+    let route = |any| {
+        UdpSocket::bind((any, 0))
+            .and_then(|it| it.connect((&*to.host, to.port)).and_then(|()| it.local_addr()))
+    };
+    route("0.0.0.0")
+        .or_else(|_| route("::"))
+        .map(|it| it.ip())
+        .map_err(|error| format!("{error}: set listeners"))
+}
+
+fn voters(report: &Report) -> String {
+    Vec::from_iter(report.nodes.iter().map(|it| &*it.voter).filter(|it| !it.is_empty())).join(",")
+}
+
+fn listen(given: &mut Given, host: IpAddr, port: u16) {
+    set(given, "listeners", &format!("PLAINTEXT://{}", SocketAddr::new(host, port)));
+}
+
+fn is_given(given: &Given, keys: &[&str]) -> bool {
+    given.settings.iter().any(|(key, _)| keys.contains(&&**key))
+}
+
+fn set(given: &mut Given, key: &str, value: &str) {
+    given.settings.extend(config::override_setting(&format!("{key}={value}")));
+}

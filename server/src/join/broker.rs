@@ -1,0 +1,115 @@
+//! The broker that `--join` names. It is asked at that address, since the advertised ones may be wrong.
+
+use std::sync::mpsc::{Receiver, channel};
+use std::time::{Duration, Instant};
+
+use ottla_broker::driver::Clock;
+use ottla_broker::security::listeners;
+use ottla_client::balancer::{ABSENT, Order, Report};
+use ottla_client::network::Network;
+use ottla_client::{LinkEvent, Target};
+use ottla_link::links::Links;
+use ottla_node::config::BrokerConfig;
+use ottla_node::security::Keys;
+use ottla_protocol::{ErrorCode, Request, Str};
+
+use super::LOOPBACK_ADVICE;
+
+/// The first node may be starting at the same time.
+const PATIENCE: Duration = Duration::from_secs(15);
+const ATTEMPT: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_millis(250);
+
+pub(super) struct Broker {
+    /// The first is asked next.
+    targets: Vec<Target>,
+    network: Network,
+    links: Links<LinkEvent>,
+    inbox: Receiver<LinkEvent>,
+    clock: Clock,
+}
+
+impl Broker {
+    /// With the TLS and the login that the node has between brokers.
+    pub(super) fn new(addresses: &str, config: &BrokerConfig) -> Result<Self, String> {
+        let targets = Target::parse_list(addresses)
+            .ok()
+            .filter(|it| !it.is_empty())
+            .ok_or("it takes a broker's HOST:PORT")?;
+        let (events, inbox) = channel();
+        let links = Links::secured(events, listeners::to_brokers(config, &Keys::of_node(&config.settings))?);
+        Ok(Self { targets, network: Network::new("join"), links, inbox, clock: Clock::start() })
+    }
+
+    pub(super) fn target(&self) -> &Target {
+        &self.targets[0]
+    }
+
+    pub(super) fn report(&mut self, is_patient: bool) -> Result<Report, String> {
+        let text = self.ask(&Report::request(), is_patient, |it| (it.error_code, it.error_message))?;
+        Report::parse(&text).ok_or(ABSENT.into())
+    }
+
+    /// The id that the node has from now on.
+    pub(super) fn join(&mut self, wanted: i32) -> Result<i32, String> {
+        self.ask(&Order::Join(wanted).request(), true, |it| (it.error_code, it.error_message))?
+            .parse()
+            .map_err(|_| ABSENT.into())
+    }
+
+    fn ask<R: Request + Clone + Send + Sync + 'static>(
+        &mut self,
+        request: &R,
+        is_patient: bool,
+        outcome: fn(R::Response) -> (i16, Option<Str>),
+    ) -> Result<Str, String> {
+        let (began, timeout) =
+            (Instant::now(), if is_patient { PATIENCE / self.targets.len() as u32 } else { ATTEMPT });
+        loop {
+            let trouble = match self
+                .exchange(request.clone(), timeout)
+                .map(outcome)
+                .map(|(code, text)| (ErrorCode::of(code), text))
+            {
+                Ok((ErrorCode::None, text)) => return Ok(text.unwrap_or_default()),
+                Ok((error, _)) if error.is_retriable() => "the cluster has no active controller".into(),
+                Ok((ErrorCode::ClusterAuthorizationFailed, _)) => {
+                    return Err("the login between brokers needs Alter on the cluster".into());
+                }
+                Ok((error, text)) => return Err(text.as_deref().unwrap_or(error.message()).into()),
+                Err(_) if let Some(refusal) = self.links.refusal() => return Err(refusal.to_owned()),
+                Err(failure) => format!(
+                    "no broker answers ({failure}). A node without a file listens on loopback only. {LOOPBACK_ADVICE}. \
+                     A secured cluster needs a file with its TLS and its login between brokers"
+                ),
+            };
+            if !is_patient || began.elapsed() >= PATIENCE {
+                return Err(trouble);
+            }
+            self.targets.rotate_left(1);
+            std::thread::sleep(PAUSE);
+        }
+    }
+
+    fn exchange<R: Request + Send + Sync + 'static>(
+        &mut self,
+        request: R,
+        timeout: Duration,
+    ) -> Result<R::Response, ottla_client::Failure> {
+        self.network.send(
+            self.clock.now().monotonic,
+            &self.targets[0],
+            (0, 0),
+            request,
+            timeout.as_millis() as i64,
+        );
+        loop {
+            self.network.take_effects().into_iter().for_each(|effect| self.links.perform(effect));
+            if let Some(reply) = self.network.take_replies().pop() {
+                return reply.decode();
+            }
+            self.inbox.recv_timeout(PAUSE).into_iter().for_each(|event| self.network.handle(event));
+            self.network.tick(self.clock.now().monotonic);
+        }
+    }
+}
