@@ -166,7 +166,7 @@ pub enum Mutation {
     ReplicaDroppedFirst,
     /// The balancer moves leaders between brokers whose counts differ by one.
     LevelsGapOfOne,
-    /// The balancer plans as if the moves under way had not begun.
+    /// From four brokers on, the balancer plans as if the moves under way had not begun.
     MovesUnderWayNotCounted,
     /// A cluster that grows keeps its one voter.
     VotersNotAdded,

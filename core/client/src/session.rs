@@ -79,8 +79,9 @@ pub struct Session {
     updates: u64,
     /// Refreshes in a row that have failed, or left a topic without its leaders.
     failed_refreshes: u32,
-    /// The brokers that have failed in a row.
-    failed_brokers: usize,
+    /// The brokers that were known before a return to the bootstrap addresses, and the failures since.
+    /// They are tried after those addresses, which may be of nodes that have left.
+    former: (Vec<Target>, usize),
     retry_backoff_max_ms: i64,
     may_create_topics: bool,
 }
@@ -124,7 +125,7 @@ impl Session {
             epoch: 0,
             updates: 0,
             failed_refreshes: 0,
-            failed_brokers: 0,
+            former: Default::default(),
             may_create_topics: true,
         }
     }
@@ -286,8 +287,9 @@ impl Session {
 
     fn any(&self) -> Option<Target> {
         if self.cluster.brokers.is_empty() {
-            let bootstrap = &self.config.bootstrap;
-            return bootstrap.get(self.turn.checked_rem(bootstrap.len())?).cloned();
+            let (bootstrap, (former, failures)) = (&self.config.bootstrap, &self.former);
+            return match failures.checked_rem(bootstrap.len() + former.len())?.checked_sub(bootstrap.len()) {
+Some(at) => former.get(at), None => bootstrap.get(self.turn.checked_rem(bootstrap.len())?) }.cloned();
         }
         let turn = self.turn.checked_rem(self.cluster.brokers.len())?;
         self.cluster.brokers.values().nth(turn).cloned()
@@ -360,7 +362,6 @@ impl Session {
                 self.cluster.update(&answer, all);
                 self.updates += 1;
                 self.trouble = None;
-                self.failed_brokers = 0;
                 if stale {
                     self.refresh = Refresh::Due(now);
                     return;
@@ -393,9 +394,19 @@ impl Session {
     fn try_another(&mut self, now: Instant, failure: Failure) {
         self.trouble = Some(failure);
         self.turn = self.turn.wrapping_add(1);
-        self.failed_brokers = self.failed_brokers.saturating_add(1);
-        if self.failed_brokers >= self.cluster.brokers.len() {
-            // No known broker answers: fall back to the bootstrap addresses.
+        if self.cluster.brokers.is_empty() {
+            self.former.1 = self.former.1.wrapping_add(1);
+        } else if self.turn.is_multiple_of(self.cluster.brokers.len()) {
+            // The last known broker has failed: fall back to the bootstrap addresses.
+            self.former = (
+                self.cluster
+                    .brokers
+                    .values()
+                    .filter(|it| !self.config.bootstrap.contains(it))
+                    .cloned()
+                    .collect(),
+                0,
+            );
             self.cluster.brokers.clear();
         }
         self.refresh_again(now);

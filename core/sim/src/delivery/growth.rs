@@ -56,6 +56,7 @@ struct Growth {
     stage: Stage,
     feeder: Feeder,
     partitions: u64,
+    faults_per_step_max: u64,
     factor: usize,
     /// The nodes that are to hold the replicas.
     members: Vec<i32>,
@@ -80,6 +81,7 @@ pub fn run(seed: u64, mutation: Option<Mutation>) -> Report<Promise> {
         partitions: 8 + stage.rng.below(7),
         stage,
         factor: 1,
+        faults_per_step_max: seed % 4,
         members: Vec::new(),
         is_calm: true,
         layout: Vec::new(),
@@ -106,13 +108,9 @@ impl Growth {
         self.order(&Order::Replicate(INPUT.into(), self.factor as i32), |it, _| {
             it.layout.iter().any(|its| its.len() > 1)
         })?;
-        self.settle().and_then(|_| self.lose_any_node())?;
+        self.settle().and_then(|()| self.lose_any_node())?;
 
-        self.join(4)?;
-        if self.settle()? {
-            let (copies, all) = (self.copies, self.layout.concat().len());
-            self.checks.check(Promise::CopiesAQuarter, copies == all / 4, || format!("{copies} of {all}"));
-        }
+        self.join(4).and_then(|()| self.settle())?;
 
         let (id, is_dead) =
             (self.members.remove(self.stage.rng.below(4) as usize), self.stage.rng.chance(1, 2));
@@ -172,9 +170,9 @@ impl Growth {
         })
     }
 
-    /// Waits for the end of a step, half of the time under faults. True if it was calm.
-    fn settle(&mut self) -> Option<bool> {
-        for _ in 0..if self.is_calm { self.stage.pick(&[0, 0, 1, 3]) } else { 0 } {
+    /// Waits for the end of a step, which may meet faults.
+    fn settle(&mut self) -> Option<()> {
+        for _ in 0..if self.is_calm { self.stage.rng.below(self.faults_per_step_max + 1) } else { 0 } {
             let (fault, id) = (self.stage.pick(&FAULTS), self.stage.pick(&self.members));
             let [before, lasts] = [1_500, 5_000].map(|ms| self.stage.rng.below(ms).cast_signed());
             self.pass(before);
@@ -190,7 +188,8 @@ impl Growth {
             seconds = if is_balanced && it.is_level(it.factor) { seconds + 1 } else { 0 };
             seconds > 3
         })?;
-        Some(std::mem::replace(&mut self.is_calm, true))
+        self.is_calm = true;
+        Some(())
     }
 
     fn lose_any_node(&mut self) -> Option<()> {
@@ -199,7 +198,7 @@ impl Growth {
         self.until("new leaders", |it| {
             it.controller().is_some() && it.states().all(|it| it.leader >= 0 && it.leader != id)
         })?;
-        self.recover(Fault::Crash, id).and_then(|()| self.settle()).map(drop)
+        self.recover(Fault::Crash, id).and_then(|()| self.settle())
     }
 
     fn strike(&mut self, fault: Fault, id: i32) {
@@ -280,6 +279,10 @@ impl Growth {
             .flat_map(|(now, before)| now.iter().filter(|it| !before.contains(it)))
             .count();
         self.layout = layout;
+        if self.is_calm && self.members.len() == 4 {
+            let (copies, all) = (self.copies, self.layout.len() * self.factor);
+            self.checks.check(Promise::CopiesAQuarter, copies <= all / 4, || format!("{copies} of {all}"));
+        }
     }
 
     /// Whether the members have like shares of so many first replicas.

@@ -139,7 +139,8 @@ impl<'a> Layout<'a> {
 
     fn add(&mut self, topic: &'a TopicImage, index: i32, state: &'a PartitionRegistration) {
         let (start, at) = (self.slots.len() as u32, self.partitions.len());
-        let is_blind = self.facts.cluster.planted.is(Mutation::MovesUnderWayNotCounted);
+        let is_blind =
+            self.facts.cluster.planted.is(Mutation::MovesUnderWayNotCounted) && self.plan.brokers.len() > 3;
         let left_out = if is_blind { &state.adding_replicas } else { &state.removing_replicas };
         for id in &state.replicas {
             let position = self.position(*id);
