@@ -88,7 +88,7 @@ pub fn measure(kind: &str, seconds: &str, load: &str) {
     print!("{}", pace("bench", seconds));
 }
 
-fn printed(mut command: Command) -> String {
+pub fn printed(mut command: Command) -> String {
     let output = command.stderr(Stdio::inherit()).output().expect("it starts");
     assert!(output.status.success(), "{command:?} has failed");
     String::from_utf8(output.stdout).expect("numbers")

@@ -11,8 +11,9 @@ mod growth;
 mod latency;
 mod load;
 mod partitions;
-mod plain;
+
 mod replicated;
+mod saturate;
 mod streams;
 mod tls;
 
@@ -38,10 +39,10 @@ const BEFORE: &str = "before";
 
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [plain::OPTION, port] => return plain::receive_and_write(port),
-        [latency::OPTION, kind, seconds, load] => return latency::measure(kind, seconds, load),
-        _ => {}
+    if let [option, kind, seconds, load] = &arguments[..]
+        && option == latency::OPTION
+    {
+        return latency::measure(kind, seconds, load);
     }
     let value = |name: &str| arguments.iter().skip_while(|it| *it != name).nth(1).map(String::as_str);
     let option = |name, default: u64| value(name).map_or(default, |it| it.parse().expect("a number"));
@@ -57,6 +58,12 @@ fn main() {
             &kinds,
             before.as_deref(),
         );
+    }
+    if has("--saturate") {
+        return saturate::measure_all(option("--rounds", 5), value("--only").unwrap_or_default(), &kinds);
+    }
+    if has("--tail") {
+        return saturate::measure_tails(option("--rounds", 5), &kinds);
     }
     if has("--growth") {
         return growth::measure_all(option("--records", UNBATCHED_RECORDS));
@@ -86,7 +93,7 @@ fn main() {
     }
     let sides = [with_kafka.then_some(KAFKA), before.is_some().then_some(BEFORE), Some("Ottla")];
     let mut sides: Vec<_> = sides.into_iter().flatten().map(|name| (name, Vec::new())).collect();
-    let mut plain = Vec::new();
+
     for round in 1..=rounds {
         // Each meets the page cache as the one before has left it, so they take turns.
         let mut turns: Vec<_> = sides.iter_mut().collect();
@@ -103,25 +110,15 @@ fn main() {
             println!("  {figures:.3?}");
             into.push(figures);
         }
-        plain.push(plain::cpu_per_gb(records));
-        println!("  receiving and writing alone: {:.3} CPU-seconds per GB", plain[plain.len() - 1]);
     }
     let sides: Vec<_> = sides.iter().map(|(name, rounds)| (*name, Figures::median(rounds))).collect();
     let ((_, ottla), others) = sides.split_last().expect("Ottla is a side");
     print_table(others, ottla, rounds, records);
-    let plain = median(plain);
-    println!(
-        "\nA process that receives as much from one connection and writes it to a file spends {plain:.2} CPU-seconds per GB: Ottla {:.2} times that.",
-        ottla.produce_cpu_per_gb / plain
-    );
 }
 
 /// What one round says of one broker.
 #[derive(Debug, Clone, Copy)]
 struct Figures {
-    produced_per_second: f64,
-    produce_p99_ms: f64,
-    consumed_per_second: f64,
     produce_cpu_per_gb: f64,
     consume_cpu_per_gb: f64,
     small_cpu_per_million: f64,
@@ -136,9 +133,6 @@ impl Figures {
     fn median(rounds: &[Self]) -> Self {
         let of = |field: fn(&Self) -> f64| median(rounds.iter().map(field).collect());
         Self {
-            produced_per_second: of(|it| it.produced_per_second),
-            produce_p99_ms: of(|it| it.produce_p99_ms),
-            consumed_per_second: of(|it| it.consumed_per_second),
             produce_cpu_per_gb: of(|it| it.produce_cpu_per_gb),
             consume_cpu_per_gb: of(|it| it.consume_cpu_per_gb),
             small_cpu_per_million: of(|it| it.small_cpu_per_million),
@@ -199,17 +193,14 @@ fn measure(mut peer: Peer, records: u64) -> Figures {
     growth::unbatched(&peer, "unbatched", growth::IN_FLIGHT, UNBATCHED_RECORDS);
     let gigabytes = (records * RECORD_BYTES) as f64 / 1e9;
     let start = cpu(peer.pid());
-    let produced = produce(&peer.bootstrap(), "bench", records);
+    produce(&peer.bootstrap(), "bench", records);
     let between = cpu(peer.pid());
-    let consumed_per_second = consume(&peer, "bench", records);
+    consume(&peer, "bench", records);
     let end = cpu(peer.pid());
     let small = 2 * records;
     produce_records(&peer.bootstrap(), "small", small, SMALL_BYTES, &["compression.type=lz4"]);
     let small_cpu = cpu(peer.pid()) - end;
     Figures {
-        produced_per_second: produced.0,
-        produce_p99_ms: produced.1,
-        consumed_per_second,
         produce_cpu_per_gb: (between - start).as_secs_f64() / gigabytes,
         consume_cpu_per_gb: (end - between).as_secs_f64() / gigabytes,
         small_cpu_per_million: small_cpu.as_secs_f64() / (small as f64 / 1e6),
@@ -324,9 +315,6 @@ fn print_table(others: &[(&str, Figures)], ottla: &Figures, rounds: u64, records
             |(_, it): &(&str, Figures)| format!(" {:.digits$} | {:.2} |", field(it), ours / field(it));
         println!("| {what} | {ours:.digits$} |{}", others.iter().map(cells).collect::<String>());
     };
-    row("produced, records/s", |it| it.produced_per_second, 0);
-    row("produce latency p99, ms", |it| it.produce_p99_ms, 0);
-    row("consumed, records/s", |it| it.consumed_per_second, 0);
     row("broker CPU-seconds per GB produced", |it| it.produce_cpu_per_gb, 2);
     row("broker CPU-seconds per GB consumed", |it| it.consume_cpu_per_gb, 2);
     row("broker CPU-seconds per million records of 100 bytes, lz4", |it| it.small_cpu_per_million, 3);

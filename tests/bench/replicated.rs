@@ -22,8 +22,6 @@ const IDLE: Duration = Duration::from_secs(5);
 /// What one round says of one cluster.
 #[derive(Clone, Copy, Debug)]
 struct Figures {
-    produced_per_second: f64,
-    produce_p99_ms: f64,
     cpu_per_gb: f64,
     idle_rss_mb: f64,
     peak_rss_mb: f64,
@@ -57,8 +55,6 @@ pub fn measure_all(rounds: u64, records: u64, kinds: &[Kind]) {
         let (one, other) = (median(Kind::Kafka), median(Kind::Ottla));
         println!("| {what} | {one:.digits$} | {other:.digits$} | {:.2} |", other / one);
     };
-    row("produced, records/s", |it| it.produced_per_second, 0);
-    row("produce latency p99, ms", |it| it.produce_p99_ms, 0);
     row("CPU-seconds of the cluster per GB produced", |it| it.cpu_per_gb, 2);
     row("peak resident memory of the cluster, MB", |it| it.peak_rss_mb, 0);
     row("resident memory of the idle cluster, MB", |it| it.idle_rss_mb, 0);
@@ -81,11 +77,9 @@ fn measure(kind: Kind, records: u64) -> Figures {
     let idle_rss_mb = memory_of_all("VmRSS:");
     produce(&brokers, "warm-up", records);
     let start = cpu_of_all();
-    let (produced_per_second, produce_p99_ms) = produce(&brokers, "bench", records);
+    produce(&brokers, "bench", records);
     let gigabytes = (records * RECORD_BYTES) as f64 / 1e9;
     Figures {
-        produced_per_second,
-        produce_p99_ms,
         cpu_per_gb: (cpu_of_all() - start).as_secs_f64() / gigabytes,
         idle_rss_mb,
         peak_rss_mb: memory_of_all("VmHWM:"),

@@ -19,7 +19,8 @@ pub fn measure_all(rounds: u64, records: u64, kinds: &[Kind]) {
     print!("{}", compared(ROWS, rounds, kinds, |kind| measure(kind, records)));
 }
 
-fn measure(kind: Kind, records: u64) -> [f64; 4] {
+/// A node with its certificates, its plain port and that of TLS.
+pub fn start(kind: Kind) -> (Node, Folder, [u16; 2]) {
     let (files, [plain, tls, controller]) = (Folder::create(), free_ports());
     run(own(&["certs", &files.path("")])).ok();
     let lines =
@@ -27,10 +28,17 @@ fn measure(kind: Kind, records: u64) -> [f64; 4] {
         "listeners=PLAINTEXT://127.0.0.1:{plain},SSL://127.0.0.1:{tls},CONTROLLER://127.0.0.1:{controller}
         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT
         controller.quorum.voters=1@127.0.0.1:{controller}
-        ssl.keystore.type=PEM
+        log.segment.delete.delay.ms=100
+         log.initial.task.delay.ms=0
+         ssl.keystore.type=PEM
         ssl.keystore.location={}", files.path("server.pem"));
     let mut node = Node::format(kind, &lines, &[]);
     node.start().until_listening(plain);
+    (node, files, [plain, tls])
+}
+
+fn measure(kind: Kind, records: u64) -> [f64; 4] {
+    let (node, files, [plain, tls]) = start(kind);
     let (server, trusted) =
         (format!("127.0.0.1:{tls}"), format!("ssl.truststore.location={}", files.path("ca.pem")));
     let client = ["security.protocol=SSL", "ssl.truststore.type=PEM", &trusted];

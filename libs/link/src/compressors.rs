@@ -1,19 +1,49 @@
-//! The compressors that this shell lends to the core: C zstd in place of the pure Rust one, which
-//! compresses weakly.
+//! The codecs of native builds: libzstd, `zlib-rs` and `lz4_flex`. Each thread keeps its contexts.
 
 use std::cell::RefCell;
-use std::io::Read as _;
+use std::io::Write as _;
 
-use ottla_log::record::compression::{Codec, Compressors, DecompressError};
+use ottla_log::record::compression::{Codec, Compressors, DecompressError, gunzip_with, lz4_with};
 use zstd::bulk::Compressor;
-use zstd::stream::read::Decoder;
+use zstd::zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, ResetDirective};
 
 /// Kafka's default for `compression.zstd.level`.
 const ZSTD_LEVEL: i32 = 3;
 
-/// Pure Rust but for zstd.
+/// A context that has grown beyond this for one frame is not kept.
+const CONTEXT_BYTES_MAX: usize = 4 << 20;
+
+/// Their output differs from that of [`Compressors::default`], and between machines.
 pub fn compressors() -> Compressors {
-    Compressors { zstd: Codec { compress, decompress }, ..Compressors::default() }
+    let portable = Compressors::default();
+    Compressors {
+        zstd: Codec { compress, decompress },
+        gzip: Codec { compress: gzip, decompress: gunzip },
+        lz4: Codec { compress: lz4, ..portable.lz4 },
+        ..portable
+    }
+}
+
+fn lz4(input: &[u8], _level: Option<i32>, output: &mut Vec<u8>) {
+    let block = |block: &[u8], compressed: &mut Vec<u8>| {
+        compressed.resize(lz4_flex::block::get_maximum_output_size(block.len()), 0);
+        // A block that has not shrunk is stored as it is.
+        if let Ok(length) = lz4_flex::block::compress_into(block, compressed) {
+            compressed.truncate(length);
+        }
+    };
+    lz4_with(block, input, output);
+}
+
+fn gzip(input: &[u8], level: Option<i32>, output: &mut Vec<u8>) {
+    let level = level.and_then(|it| u32::try_from(it).ok()).map(|it| flate2::Compression::new(it.min(9)));
+    let mut encoder = flate2::write::GzEncoder::new(output, level.unwrap_or_default());
+    encoder.write_all(input).and_then(|()| encoder.try_finish()).expect("a Vec takes all bytes");
+}
+
+fn gunzip(input: &[u8], output_max: usize, output: &mut Vec<u8>) -> Result<(), DecompressError> {
+    thread_local!(static CONTEXT: RefCell<flate2::Decompress> = RefCell::new(flate2::Decompress::new(false)));
+    CONTEXT.with_borrow_mut(|context| gunzip_with(context, input, output_max, output))
 }
 
 fn compress(input: &[u8], level: Option<i32>, output: &mut Vec<u8>) {
@@ -40,19 +70,30 @@ fn compress(input: &[u8], level: Option<i32>, output: &mut Vec<u8>) {
 }
 
 fn decompress(input: &[u8], output_max: usize, output: &mut Vec<u8>) -> Result<(), DecompressError> {
-    let corrupt = |_| DecompressError::Corrupt;
-    let mut decoder = Decoder::with_buffer(input).map_err(corrupt)?;
+    thread_local!(static CONTEXT: RefCell<Option<DCtx<'static>>> = const { RefCell::new(None) });
+    let (mut context, corrupt) = (CONTEXT.take().unwrap_or_default(), |_| DecompressError::Corrupt);
+    context.reset(ResetDirective::SessionOnly).map_err(corrupt)?;
     // The window is memory too: 8 MiB, which every decoder is to support, and no more than what may
     // come out.
     let window_log_max = usize::BITS - output_max.leading_zeros();
-    decoder.window_log_max(window_log_max.clamp(23, 27)).map_err(corrupt)?;
-    let begin = output.len();
-    let bound = u64::try_from(output_max).unwrap_or(u64::MAX).saturating_add(1);
-    decoder.take(bound).read_to_end(output).map_err(corrupt)?;
-    if output.len() - begin > output_max {
-        return Err(DecompressError::TooLarge { bytes_max: output_max });
+    context.set_parameter(DParameter::WindowLogMax(window_log_max.clamp(23, 27))).map_err(corrupt)?;
+    let (end, mut rest) = (output.len().saturating_add(output_max), InBuffer::around(input));
+    loop {
+        let (at, read) = (output.len(), rest.pos());
+        if at == output.capacity() {
+            output.reserve_exact(at.max(4_096).min(end - at) + 1);
+        }
+        let wanted = context.decompress_stream(&mut OutBuffer::around_pos(output, at), &mut rest);
+        if output.len() > end {
+            output.truncate(end);
+            return Err(DecompressError::TooLarge { bytes_max: output_max });
+        } else if wanted.map_err(corrupt)? == 0 && rest.pos() == input.len() {
+            CONTEXT.set(Some(context).filter(|it| it.sizeof() <= CONTEXT_BYTES_MAX));
+            return Ok(());
+        } else if (output.len(), rest.pos()) == (at, read) {
+            return Err(DecompressError::Corrupt);
+        }
     }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -65,12 +106,17 @@ mod tests {
 
     #[test]
     fn both_codecs_read_each_other() {
-        let pure = Compressors::default().zstd;
+        let [pure, native] = [Compressors::default(), compressors()].map(|it| [it.gzip, it.lz4, it.zstd]);
         for len in [0, 1, 100, 70_000, 3_000_000] {
             let input = sample(len);
-            for (from, to) in [(compress as _, pure.decompress), (pure.compress, decompress as _)] {
+            for (from, to) in pure
+                .iter()
+                .zip(&native)
+                .flat_map(|(a, b)| [(a.compress, b.decompress), (b.compress, a.decompress)])
+            {
                 let (mut compressed, mut output) = (Vec::new(), b"kept".to_vec());
                 from(&input, None, &mut compressed);
+                assert!(len == 0 || to(&compressed, len - 1, &mut Vec::new()).is_err());
                 to(&compressed, len, &mut output).expect("decompressed");
                 assert_eq!(output[..4], *b"kept");
                 assert_eq!(output[4..], input);

@@ -13,7 +13,8 @@ const NOW_MS: i64 = 1_700_000_000_000;
 
 pub fn run(input: &[u8]) {
     let Some((&choice, input)) = input.split_first() else { return };
-    let mut compressors = Compressors::default();
+    let mut compressors =
+        if choice & 0x10 == 0 { Compressors::default() } else { ottla_link::compressors::compressors() };
     compressors.limits.bytes_max = OUTPUT_BYTES_MAX;
     let kind = CompressionType::ALL[usize::from(choice) % CompressionType::ALL.len()];
     let bytes = Bytes::copy_from_slice(input);

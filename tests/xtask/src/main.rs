@@ -55,6 +55,10 @@ cargo xtask <command>
                         DuckDB and Flink; the lake beside Iceberg's sink in Java's worker
   bench --partitions N [--ottla-only]
                         starts, stops and kills a node with so many partitions, beside Apache Kafka
+  bench --saturate [--rounds N] [--only WORDS] [--ottla-only]
+                        all that a broker can take of requests that were encoded beforehand
+  bench --tail [--rounds N] [--ottla-only]
+                        a steady producer's latency beside a flood, a reader of old data and a deletion
   bench --replicated [--rounds N] [--records N] [--ottla-only | --kafka-only]
                         throughput, CPU and memory of three nodes with three replicas, beside Apache Kafka's
   bench --latency [--rounds N] [--seconds N] [--before BINARY] [--ottla-only]
@@ -129,7 +133,14 @@ fn bench(arguments: &[&str]) -> Outcome {
         tools::python()?;
         tools::franz_go("tests/bench/load/acknowledged.go")?;
     }
-    let examples = [("--client", "client"), ("--latency", "paced"), ("--streams", "streams")];
+    let examples = [
+        ("--client", "client"),
+        ("--latency", "paced"),
+        ("--saturate", "flood"),
+        ("--tail", "flood"),
+        ("--tail", "paced"),
+        ("--streams", "streams"),
+    ];
     let examples = examples.iter().filter(|(option, _)| arguments.contains(option));
     let examples: String = examples.map(|(_, name)| format!(" --example {name}_bench")).collect();
     let binary = parts::optimised()?;

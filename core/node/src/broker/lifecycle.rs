@@ -250,7 +250,8 @@ impl Lifecycle {
         }
     }
 
-    /// Whether the cluster has other nodes, or there is a failure or a cordon, which only heartbeats report.
+    /// Whether the cluster has other nodes, or there is a failure or a cordon, which only
+    /// heartbeats report.
     fn has_company(&self) -> bool {
         !self.is_alone
             || self.published.image.brokers().count() > 1

@@ -107,6 +107,9 @@ pub enum ConnectionEvent<S: LogStore> {
 pub enum ShardEvent {
     /// Partitions of one request that this shard owns.
     Data { token: Token, request: DataRequest },
+    /// Produce requests that have waited together. Their batches for one partition share a write.
+    #[doc(hidden)]
+    Produces(Vec<(Token, DataRequest)>),
     /// A request for the coordinator on this partition of `__consumer_offsets`.
     Group { token: Token, partition: i32, request: GroupRequest },
     /// A request for the coordinator on this partition of `__transaction_state`.

@@ -8,6 +8,7 @@ mod moving;
 mod opening;
 mod passing_on;
 mod placing;
+mod producing;
 mod replicas;
 mod requests;
 mod shares;
@@ -382,6 +383,15 @@ impl<S: LogStore> Machine<S> for Shard<S> {
                     cx.effects.push(Effect::Time(token.connection));
                 }
                 self.data(cx, token, request);
+            }
+            ShardEvent::Produces(requests) => {
+                // The shell bundles the requests of one connection.
+                if self.published.image.client_quotas.is_limited(QuotaKind::Request)
+                    && let Some((token, _)) = requests.first()
+                {
+                    cx.effects.push(Effect::Time(token.connection));
+                }
+                self.produce_all(cx, requests);
             }
             ShardEvent::Group { token, partition, request } => {
                 self.coordinate(cx, |it| &mut it.groups, token, partition, request);

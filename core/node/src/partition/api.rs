@@ -161,6 +161,9 @@ pub struct ProducePart {
     pub partition: TopicIdPartition,
     /// The batch as the client sent it.
     pub records: Bytes,
+    /// The shell may have walked over them already.
+    #[doc(hidden)]
+    pub walk: Option<ottla_log::record::Walk>,
 }
 
 /// Where a produced batch went.

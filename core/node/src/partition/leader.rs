@@ -28,7 +28,8 @@ pub struct Leadership {
     isr: Vec<i32>,
     change: Option<Change>,
     followers: Vec<Follower>,
-    /// The replicas, but for one that a reassignment adds: producers do not wait for its first copy.
+    /// The replicas, but for one that a reassignment adds: producers do not wait for its first
+    /// copy.
     factor: usize,
     /// To be handed to the controller.
     proposal: Option<IsrProposal>,

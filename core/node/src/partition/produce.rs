@@ -1,14 +1,14 @@
 //! Appending to a partition as its leader.
 
 use bytes::Bytes;
-use ottla_log::record::{AppendOrigin, ValidatedBatch, ValidationError, validate};
+use ottla_log::record::{AppendOrigin, ValidatedBatch, ValidationError, Walk, validate, validate_walked};
 use ottla_log::{AppendOrigin as LogOrigin, LogError, LogStore};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::Partition;
 use crate::effect::Cx;
 use crate::metrics::count;
-use crate::partition::api::{ProduceError, Produced, TxnEnd};
+use crate::partition::api::{ProduceError, ProducePart, Produced, TxnEnd};
 use crate::partition::log_dir::Told;
 
 /// Rejected records that the sentence about their batch names.
@@ -23,10 +23,67 @@ impl<S: LogStore> Partition<S> {
         acks: i16,
         records: &Bytes,
     ) -> Result<Produced, ProduceError> {
+        self.produce_walked(cx, produce_version, acks, (records, None))
+    }
+
+    pub(crate) fn produce_walked(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+        produce_version: i16,
+        acks: i16,
+        records: (&Bytes, Option<Walk>),
+    ) -> Result<Produced, ProduceError> {
         count(&mut self.meters.produce_requests, 1);
         let produced = self.try_produce(cx, produce_version, acks, records);
         count(&mut self.meters.failed_produce_requests, u64::from(produced.is_err()));
         produced
+    }
+
+    /// Appends batches by one write, each with the version of its request. With `None` nothing has
+    /// changed: one of them needs an answer of its own.
+    pub(crate) fn produce_together<'a>(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+        parts: impl Iterator<Item = (i16, &'a ProducePart)>,
+    ) -> Option<Vec<Result<Produced, ProduceError>>> {
+        self.leading().and_then(|()| self.writable()).ok().filter(|()| !self.has_too_few_in_sync())?;
+        let validate = |(produce_version, part): (i16, &ProducePart)| {
+            validate_walked(
+                (&part.records, part.walk),
+                AppendOrigin::Client { produce_version },
+                &self.rules,
+                cx.now.wall,
+                cx.compressors,
+            )
+            .ok()
+        };
+        let batches: Vec<_> = parts.map(validate).collect::<Option<_>>()?;
+        let appended = match self.append_validated(
+            cx,
+            LogOrigin::Client,
+            &Vec::from_iter(batches.iter().map(Into::into)),
+        ) {
+            Ok(info) if !info.is_duplicate => Ok(info),
+            Err(error @ (LogError::Store(_) | LogError::HalfDone(_))) => {
+                let code = self.log_error(cx, &error);
+                count(&mut self.meters.failed_produce_requests, batches.len() as u64);
+                Err(self.refused(code))
+            }
+            _ => return None,
+        };
+        count(&mut self.meters.produce_requests, batches.len() as u64);
+        let mut before = 0_i64;
+        let answer = |batch: &ValidatedBatch| {
+            let info = appended.clone()?;
+            let base_offset = info.first_offset.saturating_add(before);
+            before = before.saturating_add(batch.header().records_count.into());
+            Ok(Produced {
+                base_offset,
+                log_append_time: info.log_append_time,
+                log_start_offset: info.log_start_offset,
+            })
+        };
+        Some(batches.iter().map(answer).collect())
     }
 
     fn try_produce(
@@ -34,16 +91,16 @@ impl<S: LogStore> Partition<S> {
         cx: &mut Cx<'_, S, impl Told>,
         produce_version: i16,
         acks: i16,
-        records: &Bytes,
+        records: (&Bytes, Option<Walk>),
     ) -> Result<Produced, ProduceError> {
         self.leading().and_then(|()| self.writable()).map_err(ProduceError::of)?;
         if acks == -1 && self.has_too_few_in_sync() {
             return Err(self.refused(ErrorCode::NotEnoughReplicas));
         }
         let origin = AppendOrigin::Client { produce_version };
-        let batch = validate(records, origin, &self.rules, cx.now.wall, cx.compressors)
+        let batch = validate_walked(records, origin, &self.rules, cx.now.wall, cx.compressors)
             .map_err(|error| self.invalid(&error))?;
-        let info = self.append_validated(cx, LogOrigin::Client, &batch).map_err(|error| {
+        let info = self.append_validated(cx, LogOrigin::Client, &[(&batch).into()]).map_err(|error| {
             let code = self.log_error(cx, &error);
             self.refused(code)
         })?;
@@ -63,7 +120,7 @@ impl<S: LogStore> Partition<S> {
         }
         let batch = validate(records, AppendOrigin::Coordinator, &self.rules, cx.now.wall, cx.compressors)
             .map_err(|error| error.error_code())?;
-        let info = self.append_validated(cx, LogOrigin::Coordinator, &batch);
+        let info = self.append_validated(cx, LogOrigin::Coordinator, &[(&batch).into()]);
         info.map(|info| info.first_offset).map_err(|error| self.log_error(cx, &error))
     }
 
@@ -92,16 +149,16 @@ impl<S: LogStore> Partition<S> {
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
         origin: LogOrigin,
-        batch: &ValidatedBatch,
+        batches: &[ottla_log::AppendBatch<'_>],
     ) -> Result<ottla_log::LogAppendInfo, LogError> {
-        let info = self.log.append_as_leader(cx.store, cx.now, self.leader_epoch, origin, &[batch.into()])?;
+        let info = self.log.append_as_leader(cx.store, cx.now, self.leader_epoch, origin, batches)?;
         if info.is_duplicate {
             return Ok(info);
         }
         let records = info.last_offset.saturating_sub(info.first_offset).saturating_add(1);
         count(&mut self.meters.messages_in, u64::try_from(records).unwrap_or(0));
-        count(&mut self.meters.bytes_in, batch.size_in_bytes() as u64);
-        self.trace_append(cx, &info, batch.size_in_bytes() as u64);
+        count(&mut self.meters.bytes_in, info.size);
+        self.trace_append(cx, &info, info.size);
         self.commit(cx);
         Ok(info)
     }

@@ -1,7 +1,7 @@
 //! [`Pacing`]: while the balancer is at work, a replica that a reassignment adds is throttled.
 //!
-//! The state of its partition says so, and no setting has to be written or cleaned up. The rate comes
-//! on top of the partition's inflow, so every move ends.
+//! The state of its partition says so, and no setting has to be written or cleaned up. The rate
+//! comes on top of the partition's inflow, so every move ends.
 
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::small_map::SmallMap;

@@ -4,12 +4,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use ottla_client::LinkEvent;
+use ottla_link::compressors::compressors;
 use ottla_link::connections::{Connections, Timing};
 use ottla_link::link::Dialer;
 use ottla_link::links::wait;
 use ottla_link::panics::contain;
 use ottla_link::process::now;
-use ottla_log::record::Compressors;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedReceiver as Receiver, UnboundedSender as Sender, unbounded_channel};
 
@@ -54,7 +54,7 @@ impl Worker {
         let (runtime, messages) = (wait(async { Handle::current() }), self.messages.clone());
         let tell = move |event, refusal| _ = messages.send(Message::Link(event, refusal));
         let mut links = Connections::new(runtime, dialer, Timing::default(), tell);
-        let (compressors, started, mut pause) = (Compressors::default(), Instant::now(), Duration::ZERO);
+        let (compressors, started, mut pause) = (compressors(), Instant::now(), Duration::ZERO);
         let mut has_panicked = false;
         loop {
             tokio::task::yield_now().await;

@@ -28,6 +28,7 @@ pub(super) enum Target<S: Durable> {
     Client(Weak<Client<S>>),
     Storage(Storage),
     Leftovers,
+    Help,
 }
 
 #[derive(Debug)]
@@ -39,7 +40,7 @@ struct Alarm<S: Durable> {
 impl<S: Durable> Work for Alarm<S> {
     fn is_needed(&self) -> bool {
         match &self.target {
-            Target::Client(_) | Target::Storage(_) => true,
+            Target::Client(_) | Target::Storage(_) | Target::Help => true,
             Target::Leftovers => self.driver.upgrade().is_some_and(|driver| driver.are_leftovers_stuck()),
         }
     }
@@ -54,6 +55,7 @@ impl<S: Durable> Work for Alarm<S> {
             }
             Target::Storage(storage) => driver.storage_alarm(*storage),
             Target::Leftovers => driver.run(Ready::default()),
+            Target::Help => driver.run_long(Ready::default()),
         }
     }
 }
@@ -123,9 +125,30 @@ impl<S: Durable> Driver<S> {
         }
     }
 
+    /// Ends the count in `busy` that the caller has begun.
+    pub(super) fn run_long(&self, mut ready: Ready<S>) {
+        ready.is_long = true;
+        self.run(ready);
+        self.busy.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    /// Wakes a thread for each idle core, as far as there is work to share.
+    pub(super) fn call_helpers(&self) {
+        for _ in 0..self.leftovers.len().max(self.walks.waiting().saturating_sub(1)) {
+            if self
+                .busy
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| (it < self.cores).then_some(it + 1))
+                .is_err()
+            {
+                return;
+            }
+            self.dispatcher.run(Arc::new(Alarm { driver: Weak::clone(&self.this), target: Target::Help }));
+        }
+    }
+
     /// Sets an alarm so that another thread takes the leftovers if this one gets stuck.
     pub(super) fn watch_leftovers(&self) {
-        if !self.leftovers.is_empty() && !self.leftovers.are_watched.swap(true, Ordering::SeqCst) {
+        if self.leftovers.len() > 0 && !self.leftovers.are_watched.swap(true, Ordering::SeqCst) {
             self.set_alarm_at(Instant::now() + PATIENCE, Target::Leftovers);
         }
     }

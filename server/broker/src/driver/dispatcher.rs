@@ -9,6 +9,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -36,6 +37,9 @@ pub struct Dispatcher {
 struct Shared {
     jobs: Mutex<Jobs>,
     arrived: Condvar,
+    started: Instant,
+    /// A worker is woken for the sockets at most once in a millisecond.
+    watched_ms: AtomicU64,
 }
 
 #[derive(Default)]
@@ -56,7 +60,12 @@ struct Timer {
 impl Dispatcher {
     /// Starts the thread; work runs on `runtime`.
     pub fn start(runtime: Handle) -> std::io::Result<Self> {
-        let shared = Arc::new(Shared { jobs: Mutex::default(), arrived: Condvar::new() });
+        let shared = Arc::new(Shared {
+            jobs: Mutex::default(),
+            arrived: Condvar::new(),
+            started: Instant::now(),
+            watched_ms: AtomicU64::new(0),
+        });
         let weak = Arc::downgrade(&shared);
         std::thread::Builder::new().name("ottla-dispatch".into()).spawn(move || {
             while let Some(shared) = weak.upgrade() {
@@ -82,6 +91,19 @@ impl Dispatcher {
             jobs.work.push(work);
             true
         });
+    }
+
+    /// Comes before long work. The worker that has found it watched all sockets until then, and the
+    /// runtime wakes no other to go on with that. Any worker that is woken does.
+    pub(crate) fn watch_sockets(&self) {
+        struct Nothing;
+        impl Work for Nothing {
+            fn run(self: Arc<Self>) {}
+        }
+        let ms = self.shared.started.elapsed().as_millis() as u64;
+        if self.shared.watched_ms.swap(ms, Ordering::Relaxed) != ms {
+            self.run(Arc::new(Nothing));
+        }
     }
 
     /// Runs `work` at `at`, never before.

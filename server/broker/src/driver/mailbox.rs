@@ -44,8 +44,17 @@ impl<M, E> Mailbox<M, E> {
     /// event.
     #[must_use = "a free machine needs a driver"]
     pub fn post(&self, event: E) -> bool {
+        self.post_or_join(event, |_, event| Some(event))
+    }
+
+    /// The same, unless `join` makes it a part of the last event that waits.
+    pub(crate) fn post_or_join(&self, event: E, join: impl FnOnce(&mut E, E) -> Option<E>) -> bool {
         let mut inbox = self.lock();
-        inbox.events.push_back(event);
+        let apart = match inbox.events.back_mut() {
+            Some(last) => join(last, event),
+            None => Some(event),
+        };
+        inbox.events.extend(apart);
         inbox.machine.is_some()
     }
 

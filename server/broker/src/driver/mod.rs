@@ -20,11 +20,12 @@ mod slot;
 mod stages;
 mod syncer;
 mod time;
+mod walks;
 mod zookeeper;
 mod zookeeper_login;
 
 use std::fmt;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use alarms::Target;
@@ -52,6 +53,7 @@ use syncer::Syncer;
 pub use time::Clock;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
+use walks::Walks;
 use zookeeper::Guests;
 
 use crate::driver::dispatcher::Dispatcher;
@@ -78,6 +80,10 @@ pub struct Driver<S: Durable> {
     guests: Guests,
     connections: Connections<S>,
     leftovers: Leftovers,
+    walks: Arc<Walks>,
+    cores: usize,
+    /// The threads that work on long requests, or were called to.
+    busy: AtomicUsize,
     links: Links,
     /// The metadata log's syncs do not queue behind those of partitions.
     quorum_syncer: Syncer<S>,
@@ -135,7 +141,9 @@ impl<S: Durable> Driver<S> {
         traces.take().iter().for_each(logging::happened);
         let (quorum_syncer, syncer) = (Syncer::start(runtime.clone())?, Syncer::start(runtime.clone())?);
         let meters = Arc::<Meters>::default();
-        let timed = |shard| Slot::new(TimedShard::new(shard, clock, Arc::clone(&meters)), &store);
+        let walks = Arc::<Walks>::default();
+        let timed =
+            |shard| Slot::new(TimedShard::new(shard, clock, Arc::clone(&meters), Arc::clone(&walks)), &store);
         let shards = node.shards.into_iter().map(timed).collect();
         let driver = Arc::new_cyclic(|this| Self {
             this: Weak::clone(this),
@@ -151,6 +159,9 @@ impl<S: Durable> Driver<S> {
             guests: Guests::default(),
             connections: Connections::new(node.published, seed),
             leftovers: Leftovers::default(),
+            walks,
+            cores: std::thread::available_parallelism().map_or(1, usize::from),
+            busy: AtomicUsize::new(0),
             links: Links::new(runtime),
             quorum_syncer,
             syncer,
@@ -242,14 +253,23 @@ impl<S: Durable> Driver<S> {
 
     /// Drives until nothing is left to drive.
     fn run(&self, mut ready: Ready<S>) {
+        let mut calls_helpers = ready.is_long;
         loop {
             while let Some(client) = ready.next_client() {
                 if self.turn_client(&client, &mut ready) {
                     ready.client(client);
                 }
             }
-            let Some(storage) = ready.next_storage(&self.leftovers) else { return };
+            let Some(storage) = ready.next_storage(&self.leftovers) else {
+                if ready.is_long && self.walks.help(self.cores, &self.compressors) {
+                    continue;
+                }
+                return;
+            };
             self.watch_leftovers();
+            if std::mem::take(&mut calls_helpers) {
+                self.call_helpers();
+            }
             if self.turn_storage(storage, &mut ready) {
                 ready.storage(storage);
             }
@@ -450,7 +470,9 @@ impl<S: Durable> Driver<S> {
     }
 
     fn post_to_shard(&self, shard: usize, event: ShardEvent, ready: &mut Ready<S>) {
-        if self.shards.get(shard).is_some_and(|slot| slot.mailbox.post(Posted::new(event, &self.clock))) {
+        if self.shards.get(shard).is_some_and(|slot| {
+            slot.mailbox.post_or_join(Posted::new(event, &self.clock, &self.walks), Posted::join)
+        }) {
             ready.storage(Storage::Shard(shard));
         }
     }

@@ -290,6 +290,9 @@ impl TcpOutbox {
     /// One `sendfile` of the slice in front.
     fn send_slice(&self, sending: &mut VecDeque<Chunk<Slice>>) -> io::Result<()> {
         let Some(Chunk::Slice(slice)) = sending.front_mut() else { return Ok(()) };
+        if slice.len() > SENDFILE_MAX / 2 {
+            self.dispatcher.watch_sockets();
+        }
         let socket = self.writer.socket();
         let sent = match self.writer.is_encrypted() {
             true => self.encrypt(slice)?,

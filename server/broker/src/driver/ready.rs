@@ -1,7 +1,7 @@
 //! The machines that a thread has yet to drive, and those it leaves to other threads.
 
 use std::collections::VecDeque;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
@@ -26,6 +26,8 @@ pub(super) struct Ready<S: Durable> {
     storage: Vec<Storage>,
     /// Responses to Produce that the present turn of a client has not flushed yet.
     pub(super) produces_answered: usize,
+    /// The thread works on long requests, so it shares work with others that do.
+    pub(super) is_long: bool,
 }
 
 /// Machines whose thread is busy with another one; any thread that has nothing else to do takes
@@ -33,6 +35,8 @@ pub(super) struct Ready<S: Durable> {
 #[derive(Debug, Default)]
 pub(super) struct Leftovers {
     left: Mutex<Left>,
+    /// That of the queue, so that a thread with nothing to leave takes no lock.
+    len: AtomicUsize,
     pub(super) are_watched: AtomicBool,
 }
 
@@ -45,7 +49,9 @@ struct Left {
 
 impl<S: Durable> Ready<S> {
     pub(super) fn client(&mut self, client: Arc<Client<S>>) {
-        self.clients.push_back(client);
+        if !self.clients.back().is_some_and(|last| Arc::ptr_eq(last, &client)) {
+            self.clients.push_back(client);
+        }
     }
 
     pub(super) fn storage(&mut self, storage: Storage) {
@@ -76,7 +82,7 @@ impl<S: Durable> Ready<S> {
 
 impl<S: Durable> Default for Ready<S> {
     fn default() -> Self {
-        Self { clients: VecDeque::new(), storage: Vec::new(), produces_answered: 0 }
+        Self { clients: VecDeque::new(), storage: Vec::new(), produces_answered: 0, is_long: false }
     }
 }
 
@@ -85,14 +91,18 @@ impl Leftovers {
         let mut left = self.lock();
         left.queue.extend(storage);
         left.is_news = true;
+        self.len.store(left.queue.len(), Ordering::SeqCst);
     }
 
     fn take(&self) -> Option<Storage> {
-        self.lock().queue.pop_front().map(|(_, storage)| storage)
+        let mut left = (self.len() > 0).then(|| self.lock())?;
+        let (_, storage) = left.queue.pop_front()?;
+        self.len.store(left.queue.len(), Ordering::SeqCst);
+        Some(storage)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.lock().queue.is_empty()
+    pub(super) fn len(&self) -> usize {
+        self.len.load(Ordering::SeqCst)
     }
 
     /// Whether anything was left since the last look, and since when the oldest waits.

@@ -53,6 +53,11 @@ pub enum Proof {
 pub trait Session: Send + Sync {
     /// A whole frame arrived, without its length prefix.
     fn received(&self, frame: Bytes);
+    /// Takes the first of some frames that have arrived together, or more of them.
+    #[doc(hidden)]
+    fn received_all(&self, frames: &mut dyn Iterator<Item = Bytes>) {
+        frames.take(1).for_each(|frame| self.received(frame));
+    }
     /// Whether another frame may be handed over; while not, the socket is not read.
     fn wants_more(&self) -> bool;
     /// Told when [`wants_more`](Self::wants_more) becomes true again.

@@ -20,6 +20,9 @@ use crate::driver::service::{Peer, Proof, Service, Session};
 use crate::security::{Security, nonce};
 use crate::store::Durable;
 
+/// Shorter requests are done sooner than another thread wakes.
+const LONG_BYTES: usize = 24 << 10;
+
 struct ClientSession<S: Durable> {
     driver: Arc<Driver<S>>,
     client: Arc<Client<S>>,
@@ -97,11 +100,23 @@ impl<S: Durable> Driver<S> {
 
 impl<S: Durable> Session for ClientSession<S> {
     fn received(&self, frame: Bytes) {
-        if self.client.slot.mailbox.post(ConnectionEvent::Received(frame)) {
-            let mut ready = Ready::default();
-            ready.client(Arc::clone(&self.client));
-            self.driver.run(ready);
+        self.received_all(&mut std::iter::once(frame));
+    }
+
+    fn received_all(&self, frames: &mut dyn Iterator<Item = Bytes>) {
+        let (mut ready, mut bytes) = (Ready::default(), 0);
+        for frame in frames {
+            bytes += frame.len();
+            if self.client.slot.mailbox.post(ConnectionEvent::Received(frame)) {
+                ready.client(Arc::clone(&self.client));
+            }
         }
+        if bytes < LONG_BYTES {
+            return self.driver.run(ready);
+        }
+        self.driver.dispatcher.watch_sockets();
+        self.driver.busy.fetch_add(1, Ordering::Relaxed);
+        self.driver.run_long(ready);
     }
 
     fn wants_more(&self) -> bool {

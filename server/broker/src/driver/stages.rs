@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_base::time::Instant;
-use ottla_node::broker::data::{DataRequest, DataResponse};
+use ottla_node::broker::data::{DataRequest, DataResponse, ProducePart};
 use ottla_node::broker::shard::Content;
 use ottla_node::broker::{ConnectionEvent, Message, Shard, ShardEvent};
 use ottla_node::coordinator::Token;
@@ -14,6 +14,7 @@ use ottla_node::metrics::ProduceStage;
 
 use super::Clock;
 use super::meters::Meters;
+use super::walks::{Job, Walks};
 use crate::store::Durable;
 
 /// A shard, and the stages of its Produce requests.
@@ -22,6 +23,7 @@ pub(super) struct TimedShard<S: Durable> {
     shard: Shard<S>,
     clock: Clock,
     meters: Arc<Meters>,
+    walks: Arc<Walks>,
     /// Requests that are appended and not answered yet. The shard answers each, at the latest when
     /// its time has run out.
     appended_at: HashMap<Token, Instant>,
@@ -31,36 +33,47 @@ pub(super) struct TimedShard<S: Durable> {
 #[derive(Debug)]
 pub(super) struct Posted {
     event: ShardEvent,
-    /// A Produce request, and when it was posted.
-    produce: Option<(Token, Instant)>,
+    /// The Produce requests in it, and when each was posted.
+    produces: Vec<(Token, Instant)>,
+    /// By the positions of their batches .
+    walks: Vec<(usize, Arc<Job>)>,
 }
 
 impl<S: Durable> TimedShard<S> {
-    pub(super) fn new(shard: Shard<S>, clock: Clock, meters: Arc<Meters>) -> Self {
-        Self { shard, clock, meters, appended_at: HashMap::new() }
+    pub(super) fn new(shard: Shard<S>, clock: Clock, meters: Arc<Meters>, walks: Arc<Walks>) -> Self {
+        Self { shard, clock, meters, walks, appended_at: HashMap::new() }
     }
 
-    fn produce(&mut self, cx: &mut Cx<'_, S>, event: ShardEvent, (token, posted_at): (Token, Instant)) {
+    fn produce(&mut self, cx: &mut Cx<'_, S>, Posted { mut event, produces, walks }: Posted) {
         let (began, appending_before) = (cx.now.monotonic, cx.store.appending());
+        for (at, job) in walks {
+            parts(&mut event)[at].walk = self.walks.finish(&job, cx.compressors);
+        }
         self.shard.handle(cx, event);
         let ended = self.clock.monotonic();
         let appending = cx.store.appending().saturating_sub(appending_before);
         let appending_us = u64::try_from(appending.as_micros()).unwrap_or(u64::MAX);
-        let mut meters = self.meters.requests_of(token.connection.0);
-        meters.passed(ProduceStage::Received, began.0.saturating_sub(posted_at.0));
-        meters.passed(ProduceStage::Validated, ended.0.saturating_sub(began.0).saturating_sub(appending_us));
-        meters.passed(ProduceStage::Appended, appending_us);
-        self.appended_at.insert(token, ended);
+        for (token, posted_at) in produces {
+            let mut meters = self.meters.requests_of(token.connection.0);
+            meters.passed(ProduceStage::Received, began.0.saturating_sub(posted_at.0));
+            meters.passed(
+                ProduceStage::Validated,
+                ended.0.saturating_sub(began.0).saturating_sub(appending_us),
+            );
+            meters.passed(ProduceStage::Appended, appending_us);
+            self.appended_at.insert(token, ended);
+        }
     }
 }
 
 impl<S: Durable> Machine<S> for TimedShard<S> {
     type Event = Posted;
 
-    fn handle(&mut self, cx: &mut Cx<'_, S>, Posted { event, produce }: Posted) {
-        match produce {
-            Some(produce) => self.produce(cx, event, produce),
-            None => self.shard.handle(cx, event),
+    fn handle(&mut self, cx: &mut Cx<'_, S>, posted: Posted) {
+        if posted.produces.is_empty() {
+            self.shard.handle(cx, posted.event);
+        } else {
+            self.produce(cx, posted);
         }
         for token in cx.effects.as_slice().iter().filter_map(acknowledged) {
             let Some(appended_at) = self.appended_at.remove(&token) else { continue };
@@ -75,7 +88,7 @@ impl<S: Durable> Machine<S> for TimedShard<S> {
 }
 
 impl Posted {
-    pub(super) fn new(event: ShardEvent, clock: &Clock) -> Self {
+    pub(super) fn new(mut event: ShardEvent, clock: &Clock, walks: &Walks) -> Self {
         let token = match &event {
             ShardEvent::Data { token, request: DataRequest::Produce { .. } } => Some(*token),
             ShardEvent::Transactional(write) => {
@@ -83,7 +96,49 @@ impl Posted {
             }
             _ => None,
         };
-        Self { event, produce: token.map(|token| (token, clock.monotonic())) }
+        let walks = parts(&mut event)
+            .iter()
+            .enumerate()
+            .filter_map(|(at, part)| Some((at, walks.offer(&part.records)?)))
+            .collect();
+        Self { event, produces: Vec::from_iter(token.map(|token| (token, clock.monotonic()))), walks }
+    }
+
+    /// Takes in the next Produce request of its connection, and gives any other event back.
+    pub(super) fn join(&mut self, next: Self) -> Option<Self> {
+        let connection = |it: &Self| {
+            it.produces
+                .first()
+                .filter(|_| it.walks.is_empty() && !matches!(it.event, ShardEvent::Transactional(_)))
+                .map(|it| it.0.connection)
+        };
+        if connection(self).is_none() || connection(self) != connection(&next) {
+            return Some(next);
+        }
+        let requests = |event| match event {
+            ShardEvent::Data { token, request } => vec![(token, request)],
+            ShardEvent::Produces(all) => all,
+            _ => unreachable!("it has a Produce request"),
+        };
+        let mut all = requests(std::mem::replace(&mut self.event, ShardEvent::Tick));
+        all.extend(requests(next.event));
+        self.event = ShardEvent::Produces(all);
+        self.produces.extend(next.produces);
+        None
+    }
+}
+
+fn parts(event: &mut ShardEvent) -> &mut [ProducePart] {
+    match event {
+        ShardEvent::Data { request: DataRequest::Produce { parts, .. }, .. } => parts,
+        ShardEvent::Transactional(write) => {
+            if let Content::Records { parts, .. } = &mut write.content {
+                parts
+            } else {
+                &mut []
+            }
+        }
+        _ => &mut [],
     }
 }
 

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::{fmt, io};
 
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 pub use ottla_link::link::RESPONSE_BYTES_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
@@ -15,6 +15,10 @@ use crate::memory::{COUNTED_MIN, Charge, Memory};
 const READ_MIN: usize = 8 * 1024;
 /// Room made at once on the word of a length prefix; a longer frame gets room as its bytes arrive.
 const TRUSTED_MAX: usize = 256 * 1024;
+/// The same for a client that has just sent a frame of half that length.
+const USUAL_MAX: usize = 2 << 20;
+/// The short requests that one read has room for.
+const PIPELINED: usize = 6;
 
 /// Cuts a stream into frames. A frame shares the buffer that it was read into, which is used again
 /// once the frames in it are dropped. While it waits between frames it has no buffer.
@@ -71,6 +75,12 @@ impl FrameReader {
         }))
     }
 
+    /// The same if it is of a kind. An error is left for [`Self::next_frame`].
+    pub(crate) fn next_frame_if(&mut self, is_wanted: fn(&[u8]) -> bool) -> Option<Bytes> {
+        let frame = self.buffer.get(PREFIX_BYTES..PREFIX_BYTES + self.announced().ok()??)?;
+        if is_wanted(frame) { self.next_frame().ok()? } else { None }
+    }
+
     /// Whether there has to be memory before more is read: a long frame has begun to arrive, and
     /// nothing is taken for it yet.
     pub fn wants_memory(&self) -> bool {
@@ -91,7 +101,7 @@ impl FrameReader {
 
     /// Reads once; 0 is the end of the stream. Cancelling loses nothing.
     pub async fn fill(&mut self, from: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
-        if self.buffer.is_empty() && self.buffer.capacity() > TRUSTED_MAX {
+        if self.buffer.is_empty() && self.buffer.capacity() > USUAL_MAX {
             self.buffer = BytesMut::new();
         }
         let buffered = self.buffer.len();
@@ -100,15 +110,23 @@ impl FrameReader {
         {
             self.charge = Some(self.memory.take(len));
         }
-        let missing = match self.announced() {
-            Ok(Some(len)) => (len + PREFIX_BYTES).saturating_sub(buffered),
-            Ok(None) | Err(_) => self.last,
+        // A read ends just behind a long frame, so that the next one gets its room before its bytes
+        // and is not moved.
+        let wanted = match self.announced() {
+            Ok(Some(len)) if len >= COUNTED_MIN => (len + 2 * PREFIX_BYTES).saturating_sub(buffered),
+            Ok(Some(len)) => (len * PIPELINED).max(READ_MIN),
+            _ if self.last >= COUNTED_MIN => READ_MIN,
+            _ => (self.last * PIPELINED).max(READ_MIN),
         };
-        let trusted_max = if self.memory.is_used_up() { COUNTED_MIN } else { TRUSTED_MAX };
-        let room = missing.min(trusted_max.max(buffered)).max(READ_MIN);
+        let trusted_max = if self.memory.is_used_up() {
+            COUNTED_MIN
+        } else {
+            self.last.saturating_mul(2).clamp(TRUSTED_MAX, USUAL_MAX)
+        };
+        let room = wanted.min(trusted_max.max(buffered)).max(PREFIX_BYTES);
         poll_fn(|cx| {
             self.buffer.reserve(room);
-            let read = pin!(from.read_buf(&mut self.buffer)).poll(cx);
+            let read = pin!(from.read_buf(&mut (&mut self.buffer).limit(room))).poll(cx);
             // Most connections wait most of the time, and this room is outside the budget.
             if read.is_pending() && self.buffer.is_empty() {
                 self.buffer = BytesMut::new();

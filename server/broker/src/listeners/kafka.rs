@@ -19,7 +19,7 @@ use crate::driver::outbox::TcpOutbox;
 use crate::driver::service::{Peer, Proof, Service, Session};
 use crate::listeners::frames::FrameReader;
 use crate::listeners::zookeeper;
-use crate::memory::{Charge, Memory};
+use crate::memory::{COUNTED_MIN, Charge, Memory};
 use crate::security::pending_logins::PendingLogin;
 use crate::store::DescriptorShares;
 use ottla_link::transport::{Reader, Transport};
@@ -30,6 +30,8 @@ const BUFFER_BYTES: u32 = 1 << 20;
 /// Bytes of responses that may wait for a slow client before its next request is read. Apache Kafka
 /// has it take the whole response.
 const UNSENT_BYTES_MAX: usize = 64 << 10;
+/// Produce requests that are handed over at once, if they have come in one read.
+const TOGETHER_MAX: usize = 8;
 /// An idle connection is looked at this often within `connections.max.idle.ms`.
 const IDLE_CHECKS: u32 = 4;
 
@@ -281,7 +283,11 @@ async fn read_requests(
         }
         match frames.next_frame() {
             Ok(Some(frame)) => {
-                let is_stuck = memory.work_on(frame, |frame| outbox.attend(|| session.received(frame))).await;
+                let others = if pending.is_none() && is_short_produce(&frame) { TOGETHER_MAX - 1 } else { 0 };
+                let others = std::iter::from_fn(|| frames.next_frame_if(is_short_produce)).take(others);
+                let hand_over =
+                    |frame| outbox.attend(|| session.received_all(&mut std::iter::once(frame).chain(others)));
+                let is_stuck = memory.work_on(frame, hand_over).await;
                 if is_stuck && !outbox.drain_in_time().await {
                     return;
                 }
@@ -320,6 +326,10 @@ async fn read_requests(
             () = parting.next() => {}
         }
     }
+}
+
+fn is_short_produce(frame: &[u8]) -> bool {
+    frame.len() < COUNTED_MIN && frame.starts_with(&ottla_protocol::ApiKey::Produce.key().to_be_bytes())
 }
 
 /// A connection of a node that stops: it ends when its client has nothing on its way, or when that

@@ -57,12 +57,13 @@ pub fn file_system_sync() -> Option<fn(&File) -> io::Result<()>> {
 }
 
 /// Makes glibc return freed memory. By default it keeps a heap per thread, each retaining the
-/// memory of past large requests.
+/// memory of past large requests. It keeps enough for the next frames, whose fresh pages would cost
+/// more than their copy.
 #[allow(unsafe_code)]
 pub fn keep_few_heaps() {
     #[cfg(target_env = "gnu")]
     for (option, value) in
-        [(libc::M_ARENA_MAX, 2), (libc::M_MMAP_THRESHOLD, 1 << 20), (libc::M_TRIM_THRESHOLD, 1 << 20)]
+        [(libc::M_ARENA_MAX, 2), (libc::M_MMAP_THRESHOLD, 2 << 20), (libc::M_TRIM_THRESHOLD, 8 << 20)]
     {
         // SAFETY: it only sets a number.
         unsafe { libc::mallopt(option, value) };

@@ -3,10 +3,11 @@
 //! The frame is written and read here, around raw deflate: what the decoder brings for it would be
 //! a second implementation of CRC-32.
 
-use flate2::bufread::DeflateDecoder;
+use flate2::{Decompress, FlushDecompress, Status};
 use miniz_oxide::deflate::compress_to_vec;
 
-use super::{DecompressError, read_bounded};
+use super::DecompressError;
+use super::window::{Bound, Stop};
 use crate::crc::{CrcAlgorithm, checksum};
 
 /// ID1, ID2, and the only method.
@@ -41,7 +42,21 @@ pub(super) fn decompress(
     output_max: usize,
     output: &mut Vec<u8>,
 ) -> Result<(), DecompressError> {
-    let start = output.len();
+    decompress_with(&mut Decompress::new(false), input, output_max, output)
+}
+
+/// With a context that the caller keeps.
+pub fn decompress_with(
+    context: &mut Decompress,
+    input: &[u8],
+    output_max: usize,
+    output: &mut Vec<u8>,
+) -> Result<(), DecompressError> {
+    let bound = Bound::after(output, output_max);
+    // The size in the last trailer, as far as it is likely, and the margin of the decoder's fast
+    // loop.
+    let size = input.last_chunk().map_or(0, |it| u32::from_le_bytes(*it) as usize);
+    let mut first_step = size.min(input.len().saturating_mul(32)).saturating_add(300);
     let mut rest = input;
     loop {
         let Some(deflated) = after_header(rest) else {
@@ -49,20 +64,45 @@ pub(super) fn decompress(
             return if rest.len() < input.len() { Ok(()) } else { Err(DecompressError::Corrupt) };
         };
         let before = output.len();
-        let room = output_max.saturating_sub(before.saturating_sub(start));
-        let mut member = DeflateDecoder::new(deflated);
-        read_bounded(&mut member, room, output).map_err(|error| match error {
-            DecompressError::TooLarge { .. } => DecompressError::TooLarge { bytes_max: output_max },
-            error => error,
-        })?;
-        let (found, after) =
-            member.into_inner().split_at_checked(TRAILER_BYTES).ok_or(DecompressError::Corrupt)?;
+        let after = inflate(context, deflated, (std::mem::take(&mut first_step), bound.end), output)
+            .map_err(|stop| bound.error(stop))?;
+        let (found, after) = after.split_at_checked(TRAILER_BYTES).ok_or(DecompressError::Corrupt)?;
         if found != trailer(output.get(before..).unwrap_or_default()) {
             return Err(DecompressError::Corrupt);
         }
         rest = after;
         if rest.is_empty() {
             return Ok(());
+        }
+    }
+}
+
+/// Gives what follows the deflated bytes.
+fn inflate<'a>(
+    context: &mut Decompress,
+    deflated: &'a [u8],
+    (first_step, end): (usize, usize),
+    output: &mut Vec<u8>,
+) -> Result<&'a [u8], Stop> {
+    const STEP_BYTES_MIN: usize = 1 << 10;
+    context.reset(false);
+    let (start, mut rest) = (output.len(), deflated);
+    loop {
+        // The room doubles, so that many small members cost no more than one large one.
+        let at = output.len();
+        let step = at.saturating_sub(start).max(first_step).max(STEP_BYTES_MIN);
+        output.resize(at.saturating_add(step).min(end.saturating_add(1)), 0);
+        let status =
+            context.decompress(rest, output.get_mut(at..).unwrap_or_default(), FlushDecompress::None);
+        let filled = start.saturating_add(context.total_out() as usize);
+        output.truncate(filled.min(end));
+        let left =
+            std::mem::replace(&mut rest, deflated.get(context.total_in() as usize..).unwrap_or_default());
+        match status {
+            _ if filled > end => return Err(Stop::Full),
+            Ok(Status::StreamEnd) => return Ok(rest),
+            Ok(_) if filled > at || rest.len() < left.len() => {}
+            _ => return Err(Stop::Corrupt),
         }
     }
 }

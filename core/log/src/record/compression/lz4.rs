@@ -6,6 +6,7 @@
 //! with one table of the last position of each hash.
 
 use bytes::Bytes;
+use lz4_flex::block::{DecompressError::OutputTooSmall, decompress_into, decompress_into_with_dict};
 use twox_hash::XxHash32;
 
 use super::DecompressError;
@@ -29,6 +30,7 @@ const BLOCK_64_KIB: u8 = 4 << 4;
 const BLOCK_BYTES: usize = 64 << 10;
 const BLOCK_STORED: u32 = 1 << 31;
 
+const RATIO_MAX: usize = 255;
 const MATCH_MIN: usize = 4;
 /// A block ends in at least this many literals.
 const LITERALS_AT_END: usize = 5;
@@ -39,15 +41,24 @@ const HASH_BITS: u32 = 13;
 const SKIP_TRIGGER_BITS: usize = 6;
 
 pub(super) fn compress(input: &[u8], _level: Option<i32>, output: &mut Vec<u8>) {
+    let mut table = [0; 1 << HASH_BITS];
+    compress_with(|block, compressed| compress_block(block, &mut table, compressed), input, output);
+}
+
+/// With the caller's compressor of blocks, which is given an empty buffer.
+pub fn compress_with(
+    mut compress_block: impl FnMut(&[u8], &mut Vec<u8>),
+    input: &[u8],
+    output: &mut Vec<u8>,
+) {
     let descriptor = [FLAG_VERSION | FLAG_INDEPENDENT, BLOCK_64_KIB];
     output.extend_from_slice(&MAGIC.to_le_bytes());
     output.extend_from_slice(&descriptor);
     output.push(header_checksum(&descriptor));
-    let mut table = [0; 1 << HASH_BITS];
     let mut compressed = Vec::new();
     for block in input.chunks(BLOCK_BYTES) {
         compressed.clear();
-        compress_block(block, &mut table, &mut compressed);
+        compress_block(block, &mut compressed);
         let (length, bytes) = if compressed.len() < block.len() {
             (compressed.len() as u32, compressed.as_slice())
         } else {
@@ -157,33 +168,18 @@ fn read_u32(cursor: &mut Cursor<'_>) -> Result<u32, Stop> {
 }
 
 fn decompress_block(input: &[u8], window: &mut Window<'_>) -> Result<(), Stop> {
-    let mut cursor = Cursor::new(input);
-    loop {
-        let token = cursor.byte().or_corrupt()?;
-        let literals_len = long_length(&mut cursor, token >> 4).or_corrupt()?;
-        window.literals_of(cursor.rest(), literals_len)?;
-        cursor.take(literals_len).or_corrupt()?;
-        if cursor.is_empty() {
-            return Ok(());
-        }
-        let distance = usize::from(u16::from_le_bytes(cursor.array().or_corrupt()?));
-        let length = long_length(&mut cursor, token & 0xf).or_corrupt()?.saturating_add(MATCH_MIN);
-        window.copy(distance, length)?;
-    }
-}
-
-fn long_length(cursor: &mut Cursor<'_>, nibble: u8) -> Option<usize> {
-    let mut length = usize::from(nibble);
-    if nibble == 0xf {
-        loop {
-            let byte = cursor.byte()?;
-            length = length.saturating_add(usize::from(byte));
-            if byte != 0xff {
-                break;
-            }
-        }
-    }
-    Some(length)
+    let decode = |before: &[u8], into: &mut [u8]| {
+        let decoded = if before.is_empty() {
+            decompress_into(input, into)
+        } else {
+            decompress_into_with_dict(input, into, before)
+        };
+        decoded
+            .map_err(|error| if matches!(error, OutputTooSmall { .. }) { Stop::Full } else { Stop::Corrupt })
+    };
+    // The room has to be zeroed, so the first try has only what most blocks need.
+    let [usual, most] = [12, RATIO_MAX].map(|ratio| input.len().saturating_mul(ratio));
+    window.decode(usual, decode).or_else(|_| window.decode(most, decode))
 }
 
 /// Blocks are at most 64 KiB, so that a position fits 16 bits.

@@ -1,9 +1,9 @@
 //! Compression of batches: the codecs that Kafka names, as values that the shell lends.
 //!
 //! [`Compressors::default`] holds codecs in pure Rust that give the same bytes on every target; the
-//! simulator and the page use them. A native server may put its own in their place (C zstd
-//! compresses better). Whatever decompresses keeps to the bound that it is given: a few bytes from
-//! a client never become more memory than [`DecompressionLimits`] allow.
+//! simulator and the page use them. A native server may put its own in their place (they
+//! keep contexts, and are faster). Whatever decompresses keeps to the bound that it is given: a few
+//! bytes from a client never become more memory than [`DecompressionLimits`] allow.
 
 mod gzip;
 mod lz4;
@@ -12,7 +12,6 @@ mod window;
 mod zstd;
 
 use std::fmt;
-use std::io::Read;
 
 use bytes::Bytes;
 
@@ -162,25 +161,8 @@ impl From<CompressionType> for Compression {
 }
 
 pub(super) use lz4::with_valid_header as lz4_with_valid_header;
-
-/// Appends what `reader` gives, chunk by chunk, until it ends or the bound is passed.
-fn read_bounded(
-    mut reader: impl Read,
-    output_max: usize,
-    output: &mut Vec<u8>,
-) -> Result<(), DecompressError> {
-    const CHUNK_BYTES: usize = 8 << 10;
-    let mut chunk = [0; CHUNK_BYTES];
-    let mut room = output_max;
-    loop {
-        let read = reader.read(&mut chunk).map_err(|_| DecompressError::Corrupt)?;
-        if read == 0 {
-            return Ok(());
-        }
-        room = room.checked_sub(read).ok_or(DecompressError::TooLarge { bytes_max: output_max })?;
-        output.extend_from_slice(chunk.get(..read).unwrap_or_default());
-    }
-}
+#[doc(hidden)]
+pub use {gzip::decompress_with as gunzip_with, lz4::compress_with as lz4_with};
 
 /// The codec of a batch: the low three bits of its attributes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

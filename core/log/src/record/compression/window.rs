@@ -80,15 +80,6 @@ impl Window<'_> {
         Ok(())
     }
 
-    /// The first `length` bytes of `bytes`.
-    #[inline]
-    pub fn literals_of(&mut self, bytes: &[u8], length: usize) -> Result<(), Stop> {
-        match bytes.first_chunk() {
-            Some(step) if length <= STEP_BYTES => self.part_of_step(step, length),
-            _ => self.literals(bytes.get(..length).or_corrupt()?),
-        }
-    }
-
     #[inline]
     fn part_of_step(&mut self, step: &[u8; STEP_BYTES], length: usize) -> Result<(), Stop> {
         self.check(length)?;
@@ -96,6 +87,20 @@ impl Window<'_> {
         self.output.extend_from_slice(step);
         self.output.truncate(end);
         Ok(())
+    }
+
+    /// Lends a decoder the bytes that it may refer to, and room. It says how much it has filled.
+    pub fn decode(
+        &mut self,
+        room_max: usize,
+        decode: impl FnOnce(&[u8], &mut [u8]) -> Result<usize, Stop>,
+    ) -> Result<(), Stop> {
+        let at = self.output.len();
+        self.output.resize(at.saturating_add(room_max).min(self.end).max(at), 0);
+        let (before, room) = self.output.split_at_mut(at);
+        let filled = decode(before.get(self.start..).unwrap_or_default(), room);
+        self.output.truncate(at.saturating_add(filled.unwrap_or(0)));
+        filled.map(drop)
     }
 
     pub fn fill(&mut self, byte: u8, length: usize) -> Result<(), Stop> {

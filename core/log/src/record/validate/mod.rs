@@ -109,6 +109,17 @@ pub fn validate(
     now_ms: i64,
     compressors: &Compressors,
 ) -> Result<ValidatedBatch, ValidationError> {
+    validate_walked((records, None), origin, rules, now_ms, compressors)
+}
+
+/// The same for records that may come with their [`Walk`].
+pub fn validate_walked(
+    (records, walk): (&Bytes, Option<Walk>),
+    origin: AppendOrigin,
+    rules: &BatchRules,
+    now_ms: i64,
+    compressors: &Compressors,
+) -> Result<ValidatedBatch, ValidationError> {
     let mut entries = entries(records);
     let Some(first) = entries.next() else { return Err(ValidationError::NoBatch) };
     let Entry { size, magic, attributes } = first?;
@@ -132,7 +143,7 @@ pub fn validate(
     let batch = Batch::read(records)?;
     check_envelope(&batch, origin, rules)?;
     check_header(batch.header(), origin)?;
-    Validation { rules, now_ms, compressors }.in_place(&batch)
+    Validation { rules, now_ms, compressors }.in_place(&batch, walk)
 }
 
 /// The checks before a batch's contents are trusted: base offset, size, checksum and codec.
@@ -173,27 +184,50 @@ struct Validation<'a> {
 }
 
 /// What the walk over the records of a batch found.
-struct Walk {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Walk {
+    min_timestamp: i64,
+    has_all_keys: bool,
     max_timestamp: i64,
     max_timestamp_offset_delta: i32,
 }
 
 impl Walk {
-    const START: Self = Self { max_timestamp: NO_TIMESTAMP, max_timestamp_offset_delta: 0 };
+    const START: Self = Self {
+        min_timestamp: i64::MAX,
+        has_all_keys: true,
+        max_timestamp: NO_TIMESTAMP,
+        max_timestamp_offset_delta: 0,
+    };
+
+    /// The costly part of a validation, which needs nothing of the partition and so can run on any
+    /// thread. `None` leaves it to the validation to say what is wrong.
+    pub fn ahead(records: &Bytes, compressors: &Compressors) -> Option<Self> {
+        let rules = &BatchRules { timestamp_after_max_ms: i64::MAX, ..BatchRules::default() };
+        let batch = Batch::read(records).ok().filter(|it| it.size_in_bytes() <= rules.batch_bytes_max)?;
+        Validation { rules, now_ms: 0, compressors }
+            .walk(batch.header(), &batch.uncompressed_body(compressors).ok()?)
+            .ok()
+    }
 }
 
 impl Validation<'_> {
-    fn in_place(&self, batch: &Batch) -> Result<ValidatedBatch, ValidationError> {
+    fn in_place(&self, batch: &Batch, ahead: Option<Walk>) -> Result<ValidatedBatch, ValidationError> {
         let header = batch.header();
         let source = header.compression().ok_or(ValidationError::UnknownCompression)?;
-        let uncompressed = uncompressed_body(header, &batch.body(), self.compressors)
-            .map_err(|error| self.unreadable(batch, source, error))?;
-        let walk = self.walk(header, &uncompressed)?;
         let keeps_codec = self.rules.compression.is_none_or(|target| target.kind == source)
             || (header.is_control() && source == CompressionType::None);
-        if !keeps_codec {
-            return self.rebuild(header, &uncompressed, &walk);
-        }
+        let walk = if let Some(walk) = ahead.filter(|it| keeps_codec && self.rejects_none(header, it)) {
+            walk
+        } else {
+            let uncompressed = uncompressed_body(header, &batch.body(), self.compressors)
+                .map_err(|error| self.unreadable(batch, source, error))?;
+            let walk = self.walk(header, &uncompressed)?;
+            if !keeps_codec {
+                return self.rebuild(header, &uncompressed, &walk);
+            }
+            walk
+        };
         let timestamps = (self.rules.timestamp_type, self.max_timestamp(&walk));
         let header = BatchHeader { base_offset: 0, ..*header }.with_max_timestamp(timestamps.0, timestamps.1);
         Ok(ValidatedBatch {
@@ -202,6 +236,13 @@ impl Validation<'_> {
             body: batch.body(),
             is_rebuilt: false,
         })
+    }
+
+    fn rejects_none(&self, header: &BatchHeader, walk: &Walk) -> bool {
+        let key = walk.has_all_keys.then_some([].as_slice());
+        [walk.min_timestamp, walk.max_timestamp]
+            .into_iter()
+            .all(|it| it >= 0 && self.rejection(key, None, it, header.timestamp_type()).is_none())
     }
 
     fn walk(&self, header: &BatchHeader, uncompressed: &[u8]) -> Result<Walk, ValidationError> {
@@ -216,6 +257,8 @@ impl Validation<'_> {
                     offset_delta: record.offset_delta,
                 });
             }
+            walk.min_timestamp = walk.min_timestamp.min(timestamp);
+            walk.has_all_keys &= record.key.is_some();
             if timestamp > walk.max_timestamp {
                 walk.max_timestamp = timestamp;
                 walk.max_timestamp_offset_delta = index;

@@ -217,3 +217,38 @@ fn a_batch_that_explodes_is_too_large() {
         assert_eq!(error.error_code(), ottla_protocol::ErrorCode::MessageTooLarge, "{kind:?}");
     }
 }
+
+#[test]
+fn a_walk_ahead_changes_no_outcome() {
+    let (compressors, origin) = (Compressors::default(), AppendOrigin::Client { produce_version: 9 });
+    let mut rng = ottla_base::rng::Rng::from_seed(1);
+    for _ in 0..2_000 {
+        let [sent, timestamp_type] = [(); 2].map(|()| {
+            if rng.chance(1, 4) { TimestampType::LogAppendTime } else { TimestampType::CreateTime }
+        });
+        let mut batch = BatchBuilder::new(BatchOptions {
+            compression: CompressionType::Snappy.into(),
+            timestamp_type: sent,
+            log_append_time: 5,
+            ..BatchOptions::default()
+        });
+        for _ in 0..3 {
+            batch.append(rng.below(12) as i64 - 2, rng.chance(4, 5).then_some(b"k"), None, &[]);
+        }
+        let rules = BatchRules {
+            timestamp_type,
+            timestamp_before_max_ms: rng.below(9) as i64,
+            timestamp_after_max_ms: rng.below(9) as i64,
+            is_compacted: rng.chance(1, 2),
+            compression: rng.chance(1, 5).then(Compression::default),
+            ..BatchRules::default()
+        };
+        let records = batch.build(&compressors);
+        let walk = Walk::ahead(&records, &compressors);
+        assert!(walk.is_some());
+        assert_eq!(
+            validate_walked((&records, walk), origin, &rules, 5, &compressors),
+            validate(&records, origin, &rules, 5, &compressors)
+        );
+    }
+}

@@ -99,7 +99,9 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         for (place, (answer, decision)) in answers.zip(partitions).enumerate() {
             let index = partial.places.add((at, place));
             match decision {
-                Ok((id, records)) => fan_out.add(id, ProducePart { index, partition: id, records }),
+                Ok((id, records)) => {
+                    fan_out.add(id, ProducePart { index, partition: id, records, walk: None });
+                }
                 Err(code) => {
                     let message = refused.as_ref().and_then(|refused| refused.message.clone());
                     refuse(answer, ProduceError { message, ..ProduceError::of(code) });

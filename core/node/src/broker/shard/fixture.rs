@@ -88,7 +88,12 @@ pub fn with_shard(replicas: &[i32], test: impl FnOnce(&mut Shard<SimDisk>, &mut 
 pub fn produce(shard: &mut Shard<SimDisk>, cx: &mut Cx<'_, SimDisk>) {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     batch.append(0, None, Some(b"job".as_slice()), &[]);
-    let parts = vec![ProducePart { index: 0, partition: PARTITION, records: batch.build(cx.compressors) }];
+    let parts = vec![ProducePart {
+        index: 0,
+        partition: PARTITION,
+        records: batch.build(cx.compressors),
+        walk: None,
+    }];
     let request = DataRequest::Produce { version: 9, acks: -1, timeout_ms: 30_000, may_pass_on: true, parts };
     shard.handle(cx, ShardEvent::Data { token: token(), request });
 }

@@ -87,7 +87,7 @@ impl<S: LogStore> Shard<S> {
 
     /// Passes a batch on; what its answer waits for.
     pub(super) fn pass_on(&mut self, now: Instant, acks: i16, timeout_ms: i32, part: ProducePart) -> Awaited {
-        let ProducePart { index, partition, records } = part;
+        let ProducePart { index, partition, records, .. } = part;
         let passed_on = &mut self.replicas.passed_on;
         let number = passed_on.next;
         passed_on.next += 1;

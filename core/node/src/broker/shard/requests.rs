@@ -27,7 +27,7 @@ impl<S: LogStore> Shard<S> {
         let response = match request {
             DataRequest::Produce { version, acks, timeout_ms, may_pass_on, parts } => {
                 let acks = Acks { required: acks, timeout_ms, may_pass_on };
-                return self.produce(cx, token, (version, acks), parts, Vec::new());
+                return self.produce(cx, token, (version, acks), parts, Vec::new(), &mut std::iter::empty());
             }
             DataRequest::Watch { parts, reader } => return self.watch(cx, token, parts, reader),
             DataRequest::Unwatch => return self.watches.remove(token),
@@ -144,21 +144,23 @@ impl<S: LogStore> Shard<S> {
         (version, acks): (i16, Acks),
         parts: Vec<ProducePart>,
         mut answers: Vec<(usize, Result<Produced, ProduceError>)>,
+        written: &mut dyn Iterator<Item = Option<Result<Produced, ProduceError>>>,
     ) {
         let Acks { required: acks, timeout_ms, may_pass_on } = acks;
         let mut grown = Vec::with_capacity(parts.len());
         answers.reserve(parts.len());
         let mut awaited = Vec::new();
         for part in parts {
-            if may_pass_on && self.next_leader(part.partition).is_some() {
+            let written = written.next().flatten();
+            if written.is_none() && may_pass_on && self.next_leader(part.partition).is_some() {
                 answers.push((part.index, Err(ProduceError::of(ErrorCode::NotLeaderOrFollower))));
                 awaited.push(self.pass_on(cx.now.monotonic, acks, timeout_ms, part));
                 continue;
             }
-            let mut answer = match self.partitions.get_mut(&part.partition) {
-                Some(partition) => partition.produce(cx, version, acks, &part.records),
+            let mut answer = written.unwrap_or_else(|| match self.partitions.get_mut(&part.partition) {
+                Some(partition) => partition.produce_walked(cx, version, acks, (&part.records, part.walk)),
                 None => Err(ProduceError::of(self.absent(part.partition))),
-            };
+            });
             if let Ok(appended) = answer {
                 grown.push(part.partition);
                 match self.awaited(part.partition, acks, part.index) {

@@ -196,7 +196,7 @@ impl<S: LogStore> Shard<S> {
                     let error = self.keep_order(producer, dialect, part, error);
                     error.map(|error| refused.push((part.index, Err(error)))).is_none()
                 });
-                self.produce(cx, token, (version, acks), parts, refused);
+                self.produce(cx, token, (version, acks), parts, refused, &mut std::iter::empty());
             }
             Content::Offsets(id, request) => match error_of(self, id) {
                 None => self.coordinate(cx, |it| &mut it.groups, token, id.partition, request),

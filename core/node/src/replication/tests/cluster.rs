@@ -500,7 +500,7 @@ impl Cluster {
         let mut batch = BatchBuilder::new(BatchOptions::default());
         batch.append(self.now.wall, key, Some(&vec![1; bytes]), &[]);
         let records = batch.build(&Compressors::default());
-        let parts = vec![ProducePart { index: 0, partition: ID, records }];
+        let parts = vec![ProducePart { index: 0, partition: ID, records, walk: None }];
         self.ask(
             broker,
             DataRequest::Produce { version: 12, acks, timeout_ms: 5_000, may_pass_on: true, parts },

@@ -1,0 +1,254 @@
+//! The load of `cargo xtask bench --saturate`: requests that were encoded beforehand, five at a
+//! time.
+//!
+//! `flood_bench KEY=VALUE…` prints the records that were acknowledged, and the seconds. With
+//! `floor=DIRECTORY` it is a server instead, which only receives, decompresses and writes.
+
+use std::collections::HashMap;
+use std::io::{BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use bytes::{Bytes, BytesMut};
+use ottla_base::rng::Rng;
+use ottla_link::compressors::compressors;
+use ottla_log::crc::{CrcAlgorithm, checksum};
+use ottla_log::record::{Batch, BatchBuilder, BatchOptions, CompressionType, batch_views};
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::messages::{FetchRequest, FetchResponse, ProduceRequest, ProduceResponse};
+use ottla_protocol::{Decoder, Encoder, Message, Records, Request, encode_request};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+
+/// These versions have zstd, and headers of a fixed length.
+const PRODUCE_VERSION: i16 = 8;
+const FETCH_VERSION: i16 = 11;
+const REQUEST_HEADER_BYTES: usize = 10;
+const IN_FLIGHT: usize = 5;
+const DEFAULTS: &str = "connections=4 consumers=0 batches=4 records=128 bytes=1000 codec=none ms=1500";
+
+type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+trait Stream: Read + Write {}
+impl<T: Read + Write> Stream for T {}
+
+struct Load(HashMap<String, String>);
+
+fn main() -> Outcome<()> {
+    let words = DEFAULTS.split(' ').map(String::from).chain(std::env::args());
+    let load = &Load(
+        words.filter_map(|it| it.split_once('=').map(|(key, value)| (key.into(), value.into()))).collect(),
+    );
+    if let Some(directory) = load.0.get("floor") {
+        for (number, stream) in TcpListener::bind(&load.0["server"])?.incoming().enumerate() {
+            let path = format!("{directory}/{number}");
+            thread::spawn(move || floor(&stream?, &path));
+        }
+    }
+    let requests: Vec<_> =
+        (0..load.number("connections")).map(|it| load.request(it)).collect::<Outcome<_>>()?;
+    let began = Instant::now();
+    let end = began + Duration::from_millis(load.number("ms") as u64);
+    let counts = thread::scope(|scope| {
+        let producers = requests.into_iter().map(|it| scope.spawn(move || load.produce(it, end)));
+        let consumers = (0..load.number("consumers")).map(|_| scope.spawn(move || load.consume(end)));
+        Vec::from_iter(producers.chain(consumers))
+            .into_iter()
+            .map(|it| it.join().expect("no panic"))
+            .sum::<Outcome<usize>>()
+    })?;
+    println!("{counts} {}", began.elapsed().as_secs_f64());
+    Ok(())
+}
+
+impl Load {
+    fn number(&self, key: &str) -> usize {
+        self.0[key].parse().expect("a number")
+    }
+
+    #[allow(deprecated, reason = "ring is the only provider here")]
+    fn connect(&self) -> Outcome<BufReader<Box<dyn Stream>>> {
+        let socket = TcpStream::connect(&self.0["server"])?;
+        socket.set_nodelay(true)?;
+        let Some(authority) = self.0.get("tls") else { return Ok(BufReader::new(Box::new(socket))) };
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(authority)?)?;
+        let config =
+            rustls::ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+                .with_safe_default_protocol_versions()?
+                .with_root_certificates(roots)
+                .with_no_client_auth();
+        let tls = rustls::ClientConnection::new(Arc::new(config), "localhost".try_into()?)?;
+        Ok(BufReader::new(Box::new(rustls::StreamOwned::new(tls, socket))))
+    }
+
+    /// The frame of one connection, and the lengths of its batches.
+    fn request(&self, connection: usize) -> Outcome<(Vec<u8>, Vec<usize>)> {
+        let (mut rng, mut lengths) = (Rng::from_seed(connection as u64), Vec::new());
+        let compression = CompressionType::from_name(&self.0["codec"]).ok_or("no such codec")?.into();
+        let mut options = BatchOptions { compression, ..BatchOptions::default() };
+        if self.0.contains_key("idempotent") {
+            (options.producer_id, options.producer_epoch, options.base_sequence) = (connection as i64, 0, 0);
+        }
+        let batch = |index| {
+            let mut batch = BatchBuilder::new(options);
+            for _ in 0..self.number("records") {
+                batch.append(
+                    ottla_link::process::now_ms(),
+                    None,
+                    Some(order(&mut rng, self.number("bytes")).as_bytes()),
+                    &[],
+                );
+            }
+            let records = batch.build(&compressors());
+            lengths.push(records.len());
+            PartitionProduceData { index, records: Records::Bytes(records) }
+        };
+        let topic = TopicProduceData {
+            name: self.0["topic"].as_str().into(),
+            partition_data: (0..self.number("batches") as i32).map(batch).collect(),
+            ..Default::default()
+        };
+        let request =
+            ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 30_000, topic_data: vec![topic] };
+        Ok((encoded(&request, PRODUCE_VERSION)?.to_vec(), lengths))
+    }
+
+    fn produce(&self, (frame, lengths): (Vec<u8>, Vec<usize>), end: Instant) -> Outcome<usize> {
+        let (mut stream, mut frames, mut buffer) = (self.connect()?, frame.repeat(IN_FLIGHT), Bytes::new());
+        let (records, is_idempotent, mut sent, mut answered) =
+            (self.number("records"), self.0.contains_key("idempotent"), 0, 0);
+        loop {
+            if stream.buffer().is_empty() && Instant::now() < end {
+                let next = &mut frames[..(answered + IN_FLIGHT - sent) * frame.len()];
+                for frame in next.chunks_mut(frame.len()) {
+                    if is_idempotent {
+                        set_sequence(frame, &lengths, (sent * records) as i32);
+                    }
+                    sent += 1;
+                }
+                stream.get_mut().write_all(next)?;
+            }
+            if answered == sent {
+                return Ok(answered * records * lengths.len());
+            }
+            let response: ProduceResponse = decoded(&read(&mut stream, &mut buffer)?, 4, PRODUCE_VERSION)?;
+            if let Some(refusal) =
+                response.responses.iter().flat_map(|it| &it.partition_responses).find(|it| it.error_code != 0)
+            {
+                return Err(format!("{refusal:?}").into());
+            }
+            answered += 1;
+        }
+    }
+
+    /// The records that it has read count too.
+    fn consume(&self, end: Instant) -> Outcome<usize> {
+        let (mut stream, mut buffer, mut offsets) =
+            (self.connect()?, Bytes::new(), vec![0; self.number("batches")]);
+        while Instant::now() < end {
+            let partitions = (0..)
+                .zip(&offsets)
+                .map(|(partition, &fetch_offset)| FetchPartition {
+                    partition,
+                    fetch_offset,
+                    partition_max_bytes: 1 << 20,
+                    ..Default::default()
+                })
+                .collect();
+            let topics =
+                vec![FetchTopic { topic: self.0["topic"].as_str().into(), partitions, ..Default::default() }];
+            stream.get_mut().write_all(&encoded(
+                &FetchRequest { max_wait_ms: 20, min_bytes: 1, topics, ..Default::default() },
+                FETCH_VERSION,
+            )?)?;
+            let response: FetchResponse = decoded(&read(&mut stream, &mut buffer)?, 4, FETCH_VERSION)?;
+            for partition in response.responses.iter().flat_map(|it| &it.partitions) {
+                let (0, Records::Bytes(records)) = (partition.error_code, &partition.records) else {
+                    return Err(format!("{partition:?}").into());
+                };
+                if let Some(last) = batch_views(records).map_while(Result::ok).last() {
+                    offsets[partition.partition_index as usize] = last.next_offset();
+                }
+            }
+        }
+        Ok(offsets.iter().sum::<i64>() as usize)
+    }
+}
+
+/// JSON that is cut at so many bytes.
+fn order(rng: &mut Rng, bytes: usize) -> String {
+    let mut text = format!(
+        r#"{{"order":{},"customer":"c-{}","status":"paid","items":["#,
+        rng.below(1 << 30),
+        rng.below(100_000)
+    );
+    while text.len() < bytes {
+        let item = format!(
+            r#"{{"sku":"item-{}","quantity":{},"price":{}.99}},"#,
+            rng.below(5_000),
+            rng.below(9),
+            rng.below(200)
+        );
+        text += &item;
+    }
+    text[..bytes].to_owned()
+}
+
+/// The batches end the frame, each behind its partition's index and its length.
+fn set_sequence(frame: &mut [u8], lengths: &[usize], sequence: i32) {
+    let mut end = frame.len();
+    for length in lengths.iter().rev() {
+        let batch = &mut frame[end - length..end];
+        batch[53..57].copy_from_slice(&sequence.to_be_bytes());
+        let crc = checksum(CrcAlgorithm::Crc32Iscsi, &batch[21..]) as u32;
+        batch[17..21].copy_from_slice(&crc.to_be_bytes());
+        end -= length + 8;
+    }
+}
+
+fn floor(mut socket: &TcpStream, path: &str) -> Outcome<()> {
+    /// Its length, a correlation id, no topics and no throttle.
+    const RESPONSE: [u8; 16] = (12_u128 << 96).to_be_bytes();
+    socket.set_nodelay(true)?;
+    let mut file = std::fs::File::create(path)?;
+    let (mut stream, mut buffer, mut owed) = (BufReader::new(socket), Bytes::new(), Vec::new());
+    loop {
+        let frame = read(&mut stream, &mut buffer)?;
+        let request: ProduceRequest = decoded(&frame, REQUEST_HEADER_BYTES, PRODUCE_VERSION)?;
+        for partition in request.topic_data.iter().flat_map(|it| &it.partition_data) {
+            if let Records::Bytes(records) = &partition.records {
+                Batch::read(records)?.uncompressed_body(&compressors())?;
+            }
+        }
+        file.write_all(&frame)?;
+        owed.extend(RESPONSE);
+        if stream.buffer().len() < frame.len() {
+            socket.write_all(&std::mem::take(&mut owed))?;
+        }
+    }
+}
+
+fn encoded<R: Request>(request: &R, version: i16) -> Outcome<Bytes> {
+    let mut encoder = Encoder::new();
+    encode_request(&mut encoder, version, 1, Some("".into()), request)?;
+    Ok(encoder.into_bytes()?)
+}
+
+fn decoded<M: Message>(frame: &Bytes, header_bytes: usize, version: i16) -> Outcome<M> {
+    Ok(M::decode(&mut Decoder::new(frame.slice(header_bytes..)), version)?)
+}
+
+/// Into the memory of the `last` frame.
+fn read(stream: &mut impl Read, last: &mut Bytes) -> Outcome<Bytes> {
+    let (mut prefix, mut buffer) = ([0; 4], BytesMut::from(std::mem::take(last)));
+    stream.read_exact(&mut prefix)?;
+    let length = u32::from_be_bytes(prefix) as usize;
+    buffer.resize(length.max(buffer.len()), 0);
+    stream.read_exact(&mut buffer[..length])?;
+    *last = buffer.freeze();
+    Ok(last.slice(..length))
+}
