@@ -1,7 +1,7 @@
 //! `--join`: a new node learns its id and its controllers from any broker, and formats itself.
 //!
-//! What it has learnt or chosen is stored beside its metadata, and lies beneath its settings at each
-//! later start.
+//! What it has learnt or chosen is stored beside its metadata, and lies beneath its settings at
+//! each later start.
 
 mod broker;
 
@@ -66,11 +66,11 @@ fn rejoin(
                 .or(config.settings.text("controller.quorum.voters"))
                 .is_none() =>
         {
-            set(given, CONTROLLERS, &voters(&report))
+            set(given, CONTROLLERS, &voters(&report));
         }
         Ok(_) => {}
         Err(_) => {
-            tracing::info!(target: "kafka.server", "--join: no broker answers; starting as a node of the cluster {cluster_id}")
+            tracing::info!(target: "kafka.server", "--join: no broker answers; starting as a node of the cluster {cluster_id}");
         }
     }
     Ok(())
@@ -100,6 +100,7 @@ fn join(given: &mut Given, broker: &mut Broker, path: &Path) -> Result<(), Strin
         );
     }
     set(given, "node.id", &id.to_string());
+    set(given, "ottla.zookeeper.replica.enable", &report.has_znodes.to_string());
     set(given, CONTROLLERS, &voters(&report));
     let lines: String =
         given.settings[first..].iter().flat_map(|(key, it)| [key, "=", &it.value, "\n"]).collect();
@@ -119,14 +120,14 @@ fn join(given: &mut Given, broker: &mut Broker, path: &Path) -> Result<(), Strin
         .map_err(|error| error.to_string())
 }
 
-/// Of `./data`, `./data-2` and so on, the first that no running node has. One whose node has
-/// joined comes before a new one.
+/// Of `./data`, `./data-2` and so on, the first that no running node has. One with a node
+/// in it comes before a new one.
 fn choose_directory(given: &mut Given) -> Result<(), String> {
     let mut paths = Vec::from_iter(
         (1..100).map(|it| PathBuf::from(if it == 1 { "./data".into() } else { format!("./data-{it}") })),
     );
     paths.retain(|it| !it.join(membership::REMOVED_FILE).exists());
-    paths.sort_by_key(|it| (!it.join(FILE).exists(), it.join("meta.properties").exists()));
+    paths.sort_by_key(|it| (!it.join(FILE).exists(), !it.join("meta.properties").exists()));
     for path in paths {
         let directory = fs::create_dir_all(&path)
             .and_then(|()| File::open(&path))

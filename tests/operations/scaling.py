@@ -26,6 +26,7 @@ class Cluster:
     def add(self, number: int, *keys: str, command: str = "server") -> None:
         broker, join = self.brokers[number], [f"--join={self.brokers[1]}"] if number > 1 else []
         own = [f"listeners=PLAINTEXT://{broker}", "ottla.http.listeners=", "ottla.log.reserve.bytes=0"]
+        own += ["ottla.zookeeper.listeners="]
         own += ["offsets.topic.num.partitions=5", "transaction.state.log.num.partitions=2"]
         overrides = [f"--override={it.replace('BROKER', broker)}" for it in (*own, *keys)]
         self.commands[number] = [OTTLA, *command.split(), *join, *overrides]
@@ -41,7 +42,9 @@ class Cluster:
 
     def run(self, line: str, code: int = 0) -> str:
         servers = ",".join(self.brokers[it] for it in self.processes)
-        return str(self.place.run(OTTLA, *line.split(), "--bootstrap-server", servers, *self.login, code=code))
+        return str(
+            self.place.run(OTTLA, *line.split(), "--bootstrap-server", servers, *self.login, code=code)
+        )
 
     def nodes(self, options: str = "") -> dict[int, list[str]]:
         rows = re.findall(r"^(\d+) +(.*)", self.run(f"status {options}"), re.MULTILINE)
@@ -104,7 +107,7 @@ class Scaling(unittest.TestCase):
         keys = [f"listeners={registry}", f"kafkastore.bootstrap.servers={','.join(cluster.brokers.values())}"]
         self.place.start(OTTLA, "schema-registry-start", *(f"--override={it}" for it in keys))
 
-        def register() -> bool:
+        def register() -> object:
             url = f"{registry}/subjects/{address()}/versions"
             return requests.post(url, json={"schema": '"int"'}, timeout=PATIENCE_S).ok
 
@@ -134,7 +137,9 @@ class Scaling(unittest.TestCase):
         cluster.login = ["--command-config=certs/admin.properties"]
         for number in (1, 2, 3, 4):
             listeners = f"listeners=SASL_SSL://BROKER,CONTROLLER://{address()}"
-            cluster.add(number, listeners, f"node.id={number}", command="up file --without=sql,lake,connect,registry")
+            cluster.add(
+                number, listeners, f"node.id={number}", command="up file --without=sql,lake,connect,registry"
+            )
         cluster.run("kafka-topics --create --topic t --partitions 4 --replication-factor 3")
         cluster.settle(1, 2, 3, 4)
         cluster.kill(2)
@@ -150,6 +155,24 @@ class Scaling(unittest.TestCase):
         cluster.run("kafka-topics --delete --topic lone")
         cluster.remove(1)
         cluster.settle(2, 3, 4)
+
+    def test_znodes_outlive_the_first_node_and_two_dead_nodes_can_go(self) -> None:
+        cluster, port = self.cluster, address()
+        cluster.add(1, f"ottla.zookeeper.listeners={port}")
+        self.place.run(OTTLA, "zookeeper-shell", port, "create", "/kept", "yes")
+        cluster.run("kafka-topics --create --topic _schemas --partitions 4")
+        for number in (2, 3, 4):
+            cluster.add(number)
+        cluster.settle(1, 2, 3, 4)
+        cluster.kill(4)
+        cluster.kill(3)
+        for number in (3, 4, 1):
+            cluster.remove(number)
+        cluster.processes[2].terminate()
+        cluster.processes[2].wait(PATIENCE_S)
+        cluster.commands[2].append(f"--override=ottla.zookeeper.listeners={port}")
+        cluster.start(2)
+        has(self.place.run(OTTLA, "zookeeper-shell", port, "get", "/kept"), "yes")
 
     def test_a_cluster_from_files_moves_nothing_until_it_is_asked(self) -> None:
         nodes = a, b, _ = three(self.place, True, "confluent.balancer.throttle.bytes.per.second=10")

@@ -22,7 +22,7 @@ fn the_table_is_kafkas() {
     let ours: BTreeMap<String, String> = scopes
         .into_iter()
         .flat_map(keys)
-        .filter(|key| !key.name.starts_with("ottla."))
+        .filter(|key| !key.name.starts_with("ottla.") && !key.name.starts_with("confluent."))
         .map(|key| (format!("{}\t{}", scope(key.scope), key.name), row(key)))
         .collect();
     for (name, row) in &ours {

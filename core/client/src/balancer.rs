@@ -89,6 +89,7 @@ pub struct Report {
     /// The topics whose replication factor is changing.
     pub replicating: Vec<String>,
     pub cluster_id: String,
+    pub has_znodes: bool,
     /// The names of the controllers' listener, and of those that all brokers have.
     pub listeners: Vec<String>,
 }
@@ -134,6 +135,7 @@ impl Report {
                 }),
                 ["reason", cause, sentence, ..] => report.reasons.push((cause.into(), sentence.into())),
                 ["replicating", topic, ..] => report.replicating.push(topic.into()),
+                ["znodes", has, ..] => report.has_znodes = has == "true",
                 ["listener", name, ..] => report.listeners.push(name.into()),
                 _ => {}
             }
@@ -150,6 +152,7 @@ impl Display for Report {
             writeln!(f, "node\t{id}\t{state}\t{replicas}\t{leaders}\t{broker}\t{voter}")?;
         }
         self.reasons.iter().try_for_each(|(cause, sentence)| writeln!(f, "reason\t{cause}\t{sentence}"))?;
+        writeln!(f, "znodes\t{}", self.has_znodes)?;
         self.replicating.iter().try_for_each(|topic| writeln!(f, "replicating\t{topic}"))?;
         self.listeners.iter().try_for_each(|name| writeln!(f, "listener\t{name}"))
     }

@@ -79,8 +79,8 @@ pub struct Session {
     updates: u64,
     /// Refreshes in a row that have failed, or left a topic without its leaders.
     failed_refreshes: u32,
-    /// The brokers that were known before a return to the bootstrap addresses, and the failures since.
-    /// They are tried after those addresses, which may be of nodes that have left.
+    /// The brokers that were known before a return to the bootstrap addresses, and the failures
+    /// since. They are tried after those addresses, which may be of nodes that have left.
     former: (Vec<Target>, usize),
     retry_backoff_max_ms: i64,
     may_create_topics: bool,
@@ -402,7 +402,7 @@ Some(at) => former.get(at), None => bootstrap.get(self.turn.checked_rem(bootstra
                 self.cluster
                     .brokers
                     .values()
-                    .filter(|it| !self.config.bootstrap.contains(it))
+                    .filter(|it| self.cluster.brokers.len() > 1 && !self.config.bootstrap.contains(it))
                     .cloned()
                     .collect(),
                 0,

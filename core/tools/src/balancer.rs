@@ -62,9 +62,9 @@ pub fn start(name: &str, arguments: &[String], environment: &Environment) -> Res
             .last()
             .is_some_and(|it| ["--bootstrap-server", "--command-config", "--broker-id"].contains(&&**it));
         if is_value || argument.starts_with("--") {
-            named.push(argument.clone())
+            named.push(argument.clone());
         } else {
-            words.push(&**argument)
+            words.push(&**argument);
         }
     }
     let mut options = Options::parse(&specs, &named).map_err(|sentence| Exit::usage(&specs, &sentence))?;
@@ -147,7 +147,7 @@ impl Balancing {
             Some(Order::Remove(id)) => match report.nodes.iter().find(|it| it.id == *id) {
                 None => return finish(format!("Node {id} is removed.\n")),
                 Some(node) if node.state == "leaving" => {
-                    format!("node {id} has {} replicas; {}", node.replicas, headline(report))
+                    format!("replicas on node {id}: {}; {}", node.replicas, headline(report))
                 }
                 Some(_) => return Err(Refusal::terse(format!("The removal of node {id} was cancelled."))),
             },
@@ -176,7 +176,7 @@ impl Balancing {
 fn headline(Report { state, moves, bytes_left, .. }: &Report) -> String {
     match moves {
         0 => format!("{}\n", state.name()),
-        _ => format!("{}: {moves} partitions, {:.1} MB left\n", state.name(), *bytes_left as f64 / 1e6),
+        _ => format!("{}: {moves} to go, {:.1} MB left\n", state.name(), *bytes_left as f64 / 1e6),
     }
 }
 

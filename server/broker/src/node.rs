@@ -145,7 +145,7 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
             membership::bind_when_joined(&driver, &listener)
                 .await
                 .serve(driver, of_controllers, dispatcher, stops)
-                .await
+                .await;
         });
     }
     if config.process_roles.broker {

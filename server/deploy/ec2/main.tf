@@ -140,7 +140,7 @@ resource "aws_instance" "ottla" {
     address    = local.address
     volume_id  = aws_ebs_volume.topics.id
     node_id    = 1
-    join       = ""
+    join       = local.join
     secret     = local.secret
   })
 
@@ -213,6 +213,7 @@ locals {
   shared    = min(local.further, 1)
   addresses = concat([aws_eip.ottla.public_ip], aws_eip.further[*].public_ip)
   peers     = local.further > 0 ? formatlist("%s/32", local.addresses) : []
+  join      = join(",", formatlist("%s:9092", slice(local.addresses, 0, local.shared + 1)))
   secret    = join("", aws_ssm_parameter.authority[*].arn)
 }
 
@@ -220,7 +221,7 @@ resource "aws_ssm_parameter" "authority" {
   count = local.shared
   name  = "/ottla/${aws_ebs_volume.topics.id}"
   type  = "SecureString"
-  value = "The first node has not started yet."
+  value = "none"
 
   lifecycle {
     ignore_changes = [value]
@@ -274,7 +275,7 @@ resource "aws_instance" "further" {
     address    = aws_eip.further[count.index].public_ip
     volume_id  = aws_ebs_volume.further[count.index].id
     node_id    = count.index + 2
-    join       = "${local.address}:9092"
+    join       = local.join
     secret     = local.secret
   })
 

@@ -6,7 +6,7 @@ url='${binary_url}' host='${address}' volume='${volume_id}'
 # These matter only in a cluster, where the secret is the ARN of a parameter.
 # shellcheck disable=SC2016
 id='${node_id}' join='${join}' secret='${secret}'
-[[ $secret = arn:* ]] || id=1 join='' secret=''
+[[ $secret = arn:* ]] || id=1 secret=''
 set -euo pipefail
 data=/var/lib/ottla
 certs=$data/certs
@@ -69,9 +69,16 @@ parameter() {
   aws ssm "$@" --region "$(cut -d: -f4 <<< "$secret")" --name "/$(cut -d/ -f2- <<< "$secret")"
 }
 [ -z "$secret" ] || command -v aws || { apt-get update && apt-get install -y --no-install-recommends awscli; }
-until [ -z "$join" ] || [ -s "$certs/admin.password" ]; do
-  parameter get-parameter --with-decryption --query Parameter.Value --output text | base64 -d | tar -xzC "$data" || sleep 5
+until [ -z "$secret" ] || [ -s "$certs/admin.password" ]; do
+  shared=$(parameter get-parameter --with-decryption --query Parameter.Value --output text) || shared=
+  case $id,$shared in
+    1,none) break ;;
+    *,none | *,) sleep 5 ;;
+    # The cluster exists, so an empty disk joins it, also on the first machine.
+    *) touch "$data/joins" && base64 -d <<< "$shared" | tar -xzC "$data" ;;
+  esac
 done
+[ -e "$data/joins" ] || join=
 security=$(ottla certs "$certs" --host "$host" | grep -v '^#\|listeners=')
 while [ -n "$secret" ] && [ -z "$join" ]; do
   tar -czC "$data" certs/{ca.pem,ottla-ca.key,admin.password} | base64 |
@@ -81,7 +88,8 @@ done
 
 bound=127.0.0.1 told=127.0.0.1 command=up
 [ -z "$secret" ] || bound='' told=$host
-[ -z "$join" ] || command="server --join $join"
+[ "$id" = 1 ] || command=server
+[ -z "$join" ] || command+=" --join $join"
 roles="process.roles=broker,controller
 listeners=SASL_SSL://:9092,CONTROLLER://$bound:9093
 advertised.listeners=SASL_SSL://$host:9092,CONTROLLER://$told:9093"
@@ -107,7 +115,8 @@ PROPERTIES
 fi
 
 [ -n "$join" ] || roles+="
-controller.quorum.bootstrap.servers=127.0.0.1:9093
+controller.quorum.bootstrap.servers=127.0.0.1:9093"
+[ "$id" != 1 ] || roles+="
 connect.ottla.connect.file.roots=$data/files"
 cat - "$data/local.properties" > /etc/ottla/server.properties <<PROPERTIES
 $security

@@ -1,4 +1,5 @@
-//! The broker that `--join` names. It is asked at that address, since the advertised ones may be wrong.
+//! The broker that `--join` names. It is asked at that address, since the advertised ones may be
+//! wrong.
 
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};

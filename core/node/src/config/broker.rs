@@ -96,6 +96,7 @@ config_struct! {
         ottla_shards: i32 = "ottla.shards",
         ottla_zookeeper_4lw_commands_whitelist: Vec<String> = "ottla.zookeeper.4lw.commands.whitelist",
         ottla_zookeeper_listeners: Vec<String> = "ottla.zookeeper.listeners",
+        ottla_zookeeper_replica_enable: bool = "ottla.zookeeper.replica.enable",
         ottla_zookeeper_secure_listeners: Vec<String> = "ottla.zookeeper.secure.listeners",
         ottla_zookeeper_max_client_cnxns: i32 = "ottla.zookeeper.max.client.cnxns",
         ottla_zookeeper_max_session_timeout_ms: i32 = "ottla.zookeeper.max.session.timeout.ms",
@@ -354,6 +355,7 @@ impl BrokerConfig {
     /// place, and at brokers that found their cluster there.
     pub fn serves_zookeeper(&self) -> bool {
         !self.ottla_zookeeper_listeners.is_empty()
+            || self.ottla_zookeeper_replica_enable
             || !self.ottla_zookeeper_secure_listeners.is_empty()
             || self.controller_listener_names.iter().any(|name| name == ZOOKEEPER_LISTENER)
     }

@@ -53,7 +53,11 @@ pub struct DescribedConfig {
 /// Every key of this broker, and what else its file sets. Ordered by name.
 pub fn describe_broker(broker: &BrokerConfig) -> Vec<DescribedConfig> {
     let settings = &broker.settings;
-    let mut names: Vec<&str> = table::keys(Scope::Broker).filter(|k| !k.internal).map(|k| k.name).collect();
+    // Confluent's keys show only when they are set, so that no tool takes this for its server.
+    let mut names: Vec<&str> = table::keys(Scope::Broker)
+        .filter(|k| !k.internal && !k.name.starts_with("confluent."))
+        .map(|k| k.name)
+        .collect();
     names.extend(settings.fixed.keys().map(String::as_str));
     names.extend(settings.cluster.keys().map(String::as_str));
     names.extend(settings.broker.keys().map(String::as_str));

@@ -8,6 +8,7 @@ use ottla_protocol::records::MetadataRecord;
 use super::cluster::Cluster;
 use super::heartbeats::Heartbeats;
 use super::leadership;
+use crate::metadata::goals::Goals;
 use crate::metadata::{BrokerRegistration, MetadataImage};
 
 /// What the controller thinks of a broker.
@@ -30,6 +31,13 @@ pub fn broker_heartbeat(
 ) -> (Vec<MetadataRecord>, BrokerHeartbeatResponse) {
     let broker = match cluster.registered(request.broker_id, request.broker_epoch) {
         Ok(broker) => broker,
+        // A broker of Apache Kafka would wait five minutes for this.
+        Err(_)
+            if request.want_shut_down
+                && Goals::stored(cluster.image).has_left(cluster.image, request.broker_id) =>
+        {
+            return (Vec::new(), BrokerHeartbeatResponse { should_shut_down: true, ..Default::default() });
+        }
         Err(error) => {
             let response =
                 BrokerHeartbeatResponse { error_code: error.code(), ..BrokerHeartbeatResponse::default() };

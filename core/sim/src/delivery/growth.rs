@@ -193,7 +193,7 @@ impl Growth {
     }
 
     fn lose_any_node(&mut self) -> Option<()> {
-        let id = self.stage.pick(&self.members);
+        let id = if self.faults_per_step_max == 0 { self.members[0] } else { self.stage.pick(&self.members) };
         self.strike(Fault::Crash, id);
         self.until("new leaders", |it| {
             it.controller().is_some() && it.states().all(|it| it.leader >= 0 && it.leader != id)

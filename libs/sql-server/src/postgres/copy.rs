@@ -22,7 +22,7 @@ impl CopyFormat {
                 ("header" | "true" | "on" | "1", _) => has_header = true,
                 ("false" | "off" | "0", _) => has_header = false,
                 ("delimiter", [value @ ("," | ";" | "|" | ":" | " " | "\t"), rest @ ..]) => {
-                    (delimiter, words) = (Some(*value), rest)
+                    (delimiter, words) = (Some(*value), rest);
                 }
                 ("null", [value, rest @ ..]) if value.len() <= 64 => (null, words) = (Some(*value), rest),
                 _ => {

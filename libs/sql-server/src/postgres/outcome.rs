@@ -177,7 +177,7 @@ impl Outcome {
         }
         let mut data = Vec::new();
         fields.enumerate().for_each(|(at, (value, ty))| {
-            data.extend(sized(encode(value, ty, dialect, is_binary(formats, at))))
+            data.extend(sized(encode(value, ty, dialect, is_binary(formats, at))));
         });
         Backend::DataRow(DataRow::new(data[..].into(), self.columns.len() as i16))
     }

@@ -70,7 +70,7 @@ impl Variables {
                 // JDBC names its machine's zone unasked, and psql its encoding. Both take those of
                 // the response.
                 Err(failure) if name == "TimeZone" && startup.contains_key(name) => {
-                    wire.notice(&failure.message)
+                    wire.notice(&failure.message);
                 }
                 Err(_) if name == "client_encoding" => {}
                 other => other?,

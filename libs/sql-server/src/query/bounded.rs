@@ -193,7 +193,7 @@ impl<'a> Run<'a> {
             match feed {
                 _ if self.plan.is_satisfied() || self.wider.is_some() => break,
                 Feed::Rows(rows) => {
-                    block_in_place(|| rows.into_iter().try_for_each(|row| self.plan.push_row(row)))?
+                    block_in_place(|| rows.into_iter().try_for_each(|row| self.plan.push_row(row)))?;
                 }
                 Feed::Topic(spans) => self.read_topic(Scan::start(&context.clients.config, spans)?).await?,
                 Feed::Stores(shares) => {

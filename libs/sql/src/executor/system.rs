@@ -105,7 +105,7 @@ impl<H: Host> Executor<'_, H> {
             match source {
                 Ok(source) => rows.extend(column_rows(name, &source, self.session.dialect)),
                 Err(error) => {
-                    _ = query.notices.insert(format!("The columns of {name} are not listed. {error}"))
+                    _ = query.notices.insert(format!("The columns of {name} are not listed. {error}"));
                 }
             }
         }

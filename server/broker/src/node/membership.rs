@@ -44,7 +44,7 @@ pub(super) async fn bind_when_joined(driver: &Driver<FileStore>, listener: &List
         match KafkaListener::bind(listener, driver.config()).await {
             Ok(bound) => return bound,
             Err(error) => {
-                tracing::error!(target: "kafka.server", "other nodes cannot reach this controller: port {}: {error}. Free it, or add {}://HOST:PORT to listeners", listener.port, listener.name)
+                tracing::error!(target: "kafka.server", "other nodes cannot reach this controller: port {}: {error}. Free it, or add {}://HOST:PORT to listeners", listener.port, listener.name);
             }
         }
         tokio::time::sleep(Duration::from_secs(5)).await;
@@ -61,7 +61,7 @@ pub(super) async fn removal(driver: &Driver<FileStore>) -> &'static str {
         driver.until(has_left).await;
         tokio::time::sleep(CONFIRMATION).await;
         if has_left(&driver.published()) {
-            tracing::warn!(target: "kafka.server", "node {id} was removed from its cluster, which needs nothing in {} any more. To start it again, first run ottla remove {id} --cancel", log_dirs.join(","));
+            tracing::warn!(target: "kafka.server", "node {id} was removed from its cluster, and has no partitions in {} any more. To start it again, first run ottla remove {id} --cancel", log_dirs.join(","));
             _ = std::fs::write(mark, "");
             return "removal";
         }

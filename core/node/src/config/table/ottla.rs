@@ -63,6 +63,8 @@ keys! { KEYS: Broker, internal = false;
     /// Where ZooKeeper's protocol is spoken, as `host:port`. A node that `listeners` does not place
     /// anywhere speaks it at 127.0.0.1:2181.
     "ottla.zookeeper.listeners" List = "", Distinct, Medium, ReadOnly, Honoured;
+    /// Whether the node keeps a replica of the znodes even without a listener. `--join` sets it.
+    "ottla.zookeeper.replica.enable" Boolean = "false", Any, Low, ReadOnly, Honoured;
     /// Connections to these from one address (`maxClientCnxns` of ZooKeeper); 0 for any number.
     "ottla.zookeeper.max.client.cnxns" Int = "60", AtLeast(0), Medium, ReadOnly, Honoured;
     /// The longest session in ms that a client of ZooKeeper's is given (`maxSessionTimeout`).

@@ -232,8 +232,8 @@ impl<'a> Layout<'a> {
         self.plan.note(cause, || format!("{}-{index}", topic.name));
     }
 
-    /// Plans to add, drop or replace one replica, or to swap the places of two. It begins now if its
-    /// broker has a turn.
+    /// Plans to add, drop or replace one replica, or to swap the places of two. It begins now if
+    /// its broker has a turn.
     pub(super) fn shift(&mut self, cause: Cause, at: usize, from: Option<usize>, to: Option<usize>) {
         let (bytes, added) = (self.size(at), to.filter(|it| !self.replicas(at).contains(it)));
         let swapped = |it: &usize| {

@@ -1,6 +1,7 @@
 //! Levels replicas and then preferred leaders, within each topic and then over all.
 //!
-//! A move narrows a gap of two or more, and widens none that an earlier stage has closed. So it ends.
+//! A move narrows a gap of two or more, and widens none that an earlier stage has closed. So it
+//! ends.
 
 use std::ops::Range;
 
@@ -138,7 +139,7 @@ impl Layout<'_> {
         let up = || (0..brokers.len()).filter(|it| brokers[*it].is_up());
         let (mut lowest_in_rack, mut ascending) = (vec![i64::MAX; brokers.len()], None);
         up().for_each(|it| {
-            lowest_in_rack[brokers[it].rack] = lowest_in_rack[brokers[it].rack].min(load(it).0)
+            lowest_in_rack[brokers[it].rack] = lowest_in_rack[brokers[it].rack].min(load(it).0);
         });
         let lowest = lowest_in_rack.iter().copied().min().unwrap_or(0);
         if up().all(|it| load(it).0 - lowest < least) {

@@ -86,10 +86,13 @@ impl Layout<'_> {
             self.plan.brokers.iter().filter(|it| it.standing != Standing::Leaving).count(),
         );
         // An internal topic shrinks with its cluster, as it has grown with it.
+        let is_given_up = standing == Standing::Leaving
+            && !state.isr.contains(&self.plan.brokers[from].id)
+            && self.takers(at).next().is_none();
         let shrinks = goals.is_automatic
-            && factor > staying.max(1)
+            && (factor > staying.max(1) || is_given_up)
             && is_internal(cluster.image, &topic.name)
-            && staying >= cluster.rules(topic).min_isr;
+            && staying.min(factor - 1) >= cluster.rules(topic).min_isr;
         if state.leader < 0 {
             self.note(Cause::LastReplica, at);
         } else if shrinks || goals.factors.iter().any(|it| it.0 == topic.id && it.1 < factor) {
@@ -214,11 +217,13 @@ impl Layout<'_> {
         }
     }
 
-    /// Only while all other replicas are in sync.
+    /// One that is in sync goes only while all others are.
     fn drop_replica(&mut self, cause: Cause, at: usize, from: usize) {
         let Partition { state, is_free, .. } = self.partitions[at];
+        let id = self.plan.brokers[from].id;
         if is_free
-            && state.replicas.iter().all(|it| *it == self.plan.brokers[from].id || state.isr.contains(it))
+            && (!state.isr.contains(&id)
+                || state.replicas.iter().all(|it| *it == id || state.isr.contains(it)))
         {
             self.shift(cause, at, Some(from), None);
         }

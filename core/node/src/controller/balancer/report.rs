@@ -46,10 +46,10 @@ impl Cause {
             Self::Leaders => ("leaders", "Brokers with fewer leaders will lead {}."),
             Self::CatchingUp => ("catching_up", "Replicas are catching up with {}."),
             Self::LastReplica => ("last_replica",
-                "The last replica of {} is down. Start its broker, or delete the topic."),
+                "The last replica of {} is down. Start its broker, or see \"A lost last replica\" in docs/scaling.md."),
             Self::NoBroker => ("no_broker",
                 "Too few brokers can take replicas for the replication factor of {}. \
-                 Let a node join, or lower the factor by ottla replicas."),
+                 Start, add or uncordon a node, or lower the factor by ottla replicas."),
             Self::NoRoom => ("no_room", "No disk has room for {}. Let a node join, or shorten the retention."),
             Self::Offline => ("offline", "There is no leader for {}."),
             Self::FailedDirectory => ("failed_directory",
@@ -71,7 +71,11 @@ pub(super) fn of<S: LogStore>(
 ) -> Report {
     let (image, mut causes) = (facts.cluster.image, plan.causes.clone());
     for broker in plan.brokers.iter().filter(|it| matches!(it.standing, Standing::Down | Standing::Lost)) {
-        let cause = if broker.held > 0 { Cause::Down } else { Cause::DownAndEmpty };
+        let cause = if broker.held > 0 || quorum.voters().get(broker.id).is_some() {
+            Cause::Down
+        } else {
+            Cause::DownAndEmpty
+        };
         causes.or_insert_with(cause, || (0, broker.id.to_string())).0 += 1;
     }
     let state = match (causes.keys().next(), voter_change) {
@@ -105,6 +109,7 @@ pub(super) fn of<S: LogStore>(
             .filter_map(|it| Some(image.topic_by_id(it.0)?.name.to_string()))
             .collect(),
         cluster_id: image.cluster_id.to_string(),
+        has_znodes: facts.cluster.config.serves_zookeeper(),
         listeners: [&quorum.config().listener].into_iter().chain(shared).map(ToString::to_string).collect(),
     }
 }

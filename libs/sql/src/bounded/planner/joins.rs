@@ -195,9 +195,9 @@ fn steps(from: &Relations, filter: &[Expr], is_correlated: bool) -> Result<Vec<S
             placed |= 1 << step.relation;
             let ready = pool.extract_if(.., |it| !it.is_late && it.relations & !placed == 0);
             if step.is_inner() {
-                step.on.extend(ready)
+                step.on.extend(ready);
             } else {
-                step.after.extend(ready)
+                step.after.extend(ready);
             }
             if !step.keeps_held && !all[step.relation].is_lateral() {
                 step.own.extend(step.on.extract_if(.., |it| it.is_only_of(step.relation)));

@@ -15,7 +15,7 @@ impl Parser<'_> {
         match &*call.name.text {
             "EXTRACT" => return self.extract(),
             "TRIM" | "POSITION" | "SUBSTRING" => {
-                self.worded_arguments(&mut call.name, &mut call.arguments)?
+                self.worded_arguments(&mut call.name, &mut call.arguments)?;
             }
             _ if self.is(0, ")") || (!call.distinct && self.eat("*")) => {}
             name => {
