@@ -41,7 +41,7 @@ pub fn binary(given: &Given) -> Outcome<PathBuf> {
     tools::installed("released-binary", &format!("{RELEASE} with parts"), |place| {
         let sources = unpack(place, given)?;
         let mut build =
-            command("cargo build --locked --package ottla-server --no-default-features ".split(' '));
+            command("cargo build --locked --package ottla-server --no-default-features".split(' '));
         build.args(["--features", "connect,lake,registry,sql"]);
         build.current_dir(&sources).env("CARGO_TARGET_DIR", sources.join("target"));
         run(build, given.limit)?;
