@@ -166,8 +166,8 @@ class Ec2(unittest.TestCase):
         pid = self.place.start("unshare", "--net", "sleep", "infinity").pid
         until("it has a network", lambda: Path(f"/proc/{pid}/comm").read_text() == "sleep\n")
         network, host = ["nsenter", "--net", f"--target={pid}"], self.values["aws_eip.further"]["public_ip"]
-        run("sh", "-ec", f"ip link add a up type veth peer b netns {pid}; ip route add {host} dev a")
-        run(*network, "sh", "-ec", f"ip l set lo up; ip l set b up; ip a add {host} peer {self.host} dev b")
+        run("sh", "-ec", f"ip link add v1 up type veth peer v2 netns {pid}; ip route add {host} dev v1")
+        run(*network, "sh", "-ec", f"ip l set lo up; ip l set v2 up; ip a add {host} peer {self.host} dev v2")
         Machine(self.place, self.disk("2"), self.values["aws_instance.further"]["user_data"], OTTLA, *network)
         login = [f"--bootstrap-server={host}:9092", f"--command-config={machine.data}/client.properties"]
         has(run(OTTLA, "status", "--wait", *login), f"{host}:9092")
@@ -200,7 +200,9 @@ class Ec2(unittest.TestCase):
 
     def boot(self, binary: str, *options: str) -> Machine:
         self.tofu("apply", "-auto-approve", *options)
-        state = json.loads((self.place.path / "terraform.tfstate").read_text())
+        # The mock's public addresses are those of loopback.
+        text = (self.place.path / "terraform.tfstate").read_text()
+        state = json.loads(re.sub(r"(?<![\d.])127\.(?!0\.0\.)", "10.", text))
         self.outputs = {name: it["value"] for name, it in state["outputs"].items()}
         made = [(f"{it['type']}.{it['name']}", one) for it in state["resources"] for one in it["instances"]]
         self.values = values = {name: one["attributes"] for name, one in made}

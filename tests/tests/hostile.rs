@@ -23,7 +23,7 @@ const SLOW_WRITERS: usize = 200;
 const PRODUCERS: i32 = 4;
 /// How long it goes on once everybody is there.
 const ATTACK: Duration = Duration::from_secs(30);
-const RESIDENT_MIB_MAX: u64 = 150;
+const RESIDENT_MIB_MAX: u64 = 120;
 
 /// Kafka has no bound on what all requests together may hold unless it is told one.
 const BOUNDS: &[(&str, &str)] = &[
@@ -133,9 +133,10 @@ fn resident_mib(peer: &Peer) -> u64 {
     status_mib(peer, "VmRSS:")
 }
 
-/// The kernel's own record, because samples miss short peaks.
+/// The kernel's own record, because samples miss short peaks. The pages of the program itself
+/// are left out: they depend on the build and on the page cache.
 fn peak_mib(peer: &Peer) -> u64 {
-    status_mib(peer, "VmHWM:")
+    status_mib(peer, "VmHWM:") - status_mib(peer, "RssFile:")
 }
 
 fn status_mib(peer: &Peer, key: &str) -> u64 {

@@ -20,8 +20,8 @@ const USUAL_MAX: usize = 2 << 20;
 /// The short requests that one read has room for.
 const PIPELINED: usize = 6;
 
-/// Cuts a stream into frames. A frame shares the buffer that it was read into, which is used again
-/// once the frames in it are dropped. While it waits between frames it has no buffer.
+/// Cuts a stream into frames. A short frame shares the buffer that it was read into, which is used
+/// again once the frames in it are dropped. While it waits between frames it has no buffer.
 #[derive(Debug)]
 pub struct FrameReader {
     buffer: BytesMut,
@@ -68,6 +68,10 @@ impl FrameReader {
         self.last = PREFIX_BYTES + len;
         self.buffer.advance(PREFIX_BYTES);
         let frame = self.buffer.split_to(len).freeze();
+        // The next prefix must not keep a long frame's memory after its charge has ended.
+        if len >= COUNTED_MIN {
+            self.buffer = BytesMut::from(&self.buffer[..]);
+        }
         Ok(Some(match self.charge.take() {
             Some(charge) => charge.tie(frame),
             None if len >= COUNTED_MIN => self.memory.take(len).tie(frame),
@@ -101,9 +105,6 @@ impl FrameReader {
 
     /// Reads once; 0 is the end of the stream. Cancelling loses nothing.
     pub async fn fill(&mut self, from: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
-        if self.buffer.is_empty() && self.buffer.capacity() > USUAL_MAX {
-            self.buffer = BytesMut::new();
-        }
         let buffered = self.buffer.len();
         if self.wants_memory()
             && let Ok(Some(len)) = self.announced()

@@ -63,7 +63,7 @@ pub fn file_system_sync() -> Option<fn(&File) -> io::Result<()>> {
 pub fn keep_few_heaps() {
     #[cfg(target_env = "gnu")]
     for (option, value) in
-        [(libc::M_ARENA_MAX, 2), (libc::M_MMAP_THRESHOLD, 2 << 20), (libc::M_TRIM_THRESHOLD, 8 << 20)]
+        [(libc::M_ARENA_MAX, 2), (libc::M_MMAP_THRESHOLD, 1 << 20), (libc::M_TRIM_THRESHOLD, 4 << 20)]
     {
         // SAFETY: it only sets a number.
         unsafe { libc::mallopt(option, value) };
