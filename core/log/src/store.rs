@@ -80,6 +80,13 @@ pub trait LogStore: Debug {
     /// Removes a file, or a directory with all it holds. Slices that are out keep their bytes.
     fn remove(&mut self, path: &str) -> Result<(), StoreError>;
 
+    /// As `remove`, but it may return sooner. The name must never be used again, and must be one
+    /// that the next start removes.
+    #[doc(hidden)]
+    fn remove_in_background(&mut self, path: &str) -> Result<(), StoreError> {
+        self.remove(path)
+    }
+
     /// The size and free space of a directory's volume; `None` if unknown.
     fn volume(&self, _path: &str) -> Option<Volume> {
         None

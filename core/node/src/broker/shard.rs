@@ -275,7 +275,7 @@ impl<S: LogStore> Shard<S> {
         self.doomed = later;
         let due: Vec<(Instant, LogDirId, String)> = due;
         for (_, log_dir, path) in due {
-            if let Err(error) = cx.store.remove(&path) {
+            if let Err(error) = cx.store.remove_in_background(&path) {
                 log_dirs::refused(cx, log_dir, &error);
                 cx.traces.fault(TraceEvent::StorageFailed { path, reason: error.to_string() });
             }

@@ -9,6 +9,7 @@ mod error;
 mod file;
 pub mod lock;
 mod open_files;
+mod removals;
 mod shortage;
 mod slice;
 #[cfg(test)]
@@ -30,6 +31,7 @@ pub use file::File;
 use file::{Inner, Open};
 use open_files::OpenFiles;
 use ottla_log::store::{Entry, LogStore, StoreError, Volume};
+use removals::Removals;
 pub(crate) use shortage::DescriptorShares;
 pub use slice::Slice;
 use writeback::Writeback;
@@ -39,6 +41,9 @@ pub const OPEN_FILES_MAX: usize = 4_096;
 
 /// The same for tools, which go from file to file.
 const OPEN_FILES_MAX_OF_TOOLS: usize = 16;
+
+/// On a volume with less room a removed file is freed at once: the next write may need its blocks.
+const ROOM_BYTES_MIN: u64 = 1 << 30;
 
 /// Files under any directory, by plain paths.
 #[derive(Clone, Debug)]
@@ -54,6 +59,7 @@ struct Shared {
     files: Mutex<BTreeMap<String, Weak<Inner>>>,
     open: OpenFiles,
     writeback: Writeback,
+    removals: Removals,
 }
 
 /// What a driver needs of a store beyond what machines may do: to make durable, off their path.
@@ -86,7 +92,12 @@ impl FileStore {
     }
 
     fn with(open: OpenFiles) -> Self {
-        let shared = Shared { files: Mutex::default(), open, writeback: Writeback::default() };
+        let shared = Shared {
+            files: Mutex::default(),
+            open,
+            writeback: Writeback::default(),
+            removals: Removals::default(),
+        };
         Self { shared: Arc::new(shared), appending: Duration::ZERO }
     }
 
@@ -277,6 +288,11 @@ impl LogStore for FileStore {
             }
             Ok(())
         })
+    }
+
+    fn remove_in_background(&mut self, path: &str) -> Result<(), StoreError> {
+        let has_room = self.volume(path).is_some_and(|it| it.usable >= ROOM_BYTES_MIN);
+        if has_room && self.queue_removal(path) { Ok(()) } else { self.remove(path) }
     }
 }
 

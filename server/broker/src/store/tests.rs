@@ -177,6 +177,21 @@ fn a_long_file_is_whole_and_its_descriptors_go_after_its_removal() {
 }
 
 #[test]
+fn a_removal_in_the_background_does_not_hold_up_its_caller() {
+    let (mut store, directory, path) = store();
+    store.create(&path).expect("created");
+    let (mut caller, name) = (store.clone(), directory.path().display().to_string());
+    let mut looks = (0..6_000).inspect(|_| std::thread::sleep(std::time::Duration::from_millis(10)));
+    // No removal gets past this lock.
+    let table = store.files();
+    let call = std::thread::spawn(move || caller.remove_in_background(&name));
+    assert!(looks.any(|_| call.is_finished()), "the caller waits, or the volume has under 1 GiB left");
+    assert_eq!(call.join().expect("returned"), Ok(()));
+    drop(table);
+    assert!(looks.any(|_| !directory.path().exists()));
+}
+
+#[test]
 fn errors_name_the_path() {
     let (mut store, directory, _) = store();
     let path = directory.path().display().to_string();

@@ -12,6 +12,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock, Weak};
 use std::thread::Builder;
 
+use super::ROOM_BYTES_MIN;
 use super::file::Open;
 use crate::system;
 
@@ -19,8 +20,6 @@ use crate::system;
 const STEP_BYTES: u64 = 1 << 20;
 /// A shorter file is freed sooner than the thread is woken.
 const LONG_FILE_BYTES: u64 = 1 << 20;
-/// On a volume with less room a removed file is freed at once: the next write may need its blocks.
-const ROOM_BYTES_MIN: u64 = 1 << 30;
 /// Jobs that wait for the thread. Some hold a descriptor.
 const JOBS_MAX: usize = 32;
 

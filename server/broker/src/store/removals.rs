@@ -1,0 +1,34 @@
+//! Removes the directories of deleted replicas on a thread of its own. Freeing gigabytes takes
+//! seconds, for which every other partition of a shard would wait.
+
+use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, OnceLock};
+use std::thread::Builder;
+use std::time::Duration;
+
+use ottla_log::store::LogStore as _;
+
+use super::FileStore;
+
+/// The queue of the thread, which starts with the first removal and ends with the store.
+#[derive(Debug, Default)]
+pub(super) struct Removals(OnceLock<Sender<String>>);
+
+impl FileStore {
+    /// False if the system has refused the thread.
+    pub(super) fn queue_removal(&self, path: &str) -> bool {
+        let start = || {
+            let ((queue, paths), shared) = (channel::<String>(), Arc::downgrade(&self.shared));
+            _ = Builder::new().name("ottla-removals".into()).spawn(move || {
+                for path in paths {
+                    let Some(shared) = shared.upgrade() else { return };
+                    if let Err(error) = (Self { shared, appending: Duration::ZERO }).remove(&path) {
+                        tracing::warn!(target: "kafka.log", "{path} stays until the next start: {error}");
+                    }
+                }
+            });
+            queue
+        };
+        self.shared.removals.0.get_or_init(start).send(path.to_owned()).is_ok()
+    }
+}
