@@ -113,7 +113,8 @@ fn java_sink(brokers: &str, records: u64) -> Cost {
         );
         fs::write(directory.join("worker.properties"), settings).expect("the folder can be written");
         let logging = ottla_tests::root().join("tests/peers/log4j2.properties");
-        let jars = format!("{}:{}/iceberg-sink/*", program::class_path(), ottla_tests::tools().display());
+        let jars =
+            format!("{}:{}/iceberg-sink/*", program::previous_class_path(), ottla_tests::tools().display());
         let mut java = Command::new("java");
         java.args(["-Xms256M", "-Xmx2G", "-XX:+UseG1GC", "-cp", &jars]);
         java.arg(format!("-Dlog4j2.configurationFile={}", logging.display()));
