@@ -182,6 +182,12 @@ pub enum Mutation {
     RemoteStartForgotten,
     /// The objects of an interrupted copy are never deleted.
     UnfinishedCopyKept,
+    /// A topic that is created again starts at the checkpointed offset of the deleted one.
+    CheckpointOfDeletedTopicKept,
+    /// The cleaner drops tombstones and markers that an absent replica has not fetched yet.
+    CompactionIgnoresAbsentReplica,
+    /// A segment is uploaded, and its local file deleted, without a check of the batches.
+    UploadNotVerified,
 }
 
 impl Mutation {
