@@ -13,10 +13,11 @@ use super::runner::{Kind, each, run_guarded, seeds};
 const FOUND: &str = include_str!("seeds.txt");
 
 /// The kinds with the words that name them, and how many seeds of each are played.
-fn kinds() -> [(&'static str, Kind, u64); 12] {
+fn kinds() -> [(&'static str, Kind, u64); 13] {
     [
         ("broker", kinds::broker(), 10),
-        ("cluster", kinds::cluster(), 4),
+        ("world", kinds::world(), 8),
+        ("cluster", kinds::cluster(), 2),
         ("groups", kinds::groups(), 2),
         ("log", kinds::log(), 200),
         ("quorum", kinds::quorum(), 6),

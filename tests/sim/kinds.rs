@@ -1,21 +1,23 @@
 //! The kinds of worlds that the simulator knows.
 
+use ottla_core::sim::cluster::{Feature, Preset, Protocols};
 use ottla_core::sim::mutation::Mutation;
 use ottla_core::sim::playground::visitor::{self, Acks};
-use ottla_core::sim::{Tally, checkers, cluster, delivery, ensemble, one_log, quorum, scenario};
+use ottla_core::sim::{Tally, checkers, cluster, ensemble, one_log, quorum, scenario};
 
-use super::runner::{Kind, Shown, named};
+use super::runner::{Coverage, Kind, Shown, named};
 
 /// A broker and its clients.
 pub fn broker() -> Kind {
     Kind {
-        name: "worlds",
+        name: "brokers",
         option: "",
         faults: names(scenario::Fault::all()),
         checkers: names(checkers::Checker::ALL),
         mutations: &Mutation::BROKER,
         seeds_per_mutation: 300,
         is_trimmed: false,
+        coverage: Coverage::Each,
         run: |seed, mutation, _| {
             let report = scenario::run(seed, mutation);
             let Tally { events, frames, frames_delayed, frames_lost, halts, losses } = report.tally;
@@ -40,51 +42,136 @@ pub fn broker() -> Kind {
     }
 }
 
-/// Several brokers and their clients.
-pub fn cluster() -> Kind {
-    /// The checks that apply both to a lone broker's logs and to leaders' committed logs.
-    const OF_LOGS: [checkers::Checker; 14] = [
-        checkers::Checker::LogsAreSound,
-        checkers::Checker::HighWatermarkInLog,
-        checkers::Checker::AcknowledgedIsThere,
-        checkers::Checker::CompactionKeepsNewest,
-        checkers::Checker::NoDuplicate,
-        checkers::Checker::ProducerOrder,
-        checkers::Checker::ProducerIdsUnique,
-        checkers::Checker::LeaderEpochsRise,
-        checkers::Checker::ReadInOrder,
-        checkers::Checker::EverythingIsRead,
-        checkers::Checker::CommitsBehindReads,
-        checkers::Checker::GenerationsRise,
-        checkers::Checker::OneOwner,
-        checkers::Checker::AcknowledgedTopics,
+/// Clusters with any workloads, settings, operations and faults.
+pub fn world() -> Kind {
+    use checkers::Checker::*;
+    let of_logs = [
+        LogsAreSound,
+        HighWatermarkInLog,
+        AcknowledgedIsThere,
+        DeletedStaysDeleted,
+        NothingSkipped,
+        NoDuplicate,
+        ProducerOrder,
+        ProducerIdsUnique,
+        LeaderEpochsRise,
+        ReadInOrder,
+        CommitsBehindReads,
+        AcknowledgedOffsets,
+        GenerationsRise,
+        OneOwner,
+        MetadataKept,
+        TimesAreFound,
+        CorruptionRefused,
     ];
-    let mut checkers = names(cluster::Promise::ALL);
-    checkers.extend(names(OF_LOGS));
     Kind {
-        name: "clusters",
-        option: "--cluster ",
-        faults: names([&cluster::Fault::ALL, cluster::Fault::MISTAKES].concat()),
-        checkers,
-        mutations: &Mutation::CLUSTER,
+        name: "worlds",
+        option: "--world ",
+        faults: [names(Feature::ALL), names(cluster::Fault::every())].concat(),
+        checkers: [names(cluster::Promise::ALL), names(cluster::Promise::OF_WORKLOADS), names(of_logs)]
+            .concat(),
+        mutations: &[
+            Mutation::CheckpointOfDeletedTopicKept,
+            Mutation::CompactionIgnoresAbsentReplica,
+            Mutation::UploadNotVerified,
+        ],
         seeds_per_mutation: 1_000,
         is_trimmed: true,
-        run: |seed, mutation, trim| of_cluster(cluster::run(seed, mutation, trim)),
+        coverage: Coverage::Pairs,
+        run: |seed, mutation, trim| of_cluster(cluster::play(Preset::World, seed, mutation, trim)),
     }
 }
 
-/// The same clusters with consumer groups (KIP-848). Odd seeds have classic members too.
+/// Replication, under producers and classic groups.
+pub fn cluster() -> Kind {
+    Kind {
+        name: "clusters",
+        option: "--cluster ",
+        mutations: &Mutation::CLUSTER,
+        coverage: Coverage::Partial,
+        run: |seed, mutation, trim| {
+            of_cluster(cluster::play(Preset::Cluster(Protocols::Classic), seed, mutation, trim))
+        },
+        ..world()
+    }
+}
+
+/// Groups of the consumer protocol (KIP-848). Odd seeds have classic members too.
 pub fn groups() -> Kind {
     Kind {
         name: "clusters with consumer groups",
         option: "--groups ",
         mutations: &Mutation::GROUPS,
+        coverage: Coverage::Partial,
         run: |seed, mutation, trim| {
-            let protocols =
-                if seed % 2 == 0 { cluster::Protocols::Consumer } else { cluster::Protocols::Mixed };
-            of_cluster(cluster::run_with(seed, mutation, trim, protocols))
+            let protocols = if seed % 2 == 0 { Protocols::Consumer } else { Protocols::Mixed };
+            of_cluster(cluster::play(Preset::Cluster(protocols), seed, mutation, trim))
         },
-        ..cluster()
+        ..world()
+    }
+}
+
+/// Transactional producers, and workers that copy a topic exactly once.
+pub fn transactions() -> Kind {
+    Kind {
+        name: "pipelines",
+        option: "--transactions ",
+        mutations: &Mutation::TRANSACTIONS,
+        coverage: Coverage::Partial,
+        run: |seed, mutation, trim| of_cluster(cluster::play(Preset::Transactions, seed, mutation, trim)),
+        ..world()
+    }
+}
+
+/// A share group that works off a topic.
+pub fn shares() -> Kind {
+    Kind {
+        name: "queues",
+        option: "--shares ",
+        mutations: &[
+            Mutation::AcknowledgedBeforeSaved,
+            Mutation::LockNeverEnds,
+            Mutation::DeadLetterNotRetried,
+        ],
+        coverage: Coverage::Partial,
+        run: |seed, mutation, trim| of_cluster(cluster::play(Preset::Shares, seed, mutation, trim)),
+        ..world()
+    }
+}
+
+/// Idempotent producers with several batches in flight.
+pub fn appends() -> Kind {
+    Kind {
+        name: "producers",
+        option: "--appends ",
+        mutations: &[],
+        coverage: Coverage::Partial,
+        run: |seed, mutation, trim| of_cluster(cluster::play(Preset::Appends, seed, mutation, trim)),
+        ..world()
+    }
+}
+
+/// A cluster that grows and shrinks.
+pub fn growth() -> Kind {
+    Kind {
+        name: "growing clusters",
+        option: "--growth ",
+        mutations: Mutation::BALANCER,
+        coverage: Coverage::Partial,
+        run: |seed, mutation, trim| of_cluster(cluster::play(Preset::Growth, seed, mutation, trim)),
+        ..world()
+    }
+}
+
+/// Tiered topics and their store.
+pub fn tiering() -> Kind {
+    Kind {
+        name: "tiered topics",
+        option: "--tiering ",
+        mutations: Mutation::TIERING,
+        coverage: Coverage::Partial,
+        run: |seed, mutation, trim| of_cluster(cluster::play(Preset::Tiering, seed, mutation, trim)),
+        ..world()
     }
 }
 
@@ -92,9 +179,11 @@ fn of_cluster(report: cluster::Report) -> Shown {
     let Tally { events, frames, frames_delayed, frames_lost, losses, .. } = report.tally;
     let mut exercised = named(&report.exercised);
     exercised.extend(named(&report.exercised_of_logs));
+    let mut faults = named(&report.faults);
+    faults.extend(names(report.features).into_iter().map(|feature| (feature, 1)));
     Shown {
         hash: report.hash,
-        faults: named(&report.faults),
+        faults,
         exercised,
         counts: vec![
             ("events", events),
@@ -122,6 +211,7 @@ pub fn log() -> Kind {
         mutations: &Mutation::LOG,
         seeds_per_mutation: 1_000,
         is_trimmed: false,
+        coverage: Coverage::Each,
         run: |seed, mutation, _| {
             let report = one_log::run(seed, mutation);
             Shown {
@@ -145,6 +235,7 @@ pub fn quorum() -> Kind {
         mutations: &Mutation::QUORUM,
         seeds_per_mutation: 1_000,
         is_trimmed: false,
+        coverage: Coverage::Each,
         run: |seed, mutation, _| {
             let report = quorum::run(seed, mutation);
             let counts = report.counts;
@@ -184,6 +275,7 @@ pub fn zookeeper() -> Kind {
         mutations: &Mutation::ENSEMBLE,
         seeds_per_mutation: 300,
         is_trimmed: false,
+        coverage: Coverage::Each,
         run: |seed, mutation, _| {
             let report = ensemble::run(seed, mutation);
             let Tally { events, frames, frames_delayed, frames_lost, losses, .. } = report.tally;
@@ -210,85 +302,6 @@ pub fn zookeeper() -> Kind {
     }
 }
 
-/// Workers that copy a topic in transactions.
-pub fn transactions() -> Kind {
-    Kind {
-        name: "pipelines",
-        option: "--transactions ",
-        faults: names(delivery::Fault::ALL),
-        checkers: names(delivery::transactions::Promise::ALL),
-        mutations: &Mutation::TRANSACTIONS,
-        seeds_per_mutation: 300,
-        is_trimmed: false,
-        run: |seed, mutation, _| delivered(delivery::transactions::run(seed, mutation)),
-    }
-}
-
-/// A share group that works off a topic.
-pub fn shares() -> Kind {
-    Kind {
-        name: "queues",
-        option: "--shares ",
-        checkers: names(delivery::shares::Promise::ALL),
-        mutations: &[
-            Mutation::AcknowledgedBeforeSaved,
-            Mutation::LockNeverEnds,
-            Mutation::DeadLetterNotRetried,
-        ],
-        run: |seed, mutation, _| delivered(delivery::shares::run(seed, mutation)),
-        ..transactions()
-    }
-}
-
-/// Idempotent producers with several batches in flight.
-pub fn appends() -> Kind {
-    Kind {
-        name: "producers",
-        option: "--appends ",
-        checkers: names(delivery::appends::Promise::ALL),
-        mutations: &[],
-        run: |seed, mutation, _| delivered(delivery::appends::run(seed, mutation)),
-        ..transactions()
-    }
-}
-
-/// A cluster that grows and shrinks.
-pub fn growth() -> Kind {
-    Kind {
-        name: "growing clusters",
-        option: "--growth ",
-        faults: names(delivery::growth::FAULTS),
-        checkers: names(delivery::growth::Promise::ALL),
-        mutations: Mutation::BALANCER,
-        run: |seed, mutation, _| delivered(delivery::growth::run(seed, mutation)),
-        ..transactions()
-    }
-}
-
-/// Tiered topics and their store.
-pub fn tiering() -> Kind {
-    Kind {
-        name: "tiered topics",
-        option: "--tiering ",
-        checkers: names(delivery::tiering::Promise::ALL),
-        mutations: Mutation::TIERING,
-        run: |seed, mutation, _| delivered(delivery::tiering::run(seed, mutation)),
-        ..transactions()
-    }
-}
-
-fn delivered<P: std::fmt::Debug>(report: delivery::Report<P>) -> Shown {
-    Shown {
-        hash: report.hash,
-        faults: named(&report.faults),
-        exercised: named(&report.checks.exercised),
-        counts: vec![("events", report.tally.events), ("frames sent", report.tally.frames)],
-        violations: told(report.checks.violations),
-        journal: report.journal,
-        recording: None,
-    }
-}
-
 /// Playgrounds whose visitors lose nothing.
 pub fn playground() -> Kind {
     Kind { option: "--playground ", run: |seed, _, _| visit(seed, Acks::All), ..careless() }
@@ -304,6 +317,7 @@ pub fn careless() -> Kind {
         mutations: &[],
         seeds_per_mutation: 0,
         is_trimmed: false,
+        coverage: Coverage::Each,
         run: |seed, _, _| visit(seed, Acks::Leader),
     }
 }

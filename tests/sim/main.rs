@@ -19,7 +19,7 @@ use ottla_core::sim::scenario::run;
 use runner::Kind;
 
 const USAGE: &str =
-    "sim [--log | --quorum | --cluster | --groups | --zookeeper | --transactions | --shares | --appends | --growth | --tiering | --playground | --careless] [--seeds N] [--from S] [--seed S] [--mutations] [--hashes]
+    "sim [--world | --log | --quorum | --cluster | --groups | --zookeeper | --transactions | --shares | --appends | --growth | --tiering | --playground | --careless] [--seeds N] [--from S] [--seed S] [--mutations] [--hashes]
     [--lessons] [--fixed] [--seconds N]
     [--steps N] [--without BITS]";
 
@@ -69,6 +69,7 @@ fn options() -> Result<Options, String> {
             "--seconds" => options.time = Duration::from_secs(number()?),
             "--mutations" => options.mutations = true,
             "--fixed" => options.fixed = true,
+            "--world" => options.kind = kinds::world(),
             "--log" => options.kind = kinds::log(),
             "--quorum" => options.kind = kinds::quorum(),
             "--cluster" => options.kind = kinds::cluster(),
@@ -98,6 +99,7 @@ fn options() -> Result<Options, String> {
 fn main() -> ExitCode {
     let with_bugs = [
         kinds::broker(),
+        kinds::world(),
         kinds::log(),
         kinds::quorum(),
         kinds::cluster(),

@@ -1,6 +1,6 @@
 //! Runs seeds of any kind of world, and sums up what they have shown.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -18,6 +18,8 @@ const FAILURES_TOLD: u64 = 20;
 const FAILURES_SHRUNK: u64 = 3;
 /// Broken promises of a seed that are told.
 const VIOLATIONS_TOLD: usize = 4;
+/// Pairs that never met, and that are named.
+const PAIRS_TOLD: usize = 60;
 
 /// A kind of world.
 pub struct Kind {
@@ -37,6 +39,18 @@ pub struct Kind {
     pub run: fn(u64, Option<Mutation>, Trim) -> Shown,
     /// Whether its runs can be trimmed.
     pub is_trimmed: bool,
+    pub coverage: Coverage,
+}
+
+/// What a long run is expected to have met.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Coverage {
+    /// Not everything, since a preset leaves features out.
+    Partial,
+    /// Each fault and each checker.
+    Each,
+    /// Each fault and each checker. The pairs of features and faults that never met are reported.
+    Pairs,
 }
 
 /// What a seed has shown.
@@ -67,6 +81,8 @@ pub fn named<T: std::fmt::Debug>(counts: &BTreeMap<T, u64>) -> BTreeMap<String, 
 #[derive(Default)]
 struct Sum {
     all: Shown,
+    /// The features and faults that one seed has had together, in both orders.
+    pairs: BTreeSet<(String, String)>,
     done: u64,
     failed: u64,
     slowest: (f64, u64),
@@ -75,6 +91,11 @@ struct Sum {
 impl Sum {
     fn add(&mut self, kind: &Kind, seed: u64, shown: Shown, seconds: f64, is_alone: bool) {
         self.done += 1;
+        if kind.coverage == Coverage::Pairs {
+            for one in shown.faults.keys() {
+                self.pairs.extend(shown.faults.keys().map(|other| (one.clone(), other.clone())));
+            }
+        }
         shown.faults.into_iter().for_each(|(it, count)| *self.all.faults.entry(it).or_default() += count);
         for (checker, count) in shown.exercised {
             *self.all.exercised.entry(checker).or_default() += count;
@@ -134,6 +155,22 @@ impl Sum {
         for checker in &kind.checkers {
             println!("  {checker:<30} {:>12}", of(&self.all.exercised, checker));
         }
+        if kind.coverage == Coverage::Pairs && self.done > 1 {
+            self.print_pairs(&kind.faults);
+        }
+    }
+
+    fn print_pairs(&self, names: &[String]) {
+        let mut pairs = Vec::new();
+        for (index, one) in names.iter().enumerate() {
+            pairs.extend(names[index + 1..].iter().map(|other| (one.clone(), other.clone())));
+        }
+        let unmet: Vec<_> = pairs.iter().filter(|pair| !self.pairs.contains(pair)).collect();
+        println!("{} of {} pairs of features and faults never met:", unmet.len(), pairs.len());
+        unmet.iter().take(PAIRS_TOLD).for_each(|(one, other)| println!("  {one} and {other}"));
+        if unmet.len() > PAIRS_TOLD {
+            println!("  and {} more", unmet.len() - PAIRS_TOLD);
+        }
     }
 }
 
@@ -167,13 +204,14 @@ pub fn seeds(kind: &Kind, from: u64, seeds: u64, time: Duration, trim: Trim) -> 
     let is_never = |counts: &BTreeMap<String, u64>, all: &[String]| -> Vec<String> {
         all.iter().filter(|what| !counts.contains_key(*what)).cloned().collect()
     };
+    let needs_everything = sum.done >= SEEDS_FOR_EVERYTHING && kind.coverage != Coverage::Partial;
     let missing = is_never(&sum.all.faults, &kind.faults);
-    if sum.done >= SEEDS_FOR_EVERYTHING && !missing.is_empty() {
+    if needs_everything && !missing.is_empty() {
         println!("never injected: {missing:?}");
         return false;
     }
     let idle = is_never(&sum.all.exercised, &kind.checkers);
-    if sum.done >= SEEDS_FOR_EVERYTHING && !idle.is_empty() {
+    if needs_everything && !idle.is_empty() {
         println!("never had anything to check: {idle:?}");
         return false;
     }

@@ -6,17 +6,10 @@ use std::collections::VecDeque;
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
 use ottla_client::{Destination, Failure, LinkEffect, LinkEvent, Reply, RequestId, Session, SessionConfig};
-use ottla_protocol::messages::alter_partition_reassignments_request::{
-    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
-};
 use ottla_protocol::messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use ottla_protocol::messages::create_topics_request::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
-use ottla_protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
-};
-use ottla_protocol::messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -24,9 +17,8 @@ use ottla_protocol::messages::offset_delete_request::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use ottla_protocol::messages::{
-    AlterPartitionReassignmentsResponse, CreatePartitionsResponse, CreateTopicsResponse, DeleteGroupsRequest,
-    DeleteGroupsResponse, DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
-    ElectLeadersResponse, OffsetCommitResponse, OffsetDeleteResponse,
+    CreatePartitionsResponse, CreateTopicsResponse, DeleteGroupsRequest, DeleteGroupsResponse,
+    DeleteTopicsRequest, DeleteTopicsResponse, OffsetCommitResponse, OffsetDeleteResponse,
 };
 use ottla_protocol::{ErrorCode, Str};
 
@@ -37,8 +29,6 @@ pub const ABSENT: i64 = -1;
 
 /// How long the controller may take; without time it answers that there was none.
 const TIMEOUT_MS: i32 = 30_000;
-/// How long followers may take to delete records. Other chores wait meanwhile.
-const DELETION_TIMEOUT_MS: i32 = 500;
 
 /// What the ledger speaks of.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,12 +89,6 @@ pub enum Chore {
     DeleteOffset(Str, i32),
     /// Delete a group.
     DeleteGroup(Str),
-    /// Have a partition of a topic on these brokers.
-    Reassign(Str, i32, Vec<i32>),
-    /// Have the first replica of a partition lead it.
-    Elect(Str, i32),
-    /// Delete the records of a partition below an offset.
-    DeleteRecords(Str, i32, i64),
 }
 
 /// How an attempt at a chore ended.
@@ -121,8 +105,6 @@ pub struct AdminClient {
     session: Session,
     /// Of topics that it creates.
     replication_factor: i16,
-    /// Takes the place of the small segments in their settings.
-    pub(crate) segment_bytes: Option<u32>,
     chores: VecDeque<Chore>,
     asked: Option<RequestId>,
     /// Which of the brokers is asked: another one after each that does not do it, until it is the
@@ -152,7 +134,6 @@ impl Chore {
             Self::DeleteGroup(group) => {
                 (0..PARTITIONS).map(|partition| (Subject::Offset(group.clone(), partition), ABSENT)).collect()
             }
-            Self::Reassign(..) | Self::Elect(..) | Self::DeleteRecords(..) => Vec::new(),
         }
     }
 
@@ -161,7 +142,7 @@ impl Chore {
         session: &mut Session,
         now: Instant,
         to: &Destination,
-        (replication_factor, segment_bytes): (i16, Option<u32>),
+        replication_factor: i16,
     ) -> Option<RequestId> {
         match self {
             Self::CreateTopic(name, num_partitions) => {
@@ -171,10 +152,9 @@ impl Chore {
                     replication_factor,
                     configs: settings(name)
                         .into_iter()
-                        .map(|(name, value)| {
-                            let bytes = segment_bytes.filter(|_| name == "internal.segment.bytes");
-                            let value = bytes.map_or(value, |bytes| bytes.to_string());
-                            CreatableTopicConfig { name: name.into(), value: Some(value.into()) }
+                        .map(|(name, value)| CreatableTopicConfig {
+                            name: name.into(),
+                            value: Some(value.into()),
                         })
                         .collect(),
                     ..CreatableTopic::default()
@@ -233,37 +213,6 @@ impl Chore {
             Self::DeleteGroup(group) => {
                 session.send(now, to, (0, 2), DeleteGroupsRequest { groups_names: vec![group.clone()] })
             }
-            Self::Reassign(name, partition_index, replicas) => {
-                let partitions = vec![ReassignablePartition {
-                    partition_index: *partition_index,
-                    replicas: Some(replicas.clone()),
-                }];
-                let request = AlterPartitionReassignmentsRequest {
-                    timeout_ms: TIMEOUT_MS,
-                    topics: vec![ReassignableTopic { name: name.clone(), partitions }],
-                    ..AlterPartitionReassignmentsRequest::default()
-                };
-                session.send(now, to, (0, 1), request)
-            }
-            Self::Elect(topic, partition) => {
-                let of_topic = TopicPartitions { topic: topic.clone(), partitions: vec![*partition] };
-                let request = ElectLeadersRequest {
-                    election_type: 0,
-                    topic_partitions: Some(vec![of_topic]),
-                    timeout_ms: TIMEOUT_MS,
-                };
-                session.send(now, to, (1, 2), request)
-            }
-            Self::DeleteRecords(name, partition_index, offset) => {
-                let partition = DeleteRecordsPartition { partition_index: *partition_index, offset: *offset };
-                let topics = vec![DeleteRecordsTopic { name: name.clone(), partitions: vec![partition] }];
-                session.send(
-                    now,
-                    to,
-                    (0, 2),
-                    DeleteRecordsRequest { topics, timeout_ms: DELETION_TIMEOUT_MS },
-                )
-            }
         }
     }
 
@@ -304,39 +253,6 @@ impl Chore {
                 let answer = reply.decode::<DeleteGroupsResponse>()?;
                 (read(answer.results.first().map(|group| group.error_code)), ErrorCode::GroupIdNotFound)
             }
-            Self::Reassign(..) => {
-                let answer = reply.decode::<AlterPartitionReassignmentsResponse>()?;
-                let partition = answer.responses.first().and_then(|topic| topic.partitions.first());
-                let code = match answer.error_code {
-                    0 => partition.map(|partition| partition.error_code),
-                    code => Some(code),
-                };
-                (read(code), ErrorCode::None)
-            }
-            Self::Elect(..) => {
-                let answer = reply.decode::<ElectLeadersResponse>()?;
-                let results = answer.replica_election_results.first();
-                let partition = results.and_then(|topic| topic.partition_result.first());
-                let code = match answer.error_code {
-                    0 => partition.map_or(Some(0), |partition| Some(partition.error_code)),
-                    code => Some(code),
-                };
-                match read(code) {
-                    // It is down, or behind: then it does not lead.
-                    ErrorCode::PreferredLeaderNotAvailable => (ErrorCode::None, ErrorCode::None),
-                    code => (code, ErrorCode::ElectionNotNeeded),
-                }
-            }
-            Self::DeleteRecords(..) => {
-                let answer = reply.decode::<DeleteRecordsResponse>()?;
-                let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
-                match read(partition.map(|partition| partition.error_code)) {
-                    // The leader has deleted them, and a follower is late.
-                    ErrorCode::RequestTimedOut => (ErrorCode::None, ErrorCode::None),
-                    // The high watermark of a new leader may be lower.
-                    code => (code, ErrorCode::OffsetOutOfRange),
-                }
-            }
         };
         Ok(match code {
             ErrorCode::None => Outcome::Done,
@@ -355,7 +271,6 @@ impl AdminClient {
         Self {
             session: Session::new(config),
             replication_factor,
-            segment_bytes: None,
             chores: VecDeque::new(),
             asked: None,
             turn: 0,
@@ -428,8 +343,7 @@ impl AdminClient {
             let brokers = &self.session.cluster().brokers;
             let turn = self.turn.checked_rem(brokers.len()).unwrap_or(0);
             let to = brokers.keys().nth(turn).map_or(Destination::Any, |id| Destination::Node(*id));
-            self.asked =
-                chore.ask(&mut self.session, now, &to, (self.replication_factor, self.segment_bytes));
+            self.asked = chore.ask(&mut self.session, now, &to, self.replication_factor);
             self.doubtful = false;
         }
     }

@@ -1,4 +1,4 @@
-//! [`Clients`]: the processes of the workload, for a lone broker and for a cluster alike.
+//! [`Clients`]: the processes of a lone broker's workload.
 
 use ottla_base::rng::Rng;
 use ottla_client::Target;
@@ -6,10 +6,7 @@ use ottla_node::broker::cluster_view::OFFSETS_TOPIC;
 
 use crate::admin::Chore;
 use crate::checkers::{Checker, Checkers};
-use crate::cluster::Protocols;
-use crate::workload::{
-    Client, GROUPS, KEYS, Order, PARTITIONS, PRODUCERS, Read, TOPICS, Tag, Task, is_compacted,
-};
+use crate::workload::{Client, GROUPS, KEYS, Order, PARTITIONS, PRODUCERS, TOPICS, Tag, Task, is_compacted};
 use crate::{ProcessId, SimDisk};
 
 type World = crate::World<SimDisk, Client>;
@@ -17,7 +14,6 @@ type World = crate::World<SimDisk, Client>;
 #[derive(Clone, Debug)]
 pub struct Clients {
     bootstrap: Vec<Target>,
-    pub protocols: Protocols,
     pub admin: ProcessId,
     /// With the ids that their records are tagged with.
     pub producers: Vec<(ProcessId, u32)>,
@@ -35,17 +31,12 @@ struct Member {
 
 impl Clients {
     /// Only the administrator, which begins to create the topics.
-    pub fn new(world: &mut World, bootstrap: Vec<Target>, replicas: i16, protocols: Protocols) -> Self {
-        let mut admin = Client::admin(&bootstrap, replicas);
-        if let (Client::Admin(admin), Protocols::Mixed) = (&mut admin, protocols) {
-            // A group changes its protocol in one batch, which has to fit into a segment.
-            admin.segment_bytes = Some(9_000);
-        }
-        let admin = world.spawn(admin);
+    pub fn new(world: &mut World, bootstrap: Vec<Target>) -> Self {
+        let admin = world.spawn(Client::admin(&bootstrap, 1));
         for topic in TOPICS.into_iter().chain([OFFSETS_TOPIC]) {
             world.tell(admin, Task::Do(Chore::CreateTopic(topic.into(), PARTITIONS)));
         }
-        Self { bootstrap, protocols, admin, producers: Vec::new(), members: Vec::new(), next_member: 0 }
+        Self { bootstrap, admin, producers: Vec::new(), members: Vec::new(), next_member: 0 }
     }
 
     /// Starts the producers and the groups.
@@ -63,21 +54,12 @@ impl Clients {
         world.program(self.admin).is_some_and(Client::is_idle)
     }
 
-    pub fn member_count(&self) -> usize {
-        self.members.len()
-    }
-
     /// Gives the checkers what members have read, and what the administrator was refused.
     pub fn listen(&mut self, world: &mut World, checkers: &mut Checkers) {
         for index in 0..self.members.len() {
             let Member { process, group, number } = self.members[index];
             let Some(Client::Consumer(client)) = world.program_mut(process) else { continue };
-            let read = client.take_read().into_iter().map(|event| match event {
-                // An empty group that changes its protocol counts its generations anew.
-                Read::Assigned { .. } if self.protocols == Protocols::Mixed => Read::Revoked,
-                other => other,
-            });
-            checkers.read(group, number, read.collect());
+            checkers.read(group, number, client.take_read());
             if client.is_refused() {
                 self.replace_member(world, index);
             }
@@ -100,14 +82,14 @@ impl Clients {
         }
     }
 
-    pub fn replace_producer(&mut self, world: &mut World, index: usize, rng: &mut Rng) {
+    fn replace_producer(&mut self, world: &mut World, index: usize, rng: &mut Rng) {
         let (process, id) = &mut self.producers[index];
         world.reap(*process);
         *id += PRODUCERS.len() as u32;
         *process = world.spawn(Client::producer(&self.bootstrap, *id, rng.fork()));
     }
 
-    pub fn replace_member(&mut self, world: &mut World, index: usize) {
+    fn replace_member(&mut self, world: &mut World, index: usize) {
         world.reap(self.members[index].process);
         self.members[index] = self.spawn_member(world, self.members[index].group);
     }
@@ -115,7 +97,7 @@ impl Clients {
     fn spawn_member(&mut self, world: &mut World, group: &'static str) -> Member {
         let number = self.next_member;
         self.next_member += 1;
-        let client = Client::member(&self.bootstrap, group, number, self.protocols.of(number));
+        let client = Client::consumer(&self.bootstrap, group, number);
         Member { process: world.spawn(client), group, number }
     }
 

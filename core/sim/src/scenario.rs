@@ -9,7 +9,6 @@ use ottla_base::tree::BTreeMap;
 use super::admin::Chore;
 use super::checkers::{Checker, Checkers, Kept, Snapshot};
 use super::clients::Clients;
-use super::cluster::Protocols;
 use super::workload::{Client, GROUPS, KEYS, Order, PARTITIONS, TOPICS, Task, alone, broker, is_compacted};
 use super::{DiskOp, Host, Network, SimDisk, Tally, World, WorldConfig, trouble::Injected};
 
@@ -215,7 +214,7 @@ impl Scenario {
         if let Err(reason) = world.add_host(broker(&mut rng, directories), disk) {
             checkers.check(Checker::Recovers, false, || format!("the first start: {reason}"));
         }
-        let mut clients = Clients::new(&mut world, alone(), 1, Protocols::Classic);
+        let mut clients = Clients::new(&mut world, alone());
         world.run_until(Instant(CREATION_US));
         let created = clients.is_admin_idle(&world);
         checkers.check(Checker::Recovers, created, || "the topics were not created".to_owned());

@@ -70,7 +70,7 @@ cargo xtask <command>
   scale [--partitions N]
                         what the metadata of a million partitions on a hundred brokers costs, in time, memory and,
                         with Valgrind, instructions
-  sim [--log | --quorum | --cluster | --groups | --zookeeper | --transactions | --shares | --appends | --growth | --tiering] [--seeds N] [--from S] [--seed S]
+  sim [--world | --log | --quorum | --cluster | --groups | --zookeeper | --transactions | --shares | --appends | --growth | --tiering] [--seeds N] [--from S] [--seed S]
       [--seconds N] [--mutations] [--fixed] [--hashes] [--steps N] [--without BITS]
                         worlds of a broker and its clients under faults, each from one seed; --mutations
                         plants bugs, each of which must be caught; --fixed plays what every test run plays; --hashes prints what each seed did

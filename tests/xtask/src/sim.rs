@@ -16,20 +16,15 @@ const SHARED: &str = "dev";
 const FAST: &str = "sim";
 const SIM_MAX: Duration = Duration::from_secs(2 * 60 * 60);
 
-/// Seeds of `--long`: of a broker with its clients, of a cluster, of a log alone, of a quorum, of
-/// a ZooKeeper ensemble, and of a playground.
-const SEEDS: [(Option<&str>, u64); 12] = [
+/// Seeds of `--long`, by the kind of world. Those of `--world` have all that its presets have.
+const SEEDS: [(Option<&str>, u64); 8] = [
     (None, 5_000),
-    (Some("--cluster"), 20_000),
-    (Some("--groups"), 5_000),
+    (Some("--world"), 50_000),
+    (Some("--cluster"), 5_000),
+    (Some("--transactions"), 5_000),
     (Some("--log"), 50_000),
     (Some("--quorum"), 20_000),
     (Some("--zookeeper"), 5_000),
-    (Some("--transactions"), 20_000),
-    (Some("--shares"), 5_000),
-    (Some("--appends"), 5_000),
-    (Some("--growth"), 5_000),
-    (Some("--tiering"), 5_000),
     (Some("--playground"), 1_000),
 ];
 const STREAMS_SEEDS: u64 = 10_000;

@@ -2,8 +2,9 @@
 
 use ottla_base::ids::TopicPartition;
 
-use super::checkers::{Promise, newest, unwell};
-use super::nemesis::Fault;
+use super::fault::Fault;
+use super::plan::Feature;
+use super::promises::Promise;
 use super::scenario::Scenario;
 use crate::world::Astray;
 
@@ -15,13 +16,14 @@ impl Scenario {
     /// A run that may meet such accidents ends with one: once all is well, a broker keeps its place
     /// in the cluster.
     pub(super) fn lead_one_astray(&mut self) {
+        // The sessions and heartbeat estimates of earlier faults have to run out first.
+        self.pass(5_000_000);
         let kinds = [(Fault::AddressLost, Astray::Nameless), (Fault::ClosedAtOnce, Astray::ClosedAtOnce)];
-        let kind = kinds.into_iter().find(|(fault, _)| self.faults_met.contains(fault));
+        let kind = kinds.into_iter().find(|(fault, _)| self.plan.may_meet(*fault));
         let controller = self.active_controller();
         let broker = self.shape.brokers.iter().copied().find(|id| Some(*id) != controller);
-        let is_idle = self.clients.is_admin_idle(&self.world);
         let (Some((_, astray)), Some(broker)) = (kind, broker) else { return };
-        if !is_idle || unwell(&self.hosts()).is_some() {
+        if self.trouble().is_some() || self.plan.has(Feature::Growth) {
             return;
         }
         let before = self.places(broker);
@@ -39,8 +41,7 @@ impl Scenario {
 
     /// The partitions of a broker, with their epochs: a broker that is fenced leaves ISRs.
     fn places(&self, broker: i32) -> Vec<(TopicPartition, i32)> {
-        let hosts = self.hosts();
-        let topics = newest(&hosts).into_iter().flat_map(|newest| newest.image.topics_by_name());
+        let topics = self.model.metadata.iter().flat_map(|newest| newest.image.topics_by_name());
         let partitions = topics.flat_map(|topic| {
             topic.partitions.iter().map(|(index, partition)| {
                 let name = TopicPartition { topic: topic.name.clone(), partition: *index };

@@ -1,95 +1,36 @@
-//! Checks a cluster's guarantees, beyond those of its leaders' committed logs ([`Checkers`]).
+//! The checks that need no files: leaders, in-sync replicas, offsets and metadata.
 
-use ottla_base::ids::{TopicIdPartition, TopicPartition};
-use ottla_base::time::Timestamp;
+use ottla_base::ids::TopicIdPartition;
+use ottla_base::trace::TraceEvent;
 use ottla_base::tree::BTreeMap;
 use ottla_node::broker::Node;
-use ottla_node::broker::cluster_view::OFFSETS_TOPIC;
-use ottla_node::coordinator::group::partition_for;
-use ottla_node::metadata::Published;
+use ottla_node::metadata::{PartitionRegistration, Published};
 use ottla_node::partition::Partition;
 use ottla_node::quorum::raft::RoleName;
 
+use super::promises::Promise;
+use super::protocols::check_owners;
+use super::scenario::Scenario;
+use crate::SimDisk;
 use crate::agenda::Digest;
-use crate::checkers::{Checkers, Snapshot};
-use crate::history::StoredLog;
-use crate::workload::{PARTITIONS, TOPICS};
-use crate::{Host, SimDisk};
+use crate::checkers::Checker;
 
-/// A promise.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Promise {
-    /// A partition has one leader in an epoch.
-    OneLeaderPerEpoch,
-    /// So has the quorum.
-    OneActiveController,
-    /// What was committed stays, wherever the leadership goes.
-    CommittedKept,
-    /// In-sync replicas have all committed records.
-    InSyncHaveCommitted,
-    /// Replicas agree on the committed records.
-    ReplicasAgree,
-    /// The metadata at an offset is the same everywhere.
-    MetadataAgrees,
-    /// No node gives up, and every one starts again.
-    NodesRun,
-    /// A node that is to stop does.
-    NodesStop,
-    /// After the faults all replicas are in sync.
-    AllInSyncAgain,
-    /// No replica in a failed directory stays leader.
-    FailedDirectoriesLeave,
-    /// A broker that is well keeps its place though connections to it fail.
-    WellBrokersStay,
-}
+/// A transaction's time-out, the greatest difference of two clocks, and a failover, µs.
+const OPEN_MAX_US: u64 = 20_000_000;
 
-impl Promise {
-    /// All of them.
-    pub const ALL: [Self; 11] = [
-        Self::OneLeaderPerEpoch,
-        Self::OneActiveController,
-        Self::CommittedKept,
-        Self::InSyncHaveCommitted,
-        Self::ReplicasAgree,
-        Self::MetadataAgrees,
-        Self::NodesRun,
-        Self::NodesStop,
-        Self::AllInSyncAgain,
-        Self::FailedDirectoriesLeave,
-        Self::WellBrokersStay,
-    ];
-}
-
-/// A partition's records that are known to be committed.
+/// The checkers' memory.
 #[derive(Clone, Debug, Default)]
-struct Committed {
-    /// Everything below.
-    up_to: i64,
-    /// The highest leader epoch that anybody has heard of.
-    leader_epoch: i32,
-    /// By offset: the digest of a record, and who had it when.
-    records: BTreeMap<i64, (u64, String)>,
-}
-
-/// The promises, and what was seen of them.
-#[derive(Clone, Debug, Default)]
-pub struct Promises {
-    exercised: BTreeMap<Promise, u64>,
-    violations: Vec<(Promise, String)>,
-    leaders: BTreeMap<(TopicIdPartition, i32), (i32, u64)>,
-    controllers: BTreeMap<i32, i32>,
-    committed: BTreeMap<TopicPartition, Committed>,
+pub(super) struct Seen {
+    /// By partition and leader epoch: the node and its incarnation.
+    pub leaders: BTreeMap<(TopicIdPartition, i32), (i32, u64)>,
+    /// By the quorum's epoch.
+    pub controllers: BTreeMap<i32, i32>,
+    /// Digests of the metadata, by offset.
     images: BTreeMap<i64, u64>,
-    /// The offset of the metadata whose leader epochs were noted last.
-    epochs_as_of: Option<i64>,
-}
-
-type Hosts<'a> = &'a BTreeMap<i32, &'a Host<SimDisk>>;
-
-/// The newest metadata that a node has published.
-pub fn newest<'a>(hosts: Hosts<'a>) -> Option<&'a Published> {
-    let published = hosts.values().filter_map(|host| Some(&*host.node()?.published));
-    published.max_by_key(|published| published.offset)
+    /// Last stable offsets below their high watermarks, and since when they could have moved, µs.
+    held: BTreeMap<(TopicIdPartition, i64), u64>,
+    /// The partition epochs that the journal has.
+    journaled: BTreeMap<TopicIdPartition, i32>,
 }
 
 /// Whether a broker runs, and the metadata knows this life of it.
@@ -101,263 +42,193 @@ pub(super) fn partitions(node: &Node<SimDisk>) -> impl Iterator<Item = &Partitio
     node.shards.iter().flat_map(|shard| shard.partitions()).filter(|partition| partition.failure().is_none())
 }
 
-/// A topic of the workload, or of the groups: those are never deleted.
-fn is_lasting(topic: &str) -> bool {
-    TOPICS.contains(&topic) || topic == OFFSETS_TOPIC
-}
-
-impl Promises {
-    /// How often each had something to check.
-    pub fn exercised(&self) -> &BTreeMap<Promise, u64> {
-        &self.exercised
-    }
-
-    pub fn violations(&self) -> &[(Promise, String)] {
-        &self.violations
-    }
-
-    /// Leaders of partitions, and of the quorum, that were seen.
-    pub fn elections(&self) -> (u64, u64) {
-        (self.leaders.len() as u64, self.controllers.len() as u64)
-    }
-
-    /// Counts the check, and records a violation if it fails.
-    pub fn check(&mut self, promise: Promise, is_kept: bool, say: impl FnOnce() -> String) {
-        *self.exercised.entry(promise).or_default() += 1;
-        if !is_kept {
-            self.violations.push((promise, say()));
+impl Scenario {
+    /// Follows what nodes have traced in the last event, before the next can change it.
+    pub(super) fn follow_traces(&mut self) {
+        for (_, node, event) in self.world.take_traces() {
+            match &event {
+                TraceEvent::MetadataPublished { .. } => self.learn_metadata(node),
+                TraceEvent::HighWatermarkAdvanced { partition, .. }
+                | TraceEvent::LogStartOffsetAdvanced { partition, .. }
+                | TraceEvent::PartitionServed { partition, .. } => {
+                    self.learn_offsets(node, |replica| replica.name() == partition);
+                }
+                TraceEvent::LogRecovered { .. }
+                | TraceEvent::StorageFailed { .. }
+                | TraceEvent::PartitionUncleanable { .. } => self.note(format_args!("{node}: {event:?}")),
+                _ => {}
+            }
         }
     }
 
-    /// A producer was told that all in-sync replicas have a record.
-    pub fn acknowledged(&mut self, partition: &TopicPartition, offset: i64) {
-        let known = self.committed.entry(partition.clone()).or_default();
-        known.up_to = known.up_to.max(offset + 1);
+    fn learn_metadata(&mut self, node: i32) {
+        let Some(published) = self.node(node).map(|node| node.published.clone()) else { return };
+        if self.model.metadata.as_ref().is_some_and(|known| known.offset == published.offset) {
+            return;
+        }
+        self.model.learn_metadata(&published, &mut self.promises);
+        self.check_moves();
+        for id in Vec::from_iter(self.model.histories.keys().copied()) {
+            let Some(known) = self.registration(id).cloned() else { continue };
+            if self.seen.journaled.insert(id, known.partition_epoch) != Some(known.partition_epoch) {
+                let PartitionRegistration { leader, leader_epoch, replicas, isr, elr, .. } = known;
+                let history = &self.model.histories[&id];
+                let state = format!("{} ends at {}", history.name, history.end());
+                self.note(format_args!("{state}: {leader} leads {replicas:?} in epoch {leader_epoch}, in sync {isr:?}, eligible {elr:?}"));
+                self.check_in_sync(id);
+                self.check_joiner_awaited(id);
+            }
+        }
     }
 
-    /// What can be seen of the nodes at any moment without looking into their logs.
-    pub fn watch(&mut self, hosts: Hosts<'_>) {
-        let Some(newest) = newest(hosts) else { return };
-        if self.epochs_as_of.replace(newest.offset) != Some(newest.offset) {
-            self.note_epochs(newest);
+    /// Brings the model up to the high watermarks and log starts of some of a node's replicas.
+    fn learn_offsets(&mut self, node: i32, is_wanted: impl Fn(&Partition<SimDisk>) -> bool) {
+        let Some((_, host)) = self.world.hosts().find(|(id, _)| *id == node) else { return };
+        self.model.latest_time = self.model.latest_time.max(self.world.now().wall + host.wall_off_ms);
+        let mut grown = Vec::new();
+        for replica in host.node().into_iter().flat_map(partitions).filter(|replica| is_wanted(replica)) {
+            if self.model.learn_commits(replica, &host.store, &mut self.promises) {
+                grown.push(replica.id());
+            }
+            self.model.check_start(node, replica, &host.store, &mut self.promises);
         }
-        for (id, host) in hosts {
+        grown.into_iter().for_each(|id| self.check_in_sync(id));
+    }
+
+    /// Checks all nodes.
+    pub(super) fn watch(&mut self) {
+        self.follow_traces();
+        for node in self.shape.nodes() {
+            self.learn_offsets(node, |_| true);
+        }
+        self.check_leaders();
+        if !self.is_available() {
+            self.seen.held.clear();
+        }
+        for id in Vec::from_iter(self.model.histories.keys().copied()) {
+            self.check_leaders_offsets(id);
+        }
+        check_owners(&mut self.promises, self.world.hosts().filter_map(|(_, host)| host.node()));
+    }
+
+    fn check_leaders(&mut self) {
+        for (id, host) in self.world.hosts() {
             let Some(node) = host.node() else { continue };
             let quorum = node.controller.quorum();
             if quorum.role() == RoleName::Leader && quorum.is_remembered() {
-                let leader = *self.controllers.entry(quorum.epoch()).or_insert(*id);
-                self.check(Promise::OneActiveController, leader == *id, || {
+                let leader = *self.seen.controllers.entry(quorum.epoch()).or_insert(id);
+                self.promises.check(Promise::OneActiveController, leader == id, || {
                     format!("{leader} and {id} lead the quorum in epoch {}", quorum.epoch())
                 });
             }
             if !is_registered(node, &node.published) {
                 continue;
             }
-            for partition in partitions(node).filter(|partition| partition.is_leader()) {
-                let (epoch, me) = (partition.leader_epoch(), (*id, host.incarnation()));
-                let leader = *self.leaders.entry((partition.id(), epoch)).or_insert(me);
-                self.check(Promise::OneLeaderPerEpoch, leader == me, || {
-                    format!("{leader:?} and {me:?} lead {} in epoch {epoch}", partition.name())
+            for replica in partitions(node).filter(|replica| replica.is_leader()) {
+                let epoch = replica.leader_epoch();
+                let process = (id, host.incarnation());
+                let leader = *self.seen.leaders.entry((replica.id(), epoch)).or_insert(process);
+                self.promises.check(Promise::OneLeaderPerEpoch, leader == process, || {
+                    format!("{leader:?} and {process:?} lead {} in epoch {epoch}", replica.name())
                 });
-                let known = self.committed.entry(partition.name().clone()).or_default();
-                if epoch >= known.leader_epoch && is_lasting(&partition.name().topic) {
-                    known.up_to = known.up_to.max(partition.high_watermark());
-                }
-                self.in_sync(hosts, newest, partition);
             }
         }
     }
 
-    fn note_epochs(&mut self, newest: &Published) {
-        for topic in newest.image.topics_by_name().filter(|topic| is_lasting(&topic.name)) {
-            for (index, registration) in &topic.partitions {
-                let name = TopicPartition { topic: topic.name.clone(), partition: *index };
-                let known = self.committed.entry(name).or_default();
-                known.leader_epoch = known.leader_epoch.max(registration.leader_epoch);
-            }
-        }
-    }
-
-    /// The in-sync replicas of a leader that the metadata names have what it has committed.
-    fn in_sync(&mut self, hosts: Hosts<'_>, newest: &Published, leader: &Partition<SimDisk>) {
-        let id = leader.id();
-        let Some(registration) = newest.image.partition(id.topic_id, id.partition) else { return };
-        // A leader has its answers from the controller before the others have the record.
-        let is_older = registration.partition_epoch < leader.partition_epoch();
-        if registration.leader_epoch != leader.leader_epoch() || is_older {
-            return;
-        }
-        let high_watermark = leader.high_watermark();
-        for member in &registration.isr {
-            let node = hosts.get(member).and_then(|host| host.node());
-            let Some(node) = node.filter(|node| is_registered(node, newest)) else { continue };
-            let Some(replica) = partitions(node).find(|replica| replica.id() == id) else { continue };
-            let end = replica.log_end_offset();
-            self.check(Promise::InSyncHaveCommitted, high_watermark <= end, || {
+    /// Checks that each replica which the controller could elect has all committed records.
+    fn check_in_sync(&mut self, id: TopicIdPartition) {
+        let Some(known) = self.registration(id) else { return };
+        let electable = known.isr.iter().chain(&known.elr).filter(|node| self.is_registered(**node));
+        let ends: Vec<_> =
+            electable.filter_map(|node| Some((*node, self.replica(*node, id)?.log_end_offset()))).collect();
+        let history = &self.model.histories[&id];
+        for (node, end) in ends {
+            self.promises.check(Promise::InSyncHaveCommitted, history.end() <= end, || {
                 format!(
-                    "{}: {high_watermark} is committed, {member} is in sync and ends at {end}",
-                    leader.name()
+                    "{}: {} is committed, and {node}, which may lead, ends at {end}",
+                    history.name,
+                    history.end()
                 )
             });
         }
     }
 
-    /// Inspects all logs, and merges the leaders' committed records as if one node held them.
-    /// `None` if no node has metadata.
-    pub fn inspect(&mut self, checkers: &mut Checkers, hosts: Hosts<'_>, now: Timestamp) -> Option<Snapshot> {
-        self.watch(hosts);
-        let newest = newest(hosts)?;
-        let looks: BTreeMap<i32, Snapshot> =
-            hosts.iter().filter_map(|(id, host)| Some((*id, checkers.look(host, now)?))).collect();
-        let mut merged = Snapshot::default();
-        merged.at = now;
-        for name in lasting() {
-            if let Some(leader) = self.leader(hosts, newest, &name) {
-                merged.logs.extend(self.partition(&looks, leader, &name).map(|log| (name.clone(), log)));
-                if &*name.topic == OFFSETS_TOPIC
-                    && let Some(look) = looks.get(&leader)
-                {
-                    merged.coordinated.extend(look.coordinated.get(&name.partition));
-                    let is_its = |group: &str| partition_for(group, PARTITIONS) == name.partition;
-                    let its = look.committed.iter().filter(|((group, _), _)| is_its(group));
-                    merged.committed.extend(its.map(|(key, offset)| (key.clone(), *offset)));
-                }
-            }
-        }
-        for host in hosts.values() {
-            let Some(node) = host.node() else { continue };
-            let state = Digest::of(format!("{:?}", node.published.image.to_records()).as_bytes());
-            let offset = node.published.offset;
-            let before = *self.images.entry(offset).or_insert(state);
-            self.check(Promise::MetadataAgrees, before == state, || {
-                format!("at {offset} node {} has other metadata than another", node.config.node_id)
-            });
-        }
-        let topics = newest.image.topics_by_name();
-        merged.topics =
-            topics.map(|topic| (topic.name.clone(), (topic.id, topic.partitions.size()))).collect();
-        checkers.compare(&merged);
-        Some(merged)
+    /// Checks that a leader which has yet to hear of a grown ISR already waits for the new member.
+    fn check_joiner_awaited(&mut self, id: TopicIdPartition) {
+        let Some((leader, known)) = self.leader(id).zip(self.registration(id)) else { return };
+        let is_behind = leader.partition_epoch() + 1 == known.partition_epoch;
+        let Some(leadership) = leader.leadership().filter(|_| is_behind) else { return };
+        let is_awaited = !leadership.is_maximal_isr_too_small(known.isr.len() as i32);
+        let sentence = format!(
+            "{}: {:?} are in sync, and the leader waits for {:?}",
+            leader.name(),
+            known.isr,
+            leadership.isr()
+        );
+        self.promises.check(Promise::InSyncHaveCommitted, is_awaited, || sentence);
     }
 
-    /// Who leads a partition, if that is beyond doubt.
-    fn leader(&self, hosts: Hosts<'_>, newest: &Published, name: &TopicPartition) -> Option<i32> {
-        let topic = newest.image.topic(&name.topic)?;
-        let registration = topic.partitions.get(&name.partition)?;
-        let node = hosts.get(&registration.leader)?.node().filter(|node| is_registered(node, newest))?;
-        let replica = partitions(node).find(|replica| replica.name() == name)?;
-        let epoch = self.committed.get(name).map_or(0, |known| known.leader_epoch);
-        (replica.is_leader() && replica.leader_epoch() == epoch && registration.leader_epoch == epoch)
-            .then_some(registration.leader)
-    }
-
-    /// Compares a partition's replicas with earlier commits and with each other. Returns the
-    /// committed part of the leader's log.
-    fn partition(
-        &mut self,
-        looks: &BTreeMap<i32, Snapshot>,
-        leader: i32,
-        name: &TopicPartition,
-    ) -> Option<StoredLog> {
-        let mut log = looks.get(&leader)?.logs.get(name)?.clone();
-        let mut known = self.committed.remove(name).unwrap_or_default();
-        let (up_to, end) = (known.up_to, log.end);
-        self.check(Promise::CommittedKept, up_to <= end, || {
-            format!("{name}: {up_to} was committed, and {leader}, which leads, ends at {end}")
+    fn check_leaders_offsets(&mut self, id: TopicIdPartition) {
+        let Some((leader, known)) = self.leader(id).zip(self.registration(id)) else { return };
+        let node = known.leader;
+        let start = leader.log_start_offset();
+        let stable = leader.log().last_stable_offset();
+        let is_held = stable < leader.high_watermark();
+        let end = leader.log_end_offset();
+        let now_us = self.now_us();
+        let history = self.model.histories.get_mut(&id).expect("a known partition");
+        let name = &history.name;
+        self.promises.check(Promise::CommittedKept, history.end() <= end, || {
+            format!("{name}: {} was committed, and {node}, which leads, ends at {end}", history.end())
         });
-        log.records.retain(|record| record.offset < up_to);
-        log.end = end.min(up_to);
-        let start = log.start;
-        if !log.is_compacted {
-            let gone = known.records.keys().find(|offset| **offset >= start && log.at(**offset).is_none());
-            self.check(Promise::CommittedKept, gone.is_none(), || {
-                format!("{name}: {gone:?} was committed, and {leader}, which leads, has nothing there")
+        match history.deleted_below.get(&node) {
+            Some(deleted) => self.promises.check(Promise::DeletionKept, start >= *deleted, || {
+                format!("{name} was deleted below {deleted}, and starts at {start} on {node}, which leads")
+            }),
+            // As in Apache Kafka, a deletion does not wait for a fenced replica, which may lead later.
+            None => history.deleted_below.retain(|_, deleted| *deleted <= start),
+        }
+        if let Some(open) = history.first_open() {
+            self.promises.check(Promise::AbortedUnseen, stable <= open, || {
+                format!("{name} is stable up to {stable} on {node}, and a transaction is open at {open}")
             });
         }
-        for (id, look) in looks {
-            let Some(replica) = look.logs.get(name) else { continue };
-            let end = replica.high_watermark.min(up_to).min(replica.end);
-            let end = if *id == leader { up_to } else { end };
-            for record in replica.between(replica.start, end) {
-                let seen = known.records.entry(record.offset).or_insert_with(|| {
-                    let (end, high_watermark, tag) = (replica.end, replica.high_watermark, record.tag);
-                    let who = format!("{id}, which ended at {end}, {high_watermark} committed");
-                    (record.digest, format!("{tag:?} at {} of {who}, while {leader} led", look.at))
-                });
-                let (before, first) = seen;
-                let promise = if *id == leader { Promise::CommittedKept } else { Promise::ReplicasAgree };
-                self.check(promise, *before == record.digest, || {
-                    format!("{name}: {record:?} is in the log of {id}, and was {first}")
-                });
-            }
-        }
-        self.committed.insert(name.clone(), known);
-        Some(log)
-    }
-
-    /// After everything: all replicas of a partition hold the same.
-    pub fn finish(&mut self, hosts: Hosts<'_>, checkers: &mut Checkers, now: Timestamp) {
-        let Some(newest) = newest(hosts) else { return };
-        let looks: BTreeMap<i32, Snapshot> =
-            hosts.iter().filter_map(|(id, host)| Some((*id, checkers.look(host, now)?))).collect();
-        for name in lasting() {
-            let Some(topic) = newest.image.topic(&name.topic) else { continue };
-            let Some(registration) = topic.partitions.get(&name.partition) else { continue };
-            let logs: Vec<(i32, &StoredLog)> = registration
-                .replicas
-                .iter()
-                .filter_map(|id| Some((*id, looks.get(id)?.logs.get(&name)?)))
-                .collect();
-            self.check(Promise::ReplicasAgree, logs.len() == registration.replicas.len(), || {
-                format!("{name}: of {:?} {} have a log", registration.replicas, logs.len())
+        if is_held {
+            let since_us = *self.seen.held.entry((id, stable)).or_insert(now_us);
+            self.promises.check(Promise::StableOffsetsMove, now_us <= since_us + OPEN_MAX_US, || {
+                format!("{name} has been stable only up to {stable} since {since_us} µs")
             });
-            let Some((first, one)) = logs.first() else { continue };
-            for (other, log) in &logs[1..] {
-                let (start, end) = (one.start.max(log.start), one.end.min(log.end));
-                let differs = one.between(start, end).iter().find(|record| match log.at(record.offset) {
-                    Some(there) => there != *record,
-                    None => !log.is_compacted,
-                });
-                self.check(Promise::ReplicasAgree, differs.is_none(), || {
-                    format!("{name}: {differs:?} of {first} is not what {other} has")
-                });
+        }
+    }
+
+    /// Tells whether links and disks are sound, and each partition can commit.
+    fn is_available(&self) -> bool {
+        let is_awake = |node: &i32| self.is_up(*node) && !self.world.is_paused(*node);
+        let can_commit = |known: &PartitionRegistration| {
+            let needed = known.replicas.len().min(self.shape.min_insync_replicas as usize);
+            known.isr.len() >= needed && known.isr.iter().all(is_awake)
+        };
+        self.network_heals_at_us.is_none()
+            && self.bad_disks.is_empty()
+            && self.registrations().all(can_commit)
+    }
+
+    pub(super) fn check_images(&mut self) {
+        for (id, host) in self.world.hosts() {
+            let Some(node) = host.node() else { continue };
+            let digest = Digest::of(format!("{:?}", node.published.image.to_records()).as_bytes());
+            let offset = node.published.offset;
+            let before = *self.seen.images.entry(offset).or_insert(digest);
+            self.promises.check(Promise::MetadataAgrees, before == digest, || {
+                format!("at {offset} node {id} has other metadata than another")
+            });
+            for replica in partitions(node) {
+                self.promises.check(
+                    Checker::HighWatermarkInLog,
+                    replica.high_watermark() <= replica.log_end_offset(),
+                    || format!("the high watermark of {} is past its end on node {id}", replica.name()),
+                );
             }
         }
     }
-}
-
-/// The partitions that are never deleted.
-fn lasting() -> impl Iterator<Item = TopicPartition> {
-    let topics = TOPICS.into_iter().chain([OFFSETS_TOPIC]);
-    topics.flat_map(|topic| {
-        (0..PARTITIONS).map(move |partition| TopicPartition { topic: topic.into(), partition })
-    })
-}
-
-/// The reason why the cluster has not fully recovered, if any.
-pub fn unwell(hosts: Hosts<'_>) -> Option<String> {
-    let newest = newest(hosts)?;
-    if let Some((id, _)) = hosts.iter().find(|(_, host)| host.node().is_none()) {
-        return Some(format!("{id} does not run"));
-    }
-    if let Some(broker) = newest.image.brokers().find(|broker| broker.fenced) {
-        return Some(format!("broker {} is fenced", broker.id));
-    }
-    let committed =
-        |host: &Host<SimDisk>| host.node().and_then(|node| node.controller.quorum().high_watermark());
-    if let Some((id, _)) = hosts.iter().find(|(_, host)| committed(host) <= Some(newest.offset)) {
-        return Some(format!("the metadata of {id} is behind"));
-    }
-    for topic in newest.image.topics_by_name() {
-        for (index, registration) in &topic.partitions {
-            let mut isr = registration.isr.clone();
-            let mut replicas = registration.replicas.clone();
-            isr.sort_unstable();
-            replicas.sort_unstable();
-            if isr != replicas || registration.leader < 0 || registration.is_reassigning() {
-                return Some(format!("{}-{index}: {registration:?}", topic.name));
-            }
-        }
-    }
-    None
 }

@@ -2,14 +2,12 @@
 
 use ottla_base::rng::Rng;
 
-use super::checkers::{Promise, newest, unwell};
-use super::nemesis::Fault;
+use super::fault::Fault;
+use super::promises::Promise;
 use super::scenario::Scenario;
 use crate::{Trouble, mounts};
 
-/// How long a disk is bad, µs at most: producers give up what cannot be delivered for half a
-/// minute. One that is bad when the other faults are over may stay so a little longer, until it was
-/// seen what became of it.
+/// How long a disk is bad, µs at most.
 const BAD_MAX_US: u64 = 8_000_000;
 /// How long a disk is full, µs at most.
 const FULL_MAX_US: u64 = 25_000_000;
@@ -20,9 +18,6 @@ const ROOM_MAX: u64 = 6_000;
 /// How long a node is down whose disk is replaced, µs at most.
 const DOWN_MAX_US: u64 = 3_000_000;
 
-/// One of so many runs ends with disks that are mixed up. The seed decides by a remainder that no
-/// older stored seed has, so those keep their stories.
-const MIXING_RUNS: u64 = 10;
 /// The time allowed for a clean stop while all is well, µs.
 pub(super) const STOP_US: u64 = 2_000_000;
 
@@ -57,14 +52,14 @@ impl Scenario {
             true => Trouble::Dead,
             false => Trouble::SyncFails,
         };
-        self.trouble(id, trouble, BadDisk { device, is_full, until_us })
+        self.impair_disk(id, trouble, BadDisk { device, is_full, until_us })
     }
 
     fn devices(&mut self, id: i32) -> usize {
         self.world.host_mut(id).map_or(0, |host| host.store.devices())
     }
 
-    fn trouble(&mut self, id: i32, trouble: Trouble, bad: BadDisk) -> bool {
+    fn impair_disk(&mut self, id: i32, trouble: Trouble, bad: BadDisk) -> bool {
         let may = self.shape.brokers.contains(&id)
             && self.is_up(id)
             && !self.stopping.contains_key(&id)
@@ -74,8 +69,8 @@ impl Scenario {
         let Some(host) = self.world.host_mut(id).filter(|_| may) else { return false };
         host.store.trouble(bad.device, Some(trouble));
         self.bad_disks.insert(id, bad);
-        if !bad.is_full {
-            self.weak.insert(id);
+        if !bad.is_full || self.has_damage(id) {
+            self.weaken(id);
         }
         true
     }
@@ -83,33 +78,31 @@ impl Scenario {
     /// A run that may meet disks that fail ends with one, of a node that can do without it: what
     /// becomes of that is looked at.
     pub(super) fn lose_a_directory(&mut self) {
-        if !self.faults_met.contains(&Fault::DirectoryFailed) {
-            return;
-        }
         let bad = BadDisk { device: 1, is_full: false, until_us: u64::MAX };
         let brokers = self.shape.brokers.clone();
-        let fails = |id: &i32| self.devices(*id) > 1 && self.trouble(*id, Trouble::Dead, bad);
+        let fails = |id: &i32| self.devices(*id) > 1 && self.impair_disk(*id, Trouble::Dead, bad);
         if brokers.iter().any(fails) {
+            self.pass_under_load(2_000_000);
             self.pass(HAND_OVER_US);
+            self.check_hand_over();
+            self.mend_all_disks();
         }
     }
 
     /// A broker is started with an empty directory in the place of one, which is refused and
     /// changes nothing. Then its disks trade places, or it goes on without the second and copies
     /// its replicas.
-    pub(super) fn mix_up_disks(&mut self, seed: u64) {
-        if seed % MIXING_RUNS != 7 || !self.stopping.is_empty() || unwell(&self.hosts()).is_some() {
-            return;
-        }
+    pub(super) fn mix_up_disks(&mut self) {
         let brokers = self.shape.brokers.clone();
         let Some(id) = brokers.into_iter().find(|id| self.devices(*id) > 1 && self.may_die(*id, true)) else {
             return;
         };
-        self.checkers.starts_again();
         self.world.stop_host(id);
         self.pass(STOP_US);
         self.world.crash_host(id);
-        let (index, is_swapped) = (usize::from(self.rng.chance(1, 2)), self.rng.chance(1, 2));
+        self.weaken(id);
+        let index = usize::from(self.rng.chance(1, 2));
+        let is_swapped = self.plan.may_meet(Fault::DirectoriesSwapped);
         let Some(host) = self.world.host_mut(id) else { return };
         let own = host.config.log_dirs.clone();
         let files = host.files(&own);
@@ -125,8 +118,10 @@ impl Scenario {
         self.note(format_args!(
             "{id} was refused with an empty directory {index}, and goes on with {next:?}"
         ));
-        *self.faults.entry(Fault::DirectoryMissing).or_default() += 1;
-        *self.faults.entry(Fault::DirectoriesSwapped).or_default() += u64::from(is_swapped);
+        self.count(Fault::DirectoryMissing);
+        if is_swapped {
+            self.count(Fault::DirectoriesSwapped);
+        }
         self.down.insert(id, 0);
     }
 
@@ -151,32 +146,25 @@ impl Scenario {
                 }
                 continue;
             }
-            self.checkers.starts_again();
             self.world.crash_host(id);
             let mut rng = self.rng.fork();
             if let Some(host) = self.world.host_mut(id) {
                 host.store.remount(device, &mut rng);
             }
-            self.weak.insert(id);
+            self.weaken(id);
             self.down.insert(id, now_us + rng.below(DOWN_MAX_US));
         }
     }
 
-    /// All disks are mended, but for those that have failed and that their nodes can do without.
-    pub(super) fn mend_most_disks(&mut self) {
-        for bad in self.bad_disks.values_mut() {
-            bad.until_us = if bad.device == 0 { 0 } else { u64::MAX };
-        }
+    pub(super) fn mend_all_disks(&mut self) {
+        self.bad_disks.values_mut().for_each(|bad| bad.until_us = 0);
     }
 
-    /// Some time after the other faults end, checks that leadership has left each failed directory.
-    /// The disk is mended afterwards.
-    pub(super) fn hand_over(&mut self) {
-        let hosts = self.hosts();
+    /// Checks that leadership has left each failed directory.
+    fn check_hand_over(&mut self) {
         let mut seen = Vec::new();
         for (id, bad) in self.bad_disks.iter().filter(|(_, bad)| !bad.is_full) {
-            let node = hosts.get(id).and_then(|host| host.node());
-            let (Some(node), Some(newest)) = (node, newest(&hosts)) else { continue };
+            let Some((node, newest)) = self.node(*id).zip(self.model.metadata.as_ref()) else { continue };
             let partitions = node.shards.iter().flat_map(|shard| shard.partitions());
             for partition in partitions.filter(|one| usize::from(one.log_dir().0) == bad.device) {
                 let known = newest.image.partition(partition.id().topic_id, partition.id().partition);
@@ -194,6 +182,5 @@ impl Scenario {
         for (is_moved, say) in seen {
             self.promises.check(Promise::FailedDirectoriesLeave, is_moved, || say);
         }
-        self.bad_disks.values_mut().for_each(|bad| bad.until_us = 0);
     }
 }

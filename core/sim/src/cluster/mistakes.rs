@@ -5,31 +5,25 @@ use std::sync::Arc;
 use ottla_node::config::override_setting;
 use ottla_node::quorum::FormatOptions;
 
-use super::checkers::{Promise, unwell};
 use super::disks::STOP_US;
-use super::nemesis::{Fault, pick};
+use super::fault::Fault;
 use super::nodes::CLUSTER_ID;
+use super::plan::pick;
+use super::promises::Promise;
 use super::scenario::Scenario;
 use crate::{Disk as _, SimDisk};
 
-/// One of so many runs ends with them, by a remainder that no older stored seed has.
-const MISTAKEN_RUNS: u64 = 10;
-
 impl Scenario {
-    pub(super) fn make_mistakes(&mut self, seed: u64) {
-        if seed % MISTAKEN_RUNS != 9 || !self.stopping.is_empty() || unwell(&self.hosts()).is_some() {
-            return;
-        }
+    pub(super) fn make_mistakes(&mut self) {
         let Some(id) = pick(&mut self.rng, &self.shape.controllers).copied() else { return };
         if !self.may_die(id, true) {
             return;
         }
-        self.checkers.starts_again();
         self.world.stop_host(id);
         self.pass(STOP_US);
         self.world.crash_host(id);
         self.edit_voters(id);
-        if self.shape.controllers.len() > 1 {
+        if self.shape.controllers.len() > 1 && self.plan.may_meet(Fault::DiskReplaced) {
             self.replace_disk(id);
         }
         self.down.insert(id, 0);
@@ -60,11 +54,11 @@ impl Scenario {
         let formatted = host.store.format(&mut self.rng, &config, &options);
         self.promises
             .check(Promise::NodesRun, formatted.is_ok(), || format!("a format of {id}: {formatted:?}"));
-        self.weak.extend(self.shape.brokers.iter().filter(|broker| **broker == id));
+        self.weaken(id);
     }
 
     fn expect_refusal(&mut self, id: i32, fault: Fault) {
-        let files = |run: &Self| run.hosts().get(&id).map(|host| host.files(&host.config.log_dirs));
+        let files = |run: &Self| run.host(id).map(|host| host.files(&host.config.log_dirs));
         let before = files(self);
         let started = self.world.start_host(id);
         let is_refused = started.is_err() && files(self) == before;
@@ -72,6 +66,6 @@ impl Scenario {
             format!("a start of {id} after {fault:?} went on, or changed files: {started:?}")
         });
         self.note(format_args!("{id} was refused after {fault:?}"));
-        *self.faults.entry(fault).or_default() += 1;
+        self.count(fault);
     }
 }

@@ -1,286 +1,215 @@
-//! Fault injection for a simulated cluster.
+//! Strikes a cluster with faults, within those that Apache Kafka promises to survive.
 
 use ottla_base::rng::Rng;
-use ottla_base::tree::BTreeMap;
-use ottla_node::metadata::PartitionRegistration;
 
-use super::checkers::{is_registered, newest};
+use super::fault::Fault;
+use super::plan::{Feature, one_of, pick};
+use super::promises::Promise;
 use super::scenario::Scenario;
-use crate::admin::Chore;
-use crate::workload::{PARTITIONS, TOPICS, Task};
+use super::workloads::{Workloads, delayable_apis};
+use crate::Network;
+use crate::delivery::late::LateFrames;
 use crate::world::{Astray, CLIENTS};
-use crate::{Host, Network, SimDisk};
 
-/// How long a process is down, µs at most.
-const DOWN_MAX_US: u64 = 6_000_000;
-/// How long it stands still, µs at most.
-const PAUSE_MAX_US: u64 = 6_000_000;
-/// How far a wall clock jumps, ms at most.
-const CLOCK_JUMP_MAX_MS: u64 = 4_000;
-
-/// A fault injected into the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fault {
-    /// A node's process is killed.
-    Crash,
-    /// The process of the active controller is.
-    CrashController,
-    /// A node loses its power.
-    PowerLoss,
-    /// All nodes do.
-    PowerLossOfAll,
-    /// A node is stopped as it should be.
-    Stop,
-    /// All are, one after the other.
-    RollingRestart,
-    /// A process stands still for a while.
-    Pause,
-    /// A node is cut off from the others, in both directions.
-    Isolate,
-    /// ... and from clients, too.
-    IsolateFromAll,
-    /// Nothing that it sends arrives.
-    Mute,
-    /// Nothing arrives that is sent to it.
-    Deafen,
-    /// Two nodes are cut off from each other, and others see both.
-    Bridge,
-    /// Everything that was cut is joined.
-    Join,
-    /// The network is slow.
-    Slow,
-    /// One direction is.
-    SlowLine,
-    /// A connection breaks.
-    CutConnection,
-    /// A wall clock jumps.
-    ClockJump,
-    /// A client is killed, and another takes its place.
-    ClientKilled,
-    /// A partition moves to other brokers.
-    Reassign,
-    /// Preferred leaders are elected.
-    Elect,
-    /// A disk of a broker fails: with another it lives on, without it ends.
-    DirectoryFailed,
-    /// A disk of a broker is full for a while.
-    DiskFull,
-    /// Connections to a node break, and its name no longer resolves.
-    AddressLost,
-    /// They break, and new ones are closed at once.
-    ClosedAtOnce,
-    /// A broker is started without one of its disks.
-    DirectoryMissing,
-    /// It is started with its disks in each other's places.
-    DirectoriesSwapped,
-    /// A node is started with another `controller.quorum.voters`.
-    VotersEdited,
-    /// A controller gets an empty disk, and is formatted as its message advises.
-    DiskReplaced,
-}
-
-impl Fault {
-    /// An operator's mistakes, which end some runs.
-    #[doc(hidden)]
-    pub const MISTAKES: &[Self] = &[Self::VotersEdited, Self::DiskReplaced];
-
-    /// All the others.
-    pub const ALL: [Self; 26] = [
-        Self::Crash,
-        Self::CrashController,
-        Self::PowerLoss,
-        Self::PowerLossOfAll,
-        Self::Stop,
-        Self::RollingRestart,
-        Self::Pause,
-        Self::Isolate,
-        Self::IsolateFromAll,
-        Self::Mute,
-        Self::Deafen,
-        Self::Bridge,
-        Self::Join,
-        Self::Slow,
-        Self::SlowLine,
-        Self::CutConnection,
-        Self::ClockJump,
-        Self::ClientKilled,
-        Self::Reassign,
-        Self::Elect,
-        Self::DirectoryFailed,
-        Self::DiskFull,
-        Self::AddressLost,
-        Self::ClosedAtOnce,
-        Self::DirectoryMissing,
-        Self::DirectoriesSwapped,
-    ];
-
-    /// Those that a run may meet: some of them, so that those are met together more often.
-    pub fn some(rng: &mut Rng) -> Vec<Self> {
-        let some: Vec<Self> =
-            Self::ALL.into_iter().filter(|fault| !fault.ends_a_run() && rng.chance(2, 5)).collect();
-        if some.is_empty() { vec![Self::Crash] } else { some }
-    }
-
-    /// It comes after the others, in the runs that [`Scenario::mix_up_disks`] chooses.
-    fn ends_a_run(self) -> bool {
-        matches!(self, Self::DirectoryMissing | Self::DirectoriesSwapped)
-    }
-}
+/// How long a process is down or stands still, and a fault of the network lasts, µs at most.
+const FAULT_MAX_US: u64 = 5_000_000;
+/// How long an absence lasts, µs at least.
+const ABSENCE_US: u64 = 9_000_000;
+/// How long a node may take to stop, µs.
+const STOP_MAX_US: u64 = 45_000_000;
+/// How far a wall clock is off, ms at most.
+pub(super) const CLOCK_JUMP_MAX_MS: u64 = 4_000;
+/// All leaps together stay below the default expiries, of which the shortest is a day.
+const TIME_LEAPS_MS: [i64; 2] = [60_000, 1_800_000];
 
 impl Scenario {
-    /// Does something to the cluster.
+    /// Draws one of the run's faults, and strikes with it if the cluster can bear that now.
     pub(super) fn strike(&mut self, rng: &mut Rng) {
-        let Some(fault) = pick(rng, &self.faults_met).copied() else { return };
-        let nodes = self.shape.nodes();
-        let Some(node) = pick(rng, &nodes).copied() else { return };
-        let others: Vec<i32> = nodes.iter().copied().filter(|other| *other != node).collect();
-        let has_struck = match fault {
-            Fault::Crash => self.kill(rng, node, false),
-            Fault::CrashController => self.active_controller().is_some_and(|id| self.kill(rng, id, false)),
-            Fault::PowerLoss => self.kill(rng, node, true),
-            Fault::PowerLossOfAll => {
-                self.shape.syncs_first && nodes.iter().filter(|id| self.kill(rng, **id, true)).count() > 0
-            }
-            Fault::Stop => self.stop(node, rng.below(DOWN_MAX_US)),
-            Fault::RollingRestart => {
-                let is_next = self.rolling.is_empty();
-                if is_next {
-                    self.rolling = nodes;
-                }
-                is_next
-            }
-            Fault::Pause => {
-                let runs = self.is_up(node);
-                self.world.pause_host(node, 50_000 + rng.below(PAUSE_MAX_US));
-                runs
-            }
-            Fault::Isolate | Fault::IsolateFromAll => {
-                let clients = [CLIENTS].into_iter().filter(|_| fault == Fault::IsolateFromAll);
-                for other in others.into_iter().chain(clients) {
-                    self.world.cut(node, other);
-                    self.world.cut(other, node);
-                }
-                true
-            }
-            Fault::Mute => {
-                others.iter().for_each(|other| self.world.cut(node, *other));
-                true
-            }
-            Fault::Deafen => {
-                others.iter().for_each(|other| self.world.cut(*other, node));
-                true
-            }
-            Fault::Bridge => pick(rng, &others).copied().is_some_and(|other| {
-                self.world.cut(node, other);
-                self.world.cut(other, node);
-                true
-            }),
-            Fault::Join => {
-                self.world.join();
-                self.world.set_network(Network::default());
-                true
-            }
-            Fault::Slow => {
-                self.world.set_network(Network {
-                    delay_min_us: 1_000,
-                    delay_max_us: 300_000,
-                    ..Network::default()
-                });
-                true
-            }
-            Fault::SlowLine => pick(rng, &others).copied().is_some_and(|other| {
-                let slow = Network { delay_min_us: 100_000, delay_max_us: 1_500_000, ..Network::default() };
-                self.world.set_line(node, other, slow);
-                true
-            }),
-            Fault::CutConnection => self.world.cut_connection(),
-            Fault::ClockJump => {
-                let far = i64::try_from(rng.below(2 * CLOCK_JUMP_MAX_MS)).unwrap_or(0);
-                let off = far - CLOCK_JUMP_MAX_MS.cast_signed();
-                self.world.host_mut(node).map(|host| host.wall_off_ms = off).is_some()
-            }
-            Fault::ClientKilled => {
-                self.kill_client(rng);
-                true
-            }
-            Fault::Reassign => self.move_partition(rng),
-            Fault::Elect => {
-                for topic in TOPICS {
-                    for partition in 0..PARTITIONS {
-                        self.world.tell(self.clients.admin, Task::Do(Chore::Elect(topic.into(), partition)));
-                    }
-                }
-                true
-            }
-            Fault::DirectoryFailed => self.break_disk(rng, node, false),
-            Fault::DiskFull => self.break_disk(rng, node, true),
-            Fault::DirectoryMissing
-            | Fault::DirectoriesSwapped
-            | Fault::VotersEdited
-            | Fault::DiskReplaced => false,
-            Fault::AddressLost => {
-                self.world.lead_astray(node, Astray::Nameless);
-                true
-            }
-            Fault::ClosedAtOnce => {
-                self.world.lead_astray(node, Astray::ClosedAtOnce);
-                true
-            }
-        };
-        if has_struck {
-            // A coordinator may move that could not write down which member has taken another's
-            // place.
-            self.checkers.starts_again();
-            self.note(format_args!("{fault:?} (of {node}, if it is of one)"));
-            *self.faults.entry(fault).or_default() += 1;
+        let faults: Vec<Fault> =
+            self.plan.faults.iter().copied().filter(|fault| !fault.ends_a_run()).collect();
+        let Some(fault) = pick(rng, &faults).copied().filter(|_| !self.growth.has_dead_node) else { return };
+        let node = one_of(rng, &self.shape.nodes());
+        if self.strike_with(rng, fault, node) {
+            self.note(format_args!("{fault:?} (of {node}, if it is of a node)"));
+            self.count(fault);
         }
     }
 
-    fn move_partition(&mut self, rng: &mut Rng) -> bool {
-        let mut brokers = self.shape.brokers.clone();
-        let mut replicas = Vec::new();
-        while replicas.len() < 3 && !brokers.is_empty() {
-            let index = usize::try_from(rng.below(brokers.len() as u64)).unwrap_or(0);
-            replicas.push(brokers.remove(index));
+    fn strike_with(&mut self, rng: &mut Rng, fault: Fault, node: i32) -> bool {
+        use Fault::*;
+        // Half of the faults end before any time-out notices them.
+        let longest_us = one_of(rng, &[FAULT_MAX_US / 10, FAULT_MAX_US]);
+        let lasts_us = rng.below(longest_us);
+        match fault {
+            Crash | PowerLoss => return self.kill(node, fault == PowerLoss, lasts_us),
+            CrashController => {
+                return self.active_controller().is_some_and(|id| self.kill(id, false, lasts_us));
+            }
+            Absence => return self.down.is_empty() && self.kill(node, false, ABSENCE_US + lasts_us),
+            PowerLossOfAll if self.shape.syncs_first => {
+                for id in self.shape.nodes() {
+                    self.kill(id, true, rng.below(longest_us));
+                }
+            }
+            Stop => return self.stop(node, lasts_us),
+            RollingRestart if self.rolling.is_empty() => self.rolling = self.shape.nodes(),
+            Pause if self.is_up(node) && !self.world.is_paused(node) => self.world.pause_host(node, lasts_us),
+            Isolate | IsolateFromAll | Mute | Deafen | Bridge | Slow | SlowLine | AddressLost
+            | ClosedAtOnce | LateRequest | LateResponse => self.disturb_network(rng, fault, node),
+            Join => self.heal_network(),
+            CutConnection => (0..8).for_each(|_| _ = self.world.cut_connection()),
+            ClockJump => {
+                let off_ms = rng.below(2 * CLOCK_JUMP_MAX_MS).cast_signed() - CLOCK_JUMP_MAX_MS.cast_signed();
+                self.world.host_mut(node).into_iter().for_each(|host| host.wall_off_ms = off_ms);
+            }
+            TimeLeap => self.world.advance_wall_clocks(one_of(rng, &TIME_LEAPS_MS)),
+            ClientKilled => self.with_workloads(Workloads::kill_clients),
+            Zombie => return self.with_workloads(|workloads, run| workloads.replace_workers(run, false)),
+            DirectoryFailed | DiskFull => return self.break_disk(rng, node, fault == DiskFull),
+            SegmentDamaged => return self.damage_segment(rng).is_some(),
+            ObjectDamaged | ObjectLost => {
+                // It is counted when it has met an object.
+                self.harm_some_object(rng, fault);
+                return false;
+            }
+            StoreTrouble if self.plan.has(Feature::Tiering) => {
+                self.world.remote.failures_in_100 = one_of(rng, &[0, 0, 20, 100]);
+                self.world.remote.delay_max_ms = one_of(rng, &[0, 0, 100, 3_000]);
+            }
+            _ => return self.operate(rng, fault).is_some(),
         }
-        let Some(topic) = pick(rng, &TOPICS) else { return false };
-        let partition = i32::try_from(rng.below(3)).unwrap_or(0);
-        // As in Apache Kafka one that replaces another may name a replica as coming and as going,
-        // and then waits to be cancelled.
-        let hosts = self.hosts();
-        let known = newest(&hosts).and_then(|newest| newest.image.topic(topic)?.partitions.get(&partition));
-        let is_idle = self.clients.is_admin_idle(&self.world);
-        if !is_idle || known.is_none_or(PartitionRegistration::is_reassigning) {
-            return false;
-        }
-        let chore = Chore::Reassign((*topic).into(), partition, replicas);
-        self.world.tell(self.clients.admin, Task::Do(chore));
         true
     }
 
-    /// Who leads the quorum, as far as anybody knows.
-    pub(super) fn active_controller(&self) -> Option<i32> {
-        let leader = newest(&self.hosts())?.leader_id;
-        self.is_up(leader).then_some(leader)
+    fn disturb_network(&mut self, rng: &mut Rng, fault: Fault, node: i32) {
+        let mut others = self.shape.nodes();
+        others.retain(|other| *other != node);
+        match fault {
+            Fault::Bridge | Fault::SlowLine => others = pick(rng, &others).into_iter().copied().collect(),
+            Fault::IsolateFromAll => others.push(CLIENTS),
+            _ => {}
+        }
+        let slow = |delay_min_us, delay_max_us| Network { delay_min_us, delay_max_us, ..Network::default() };
+        let world = &mut self.world;
+        match fault {
+            Fault::Mute => others.iter().for_each(|other| world.cut(node, *other)),
+            Fault::Deafen => others.iter().for_each(|other| world.cut(*other, node)),
+            Fault::Slow => world.set_network(slow(1_000, 200_000)),
+            Fault::SlowLine => {
+                others.iter().for_each(|other| world.set_line(node, *other, slow(100_000, 1_500_000)))
+            }
+            Fault::AddressLost => world.lead_astray(node, Astray::Nameless),
+            Fault::ClosedAtOnce => world.lead_astray(node, Astray::ClosedAtOnce),
+            Fault::LateRequest | Fault::LateResponse => {
+                self.late = Some(LateFrames {
+                    api: one_of(rng, &delayable_apis(&self.plan)),
+                    is_response: fault == Fault::LateResponse,
+                    timeout_ms: self.plan.request_timeout_ms,
+                    seen: world.tally().frames,
+                });
+            }
+            _ => {
+                for other in others {
+                    world.cut(node, other);
+                    world.cut(other, node);
+                }
+            }
+        }
+        let longest_us = if self.plan.has(Feature::LastingCuts) { 4 * FAULT_MAX_US } else { FAULT_MAX_US };
+        let until_us = self.now_us() + rng.below(longest_us);
+        self.network_heals_at_us.get_or_insert(until_us);
+    }
+
+    pub(super) fn heal_network(&mut self) {
+        self.note(format_args!("the network is whole"));
+        self.world.join();
+        self.world.set_network(Network::default());
+        self.late = None;
+        self.network_heals_at_us = None;
+    }
+
+    /// Starts the nodes, and mends the disks and links, whose time has come.
+    pub(super) fn end_due_faults(&mut self) {
+        let now_us = self.now_us();
+        if self.network_heals_at_us.is_some_and(|at| at <= now_us) {
+            self.heal_network();
+        }
+        let still_weak =
+            self.weak.iter().filter(|id| !self.is_registered(**id) || self.bad_disks.contains_key(id));
+        self.weak = still_weak.copied().collect();
+        let due: Vec<i32> = self.down.iter().filter(|(_, at)| **at <= now_us).map(|(id, _)| *id).collect();
+        for id in due {
+            self.down.remove(&id);
+            self.note(format_args!("{id} starts"));
+            let started = self.world.start_host(id);
+            self.promises
+                .check(Promise::NodesRun, started.is_ok(), || format!("a start of {id}: {started:?}"));
+        }
+        for (id, reason) in self.world.take_halts() {
+            let is_excused = self.bad_disks.get(&id).is_some_and(|bad| bad.excuses(&reason));
+            self.note(format_args!("{id} gives up: {reason}"));
+            self.promises.check(Promise::NodesRun, is_excused, || format!("{id} gives up: {reason}"));
+        }
+        self.mend_disks(now_us);
+        for (id, (since_us, down_us)) in self.stopping.clone() {
+            if !self.is_up(id) {
+                self.note(format_args!("{id} has stopped"));
+                self.stopping.remove(&id);
+                self.down.insert(id, now_us + down_us);
+                self.promises.check(Promise::NodesStop, true, String::new);
+            } else if now_us > since_us + STOP_MAX_US {
+                self.stopping.remove(&id);
+                self.promises.check(Promise::NodesStop, false, || {
+                    format!("{id} was asked to stop at {since_us} µs, and runs at {now_us}")
+                });
+            }
+        }
+
+        if let Some(next) = self.rolling.last().copied().filter(|_| self.trouble().is_none()) {
+            self.rolling.pop();
+            self.stop(next, 200_000);
+        }
+    }
+
+    /// Asks a running node to stop, unless the next leaders may have lost committed records.
+    pub(super) fn stop(&mut self, id: i32, down_us: u64) -> bool {
+        let is_stopping = self.stopping.contains_key(&id) || self.world.is_paused(id);
+        let is_spared = is_stopping || self.bad_disks.contains_key(&id);
+        if !self.is_up(id) || is_spared || !self.may_die(id, false) {
+            return false;
+        }
+        self.begin_stop(id, down_us);
+        true
+    }
+
+    pub(super) fn begin_stop(&mut self, id: i32, down_us: u64) {
+        self.world.stop_host(id);
+        self.stopping.insert(id, (self.world.now().monotonic.0, down_us));
     }
 
     /// Kills a running node, unless that could destroy the last copy of a committed record.
-    fn kill(&mut self, rng: &mut Rng, id: i32, is_power_loss: bool) -> bool {
-        let may = self.is_up(id) && !self.bad_disks.contains_key(&id) && self.may_die(id, is_power_loss);
-        if !may {
+    fn kill(&mut self, id: i32, is_power_loss: bool, down_us: u64) -> bool {
+        if !self.is_up(id) || self.bad_disks.contains_key(&id) || !self.may_die(id, is_power_loss) {
             return false;
         }
-        self.checkers.starts_again();
-        if is_power_loss {
-            self.world.power_loss(id);
-            self.weak.insert(id);
-        } else {
-            self.world.crash_host(id);
+        if is_power_loss || self.has_damage(id) {
+            self.weaken(id);
+        }
+        match is_power_loss {
+            true => self.world.power_loss(id),
+            false => self.world.crash_host(id),
         }
         self.stopping.remove(&id);
-        let again = self.world.now().monotonic.0 + rng.below(DOWN_MAX_US);
-        self.down.insert(id, again);
+        self.down.insert(id, self.now_us() + down_us);
         true
+    }
+
+    /// Notes that a broker may lose records and log start offsets that it has had.
+    pub(super) fn weaken(&mut self, id: i32) {
+        self.weak.extend(self.shape.brokers.contains(&id).then_some(id));
+        for history in self.model.histories.values_mut() {
+            history.deleted_below.remove(&id);
+        }
     }
 
     /// Whether every partition keeps a replica with all that is committed if a node dies now. With
@@ -288,26 +217,23 @@ impl Scenario {
     /// controller believes in end uncleanly: after a power loss all others stay until that one has
     /// registered.
     pub(super) fn may_die(&self, id: i32, is_power_loss: bool) -> bool {
-        if self.shape.syncs_first || !self.shape.brokers.contains(&id) {
+        let is_all_synced = self.shape.syncs_first && !self.faults.contains_key(&Fault::SegmentDamaged);
+        if is_all_synced || !self.shape.brokers.contains(&id) {
             return true;
         }
-        if !self.weak.is_empty() || is_power_loss && self.shape.min_insync_replicas < 2 {
+        // Recovery takes a damaged batch for a torn tail, and cuts the log there.
+        let loses_records = is_power_loss || self.has_damage(id);
+        if !self.weak.is_empty() || loses_records && self.shape.min_insync_replicas < 2 {
             return false;
         }
-        let hosts = self.hosts();
-        // Nodes that have just started may know less than others did before.
-        let newest = newest(&hosts).filter(|newest| newest.offset >= self.seen_offset);
-        let Some(newest) = newest else { return !is_power_loss };
         let is_whole = |member: &i32| {
-            let node = hosts.get(member).and_then(|host| host.node());
-            // Whose disk is bad may give up at any moment.
+            // A node whose disk is bad may exit at any moment.
             let may_end = self.stopping.contains_key(member) || self.bad_disks.contains_key(member);
-            !may_end && node.is_some_and(|node| is_registered(node, newest))
+            !may_end && self.is_registered(*member) && !self.has_damage(*member)
         };
-        let mut partitions = newest.image.topics_by_name().flat_map(|topic| topic.partitions.values());
-        partitions.all(|partition| {
+        self.registrations().all(|partition| {
             let mut members = partition.isr.iter().chain(&partition.elr).filter(|member| **member != id);
-            if is_power_loss && partition.isr.iter().chain(&partition.elr).any(|member| *member == id) {
+            if loses_records && partition.isr.iter().chain(&partition.elr).any(|member| *member == id) {
                 return members.clone().count() > 0 && members.all(is_whole);
             }
             // The last leader may be behind the eligible replicas, and leads again if none stays
@@ -315,16 +241,4 @@ impl Scenario {
             partition.last_known_elr.is_empty() || members.any(is_whole)
         })
     }
-
-    pub(super) fn hosts(&self) -> BTreeMap<i32, &Host<SimDisk>> {
-        self.world.hosts().collect()
-    }
-
-    pub(super) fn is_up(&self, id: i32) -> bool {
-        self.world.hosts().any(|(host_id, host)| host_id == id && host.node().is_some())
-    }
-}
-
-pub(super) fn pick<'a, T>(rng: &mut Rng, all: &'a [T]) -> Option<&'a T> {
-    all.get(usize::try_from(rng.below(all.len() as u64)).unwrap_or(0))
 }

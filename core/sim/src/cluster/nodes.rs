@@ -68,22 +68,12 @@ impl Shape {
 
     /// What clients are told to begin with.
     pub fn bootstrap(&self) -> Vec<Target> {
-        self.brokers.iter().map(|id| Target { host: host(*id).into(), port: PORT }).collect()
+        self.brokers.iter().copied().map(address).collect()
     }
 
     /// Configures and formats every node.
     pub fn build(&self, rng: &mut Rng, planted: Planted) -> Vec<(Arc<BrokerConfig>, SimDisk)> {
-        self.build_at(MetadataVersion::LATEST, rng, planted)
-    }
-
-    /// The same at a version of the metadata.
-    pub fn build_at(
-        &self,
-        version: MetadataVersion,
-        rng: &mut Rng,
-        planted: Planted,
-    ) -> Vec<(Arc<BrokerConfig>, SimDisk)> {
-        self.build_with(version, rng, planted, &[])
+        self.build_with(MetadataVersion::LATEST, rng, planted, &[])
     }
 
     pub(crate) fn build_with(
@@ -193,6 +183,11 @@ impl Shape {
             ..FormatOptions::default()
         }
     }
+}
+
+/// Gives the address at which a broker serves clients.
+pub(super) fn address(id: i32) -> Target {
+    Target { host: host(id).into(), port: PORT }
 }
 
 fn host(id: i32) -> String {

@@ -2,11 +2,13 @@
 
 use ottla_base::tree::BTreeMap;
 use ottla_client::GroupProtocol;
+use ottla_node::broker::Node;
 use ottla_node::coordinator::group::GroupKind;
 use ottla_protocol::Uuid;
 
-use crate::checkers::{Checker, Checkers};
-use crate::{Host, SimDisk};
+use super::promises::Promises;
+use crate::SimDisk;
+use crate::checkers::Checker;
 
 /// The group protocols in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,8 +33,8 @@ impl Protocols {
 }
 
 /// No coordinator lets two members of a consumer group hold one partition, even for a moment.
-pub(super) fn check_owners(checkers: &mut Checkers, hosts: &BTreeMap<i32, &Host<SimDisk>>) {
-    let shards = hosts.values().filter_map(|host| host.node()).flat_map(|node| &node.shards);
+pub(super) fn check_owners<'a>(promises: &mut Promises, nodes: impl Iterator<Item = &'a Node<SimDisk>>) {
+    let shards = nodes.flat_map(|node| &node.shards);
     let coordinators = shards.flat_map(|shard| shard.coordinators().active());
     let groups = coordinators.flat_map(|(_, runtime)| runtime.tip().modern_groups());
     for (id, group) in groups.filter(|(_, group)| group.kind != GroupKind::Share) {
@@ -40,7 +42,7 @@ pub(super) fn check_owners(checkers: &mut Checkers, hosts: &BTreeMap<i32, &Host<
         for (member_id, member) in &group.members {
             for unit in member.current.held() {
                 let other = owners.insert(unit, member_id);
-                checkers.check(Checker::OneOwner, other.is_none(), || {
+                promises.check(Checker::OneOwner, other.is_none(), || {
                     format!("{id}: {member_id} and {other:?} hold {unit:?}")
                 });
             }

@@ -2,28 +2,17 @@
 
 use ottla_base::time::{Instant, Now};
 use ottla_client::share_consumer::ShareConsumer;
-use ottla_client::{Consumer, LinkEffect, Producer};
+use ottla_client::{Consumer, LinkEffect, Producer, Session};
 use ottla_log::record::Compressors;
 
-use super::Stage;
-use crate::{ProcessId, Program, ProgramEvent};
+use crate::{ProcessId, Program, ProgramEvent, SimDisk, World};
 
 #[derive(Clone, Debug)]
 pub enum Client {
     Producer(Producer),
     Consumer(Consumer),
     Share(ShareConsumer),
-}
-
-/// The clients share the names of their methods, and no trait.
-macro_rules! with_any {
-    ($client:expr, $it:ident => $call:expr) => {
-        match $client {
-            Client::Producer($it) => $call,
-            Client::Consumer($it) => $call,
-            Client::Share($it) => $call,
-        }
-    };
+    Admin(Session),
 }
 
 impl Program for Client {
@@ -32,37 +21,64 @@ impl Program for Client {
 
     fn handle(&mut self, now: Now, compressors: &Compressors, event: ProgramEvent<()>) {
         match event {
-            ProgramEvent::Link(event) => with_any!(self, it => it.handle(now, compressors, event)),
-            ProgramEvent::Input(()) | ProgramEvent::Tick => with_any!(self, it => it.tick(now, compressors)),
+            ProgramEvent::Link(event) => match self {
+                Self::Producer(producer) => producer.handle(now, compressors, event),
+                Self::Consumer(consumer) => consumer.handle(now, compressors, event),
+                Self::Share(consumer) => consumer.handle(now, compressors, event),
+                Self::Admin(session) => session.handle(now.monotonic, event),
+            },
+            ProgramEvent::Input(()) | ProgramEvent::Tick => match self {
+                Self::Producer(producer) => producer.tick(now, compressors),
+                Self::Consumer(consumer) => consumer.tick(now, compressors),
+                Self::Share(consumer) => consumer.tick(now, compressors),
+                Self::Admin(session) => session.tick(now.monotonic),
+            },
         }
     }
 
     fn deadline(&self) -> Option<Instant> {
-        with_any!(self, it => it.deadline())
+        match self {
+            Self::Producer(producer) => producer.deadline(),
+            Self::Consumer(consumer) => consumer.deadline(),
+            Self::Share(consumer) => consumer.deadline(),
+            Self::Admin(session) => session.deadline(),
+        }
     }
 
     fn take_effects(&mut self) -> Vec<LinkEffect> {
-        with_any!(self, it => it.session().take_effects())
+        match self {
+            Self::Producer(producer) => producer.session().take_effects(),
+            Self::Consumer(consumer) => consumer.session().take_effects(),
+            Self::Share(consumer) => consumer.session().take_effects(),
+            Self::Admin(session) => session.take_effects(),
+        }
     }
 }
 
-impl Stage {
-    pub(super) fn share_consumer(&mut self, process: ProcessId) -> &mut ShareConsumer {
-        match self.world.program_mut(process) {
+impl World<SimDisk, Client> {
+    pub(crate) fn admin(&mut self, process: ProcessId) -> &mut Session {
+        match self.program_mut(process) {
+            Some(Client::Admin(session)) => session,
+            _ => panic!("{process:?} is no administrator"),
+        }
+    }
+
+    pub(crate) fn share_consumer(&mut self, process: ProcessId) -> &mut ShareConsumer {
+        match self.program_mut(process) {
             Some(Client::Share(consumer)) => consumer,
             _ => panic!("{process:?} is no share consumer"),
         }
     }
 
-    pub(super) fn producer(&mut self, process: ProcessId) -> &mut Producer {
-        match self.world.program_mut(process) {
+    pub(crate) fn producer(&mut self, process: ProcessId) -> &mut Producer {
+        match self.program_mut(process) {
             Some(Client::Producer(producer)) => producer,
             _ => panic!("{process:?} is no producer"),
         }
     }
 
-    pub(super) fn consumer(&mut self, process: ProcessId) -> &mut Consumer {
-        match self.world.program_mut(process) {
+    pub(crate) fn consumer(&mut self, process: ProcessId) -> &mut Consumer {
+        match self.program_mut(process) {
             Some(Client::Consumer(consumer)) => consumer,
             _ => panic!("{process:?} is no consumer"),
         }

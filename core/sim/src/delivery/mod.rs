@@ -1,17 +1,11 @@
-//! Applications that depend on a delivery guarantee, on three nodes under faults.
+//! Three nodes under faults, for the applications of the crates above: Streams and the parts.
 //!
 //! An [`Application`] is the code around clients: it looks at them every few milliseconds and keeps
 //! the books. One node is harmed at a time, so that everything acknowledged has to stay.
 
-pub mod appends;
-mod client;
-mod feeder;
-#[doc(hidden)]
-pub mod growth;
-pub mod shares;
-#[doc(hidden)]
-pub mod tiering;
-pub mod transactions;
+pub(crate) mod client;
+pub(crate) mod late;
+mod released;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,9 +18,11 @@ use ottla_node::metadata::{MetadataImage, MetadataVersion};
 use ottla_protocol::ApiKey;
 
 use self::client::Client;
+use self::late::LateFrames;
+#[doc(hidden)]
+pub use self::released::{appends, growth, shares, tiering, transactions};
 use super::checks::Checks;
 use super::cluster::nodes::Shape;
-use super::world::Party;
 use super::{Network, Program, SimDisk, Tally, World, WorldConfig};
 
 const NODES: [i32; 3] = [1, 2, 3];
@@ -255,7 +251,12 @@ impl<P: Program> Stage<P> {
                 self.world.host_mut(id).into_iter().for_each(|host| host.wall_off_ms = off_ms);
             }
             Fault::LateRequest | Fault::LateResponse => {
-                late = Some((self.pick(A::APIS), fault == Fault::LateResponse));
+                late = Some(LateFrames {
+                    api: self.pick(A::APIS),
+                    is_response: fault == Fault::LateResponse,
+                    timeout_ms: REQUEST_TIMEOUT_MS,
+                    seen: self.world.tally().frames,
+                });
             }
             Fault::WorkerKilled | Fault::Zombie => {
                 application.replace_worker(self, fault == Fault::WorkerKilled);
@@ -269,15 +270,14 @@ impl<P: Program> Stage<P> {
         self.pass(application, rest_ms, true, None);
     }
 
-    /// Lets time pass. `late` names the frames to hold back: an API, and whether its responses.
+    /// Lets time pass.
     fn pass(
         &mut self,
         application: &mut impl Application<Program = P>,
         ms: i64,
         is_loaded: bool,
-        late: Option<(ApiKey, bool)>,
+        mut late: Option<LateFrames>,
     ) {
-        let mut seen = self.world.tally().frames;
         for _ in 0..ms / POLL_MS {
             let until = self.world.now().monotonic.plus_ms(POLL_MS);
             if self.is_available() {
@@ -285,29 +285,14 @@ impl<P: Program> Stage<P> {
             }
             application.poll(self, is_loaded);
             loop {
-                if let Some(late) = late {
-                    self.hold_back(late, std::mem::replace(&mut seen, self.world.tally().frames));
+                if let Some(late) = &mut late {
+                    late.hold_back(&mut self.world, &mut self.rng);
                 }
                 if !self.world.step(until) {
                     break;
                 }
             }
             self.world.take_traces();
-        }
-    }
-
-    /// Delays half of the matching frames since number `seen` past their client's patience.
-    fn hold_back(&mut self, (api, is_response): (ApiKey, bool), seen: u64) {
-        let new = self.world.flights().rev().take_while(|(number, _)| *number > seen);
-        let matching = new.filter(|(_, flight)| {
-            let client = if is_response { flight.to } else { flight.from };
-            matches!(client, Party::Process(_)) && flight.question.is_some_and(|question| question.api == api)
-        });
-        for number in matching.map(|(number, _)| number).collect::<Vec<_>>() {
-            if self.rng.chance(1, 2) {
-                self.world
-                    .delay_flight(number, (REQUEST_TIMEOUT_MS.cast_unsigned() + self.rng.below(600)) * 1_000);
-            }
         }
     }
 }

@@ -30,6 +30,17 @@ impl<S: Disk, P: Program> World<S, P> {
         self.break_connections(id);
     }
 
+    /// Takes a machine away for good.
+    pub(crate) fn remove_host(&mut self, id: i32) {
+        self.crash_host(id);
+        self.hosts.remove(&id);
+    }
+
+    /// Sets the wall clocks of all hosts and clients forward.
+    pub(crate) fn advance_wall_clocks(&mut self, ms: i64) {
+        self.config.wall_start += ms;
+    }
+
     /// The machine's power is lost: the process is gone, and what the disk had not written.
     pub fn power_loss(&mut self, id: i32) {
         self.crash_host(id);

@@ -1,0 +1,159 @@
+//! [`Admin`]: sends one operation at a time, each once, and tells the model what came of it.
+
+use std::collections::VecDeque;
+
+use ottla_base::ids::{TopicIdPartition, TopicPartition};
+use ottla_client::{Destination, RequestId};
+use ottla_node::broker::cluster_view::OFFSETS_TOPIC;
+use ottla_node::coordinator::group::partition_for;
+use ottla_protocol::ErrorCode;
+
+use super::checkers::partitions;
+use super::ledger::Ledger;
+use super::nodes::address;
+use super::operation::Operation;
+use super::plan::pick;
+use super::promises::Promise;
+use super::scenario::Scenario;
+use crate::ProcessId;
+use crate::checkers::Checker;
+use crate::workload::PARTITIONS;
+
+#[derive(Clone, Debug)]
+pub(super) struct Admin {
+    process: ProcessId,
+    pub queue: VecDeque<Operation>,
+    attempt: Option<Attempt>,
+    pub ledger: Ledger,
+}
+
+#[derive(Clone, Debug)]
+struct Attempt {
+    operation: Operation,
+    request: RequestId,
+    /// The node that was asked has had the newest topics.
+    is_node_current: bool,
+    /// The newest metadata has named that node as the leader of `partition`.
+    is_leader_current: bool,
+    /// The partition that has to carry the operation out, and its committed length before.
+    partition: Option<(TopicIdPartition, i64)>,
+}
+
+impl Admin {
+    pub fn new(process: ProcessId) -> Self {
+        Self { process, queue: VecDeque::new(), attempt: None, ledger: Ledger::default() }
+    }
+
+    pub fn pending(&self) -> impl Iterator<Item = &Operation> {
+        self.attempt.iter().map(|attempt| &attempt.operation).chain(&self.queue)
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.pending().next().is_none()
+    }
+}
+
+impl Scenario {
+    pub(super) fn poll_admin(&mut self) {
+        let now = self.world.now().monotonic;
+        for reply in self.world.admin(self.admin.process).take_replies(now) {
+            if let Some(attempt) = self.admin.attempt.take_if(|attempt| attempt.request == reply.id) {
+                self.conclude(&attempt, attempt.operation.error_of(&reply));
+            }
+        }
+        if self.admin.attempt.is_none()
+            && let Some(operation) = self.admin.queue.pop_front()
+        {
+            self.admin.attempt = self.attempt(operation);
+            self.world.tell(self.admin.process, ());
+        }
+    }
+
+    fn attempt(&mut self, operation: Operation) -> Option<Attempt> {
+        let (node, partition) = self.addressee(&operation)?;
+        let now = self.world.now();
+        let to = Destination::Coordinator(address(node));
+        let known = &self.host(node)?.node()?.published.image;
+        let is_node_current =
+            known.topics_by_name().all(|topic| !self.model.deleted_topics.contains(&topic.id));
+        let request = operation.clone().send(self.world.admin(self.admin.process), now.monotonic, &to)?;
+        self.admin.ledger.note_request(&operation, now.wall);
+        match &operation {
+            Operation::DeleteTopic(_, id) => _ = self.model.deleted_topics.insert(*id),
+            Operation::DeleteRecords(name, offset) => {
+                self.model.unanswered_deletions.push((name.clone(), *offset))
+            }
+            _ => {}
+        }
+        let registration = partition.and_then(|id| self.registration(id));
+        let is_leader_current = registration.is_some_and(|registration| registration.leader == node);
+        let partition = partition.map(|id| (id, self.model.histories[&id].end()));
+        Some(Attempt { operation, request, is_node_current, is_leader_current, partition })
+    }
+
+    /// Chooses a broker. Where a leader is needed, any that believes to lead will do.
+    fn addressee(&mut self, operation: &Operation) -> Option<(i32, Option<TopicIdPartition>)> {
+        let needed = match operation {
+            Operation::DeleteRecords(name, _) => Some(name.clone()),
+            Operation::Commit(group, ..)
+            | Operation::DeleteOffset(group, _)
+            | Operation::DeleteGroup(group) => Some(TopicPartition {
+                topic: OFFSETS_TOPIC.into(),
+                partition: partition_for(group, PARTITIONS),
+            }),
+            _ => None,
+        };
+        let candidate = |id: &i32| {
+            let mut replicas = partitions(self.host(*id)?.node()?);
+            let Some(name) = &needed else { return Some((*id, None)) };
+            let leader = replicas.find(|replica| replica.is_leader() && replica.name() == name)?;
+            Some((*id, Some(leader.id())))
+        };
+        let candidates: Vec<_> = self.shape.brokers.iter().filter_map(candidate).collect();
+        pick(&mut self.rng, &candidates).copied()
+    }
+
+    fn conclude(&mut self, attempt: &Attempt, error: Option<ErrorCode>) {
+        let operation = &attempt.operation;
+        self.note(format_args!("{operation:?}: {}", error.map_or("no response", ErrorCode::name)));
+        let Some(error) = error else { return };
+        if let Operation::DeleteRecords(..) = operation {
+            self.watch();
+            self.model.unanswered_deletions.pop();
+        }
+        if error.is_none() {
+            self.note_success(attempt);
+        } else if operation.may_be_refused_with(error) {
+            self.admin.ledger.note_refusal();
+        } else {
+            self.promises.check(Promise::FailsForAReason, error.is_retriable(), || {
+                format!("{operation:?} was refused with {error:?}")
+            });
+        }
+    }
+
+    fn note_success(&mut self, attempt: &Attempt) {
+        let operation = &attempt.operation;
+        let Some((id, length_before)) = attempt.partition else { return self.admin.ledger.note_success() };
+        let mut witnesses = self.registration(id).map(|known| known.isr.to_vec()).unwrap_or_default();
+        witnesses.retain(|node| !self.weak.contains(node));
+        let history = self.model.histories.get_mut(&id).expect("a known partition");
+        let has_written = history.end() > length_before;
+        match operation {
+            Operation::DeleteRecords(_, offset) if attempt.is_node_current => {
+                history.deleted_below.extend(witnesses.into_iter().map(|node| (node, *offset)));
+            }
+            Operation::Commit(..) => self.promises.check(Checker::AcknowledgedOffsets, has_written, || {
+                format!("{operation:?} was acknowledged before its record was committed")
+            }),
+            Operation::DeleteGroup(group) => self.workloads.forget_group(group),
+            // As in Apache Kafka, a replaced coordinator may find nothing to delete.
+            Operation::DeleteOffset(..) if !attempt.is_leader_current => return,
+            _ => {}
+        }
+        // Otherwise the request may have met a deleted topic of the same name.
+        if attempt.is_node_current {
+            self.admin.ledger.note_success();
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! Damaged bytes in segments, and remote objects that are damaged or lost.
+//!
+//! A batch is damaged on one replica at most, and an object only while all replicas have its
+//! records, so a sound copy always remains.
+
+use bytes::Bytes;
+use ottla_base::rng::Rng;
+use ottla_base::tree::BTreeSet;
+use ottla_log::record::{BATCH_HEADER_SIZE, batches};
+use ottla_log::{LogStore as _, file_names};
+use ottla_protocol::Uuid;
+
+use super::fault::Fault;
+use super::inspection::places_in;
+use super::model::Place;
+use super::plan::pick;
+use super::scenario::Scenario;
+use crate::SimDisk;
+
+/// How long a run waits for brokers to repair damage, before an operator does, µs.
+pub(super) const REPAIR_US: u64 = 10_000_000;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Damage {
+    flips: Vec<Flip>,
+    /// A fault that awaits the next upload, and the objects that are older.
+    next_upload: Option<(Fault, BTreeSet<Uuid>)>,
+}
+
+/// A flipped bit in a segment file.
+#[derive(Clone, Debug)]
+struct Flip {
+    node: i32,
+    place: Place,
+    path: String,
+    position: usize,
+    /// The file's bytes up to the end of the damaged batch.
+    content: Vec<u8>,
+}
+
+impl Flip {
+    fn is_on(&self, disk: &SimDisk) -> bool {
+        disk.untroubled().read(&self.path).is_ok_and(|content| content.starts_with(&self.content))
+    }
+
+    fn toggle(&self, disk: &mut SimDisk) {
+        if let Ok(file) = disk.untroubled().open(&self.path) {
+            disk.flip(&file, self.position as u64, 0);
+        }
+    }
+}
+
+impl Scenario {
+    /// Flips a bit in the records of a committed batch, often in the leader's active segment.
+    pub(super) fn damage_segment(&mut self, rng: &mut Rng) -> Option<()> {
+        let histories: Vec<_> = self.model.partitions().collect();
+        let history = *pick(rng, &histories)?;
+        let id = history.id;
+        let registration = self.registration(id)?;
+        let node = if rng.chance(1, 2) { registration.leader } else { *pick(rng, &registration.replicas)? };
+        let log = self.replica(node, id)?.log();
+        let segment = if rng.chance(1, 2) { log.segments().last()? } else { pick(rng, log.segments())? };
+        let file = file_names::with_offset(segment.base_offset, file_names::LOG_SUFFIX);
+        let path = format!("{}/{file}", log.dir());
+        let mut content = self.host(node)?.store.untroubled().read(&path).ok()?;
+
+        let all: Vec<_> = batches(&Bytes::from(content.clone())).map_while(Result::ok).collect();
+        let index = rng.below(all.len() as u64) as usize;
+        let batch = all.get(index).filter(|batch| batch.records_count > 0)?;
+        let place = (id, batch.base_offset);
+        if history.damaged.contains(&place.1) || !self.is_on_all_replicas(place) {
+            return None;
+        }
+        let start: usize = all[..index].iter().map(|batch| batch.bytes().len()).sum();
+        let position = start + BATCH_HEADER_SIZE + rng.below(batch.body().len() as u64) as usize;
+        content[position] ^= 1;
+        content.truncate(start + batch.bytes().len());
+
+        self.note(format_args!("offset {} is damaged in {path} of node {node}", place.1));
+        let flip = Flip { node, place, path, position, content };
+        flip.toggle(&mut self.world.host_mut(node)?.store);
+        for earlier in &mut self.damage.flips {
+            if earlier.node == node && earlier.path == flip.path && position < earlier.content.len() {
+                earlier.content[position] ^= 1;
+            }
+        }
+        self.damage.flips.push(flip);
+        self.model.histories.get_mut(&id)?.damaged.extend(batch.base_offset..batch.next_offset());
+        Some(())
+    }
+
+    /// Tells whether several replicas are assigned, and each has a record in its local log.
+    fn is_on_all_replicas(&self, (id, offset): Place) -> bool {
+        let Some(registration) = self.registration(id) else { return false };
+        let has_record = |node: &i32| {
+            let log = self.replica(*node, id).map(|replica| replica.log());
+            log.is_some_and(|log| (log.local_log_start_offset()..log.high_watermark()).contains(&offset))
+        };
+        let are_disks_sound = self.weak.is_empty() && self.bad_disks.is_empty();
+        are_disks_sound && registration.isr.len() > 1 && registration.replicas.iter().all(has_record)
+    }
+
+    /// Tells whether a node has a damaged batch, at which a recovery would cut its log.
+    pub(super) fn has_damage(&self, node: i32) -> bool {
+        let mut flips = self.damage.flips.iter().filter(|flip| flip.node == node);
+        self.host(node).is_some_and(|host| flips.any(|flip| flip.is_on(&host.store)))
+    }
+
+    /// Restores the flipped bits that no broker has to find, as an operator would after consumers
+    /// have failed: a fetch sends a file's bytes unread. Damage that an upload meets stays.
+    pub(super) fn restore_unread_damage(&mut self) {
+        if self.damage.flips.is_empty() {
+            return;
+        }
+        let remote = self.remote_records();
+        for flip in std::mem::take(&mut self.damage.flips).into_iter().rev() {
+            let (id, offset) = flip.place;
+            let is_uploaded = remote.range(flip.place..(id, i64::MAX)).next().is_some();
+            let leader = self.replica(flip.node, id).filter(|replica| replica.is_leader());
+            let tiered = leader.map(|leader| leader.log()).filter(|log| log.is_tiered());
+            let is_closed =
+                tiered.is_some_and(|log| log.closed_segments().any(|(range, _)| range.contains(&offset)));
+            if is_closed && !is_uploaded {
+                self.damage.flips.push(flip);
+            } else if let Some(host) = self.world.host_mut(flip.node).filter(|host| flip.is_on(&host.store)) {
+                flip.toggle(&mut host.store);
+                self.note(format_args!("offset {offset} is restored in {} of node {}", flip.path, flip.node));
+            }
+        }
+    }
+
+    /// Harms an object whose local files are not about to go, or else the next one that arrives.
+    /// No broker could notice harm between its last check of an object and its deletion of a file.
+    pub(super) fn harm_some_object(&mut self, rng: &mut Rng, fault: Fault) {
+        let objects: Vec<Uuid> = self.objects().collect();
+        let stays_local = |object: &Uuid| {
+            let places = self.places_in_object(*object);
+            places.iter().all(|(id, _)| !self.model.histories[id].policy.has_local_retention)
+        };
+        match pick(rng, &objects).copied().filter(stays_local) {
+            Some(object) => self.harm_object(object, fault),
+            None => self.damage.next_upload = Some((fault, objects.into_iter().collect())),
+        }
+    }
+
+    /// Harms an object that the last event has stored, if a fault awaits one.
+    pub(super) fn harm_upload(&mut self) {
+        let Some((fault, older)) = &self.damage.next_upload else { return };
+        let Some(object) = self.objects().find(|object| !older.contains(object)) else { return };
+        self.harm_object(object, *fault);
+        self.damage.next_upload = None;
+    }
+
+    fn objects(&self) -> impl Iterator<Item = Uuid> {
+        self.world.remote.segments.iter().filter(|(_, files)| files.is_some()).map(|(id, _)| *id)
+    }
+
+    fn places_in_object(&self, object: Uuid) -> Vec<Place> {
+        let files = self.world.remote.segments[&object].as_ref();
+        files.map(|files| places_in(&self.model, &files.records)).unwrap_or_default()
+    }
+
+    fn harm_object(&mut self, object: Uuid, fault: Fault) {
+        let places = self.places_in_object(object);
+        let Some((id, offset)) = places.first().copied() else { return };
+        if !places.iter().all(|place| self.is_on_all_replicas(*place)) {
+            return;
+        }
+        let Some(Some(mut files)) = self.world.remote.segments.remove(&object) else { return };
+        if fault == Fault::ObjectDamaged {
+            let mut records = files.records.to_vec();
+            *records.last_mut().expect("an object with records") ^= 1 << self.rng.below(8);
+            files.records = records.into();
+            self.world.remote.segments.insert(object, Some(files));
+        }
+        let name = self.model.histories[&id].name.clone();
+        self.note(format_args!("{fault:?}: {object}, from offset {offset} of {name}"));
+        self.count(fault);
+    }
+}

@@ -1,0 +1,130 @@
+//! The end of a run: the cluster heals, all work is finished, and everything is read once more.
+
+use ottla_node::partition::Partition;
+
+use super::fault::Fault;
+use super::operation::Operation;
+use super::plan::{Feature, one_of};
+use super::promises::Promise;
+use super::scenario::Scenario;
+use crate::SimDisk;
+
+const HANG_US: u64 = 28_000_000;
+/// The size of the workloads' largest segments.
+const SEGMENT_BYTES_MAX: u64 = 4_000;
+
+impl Scenario {
+    pub(super) fn end(&mut self) {
+        self.heal();
+        self.strike_healthy_cluster();
+        self.finish_work();
+        self.wait_for(Promise::RetentionApplied, |run| {
+            let (node, replica) = run.replicas().find(|(_, replica)| run.exceeds_retention(replica))?;
+            Some(format!(
+                "{} has {} bytes on node {node}, from offset {}",
+                replica.name(),
+                replica.size(),
+                replica.log().local_log_start_offset()
+            ))
+        });
+        self.with_workloads(|workloads, run| {
+            workloads.auditor.iter_mut().for_each(|auditor| auditor.restart(run))
+        });
+        self.wait_for(Promise::WorkEnds, |run| run.workloads.auditor.as_ref()?.outstanding(run));
+        self.inspect();
+        if self.plan.has(Feature::Tiering) {
+            self.empty_store();
+        }
+    }
+
+    fn heal(&mut self) {
+        self.is_loaded = false;
+        self.heal_network();
+        self.rolling.clear();
+        self.world.remote.failures_in_100 = 0;
+        self.world.remote.delay_max_ms = 0;
+        for id in self.shape.nodes() {
+            self.world.host_mut(id).into_iter().for_each(|host| host.wall_off_ms = 0);
+        }
+        self.mend_all_disks();
+        while let Some(stage) = self.growth.stages.front().copied().filter(|_| !self.promises.is_broken()) {
+            self.wait_for(Promise::BalancedRests, |run| {
+                (run.growth.stages.front() == Some(&stage))
+                    .then(|| format!("{stage:?} does not end: {:?}", run.balance()))
+            });
+        }
+        self.await_health();
+    }
+
+    /// Strikes with the faults whose outcome can be judged only if nothing else is wrong.
+    fn strike_healthy_cluster(&mut self) {
+        let last_faults: [(&[Fault], fn(&mut Self)); 6] = [
+            (&[Fault::DirectoryFailed], Self::lose_a_directory),
+            (&[Fault::AddressLost, Fault::ClosedAtOnce], Self::lead_one_astray),
+            (&[Fault::SlowHandOver], Self::part_slowly),
+            (&[Fault::DirectoryMissing, Fault::DirectoriesSwapped], Self::mix_up_disks),
+            (Fault::MISTAKES, Self::make_mistakes),
+            (&[Fault::Hang], Self::hang),
+        ];
+        for (faults, strike) in last_faults {
+            if faults.iter().any(|fault| self.plan.may_meet(*fault)) && !self.promises.is_broken() {
+                strike(self);
+                self.await_health();
+            }
+        }
+    }
+
+    fn hang(&mut self) {
+        let node = one_of(&mut self.rng, &self.shape.brokers);
+        self.pass_under_load(1_000_000);
+        self.note(format_args!("{node} hangs"));
+        self.count(Fault::Hang);
+        self.world.pause_host(node, HANG_US);
+        self.pass(HANG_US);
+    }
+
+    pub(super) fn pass_under_load(&mut self, microseconds: u64) {
+        self.is_loaded = true;
+        self.pass(microseconds);
+        self.is_loaded = false;
+    }
+
+    /// Writes to each partition once more, and waits until all workloads are done.
+    fn finish_work(&mut self) {
+        let names: Vec<_> = self.model.partitions().map(|history| history.name.clone()).collect();
+        for name in &names {
+            self.with_workloads(|workloads, run| workloads.writers[0].write(run, name));
+        }
+        self.wait_for(Promise::WorkEnds, |run| {
+            run.lift_message_limits();
+            run.workloads.outstanding(run)
+        });
+        self.await_health();
+    }
+
+    fn exceeds_retention(&self, replica: &Partition<SimDisk>) -> bool {
+        let log = replica.log();
+        let limit = |key| self.setting(&replica.name().topic, key)?.parse::<u64>().ok();
+        let bytes = match log.is_tiered() {
+            true => self.model.histories[&replica.id()].bytes_from(log.log_start_offset()),
+            false => log.size(),
+        };
+        let exceeds = |bytes, key| limit(key).is_some_and(|limit| bytes > limit + 2 * SEGMENT_BYTES_MAX);
+        log.config().delete && exceeds(bytes, "retention.bytes")
+            || log.is_tiered() && exceeds(log.size(), "local.retention.bytes")
+    }
+
+    /// Deletes the workloads' topics while the store fails now and then.
+    fn empty_store(&mut self) {
+        self.needs_topics = false;
+        self.world.remote.failures_in_100 = 30;
+        self.wait_for(Promise::StoreEmptied, |run| {
+            if let Some(history) = run.model.partitions().next().filter(|_| run.admin.is_idle()) {
+                run.admin
+                    .queue
+                    .push_back(Operation::DeleteTopic(history.name.topic.clone(), history.id.topic_id));
+            }
+            run.world.remote.segments.keys().next().map(|object| format!("the object {object} is left"))
+        });
+    }
+}

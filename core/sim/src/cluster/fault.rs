@@ -1,0 +1,188 @@
+//! [`Fault`]: all that can be done to a cluster, by accident or by an administrator.
+
+use ottla_base::rng::Rng;
+
+/// A fault injected into the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fault {
+    /// A node's process is killed.
+    Crash,
+    /// The process of the active controller is.
+    CrashController,
+    /// A node loses its power.
+    PowerLoss,
+    /// All nodes do.
+    PowerLossOfAll,
+    /// A node is stopped as it should be.
+    Stop,
+    /// All are, one after the other.
+    RollingRestart,
+    /// A process stands still for a while.
+    Pause,
+    /// A node is cut off from the others, in both directions.
+    Isolate,
+    /// ... and from clients, too.
+    IsolateFromAll,
+    /// Nothing that it sends arrives.
+    Mute,
+    /// Nothing arrives that is sent to it.
+    Deafen,
+    /// Two nodes are cut off from each other, and others see both.
+    Bridge,
+    /// Everything that was cut is joined.
+    Join,
+    /// The network is slow.
+    Slow,
+    /// One direction is.
+    SlowLine,
+    /// A connection breaks.
+    CutConnection,
+    /// A wall clock jumps.
+    ClockJump,
+    /// A client is killed, and another takes its place.
+    ClientKilled,
+    /// A partition moves to other brokers.
+    Reassign,
+    /// Preferred leaders are elected.
+    Elect,
+    /// A disk of a broker fails: with another it lives on, without it ends.
+    DirectoryFailed,
+    /// A disk of a broker is full for a while.
+    DiskFull,
+    /// Connections to a node break, and its name no longer resolves.
+    AddressLost,
+    /// They break, and new ones are closed at once.
+    ClosedAtOnce,
+    /// A broker is started without one of its disks.
+    DirectoryMissing,
+    /// It is started with its disks in each other's places.
+    DirectoriesSwapped,
+    /// A node is started with another `controller.quorum.voters`.
+    VotersEdited,
+    /// A controller gets an empty disk, and is formatted as its message advises.
+    DiskReplaced,
+    /// A node is down until tombstones, markers, producers and short retentions have expired.
+    Absence,
+    /// A node stands still for nearly `request.timeout.ms` of the other nodes.
+    Hang,
+    /// All wall clocks advance by a minute or by half an hour.
+    TimeLeap,
+    /// A client's requests arrive after it has given up on them and repeated them.
+    LateRequest,
+    /// Responses arrive too late, so that a broker gets their requests twice.
+    LateResponse,
+    /// A worker stands still for longer than its timeouts, and goes on beside its successor.
+    Zombie,
+    /// A leader hands over and keeps serving, while its successor writes and deletes.
+    SlowHandOver,
+    /// A bit flips in one replica's segment.
+    SegmentDamaged,
+    /// A bit flips in a remote object.
+    ObjectDamaged,
+    /// The objects of a remote segment vanish.
+    ObjectLost,
+    /// The remote store fails or is slow.
+    StoreTrouble,
+    /// A topic is deleted, and created again with other settings.
+    RecreateTopic,
+    /// A topic gets another partition.
+    AddPartitions,
+    /// A topic's retention, cleanup policy, tiering or limits change.
+    ChangeSetting,
+    /// Records are deleted up to any committed offset, often within a batch.
+    DeleteRecords,
+    /// A user is deleted, or gets a credential.
+    RecreateUser,
+    /// A group is deleted, and its name is used again.
+    RecreateGroup,
+}
+
+impl Fault {
+    /// An operator's mistakes, which end some runs.
+    #[doc(hidden)]
+    pub const MISTAKES: &[Self] = &[Self::VotersEdited, Self::DiskReplaced];
+
+    /// The faults of nodes, disks and links. [`Fault::every`] lists the others too.
+    pub const ALL: [Self; 26] = [
+        Self::Crash,
+        Self::CrashController,
+        Self::PowerLoss,
+        Self::PowerLossOfAll,
+        Self::Stop,
+        Self::RollingRestart,
+        Self::Pause,
+        Self::Isolate,
+        Self::IsolateFromAll,
+        Self::Mute,
+        Self::Deafen,
+        Self::Bridge,
+        Self::Join,
+        Self::Slow,
+        Self::SlowLine,
+        Self::CutConnection,
+        Self::ClockJump,
+        Self::ClientKilled,
+        Self::Reassign,
+        Self::Elect,
+        Self::DirectoryFailed,
+        Self::DiskFull,
+        Self::AddressLost,
+        Self::ClosedAtOnce,
+        Self::DirectoryMissing,
+        Self::DirectoriesSwapped,
+    ];
+
+    /// The faults of time, clients and stored data, and the operations on that data.
+    const OF_DATA: &[Self] = &[
+        Self::Absence,
+        Self::Hang,
+        Self::TimeLeap,
+        Self::LateRequest,
+        Self::LateResponse,
+        Self::Zombie,
+        Self::SlowHandOver,
+        Self::SegmentDamaged,
+        Self::ObjectDamaged,
+        Self::ObjectLost,
+        Self::StoreTrouble,
+        Self::RecreateTopic,
+        Self::AddPartitions,
+        Self::ChangeSetting,
+        Self::DeleteRecords,
+        Self::RecreateUser,
+        Self::RecreateGroup,
+    ];
+
+    #[doc(hidden)]
+    pub fn every() -> impl Iterator<Item = Self> {
+        [&Self::ALL, Self::MISTAKES, Self::OF_DATA].concat().into_iter()
+    }
+
+    /// Draws some of [`Fault::ALL`].
+    #[doc(hidden)]
+    pub fn some(rng: &mut Rng) -> Vec<Self> {
+        let some: Vec<Self> =
+            Self::ALL.into_iter().filter(|fault| !fault.ends_a_run() && rng.chance(2, 5)).collect();
+        if some.is_empty() { vec![Self::Crash] } else { some }
+    }
+
+    /// Tells whether it needs a healthy cluster, and so comes after the other faults.
+    pub(super) fn ends_a_run(self) -> bool {
+        use Fault::*;
+        matches!(
+            self,
+            DirectoryMissing | DirectoriesSwapped | VotersEdited | DiskReplaced | SlowHandOver | Hang
+        )
+    }
+
+    /// Gives the percentage of the sparsest runs that have it. Faults that take long are rare.
+    pub(super) fn weight(self) -> u64 {
+        use Fault::*;
+        match self {
+            Crash | Absence | RecreateTopic | DeleteRecords | SegmentDamaged => 20,
+            PowerLoss | Reassign | ChangeSetting | ObjectDamaged | ObjectLost | StoreTrouble => 14,
+            _ if self.ends_a_run() => 3,
+            _ => 8,
+        }
+    }
+}

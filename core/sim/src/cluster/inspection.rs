@@ -1,0 +1,169 @@
+//! Compares the files of all replicas, and the remote objects, with the model.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use ottla_base::tree::BTreeSet;
+use ottla_log::record::{Batch, Compressors, batches};
+use ottla_node::partition::Partition;
+
+use super::checkers::partitions;
+use super::model::{Entry, History, Model, Place, entries, read_batches};
+use super::promises::{Promise, Promises};
+use super::scenario::Scenario;
+use crate::SimDisk;
+use crate::checkers::Checker;
+
+impl Scenario {
+    pub(super) fn inspect(&mut self) {
+        self.watch();
+        self.check_images();
+        self.check_ledger();
+        self.with_workloads(|workloads, run| workloads.inspect(run));
+        let remote = self.remote_records();
+        for (node, host) in self.world.hosts() {
+            for replica in host.node().into_iter().flat_map(partitions) {
+                let Some(history) = self.model.histories.get(&replica.id()) else { continue };
+                let mut inspection = Inspection {
+                    name: format!("{} on node {node}", history.name),
+                    replica,
+                    disk: &host.store,
+                    history,
+                    model: &self.model,
+                    promises: &mut self.promises,
+                };
+                inspection.check_local_log();
+                inspection.check_remote_part(&remote);
+            }
+        }
+    }
+
+    /// Lists the records of which the remote store has a sound copy.
+    pub(super) fn remote_records(&self) -> BTreeSet<Place> {
+        let objects = self.world.remote.segments.values().flatten();
+        objects.flat_map(|files| places_in(&self.model, &files.records)).collect()
+    }
+}
+
+/// Lists the workloads' records in the sound batches of a segment.
+pub(super) fn places_in(model: &Model, segment: &Bytes) -> Vec<Place> {
+    let mut places = Vec::new();
+    for entry in batches(segment).map_while(Result::ok).flat_map(|batch| entries(&batch)) {
+        let known = entry.number.iter().flat_map(|number| &model.records[*number].places);
+        places.extend(known.filter(|place| place.1 == entry.offset));
+    }
+    places
+}
+
+struct Inspection<'a> {
+    name: String,
+    replica: &'a Partition<SimDisk>,
+    disk: &'a SimDisk,
+    history: &'a History,
+    model: &'a Model,
+    promises: &'a mut Promises,
+}
+
+impl Inspection<'_> {
+    fn check_local_log(&mut self) {
+        let log = self.replica.log();
+        let start = log.local_log_start_offset().max(log.log_start_offset());
+        let mut held = BTreeSet::new();
+        let mut records = Vec::new();
+        let mut next = 0;
+        for batch in read_batches(self.replica, self.disk, start) {
+            self.check_batch(&batch, next);
+            next = batch.next_offset();
+            if batch.check_crc().is_err() {
+                held.extend(batch.base_offset..next);
+            }
+            records.extend(entries(&batch).into_iter().filter(|record| record.offset >= start));
+        }
+        if held.is_empty() {
+            self.check_time_index(&records);
+        }
+        held.extend(records.iter().map(|record| record.offset));
+        let committed = start..log.high_watermark().min(self.history.end());
+        for record in records.iter().filter(|record| committed.contains(&record.offset)) {
+            self.check_record(record, |offset| committed.contains(&offset) && !held.contains(&offset));
+        }
+        self.check_gaps(committed, &held);
+    }
+
+    fn check_batch(&mut self, batch: &Batch, previous_end: i64) {
+        let name = &self.name;
+        let offset = batch.base_offset;
+        let is_sound = batch.check_crc().is_ok() || self.history.damaged.contains(&offset);
+        self.promises.check(Checker::LogsAreSound, is_sound && offset >= previous_end, || {
+            format!("{name}: the batch at {offset} is damaged, or begins before {previous_end}")
+        });
+        let log = self.replica.log();
+        let noted = log.leader_epochs().epoch_for_offset(offset.max(log.log_start_offset()));
+        self.promises.check(Checker::LeaderEpochsRise, noted == Some(batch.partition_leader_epoch), || {
+            format!(
+                "{name}: {offset} is of epoch {}, and the log says {noted:?}",
+                batch.partition_leader_epoch
+            )
+        });
+    }
+
+    /// Checks that a record is the committed one, and has not outlived its tombstone or marker.
+    fn check_record(&mut self, record: &Entry, is_dropped: impl Fn(i64) -> bool) {
+        let name = &self.name;
+        let known = &self.history.entries[record.offset as usize];
+        let is_same = known.digest == record.digest && known.number == record.number;
+        self.promises
+            .check(Promise::ReplicasAgree, is_same, || format!("{name} has {record:?} for {known:?}"));
+        if let Some(tombstone) = self.history.tombstone_of(known) {
+            self.promises.check(Checker::DeletedStaysDeleted, !is_dropped(tombstone), || {
+                format!("{name} has the record at {}, without its tombstone at {tombstone}", known.offset)
+            });
+        }
+        if let Some(marker) = known.marker {
+            self.promises.check(Promise::MarkersKept, !is_dropped(marker), || {
+                format!("{name} has {known:?}, without its marker")
+            });
+        }
+    }
+
+    fn check_gaps(&mut self, committed: Range<i64>, held: &BTreeSet<i64>) {
+        let history = self.history;
+        for missing in history.between(committed).iter().filter(|entry| !held.contains(&entry.offset)) {
+            let has_reason = history.may_lack(missing, self.model.latest_time);
+            self.promises.check(Promise::RemovedForAReason, has_reason, || {
+                format!("{} lacks {missing:?}: {:?}", self.name, history.policy)
+            });
+        }
+    }
+
+    fn check_time_index(&mut self, records: &[Entry]) {
+        let Some(time) = records.get(records.len() / 2).map(|record| record.timestamp) else { return };
+        let expected = records.iter().find(|record| record.timestamp >= time).map(|record| record.offset);
+        let mut disk = self.disk.untroubled();
+        let found = self.replica.log().fetch_offset_by_timestamp(&mut disk, &Compressors::default(), time);
+        let is_found = found.as_ref().is_ok_and(|found| found.map(|found| found.offset) == expected);
+        self.promises.check(Checker::TimesAreFound, is_found, || {
+            format!("{}: {time} is first at {expected:?}, found {found:?}", self.name)
+        });
+    }
+
+    /// Checks that the store has each record whose local file the replica has deleted.
+    fn check_remote_part(&mut self, remote: &BTreeSet<Place>) {
+        if self.model.deleted_topics.contains(&self.history.id.topic_id) {
+            return;
+        }
+        let offsets = self.replica.log_start_offset()..self.replica.log().local_log_start_offset();
+        for entry in self.history.owed(offsets, self.model.latest_time) {
+            self.promises.check(
+                Promise::ObjectsWhole,
+                remote.contains(&(self.history.id, entry.offset)),
+                || {
+                    format!(
+                        "{} has deleted offset {}, of which the store has no sound copy",
+                        self.name, entry.offset
+                    )
+                },
+            );
+        }
+    }
+}

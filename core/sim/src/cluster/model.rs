@@ -1,0 +1,251 @@
+//! [`Model`]: the records that each topic id must hold.
+//!
+//! The model reads a record from its leader in the event that commits it, before retention or
+//! compaction can touch it, and never forgets it. Acknowledgements, replicas, remote objects and
+//! consumers are all compared with that one history.
+
+mod history;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_base::ids::{TopicIdPartition, TopicPartition};
+use ottla_base::time::Timestamp;
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_log::record::{Batch, batches};
+use ottla_log::{FetchIsolation, LogStore as _};
+use ottla_node::broker::internal_topics::SHARE_STATE_TOPIC;
+use ottla_node::metadata::{MetadataImage, Published};
+use ottla_node::partition::Partition;
+use ottla_protocol::Uuid;
+
+pub(super) use self::history::{Entry, Fate, History, Kind, entries};
+use super::promises::{Promise, Promises};
+use crate::checkers::Checker;
+use crate::{ProcessId, SimDisk};
+
+/// The topics of the workloads.
+pub(super) const TOPICS: [&str; 3] = ["orders", "invoices", "events"];
+/// Bytes per read of a log. Few, so that reads begin in the middle of segments.
+const READ_BYTES: u64 = 2_000;
+
+/// A record's partition and offset.
+pub(super) type Place = (TopicIdPartition, i64);
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Model {
+    /// The newest metadata that any node has ever published.
+    pub metadata: Option<Arc<Published>>,
+    /// Those of deleted topics too.
+    pub histories: BTreeMap<TopicIdPartition, History>,
+    /// All records of the workloads. A record carries its index here as its number.
+    pub records: Vec<Sent>,
+    /// DeleteRecords requests without a response, which may yet reach any topic of their name.
+    pub unanswered_deletions: Vec<(TopicPartition, i64)>,
+    /// The topics whose deletion was requested.
+    pub deleted_topics: BTreeSet<Uuid>,
+    /// The latest time that any node's wall clock has shown.
+    pub latest_time: Timestamp,
+    pub producer_expiry_ms: Option<i64>,
+    producers: BTreeMap<i64, ProcessId>,
+}
+
+/// A record that was given to a producer.
+#[derive(Clone, Debug)]
+pub(super) struct Sent {
+    pub producer: ProcessId,
+    pub is_idempotent: bool,
+    /// A retry may have been committed too.
+    pub places: Vec<Place>,
+}
+
+impl Model {
+    pub fn image(&self) -> Option<&MetadataImage> {
+        self.metadata.as_ref().map(|published| &published.image)
+    }
+
+    /// Lists the partitions of the topic that has this name now.
+    pub fn partitions_of(&self, name: &str) -> impl Iterator<Item = &History> + use<'_> {
+        let topic_id = self.image().and_then(|image| image.topic(name)).map(|topic| topic.id);
+        self.histories.values().filter(move |history| Some(history.id.topic_id) == topic_id)
+    }
+
+    /// Lists the present partitions of the workloads' topics.
+    pub fn partitions(&self) -> impl Iterator<Item = &History> {
+        TOPICS.iter().flat_map(|name| self.partitions_of(name))
+    }
+
+    /// Counts the records that were ever committed to a topic.
+    pub fn length_of(&self, name: &str) -> i64 {
+        self.partitions_of(name).map(History::end).sum()
+    }
+
+    /// Tells whether a topic of this name was deleted. Clients know positions only by name.
+    pub fn was_deleted(&self, name: &str) -> bool {
+        let mut named = self.histories.values().filter(|history| history.name.topic == name);
+        named.any(|history| self.deleted_topics.contains(&history.id.topic_id))
+    }
+
+    /// Finds the highest position that a consumer can have from a deleted topic of the same name.
+    pub fn inherited_position_max(&self, history: &History) -> i64 {
+        let earlier =
+            self.histories.values().filter(|other| other.name == history.name && other.id != history.id);
+        earlier.map(History::end).max().unwrap_or(0)
+    }
+
+    pub fn entry(&self, (id, offset): Place) -> &Entry {
+        &self.histories[&id].entries[offset as usize]
+    }
+
+    /// Finds the record of a number at an offset, in the newest topic that has it there.
+    pub fn place_of(&self, number: usize, partition: i32, offset: i64) -> Option<Place> {
+        let places = &self.records.get(number)?.places;
+        places.iter().rfind(|place| place.0.partition == partition && place.1 == offset).copied()
+    }
+
+    /// Learns of topics and their settings. No topic may vanish unless it was deleted.
+    pub fn learn_metadata(&mut self, published: &Arc<Published>, promises: &mut Promises) {
+        for topic in published.image.topics_by_name() {
+            let settings = published.image.topic_configs(&topic.name);
+            for partition in topic.partitions.keys().copied() {
+                let id = TopicIdPartition { topic_id: topic.id, partition };
+                let name = TopicPartition { topic: topic.name.clone(), partition };
+                self.histories.entry(id).or_insert_with(|| History::new(id, name)).policy.widen(&settings);
+            }
+        }
+        if self.metadata.as_ref().is_some_and(|known| known.offset >= published.offset) {
+            return;
+        }
+        for History { id, name, deleted_below, .. } in self.histories.values_mut() {
+            let known = published.image.partition(id.topic_id, id.partition);
+            deleted_below.retain(|node, _| known.is_some_and(|known| known.replicas.contains(node)));
+            let exists = known.is_some();
+            promises.check(
+                Checker::MetadataKept,
+                exists || self.deleted_topics.contains(&id.topic_id),
+                || format!("{name} is gone at the metadata's offset {}", published.offset),
+            );
+        }
+        self.metadata = Some(published.clone());
+    }
+
+    /// Learns the records that a replica has committed beyond the known ones. False if it has none.
+    pub fn learn_commits(
+        &mut self,
+        replica: &Partition<SimDisk>,
+        disk: &SimDisk,
+        promises: &mut Promises,
+    ) -> bool {
+        let id = replica.id();
+        let high_watermark = replica.high_watermark();
+        let known_end = self.histories.get(&id).map(History::end);
+        let Some(mut next) = known_end.filter(|end| *end < high_watermark) else { return false };
+        for entry in read_batches(replica, disk, next).iter().flat_map(entries) {
+            if entry.offset == next && next < high_watermark {
+                self.commit(id, entry, promises);
+                next += 1;
+            }
+        }
+        promises.check(Checker::LogsAreSound, next == high_watermark, || {
+            format!("{} is committed up to {high_watermark}, and has no record at {next}", replica.name())
+        });
+        true
+    }
+
+    fn commit(&mut self, id: TopicIdPartition, entry: Entry, promises: &mut Promises) {
+        let is_of_workload = TOPICS.contains(&&*self.histories[&id].name.topic);
+        if let Some(number) = entry.number.filter(|_| is_of_workload) {
+            if self.records[number].is_idempotent {
+                self.check_idempotence(id, number, &entry, promises);
+            }
+            self.records[number].places.push((id, entry.offset));
+        }
+        self.histories.get_mut(&id).expect("a known partition").push(entry);
+    }
+
+    fn check_idempotence(
+        &mut self,
+        id: TopicIdPartition,
+        number: usize,
+        entry: &Entry,
+        promises: &mut Promises,
+    ) {
+        let sent = &self.records[number];
+        let name = &self.histories[&id].name;
+        let earlier = sent.places.iter().find(|place| place.0 == id && !self.may_forget_producer(**place));
+        promises.check(Checker::NoDuplicate, earlier.is_none(), || {
+            format!("{name}: {entry:?} repeats {earlier:?}")
+        });
+        // The producers of one transactional id share their producer id.
+        if entry.fate != Fate::Open {
+            let owner = *self.producers.entry(entry.producer_id).or_insert(sent.producer);
+            promises.check(Checker::ProducerIdsUnique, owner == sent.producer, || {
+                format!("{} is the id of {owner:?} and of {:?}", entry.producer_id, sent.producer)
+            });
+        }
+    }
+
+    /// Tells whether a leader may have forgotten a record's sequence number. As in Apache Kafka,
+    /// it may once the record is deleted or its producer id has expired.
+    pub fn may_forget_producer(&self, place: Place) -> bool {
+        let age_ms = self.latest_time - self.entry(place).timestamp;
+        place.1 < self.histories[&place.0].removable_below
+            || self.producer_expiry_ms.is_some_and(|expiry_ms| age_ms >= expiry_ms)
+    }
+
+    /// Demands a reason for each record below a replica's log start offset.
+    pub fn check_start(
+        &mut self,
+        node: i32,
+        replica: &Partition<SimDisk>,
+        disk: &SimDisk,
+        promises: &mut Promises,
+    ) {
+        let start = replica.log_start_offset();
+        let Some(history) = self.histories.get_mut(&replica.id()) else { return };
+        if start <= history.removable_below {
+            return;
+        }
+        // The share coordinator deletes its own old records. The workload checks what remains.
+        let is_requested = history.name.topic == SHARE_STATE_TOPIC
+            || self.unanswered_deletions.contains(&(history.name.clone(), start));
+        let uncommitted = read_batches(replica, disk, history.end());
+        let uncommitted_bytes = uncommitted.iter().map(|batch| batch.bytes().len() as u64).sum();
+        let retained = history.first_retained(self.latest_time, uncommitted_bytes, replica.size());
+        promises.check(Promise::RemovedForAReason, is_requested || start <= retained, || {
+            let History { name, policy, .. } = &history;
+            format!("{name} starts at {start} on node {node}, and nothing took {retained}: {policy:?}")
+        });
+        history.removable_below = start;
+    }
+}
+
+/// Reads a replica's local batches from an offset on, without any effect on the node or its disk.
+pub(super) fn read_batches(replica: &Partition<SimDisk>, disk: &SimDisk, from: i64) -> Vec<Batch> {
+    let mut log = replica.log().clone();
+    let mut disk = disk.untroubled();
+    let mut next = from.max(log.local_log_start_offset()).max(log.log_start_offset());
+    let mut found: Vec<Batch> = Vec::new();
+    while next < log.log_end_offset() {
+        let read = log.read(&mut disk, next, READ_BYTES, FetchIsolation::LogEnd, true, None);
+        let slice = read.ok().and_then(|read| read.records);
+        let bytes: Bytes = slice.and_then(|slice| disk.read_slice(&slice).ok()).unwrap_or_default();
+        found.extend(batches(&bytes).map_while(Result::ok));
+        match found.last().map(|batch| batch.next_offset()) {
+            Some(end) if end > next => next = end,
+            _ => break,
+        }
+    }
+    found
+}
+
+/// Reads a record's number from its value, or from the first header of a tombstone.
+pub(super) fn number_of(value: Option<&Bytes>, header: Option<&Bytes>) -> Option<usize> {
+    let bytes = value.or(header)?.strip_prefix(b"#")?;
+    Some(u32::from_be_bytes(*bytes.first_chunk()?) as usize)
+}
+
+/// Builds a value that carries a record's number.
+pub(super) fn numbered(number: usize, padding: usize) -> Bytes {
+    [b"#", &(number as u32).to_be_bytes()[..], &vec![b'x'; padding]].concat().into()
+}

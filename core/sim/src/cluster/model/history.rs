@@ -1,0 +1,226 @@
+//! [`History`]: all that one partition has ever committed, and the reasons why a record may go.
+
+use std::ops::Range;
+
+use ottla_base::ids::{TopicIdPartition, TopicPartition};
+use ottla_base::time::Timestamp;
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_log::record::{Batch, Compressors, EndTxnMarker, Record};
+use ottla_protocol::Str;
+
+use super::number_of;
+use crate::agenda::Digest;
+
+#[derive(Clone, Debug)]
+pub struct History {
+    pub id: TopicIdPartition,
+    pub name: TopicPartition,
+    pub policy: Policy,
+    /// By offset, from 0 on.
+    pub entries: Vec<Entry>,
+    /// Retention or DeleteRecords explains the absence of each record below this offset.
+    pub removable_below: i64,
+    /// By node: the offset of the last DeleteRecords that was acknowledged while it was in sync.
+    pub deleted_below: BTreeMap<i32, i64>,
+    /// The offsets of the batches that were damaged on one replica.
+    pub damaged: BTreeSet<i64>,
+    /// By key: the offset of its newest committed record.
+    newest: BTreeMap<u64, i64>,
+    /// By producer id: the offsets of its open transaction.
+    open: BTreeMap<i64, Vec<i64>>,
+}
+
+/// A record of a log.
+#[derive(Clone, Debug)]
+pub struct Entry {
+    pub offset: i64,
+    pub kind: Kind,
+    pub fate: Fate,
+    /// The offset of the marker that has ended its transaction.
+    pub marker: Option<i64>,
+    /// Its number, if a workload has sent it.
+    pub number: Option<usize>,
+    pub producer_id: i64,
+    pub timestamp: Timestamp,
+    /// A digest of its key, value and leader epoch.
+    pub digest: u64,
+    /// A digest of its key.
+    key: u64,
+    /// The size of the batch if this is its last record, and else 0.
+    batch_bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Value,
+    Tombstone,
+    Marker { is_commit: bool },
+}
+
+/// The state of a record's transaction. A record outside of transactions counts as committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fate {
+    Open,
+    Committed,
+    Aborted,
+}
+
+/// The most that a topic's settings have ever allowed to remove. Nodes hear of changes late.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Policy {
+    pub compacts: bool,
+    pub has_local_retention: bool,
+    retention_ms: Option<u64>,
+    retention_bytes: Option<u64>,
+    delete_retention_ms: Option<u64>,
+}
+
+impl Policy {
+    /// Adds what these settings allow. The default retentions are longer than any run.
+    pub fn widen(&mut self, settings: &BTreeMap<Str, Str>) {
+        let number = |key: &str| settings.get(key).and_then(|value| value.parse::<u64>().ok());
+        let lower = |limit: &mut Option<u64>, key| *limit = number(key).into_iter().chain(*limit).min();
+        let cleanup = settings.get("cleanup.policy").map_or("delete", |policy| policy);
+        self.compacts |= cleanup.contains("compact");
+        self.has_local_retention |= number("local.retention.bytes").is_some();
+        lower(&mut self.delete_retention_ms, "delete.retention.ms");
+        if cleanup.contains("delete") {
+            lower(&mut self.retention_ms, "retention.ms");
+            lower(&mut self.retention_bytes, "retention.bytes");
+        }
+    }
+}
+
+impl History {
+    pub fn new(id: TopicIdPartition, name: TopicPartition) -> Self {
+        Self {
+            id,
+            name,
+            policy: Policy::default(),
+            entries: Vec::new(),
+            removable_below: 0,
+            deleted_below: BTreeMap::new(),
+            damaged: BTreeSet::new(),
+            newest: BTreeMap::new(),
+            open: BTreeMap::new(),
+        }
+    }
+
+    pub fn end(&self) -> i64 {
+        self.entries.len() as i64
+    }
+
+    pub fn between(&self, offsets: Range<i64>) -> &[Entry] {
+        let end = offsets.end.clamp(0, self.end());
+        &self.entries[offsets.start.clamp(0, end) as usize..end as usize]
+    }
+
+    pub fn bytes_from(&self, offset: i64) -> u64 {
+        self.between(offset..self.end()).iter().map(|entry| entry.batch_bytes).sum()
+    }
+
+    /// Finds the first record of an open transaction that cannot have been removed.
+    pub fn first_open(&self) -> Option<i64> {
+        self.open.values().flatten().copied().filter(|offset| *offset >= self.removable_below).min()
+    }
+
+    pub fn push(&mut self, entry: Entry) {
+        match (entry.kind, entry.fate) {
+            (Kind::Marker { is_commit }, _) => self.end_transaction(&entry, is_commit),
+            (_, Fate::Open) => self.open.entry(entry.producer_id).or_default().push(entry.offset),
+            _ => _ = self.newest.insert(entry.key, entry.offset),
+        }
+        self.entries.push(entry);
+    }
+
+    fn end_transaction(&mut self, marker: &Entry, is_commit: bool) {
+        for offset in self.open.remove(&marker.producer_id).unwrap_or_default() {
+            let entry = &mut self.entries[offset as usize];
+            entry.marker = Some(marker.offset);
+            entry.fate = if is_commit { Fate::Committed } else { Fate::Aborted };
+            if is_commit {
+                let newest = self.newest.entry(entry.key).or_default();
+                *newest = offset.max(*newest);
+            }
+        }
+    }
+
+    /// Finds the tombstone that has deleted a record's key for good.
+    pub fn tombstone_of(&self, entry: &Entry) -> Option<i64> {
+        let newest = &self.entries[*self.newest.get(&entry.key)? as usize];
+        let is_visible = entry.kind == Kind::Value && entry.fate == Fate::Committed;
+        (is_visible && newest.kind == Kind::Tombstone).then_some(newest.offset)
+    }
+
+    /// Tells whether retention, a deletion or compaction may have taken a record.
+    pub fn may_lack(&self, entry: &Entry, now: Timestamp) -> bool {
+        let is_replaced = || self.newest.get(&entry.key).is_some_and(|newest| *newest > entry.offset);
+        let has_expired = entry.kind != Kind::Value && entry.is_older(self.policy.delete_retention_ms, now);
+        let is_obsolete = || match entry.fate {
+            Fate::Open => false,
+            Fate::Aborted => true,
+            Fate::Committed => has_expired || is_replaced(),
+        };
+        entry.offset < self.removable_below || self.policy.compacts && is_obsolete()
+    }
+
+    /// Lists the records that every consumer of these offsets must get.
+    pub fn owed(&self, offsets: Range<i64>, now: Timestamp) -> impl Iterator<Item = &Entry> {
+        let is_data =
+            |entry: &Entry| entry.fate != Fate::Aborted && !matches!(entry.kind, Kind::Marker { .. });
+        self.between(offsets).iter().filter(move |entry| is_data(entry) && !self.may_lack(entry, now))
+    }
+
+    /// Finds the first offset that retention must keep. A replica also counts its uncommitted
+    /// bytes, and its `local_bytes` may exceed the model's, as compaction can lengthen a batch.
+    pub fn first_retained(&self, now: Timestamp, uncommitted_bytes: u64, local_bytes: u64) -> i64 {
+        let mut bytes_after = self.bytes_from(self.removable_below) + uncommitted_bytes;
+        for entry in self.between(self.removable_below..self.end()) {
+            bytes_after -= entry.batch_bytes;
+            let is_surplus =
+                self.policy.retention_bytes.is_some_and(|limit| bytes_after.max(local_bytes) >= limit);
+            if !is_surplus && !entry.is_older(self.policy.retention_ms, now) && !self.may_lack(entry, now) {
+                return entry.offset;
+            }
+        }
+        self.end()
+    }
+}
+
+impl Entry {
+    fn new(batch: &Batch, record: &Record) -> Self {
+        let key = record.key.as_deref().unwrap_or_default();
+        let value = record.value.as_deref().unwrap_or_default();
+        let kind = match EndTxnMarker::read(key, value).filter(|_| batch.is_control()) {
+            Some(marker) => Kind::Marker { is_commit: marker.is_commit },
+            None if record.value.is_none() => Kind::Tombstone,
+            None => Kind::Value,
+        };
+        let mut digest = Digest(Digest::of(key));
+        digest.add(&batch.partition_leader_epoch.to_be_bytes());
+        digest.add(value);
+        let header = record.headers.first().and_then(|header| header.value.as_ref());
+        Self {
+            offset: record.offset,
+            kind,
+            fate: if batch.is_transactional() && !batch.is_control() { Fate::Open } else { Fate::Committed },
+            marker: None,
+            number: number_of(record.value.as_ref(), header),
+            producer_id: batch.producer_id,
+            timestamp: record.timestamp,
+            digest: digest.0,
+            key: Digest::of(key),
+            batch_bytes: if record.offset == batch.last_offset() { batch.bytes().len() as u64 } else { 0 },
+        }
+    }
+
+    fn is_older(&self, limit_ms: Option<u64>, now: Timestamp) -> bool {
+        limit_ms.is_some_and(|limit_ms| now - self.timestamp >= limit_ms.cast_signed())
+    }
+}
+
+/// Decodes the records of a batch. A damaged batch has none.
+pub fn entries(batch: &Batch) -> Vec<Entry> {
+    let records = batch.check_crc().ok().and_then(|()| batch.records(&Compressors::default()).ok());
+    records.into_iter().flatten().flatten().map(|record| Entry::new(batch, &record)).collect()
+}

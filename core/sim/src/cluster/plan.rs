@@ -1,0 +1,210 @@
+//! [`Plan`]: the features and faults that a seed draws for its run.
+//!
+//! Each run leaves most of them out (swarm testing), so that those it has meet often.
+
+use ottla_base::rng::Rng;
+use ottla_base::tree::BTreeSet;
+
+use super::fault::Fault;
+use super::protocols::Protocols;
+
+/// A workload or a setting that a run may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Feature {
+    /// Producers without idempotence, and one whose sequence numbers wrap.
+    MixedProducers,
+    /// Bursts of small batches, several in flight, while `max.message.bytes` falls and rises.
+    Pipelining,
+    /// Keys that are written again and deleted.
+    Tombstones,
+    /// Producers whose transactions overlap, commit and abort.
+    Transactions,
+    /// Workers that copy a topic exactly once.
+    Copiers,
+    /// Transactional ids that begin with nearly the last epoch.
+    ExhaustedEpochs,
+    ClassicGroups,
+    /// Groups of the consumer protocol (KIP-848).
+    ConsumerGroups,
+    /// A share group that works off a topic, with dead letters.
+    Shares,
+    Compaction,
+    Retention,
+    Tiering,
+    /// Producer ids, transactional ids and committed offsets expire within a run.
+    ShortExpiries,
+    /// The cluster grows from one node to four, and shrinks to three.
+    Growth,
+    /// One node speaks the API versions of the release before.
+    OlderRelease,
+    /// Faults of the network last four times as long, and so pile up.
+    LastingCuts,
+}
+
+impl Feature {
+    pub const ALL: &[Self] = &[
+        Self::MixedProducers,
+        Self::Pipelining,
+        Self::Tombstones,
+        Self::Transactions,
+        Self::Copiers,
+        Self::ExhaustedEpochs,
+        Self::ClassicGroups,
+        Self::ConsumerGroups,
+        Self::Shares,
+        Self::Compaction,
+        Self::Retention,
+        Self::Tiering,
+        Self::ShortExpiries,
+        Self::Growth,
+        Self::OlderRelease,
+        Self::LastingCuts,
+    ];
+
+    fn percent_of_runs(self) -> u64 {
+        match self {
+            Self::Tombstones | Self::Compaction => 65,
+            Self::Retention | Self::Tiering | Self::Transactions => 45,
+            Self::Growth | Self::OlderRelease => 12,
+            _ => 28,
+        }
+    }
+}
+
+/// Narrows the draw to one subject. The checkers are the same for all presets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Preset {
+    /// Any features.
+    World,
+    /// Replication, under producers and groups of these protocols.
+    Cluster(Protocols),
+    Transactions,
+    Shares,
+    Appends,
+    Growth,
+    Tiering,
+}
+
+impl Preset {
+    /// Lists the features of every run, and those that are left to the seed.
+    fn features(self) -> (&'static [Feature], &'static [Feature]) {
+        use Feature::*;
+        const OF_CLUSTERS: &[Feature] =
+            &[MixedProducers, Tombstones, Compaction, Retention, OlderRelease, LastingCuts];
+        match self {
+            Self::World => (&[], Feature::ALL),
+            Self::Cluster(Protocols::Classic) => (&[ClassicGroups], OF_CLUSTERS),
+            Self::Cluster(Protocols::Consumer) => (&[ConsumerGroups], OF_CLUSTERS),
+            Self::Cluster(Protocols::Mixed) => (&[ClassicGroups, ConsumerGroups], OF_CLUSTERS),
+            Self::Transactions => (&[Transactions, Copiers], &[ExhaustedEpochs]),
+            Self::Shares => (&[Shares], &[]),
+            Self::Appends => (&[Pipelining], &[]),
+            Self::Growth => (&[Growth], &[]),
+            Self::Tiering => (&[Tiering, Transactions], &[Retention]),
+        }
+    }
+
+    /// Lists the faults that most runs have.
+    fn favoured_faults(self) -> &'static [Fault] {
+        match self {
+            Self::World | Self::Growth => &[],
+            Self::Cluster(_) | Self::Shares => &[Fault::ClientKilled, Fault::Zombie],
+            Self::Transactions => &[Fault::LateRequest, Fault::Zombie],
+            Self::Appends => &[Fault::LateResponse, Fault::ChangeSetting],
+            Self::Tiering => &[Fault::StoreTrouble, Fault::Reassign],
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Plan {
+    pub features: BTreeSet<Feature>,
+    pub faults: Vec<Fault>,
+    /// `request.timeout.ms` of all clients.
+    pub request_timeout_ms: i64,
+}
+
+impl Plan {
+    pub fn draw(preset: Preset, rng: &mut Rng) -> Self {
+        let (fixed, optional) = preset.features();
+        let drawn = optional.iter().filter(|feature| rng.chance(feature.percent_of_runs(), 100));
+        let mut features: BTreeSet<Feature> = drawn.chain(fixed).copied().collect();
+        // The older release has neither share groups nor a balancer.
+        if features.contains(&Feature::Shares) || features.contains(&Feature::Growth) {
+            features.remove(&Feature::OlderRelease);
+        }
+        if !features.contains(&Feature::Copiers) {
+            features.remove(&Feature::ExhaustedEpochs);
+        }
+        // The balancer's economy can be judged only without faults.
+        let is_calm = preset == Preset::Growth && rng.chance(1, 3);
+        let density = one_of(rng, &[1, 2, 3]);
+        let mut is_drawn = |fault: &Fault| match preset.favoured_faults().contains(fault) {
+            true => rng.chance(2, 3),
+            false => rng.chance(density * fault.weight(), 100),
+        };
+        let faults: Vec<Fault> = Fault::every().filter(|fault| !is_calm && is_drawn(fault)).collect();
+        let request_timeout_ms = if faults.contains(&Fault::SlowHandOver) { 5_000 } else { 1_000 };
+        Self { features, faults, request_timeout_ms }
+    }
+
+    pub fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    pub fn may_meet(&self, fault: Fault) -> bool {
+        self.faults.contains(&fault)
+    }
+
+    /// Lists the keys that all nodes of the run have.
+    pub fn node_settings(&self) -> Vec<(&'static str, &'static str)> {
+        let mut settings = vec![
+            ("auto.create.topics.enable", "false"),
+            ("errors.deadletterqueue.auto.create.topics.enable", "true"),
+            ("log.flush.start.offset.checkpoint.interval.ms", "1500"),
+            ("transaction.state.log.num.partitions", "2"),
+            ("share.coordinator.state.topic.num.partitions", "2"),
+            ("share.coordinator.snapshot.update.records.per.snapshot", "10"),
+            ("share.coordinator.state.topic.prune.interval.ms", "2000"),
+            ("group.share.min.record.lock.duration.ms", "4000"),
+            ("group.share.record.lock.duration.ms", "4000"),
+            ("group.share.min.heartbeat.interval.ms", "1000"),
+            ("group.share.heartbeat.interval.ms", "1000"),
+            ("group.share.min.session.timeout.ms", "6000"),
+            ("group.share.session.timeout.ms", "6000"),
+        ];
+        if self.has(Feature::Tiering) {
+            settings.extend([
+                ("ottla.remote.storage", "simulated"),
+                ("ottla.remote.cache.bytes", "1000000"),
+                ("remote.log.manager.task.interval.ms", "400"),
+                ("rlmm.config.remote.log.metadata.topic.num.partitions", "2"),
+            ]);
+        }
+        if self.has(Feature::ShortExpiries) {
+            settings.extend([
+                ("producer.id.expiration.ms", "8000"),
+                ("transactional.id.expiration.ms", "8000"),
+                ("offsets.retention.minutes", "1"),
+                ("offsets.retention.check.interval.ms", "1000"),
+            ]);
+        }
+        settings
+    }
+}
+
+/// `producer.id.expiration.ms` with [`Feature::ShortExpiries`].
+pub(super) const PRODUCER_EXPIRY_MS: i64 = 8_000;
+/// `offsets.retention.minutes` with [`Feature::ShortExpiries`].
+pub(super) const OFFSET_EXPIRY_MS: i64 = 60_000;
+
+pub(super) fn pick<'a, T>(rng: &mut Rng, all: &'a [T]) -> Option<&'a T> {
+    all.get(rng.below(all.len() as u64) as usize)
+}
+
+/// Picks from a list that is not empty.
+pub(super) fn one_of<T: Copy>(rng: &mut Rng, all: &[T]) -> T {
+    *pick(rng, all).expect("a list that is not empty")
+}

@@ -1,0 +1,152 @@
+//! The guarantees of a cluster, and the record of their checks.
+
+use crate::checkers::Checker;
+use crate::checks::Checks;
+
+/// A promise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Promise {
+    /// A partition has one leader in an epoch.
+    OneLeaderPerEpoch,
+    /// So has the quorum.
+    OneActiveController,
+    /// What was committed stays, wherever the leadership goes.
+    CommittedKept,
+    /// In-sync replicas have all committed records.
+    InSyncHaveCommitted,
+    /// Replicas agree on the committed records.
+    ReplicasAgree,
+    /// The metadata at an offset is the same everywhere.
+    MetadataAgrees,
+    /// No node gives up, and every one starts again.
+    NodesRun,
+    /// A node that is to stop does.
+    NodesStop,
+    /// After the faults all replicas are in sync.
+    AllInSyncAgain,
+    /// No replica in a failed directory stays leader.
+    FailedDirectoriesLeave,
+    /// A broker that is well keeps its place though connections to it fail.
+    WellBrokersStay,
+    /// A record is missing only if retention, a deletion or compaction may have taken it.
+    RemovedForAReason,
+    /// Records whose deletion was acknowledged do not return after a kill.
+    DeletionKept,
+    /// A replica keeps a transaction's marker for as long as one of its records.
+    MarkersKept,
+    /// Topics, settings, users and offsets are as the administrator was told.
+    AdministrationKept,
+    /// A record or an operation is refused only for a reason that the run has given.
+    FailsForAReason,
+    /// No partition has more than five batches of a producer in flight.
+    InFlightBounded,
+    /// After the faults each record is delivered, read, copied and worked off.
+    WorkEnds,
+    /// No record of a transaction is visible unless its producer has committed it.
+    AbortedUnseen,
+    /// A transaction is committed in all its partitions, or in none.
+    CommittedWhole,
+    /// No record is copied by two committed transactions.
+    NothingTwice,
+    /// A transaction holds a last stable offset no longer than its time-out and a failover take.
+    StableOffsetsMove,
+    /// A share group settles a record once, and confirms that only when it is saved.
+    SettledOnce,
+    /// No record is delivered to a share group more often than the limit.
+    DeliveriesBounded,
+    /// No member of a share group is refused for good.
+    MembersServed,
+    /// A replica deletes its copy of a tiered record only if the store has a sound one.
+    ObjectsWhole,
+    /// In the end the disks and the store hold only what their retentions cover.
+    RetentionApplied,
+    /// The objects of deleted topics are deleted.
+    StoreEmptied,
+    /// Without faults, no move of the balancer takes an ISR below its minimum.
+    IsrKept,
+    /// The balancer comes to rest, with level numbers of replicas.
+    BalancedRests,
+    /// When a fourth node joins, only its own replicas are copied.
+    CopiesAQuarter,
+    /// A cluster that has grown has three voters.
+    AnyNodeMayDie,
+}
+
+impl Promise {
+    /// The promises about nodes and replication.
+    pub const ALL: [Self; 11] = [
+        Self::OneLeaderPerEpoch,
+        Self::OneActiveController,
+        Self::CommittedKept,
+        Self::InSyncHaveCommitted,
+        Self::ReplicasAgree,
+        Self::MetadataAgrees,
+        Self::NodesRun,
+        Self::NodesStop,
+        Self::AllInSyncAgain,
+        Self::FailedDirectoriesLeave,
+        Self::WellBrokersStay,
+    ];
+
+    /// The promises about records, workloads and the balancer.
+    #[doc(hidden)]
+    pub const OF_WORKLOADS: &[Self] = &[
+        Self::RemovedForAReason,
+        Self::DeletionKept,
+        Self::MarkersKept,
+        Self::AdministrationKept,
+        Self::FailsForAReason,
+        Self::InFlightBounded,
+        Self::WorkEnds,
+        Self::AbortedUnseen,
+        Self::CommittedWhole,
+        Self::NothingTwice,
+        Self::StableOffsetsMove,
+        Self::SettledOnce,
+        Self::DeliveriesBounded,
+        Self::MembersServed,
+        Self::ObjectsWhole,
+        Self::RetentionApplied,
+        Self::StoreEmptied,
+        Self::IsrKept,
+        Self::BalancedRests,
+        Self::CopiesAQuarter,
+        Self::AnyNodeMayDie,
+    ];
+}
+
+/// The checks of a run.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Promises {
+    pub of_cluster: Checks<Promise>,
+    /// Those that a lone broker has to pass too.
+    pub of_logs: Checks<Checker>,
+}
+
+impl Promises {
+    /// Counts a check, and records a violation if it fails.
+    pub fn check<G: Guarantee>(&mut self, guarantee: G, is_kept: bool, sentence: impl FnOnce() -> String) {
+        G::checks(self).check(guarantee, is_kept, sentence);
+    }
+
+    pub fn is_broken(&self) -> bool {
+        !self.of_cluster.violations.is_empty() || !self.of_logs.violations.is_empty()
+    }
+}
+
+/// A [`Promise`] or a [`Checker`].
+pub(super) trait Guarantee: Copy + Ord {
+    fn checks(promises: &mut Promises) -> &mut Checks<Self>;
+}
+
+impl Guarantee for Promise {
+    fn checks(promises: &mut Promises) -> &mut Checks<Self> {
+        &mut promises.of_cluster
+    }
+}
+
+impl Guarantee for Checker {
+    fn checks(promises: &mut Promises) -> &mut Checks<Self> {
+        &mut promises.of_logs
+    }
+}

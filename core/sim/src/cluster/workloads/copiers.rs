@@ -1,0 +1,236 @@
+//! Exactly once: workers copy one topic to another, and commit their offsets in the transactions.
+
+use std::sync::Arc;
+
+use ottla_base::ids::TopicPartition;
+use ottla_base::time::Timestamp;
+use ottla_base::tree::BTreeMap;
+use ottla_client::assignor::Assignor;
+use ottla_client::producer::{GroupOffsets, TransactionStatus};
+use ottla_client::{Consumer, ConsumerConfig, ConsumerEvent, MembershipConfig, Producer, ProducerRecord};
+use ottla_node::broker::internal_topics::TRANSACTION_TOPIC;
+use ottla_node::coordinator::group::partition_for;
+use ottla_node::coordinator::transaction::{Transaction, TransactionRecord};
+use ottla_protocol::Str;
+
+use super::reader::Reader;
+use super::sender::Sender;
+use super::transactions::{Attempt, TRANSACTION_TIMEOUT_MS, Transactor};
+use crate::cluster::model::{Fate, Model, Place, TOPICS};
+use crate::cluster::operator::TRANSACTION_COORDINATORS;
+use crate::cluster::plan::one_of;
+use crate::cluster::{Promise, Scenario};
+use crate::delivery::client::Client;
+
+const INPUT: &str = TOPICS[0];
+const OUTPUT: &str = TOPICS[1];
+const GROUP: &str = "copiers";
+/// The workers' `group.instance.id`, and their first transactional ids.
+const SLOTS: [&str; 2] = ["copier-0", "copier-1"];
+
+/// By input record: the numbers of its copies, aborted ones too.
+type Copies = BTreeMap<Place, Vec<usize>>;
+
+#[derive(Clone, Debug)]
+pub struct Copiers {
+    workers: Vec<Worker>,
+    copies: Copies,
+    started_at: Timestamp,
+}
+
+#[derive(Clone, Debug)]
+struct Worker {
+    slot: &'static str,
+    producer: Transactor,
+    consumer: Reader,
+    /// A zombie stands still until then, ends its transaction, and is not started again.
+    zombie_until_us: Option<u64>,
+}
+
+impl Copiers {
+    pub fn start(run: &mut Scenario) -> Self {
+        let workers = SLOTS.map(|slot| Worker::start(run, slot, slot.into())).into();
+        Self { workers, copies: Copies::new(), started_at: run.world.now().wall }
+    }
+
+    pub fn poll(&mut self, run: &mut Scenario, attempts: &mut Vec<Attempt>) {
+        self.workers.retain_mut(|worker| worker.work(run, attempts, &mut self.copies));
+    }
+
+    pub fn replace_worker(&mut self, run: &mut Scenario, is_killed: bool) {
+        let slot = one_of(&mut run.rng, &SLOTS);
+        let index =
+            self.workers.iter().position(|worker| worker.slot == slot && worker.zombie_until_us.is_none());
+        let mut old = self.workers.remove(index.expect("a worker in each slot"));
+        let id = old.producer.draw_successor(run);
+        self.workers.push(Worker::start(run, slot, id));
+        run.world.reap(old.consumer.process);
+        if is_killed {
+            run.world.reap(old.producer.sender.process);
+        } else {
+            old.zombie_until_us = Some(run.now_us() + run.rng.below(6_000_000));
+            self.workers.push(old);
+        }
+    }
+
+    /// Checks that no record is copied twice, unless the group's position was void: it had expired,
+    /// was of a deleted topic, or lay below some leader's log start.
+    pub fn inspect(&self, run: &mut Scenario) {
+        if run.may_offsets_expire(self.started_at) || run.model.was_deleted(INPUT) {
+            return;
+        }
+        for ((id, offset), numbers) in &self.copies {
+            let history = &run.model.histories[id];
+            let count = numbers.iter().filter(|number| is_committed(&run.model, **number)).count();
+            run.promises.check(
+                Promise::NothingTwice,
+                count <= 1 || *offset < history.removable_below,
+                || format!("offset {offset} of {} was copied {count} times", history.name),
+            );
+        }
+    }
+
+    pub fn outstanding(&self, run: &Scenario) -> Option<String> {
+        if let Some(worker) = self.workers.iter().find(|worker| worker.producer.open.is_some()) {
+            return Some(format!("{} has not ended its transaction", worker.producer.id));
+        }
+        let model = &run.model;
+        // A deleted topic gets no marker.
+        let is_deleted = |number: usize| {
+            model.records[number].places.iter().any(|(id, _)| model.deleted_topics.contains(&id.topic_id))
+        };
+        let is_copied = |place: Place| {
+            self.copies
+                .get(&place)
+                .into_iter()
+                .flatten()
+                .any(|number| is_committed(model, *number) || is_deleted(*number))
+        };
+        model.partitions_of(INPUT).find_map(|history| {
+            let mut owed =
+                history.owed(model.inherited_position_max(history)..history.end(), model.latest_time);
+            let missed = owed.find(|entry| !is_copied((history.id, entry.offset)))?;
+            Some(format!("offset {} of {} is not copied", missed.offset, history.name))
+        })
+    }
+}
+
+fn is_committed(model: &Model, number: usize) -> bool {
+    model.records[number].places.iter().any(|place| model.entry(*place).fate == Fate::Committed)
+}
+
+impl Worker {
+    fn start(run: &mut Scenario, slot: &'static str, id: Str) -> Self {
+        Self { slot, producer: Transactor::start(run, id), consumer: join(run, slot), zombie_until_us: None }
+    }
+
+    /// Takes the next step. False when the worker has ended.
+    fn work(&mut self, run: &mut Scenario, attempts: &mut Vec<Attempt>, copies: &mut Copies) -> bool {
+        if self.zombie_until_us.is_some_and(|until| until > run.now_us()) {
+            return true;
+        }
+        let is_zombie = self.zombie_until_us.is_some();
+        match (self.producer.status(run), self.producer.open) {
+            (TransactionStatus::Open, Some(index)) if run.rng.chance(1, 4) => {
+                let aborts = run.is_loaded && run.rng.chance(1, 4);
+                self.producer.end(run, &mut attempts[index], !aborts);
+                run.world.tell(self.producer.sender.process, ());
+            }
+            (TransactionStatus::Ready(outcome), Some(_)) => {
+                let is_committed = self.producer.conclude(attempts, outcome);
+                if !is_committed && !is_zombie {
+                    self.rewind(run);
+                }
+            }
+            (TransactionStatus::Ready(_) | TransactionStatus::Failed(_), _) if is_zombie => {
+                run.world.reap(self.producer.sender.process);
+                return false;
+            }
+            (TransactionStatus::Ready(_), None) => self.copy(run, attempts, copies),
+            (TransactionStatus::Failed(_), _) => {
+                self.producer.restart(run, self.producer.id.clone());
+                self.rewind(run);
+            }
+            _ => {}
+        }
+        true
+    }
+
+    /// Begins a transaction with the records that have come.
+    fn copy(&mut self, run: &mut Scenario, attempts: &mut Vec<Attempt>, copies: &mut Copies) {
+        if self.consumer.take_events(run).iter().any(|event| matches!(event, ConsumerEvent::Fatal(_))) {
+            return self.rewind(run);
+        }
+        let member = run.world.consumer(self.consumer.process).group_identity();
+        let records = self.consumer.poll(run, 10);
+        if records.is_empty() {
+            return;
+        }
+        self.producer.begin(run, attempts);
+        let attempt = attempts.last_mut().expect("the transaction that has begun");
+        let partitions = run.model.partitions_of(OUTPUT).count() as u64;
+        let mut offsets = BTreeMap::new();
+        for (place, record) in records {
+            let to = TopicPartition { topic: OUTPUT.into(), partition: run.rng.below(partitions) as i32 };
+            let number = self.producer.sender.send(run, &to, 0);
+            attempt.numbers.push(number);
+            copies.entry(place).or_default().push(number);
+            offsets.insert(record.topic_partition(), (record.offset + 1, record.leader_epoch));
+        }
+        run.world.producer(self.producer.sender.process).send_offsets(GroupOffsets {
+            group_id: GROUP.into(),
+            member,
+            leader_epochs: offsets.values().map(|(_, epoch)| *epoch).collect(),
+            offsets: offsets.into_iter().map(|(partition, (offset, _))| (partition, offset)).collect(),
+            metadata: Vec::new(),
+        });
+        run.world.tell(self.producer.sender.process, ());
+    }
+
+    /// Starts a new consumer, which begins at the committed offsets.
+    fn rewind(&mut self, run: &mut Scenario) {
+        run.world.reap(self.consumer.process);
+        self.consumer = join(run, self.slot);
+    }
+}
+
+fn join(run: &mut Scenario, slot: &str) -> Reader {
+    let membership = MembershipConfig {
+        group_id: GROUP.into(),
+        group_instance_id: Some(slot.into()),
+        session_timeout_ms: 6_000,
+        heartbeat_interval_ms: 500,
+        rebalance_timeout_ms: 3_000,
+        assignors: vec![Assignor::Range],
+    };
+    let config = ConsumerConfig { membership: Some(membership), ..Reader::config(run, true) };
+    Reader::start(run, Consumer::subscribe(config, vec![INPUT.into()]), true)
+}
+
+/// Gives the ids a past that leaves them a few epochs: written into the log, read at a restart.
+pub fn use_up_epochs(run: &mut Scenario) {
+    let mut config = Sender::config(run);
+    config.session.client_id = "__admin_client".into();
+    let mut writer = Producer::new(config, run.rng.fork());
+    let now = run.world.now();
+    for (id, slot) in (1_000_000..).zip(SLOTS) {
+        let producer =
+            ottla_node::coordinator::Producer { id, epoch: i16::MAX - 1 - run.rng.below(12) as i16 };
+        let transaction = Some(Arc::new(Transaction::empty(producer, TRANSACTION_TIMEOUT_MS, now.wall)));
+        let record = TransactionRecord { transactional_id: slot.into(), transaction, is_flexible: true };
+        let (key, value) = record.encode().expect("a record of a short id");
+        let record = ProducerRecord::new(TRANSACTION_TOPIC, value.unwrap_or_default()).with_key(key);
+        writer.send(now, record.with_partition(partition_for(slot, TRANSACTION_COORDINATORS)));
+    }
+    let writer = run.world.spawn(Client::Producer(writer));
+    run.wait_for(Promise::WorkEnds, |run| {
+        (run.model.length_of(TRANSACTION_TOPIC) < SLOTS.len() as i64)
+            .then(|| "the old epochs are not written".into())
+    });
+    run.world.reap(writer);
+    for id in run.shape.brokers.clone() {
+        run.world.crash_host(id);
+        run.down.insert(id, 0);
+    }
+    run.await_health();
+}

@@ -1,0 +1,198 @@
+//! Groups of the classic and the consumer protocol, which read all topics.
+
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_client::{Consumer, ConsumerConfig, ConsumerEvent, MembershipConfig};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::reader::Reader;
+use crate::checkers::Checker;
+use crate::cluster::model::{History, Place, TOPICS};
+use crate::cluster::operation::Operation;
+use crate::cluster::plan::Feature;
+use crate::cluster::{Fault, Protocols, Scenario};
+use crate::workload::{GROUPS, STATIC_GROUP};
+
+/// The time that members get to leave a group that is to be deleted, µs.
+const LEAVING_US: u64 = 300_000;
+
+#[derive(Clone, Debug)]
+pub struct Group {
+    pub id: &'static str,
+    size: usize,
+    protocols: Protocols,
+    members: Vec<Member>,
+    members_started: usize,
+    read: BTreeSet<Place>,
+    /// By generation and partition: the number of the member that has owned it.
+    owners: BTreeMap<(i32, (Str, i32)), usize>,
+    /// The members are leaving, and the group is deleted at this time.
+    deletion_at_us: Option<u64>,
+}
+
+#[derive(Clone, Debug)]
+struct Member {
+    reader: Reader,
+    number: usize,
+    generation: i32,
+}
+
+impl Group {
+    pub fn start_all(run: &Scenario) -> Vec<Self> {
+        let protocols = match (run.plan.has(Feature::ClassicGroups), run.plan.has(Feature::ConsumerGroups)) {
+            (false, false) => return Vec::new(),
+            (true, false) => Protocols::Classic,
+            (false, true) => Protocols::Consumer,
+            (true, true) => Protocols::Mixed,
+        };
+        let group = |(id, size)| Self {
+            id,
+            size,
+            protocols,
+            members: Vec::new(),
+            members_started: 0,
+            read: BTreeSet::new(),
+            owners: BTreeMap::new(),
+            deletion_at_us: None,
+        };
+        GROUPS.map(group).into()
+    }
+
+    pub fn poll(&mut self, run: &mut Scenario) {
+        let deletion = Operation::DeleteGroup(self.id);
+        if self.deletion_at_us.take_if(|at| *at <= run.now_us()).is_some() {
+            self.members.drain(..).for_each(|member| run.world.reap(member.reader.process));
+            run.admin.queue.push_back(deletion.clone());
+        }
+        if self.deletion_at_us.is_some() || run.admin.pending().any(|operation| *operation == deletion) {
+            return;
+        }
+        for mut member in std::mem::take(&mut self.members) {
+            match self.poll_member(run, &mut member) {
+                true => self.members.push(member),
+                false => run.world.reap(member.reader.process),
+            }
+        }
+        if self.members.len() < self.size && run.rng.chance(1, 8) {
+            self.add_member(run);
+        }
+    }
+
+    fn add_member(&mut self, run: &mut Scenario) {
+        let membership = MembershipConfig {
+            group_id: self.id.into(),
+            group_instance_id: (self.id == STATIC_GROUP).then(|| "auditor".into()),
+            session_timeout_ms: 6_000,
+            heartbeat_interval_ms: 1_000,
+            rebalance_timeout_ms: 6_000,
+            ..Default::default()
+        };
+        let config = ConsumerConfig {
+            membership: Some(membership),
+            enable_auto_commit: true,
+            auto_commit_interval_ms: 700,
+            ..Reader::config(run, false)
+        };
+        let number = self.members_started;
+        self.members_started += 1;
+        let consumer = Consumer::subscribe(config, TOPICS.map(Str::from).into())
+            .with_protocol(self.protocols.of(number));
+        self.members.push(Member { reader: Reader::start(run, consumer, false), number, generation: 0 });
+    }
+
+    /// Takes a member's news. False if the group has refused it for good.
+    fn poll_member(&mut self, run: &mut Scenario, member: &mut Member) -> bool {
+        let mut assigned = None;
+        for event in member.reader.take_events(run) {
+            match event {
+                ConsumerEvent::Assigned(partitions) => assigned = Some(partitions),
+                ConsumerEvent::Revoked => assigned = None,
+                ConsumerEvent::Fatal(error) => {
+                    // A static member's predecessor may still have its session, or a late request.
+                    let is_replaced =
+                        matches!(error, ErrorCode::FencedInstanceId | ErrorCode::UnreleasedInstanceId);
+                    run.promises.check(Checker::Recovers, is_replaced && !run.faults.is_empty(), || {
+                        format!("{} refuses a member for good: {error:?}", self.id)
+                    });
+                    return false;
+                }
+                _ => {}
+            }
+        }
+        if let Some(partitions) = assigned {
+            self.check_assignment(run, member, partitions);
+        }
+        self.read.extend(member.reader.poll(run, usize::MAX).into_iter().map(|(place, _)| place));
+        true
+    }
+
+    fn check_assignment(&mut self, run: &mut Scenario, member: &mut Member, partitions: Vec<(Str, i32)>) {
+        // An empty group counts anew if it changes its protocol, expires or is deleted.
+        let may_count_anew = self.protocols == Protocols::Mixed
+            || run.plan.has(Feature::ShortExpiries)
+            || run.faults.contains_key(&Fault::RecreateGroup);
+        let identity = run.world.consumer(member.reader.process).group_identity();
+        let Some((_, generation)) = identity.filter(|_| !may_count_anew) else { return };
+        let before = std::mem::replace(&mut member.generation, generation);
+        run.promises.check(Checker::GenerationsRise, before <= generation, || {
+            format!("a member of {} went from generation {before} to {generation}", self.id)
+        });
+        for partition in partitions.into_iter().filter(|_| self.id != STATIC_GROUP) {
+            let owner = *self.owners.entry((generation, partition.clone())).or_insert(member.number);
+            run.promises.check(Checker::OneOwner, owner == member.number, || {
+                format!("members {owner} and {} own {partition:?} in generation {generation}", member.number)
+            });
+        }
+    }
+
+    pub fn maybe_replace_member(&mut self, run: &mut Scenario) {
+        let index = run.rng.below(2 * self.size as u64) as usize;
+        if index < self.members.len() {
+            run.world.reap(self.members.remove(index).reader.process);
+        }
+    }
+
+    pub fn dissolve(&mut self, run: &mut Scenario) -> Option<()> {
+        self.members.first().filter(|_| self.deletion_at_us.is_none())?;
+        let now = run.world.now().monotonic;
+        for member in &self.members {
+            run.world.consumer(member.reader.process).close(now);
+            run.world.tell(member.reader.process, ());
+        }
+        self.deletion_at_us = Some(now.0 + LEAVING_US);
+        Some(())
+    }
+
+    pub fn forget(&mut self) {
+        self.read.clear();
+    }
+
+    pub fn inspect(&self, run: &mut Scenario) {
+        for history in run.model.partitions() {
+            let Some(committed) = run.committed_offset(self.id, &history.name).flatten() else { continue };
+            let unread = self.first_unread(run, history, committed);
+            run.promises.check(Checker::CommitsBehindReads, unread.is_none(), || {
+                format!(
+                    "{} has committed {committed} of {}, and never read {unread:?}",
+                    self.id, history.name
+                )
+            });
+        }
+    }
+
+    pub fn outstanding(&self, run: &Scenario) -> Option<String> {
+        run.model.partitions().find_map(|history| {
+            let unread = self.first_unread(run, history, history.end());
+            let is_at_end = self.members.iter().any(|member| member.reader.has_reached_end(run, history));
+            (unread.is_some() || !is_at_end)
+                .then(|| format!("{} has not read all of {}: {unread:?}", self.id, history.name))
+        })
+    }
+
+    /// Finds a record below `end` that the group has missed. As Java's does, a consumer carries its
+    /// position over from a deleted topic, and so may miss the first records of the next one.
+    fn first_unread(&self, run: &Scenario, history: &History, end: i64) -> Option<i64> {
+        let start = run.model.inherited_position_max(history);
+        let mut owed = history.owed(start..end, run.model.latest_time).map(|entry| entry.offset);
+        owed.find(|offset| !self.read.contains(&(history.id, *offset)))
+    }
+}

@@ -1,0 +1,134 @@
+//! [`Sender`]: a producer whose records the model knows, and whose deliveries are checked.
+
+use bytes::Bytes;
+use ottla_base::ids::{TopicIdPartition, TopicPartition};
+use ottla_base::tree::BTreeMap;
+use ottla_client::{DeliveryError, Producer, ProducerConfig, ProducerRecord, RecordId, RecordMetadata};
+use ottla_protocol::ErrorCode;
+
+use crate::ProcessId;
+use crate::checkers::Checker;
+use crate::cluster::model::{Sent, numbered};
+use crate::cluster::plan::{Feature, pick};
+use crate::cluster::{Promise, Scenario};
+use crate::delivery::client::Client;
+
+/// The keys in use at a time. They drift, so that a deleted key is often never written again.
+const KEYS: u64 = 5;
+const KEY_DRIFT_US: u64 = 2_000_000;
+const IN_FLIGHT_MAX: usize = 5;
+
+#[derive(Clone, Debug)]
+pub struct Sender {
+    pub process: ProcessId,
+    /// The numbers of the records without a delivery.
+    pub under_way: BTreeMap<RecordId, usize>,
+    /// The number and offset of the record that each partition has acknowledged last.
+    last: BTreeMap<TopicIdPartition, (usize, i64)>,
+    has_failed: bool,
+}
+
+impl Sender {
+    /// Builds the settings that all producers begin with. A batch fits into the smallest segment.
+    pub fn config(run: &Scenario) -> ProducerConfig {
+        ProducerConfig {
+            session: run.session(),
+            batch_size: 1_000,
+            delivery_timeout_ms: 20_000,
+            max_block_ms: 10_000,
+            ..Default::default()
+        }
+    }
+
+    pub fn start(run: &mut Scenario, producer: Producer) -> Self {
+        let process = run.world.spawn(Client::Producer(producer));
+        Self { process, under_way: BTreeMap::new(), last: BTreeMap::new(), has_failed: false }
+    }
+
+    /// Sends a record with a drawn key, and returns its number.
+    pub fn send(&mut self, run: &mut Scenario, to: &TopicPartition, padding: usize) -> usize {
+        let number = run.model.records.len();
+        let repeats_keys = run.plan.has(Feature::Tombstones);
+        let key =
+            if repeats_keys { run.now_us() / KEY_DRIFT_US + run.rng.below(KEYS) } else { number as u64 };
+        let mut record = ProducerRecord::new(to.topic.clone(), numbered(number, padding))
+            .with_key(key.to_string())
+            .with_partition(to.partition);
+        if repeats_keys && run.rng.chance(1, 4) {
+            record.headers.push((Bytes::from_static(b"number"), record.value.take()));
+        }
+        let now = run.world.now();
+        let producer = run.world.producer(self.process);
+        let is_idempotent = producer.config().enable_idempotence;
+        run.model.records.push(Sent { producer: self.process, is_idempotent, places: Vec::new() });
+        self.under_way.insert(producer.send(now, record), number);
+        number
+    }
+
+    pub fn check_deliveries(&mut self, run: &mut Scenario) {
+        let producer = run.world.producer(self.process);
+        if let batches @ 2.. = producer.deepest_pipeline() {
+            run.promises
+                .check(Promise::InFlightBounded, batches <= IN_FLIGHT_MAX, || format!("{batches} batches"));
+        }
+        let awaits_replicas = producer.config().acks == -1;
+        let is_transactional = producer.transaction_status().is_some();
+        for delivery in producer.take_deliveries() {
+            let number = self.under_way.remove(&delivery.id).expect("one delivery of each record");
+            match &delivery.outcome {
+                Ok(metadata) if awaits_replicas => self.check_acknowledgement(run, number, *metadata),
+                // A transaction fails as a whole, which its own checks cover.
+                Err(error) if !is_transactional => {
+                    let has_reason = self.has_reason(run, &delivery.topic, error);
+                    run.promises.check(Promise::FailsForAReason, has_reason, || {
+                        format!("record {number}: {delivery:?}")
+                    });
+                    self.has_failed = true;
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn has_reason(&self, run: &Scenario, topic: &str, error: &DeliveryError) -> bool {
+        match error {
+            DeliveryError::Refused(ErrorCode::MessageTooLarge) => run.plan.has(Feature::Pipelining),
+            DeliveryError::Refused(ErrorCode::OutOfOrderSequenceNumber) => {
+                self.has_failed || run.model.was_deleted(topic)
+            }
+            DeliveryError::Refused(error) => error.is_retriable(),
+            DeliveryError::TimedOut | DeliveryError::Network(_) => !run.faults.is_empty(),
+            DeliveryError::TooLarge { .. } => false,
+        }
+    }
+
+    fn check_acknowledgement(&mut self, run: &mut Scenario, number: usize, metadata: RecordMetadata) {
+        let sent = &run.model.records[number];
+        let place = run.model.place_of(number, metadata.partition, metadata.offset);
+        // A leader may know of a retry that it has the record, and no longer where.
+        let is_there = place.is_some() || metadata.offset < 0 && !sent.places.is_empty();
+        run.promises.check(Checker::AcknowledgedIsThere, is_there, || {
+            format!("record {number} was acknowledged at {metadata:?}, and is committed at {:?}", sent.places)
+        });
+        let Some((id, offset)) = place.filter(|_| sent.is_idempotent && sent.places.len() == 1) else {
+            return;
+        };
+        if let Some((last_number, last_offset)) = self.last.insert(id, (number, offset)) {
+            run.promises.check(
+                Checker::ProducerOrder,
+                (last_number < number) == (last_offset < offset),
+                || {
+                    let name = &run.model.histories[&id].name;
+                    format!(
+                        "{name}: record {number} is at {offset}, and record {last_number} at {last_offset}"
+                    )
+                },
+            );
+        }
+    }
+}
+
+pub fn draw_partition(run: &mut Scenario) -> Option<TopicPartition> {
+    let histories: Vec<_> = run.model.partitions().collect();
+    pick(&mut run.rng, &histories).map(|history| history.name.clone())
+}

@@ -1,0 +1,193 @@
+//! At least once: the members of a share group work off a topic as a queue.
+
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_client::share_consumer::{
+    AcknowledgeType, Receipt, ShareConsumer, ShareConsumerConfig, ShareEvent,
+};
+use ottla_node::broker::internal_topics::SHARE_STATE_TOPIC;
+use ottla_protocol::ErrorCode;
+
+use super::reader::number;
+use crate::ProcessId;
+use crate::checkers::Checker;
+use crate::cluster::model::{Entry, Kind, Model, Place, TOPICS};
+use crate::cluster::operation::{Operation, Setting};
+use crate::cluster::plan::one_of;
+use crate::cluster::{Promise, Scenario};
+use crate::delivery::client::Client;
+
+const GROUP: &str = "queue";
+const INPUT: &str = TOPICS[0];
+const DEAD_LETTERS: &str = "dlq.queue";
+const WORKERS: usize = 3;
+const DELIVERY_LIMIT: i16 = 10;
+const SETTINGS: &[Setting] = &[
+    ("errors.deadletterqueue.copy.record.enable", "true"),
+    ("errors.deadletterqueue.topic.name", DEAD_LETTERS),
+    ("share.auto.offset.reset", "earliest"),
+    ("share.delivery.count.limit", "10"),
+    ("share.partition.max.record.locks", "100"),
+];
+
+#[derive(Clone, Debug)]
+pub struct Queue {
+    workers: [Worker; WORKERS],
+    jobs: BTreeMap<Place, Job>,
+}
+
+#[derive(Clone, Debug)]
+struct Worker {
+    process: ProcessId,
+    held: Vec<Receipt>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Job {
+    /// The committed length of the state topic when a worker first accepted or rejected the record.
+    finished_at: Option<i64>,
+    confirmed: Option<AcknowledgeType>,
+}
+
+impl Queue {
+    pub fn start(run: &mut Scenario) -> Self {
+        run.admin.queue.push_back(Operation::SetGroup(GROUP, SETTINGS));
+        run.await_health();
+        Self { workers: std::array::from_fn(|_| Worker::start(run)), jobs: BTreeMap::new() }
+    }
+
+    pub fn poll(&mut self, run: &mut Scenario) {
+        for worker in &mut self.workers {
+            worker.take_events(run, &mut self.jobs);
+            worker.take_records(run);
+            if !worker.held.is_empty() && run.rng.chance(1, 2) {
+                worker.work(run, &mut self.jobs);
+            }
+        }
+    }
+
+    /// Starts another worker. A zombie keeps its connections, and never acknowledges its records.
+    pub fn replace_worker(&mut self, run: &mut Scenario, is_killed: bool) {
+        let index = run.rng.below(WORKERS as u64) as usize;
+        let old = std::mem::replace(&mut self.workers[index], Worker::start(run));
+        if is_killed {
+            run.world.reap(old.process);
+        } else {
+            run.world.share_consumer(old.process).subscribe_to(vec!["elsewhere".into()]);
+        }
+    }
+
+    pub fn inspect(&self, run: &mut Scenario) {
+        for number in dead_letters(&run.model) {
+            let is_accepted = |place| {
+                self.jobs.get(place).is_some_and(|job| job.confirmed == Some(AcknowledgeType::Accept))
+            };
+            let places = &run.model.records[number].places;
+            run.promises.check(Promise::SettledOnce, !places.iter().all(is_accepted), || {
+                format!("the record at {places:?} was accepted, and has a dead letter")
+            });
+        }
+    }
+
+    pub fn outstanding(&self, run: &Scenario) -> Option<String> {
+        let letters = dead_letters(&run.model);
+        run.model.partitions_of(INPUT).find_map(|history| {
+            let job = |entry: &Entry| self.jobs.get(&(history.id, entry.offset));
+            let is_over = |entry: &Entry| {
+                let is_accepted = job(entry).is_some_and(|job| {
+                    job.finished_at.is_some() && job.confirmed != Some(AcknowledgeType::Reject)
+                });
+                // The dead letter of a tombstone or of a damaged record has no number.
+                let is_untraceable = entry.kind == Kind::Tombstone || history.damaged.contains(&entry.offset);
+                is_accepted || is_untraceable || entry.number.is_some_and(|number| letters.contains(&number))
+            };
+            let open = history.owed(0..history.end(), run.model.latest_time).find(|entry| !is_over(entry))?;
+            Some(format!(
+                "the share group has not finished offset {} of {}: {:?}",
+                open.offset,
+                history.name,
+                job(open)
+            ))
+        })
+    }
+}
+
+/// Lists the numbers of the records that have a dead letter.
+fn dead_letters(model: &Model) -> BTreeSet<usize> {
+    model
+        .partitions_of(DEAD_LETTERS)
+        .flat_map(|history| &history.entries)
+        .filter_map(|entry| entry.number)
+        .collect()
+}
+
+impl Worker {
+    fn start(run: &mut Scenario) -> Self {
+        let config = ShareConsumerConfig {
+            session: run.session(),
+            group_id: GROUP.into(),
+            max_poll_records: one_of(&mut run.rng, &[3, 50]),
+            limits_records: run.rng.chance(1, 2),
+            fetch_max_wait_ms: 300,
+        };
+        let consumer = ShareConsumer::subscribe(config, vec![INPUT.into()], &mut run.rng);
+        Self { process: run.world.spawn(Client::Share(consumer)), held: Vec::new() }
+    }
+
+    fn take_events(&self, run: &mut Scenario, jobs: &mut BTreeMap<Place, Job>) {
+        use AcknowledgeType::{Accept, Reject};
+        for event in run.world.share_consumer(self.process).take_events() {
+            run.promises.check(Promise::MembersServed, !matches!(event, ShareEvent::Fatal(_)), || {
+                format!("{event:?}")
+            });
+            let ShareEvent::Acknowledged(receipt, verdict @ (Accept | Reject), ErrorCode::None) = event
+            else {
+                continue;
+            };
+            // As in Apache Kafka, any acknowledgement below the log start succeeds.
+            if receipt.offset < run.model.histories[&receipt.partition].removable_below {
+                continue;
+            }
+            let job = jobs.entry((receipt.partition, receipt.offset)).or_default();
+            let is_saved = job.finished_at < Some(run.model.length_of(SHARE_STATE_TOPIC));
+            run.promises.check(Promise::SettledOnce, is_saved && job.confirmed.is_none(), || {
+                format!("{receipt:?} was confirmed twice, or before it was saved: {job:?}")
+            });
+            job.confirmed = Some(verdict);
+        }
+    }
+
+    fn take_records(&mut self, run: &mut Scenario) {
+        while let Some(shared) = run.world.share_consumer(self.process).poll() {
+            let receipt = shared.receipt;
+            let sent = number(&shared.record).and_then(|number| run.model.records.get(number));
+            let is_committed =
+                sent.is_some_and(|sent| sent.places.contains(&(receipt.partition, receipt.offset)));
+            run.promises.check(Checker::ReadInOrder, is_committed, || format!("{shared:?} is not committed"));
+            run.promises.check(Promise::DeliveriesBounded, shared.delivery_count <= DELIVERY_LIMIT, || {
+                format!("delivery {} of {receipt:?}", shared.delivery_count)
+            });
+            self.held.push(receipt);
+        }
+    }
+
+    fn work(&mut self, run: &mut Scenario, jobs: &mut BTreeMap<Place, Job>) {
+        self.held.retain(|receipt| {
+            // Every worker gives such a record back, until it reaches the delivery limit.
+            let is_poison = receipt.offset % 50 == 7;
+            let verdict = match run.rng.below(20) {
+                _ if is_poison => AcknowledgeType::Release,
+                0 => AcknowledgeType::Release,
+                1 => AcknowledgeType::Renew,
+                2 => AcknowledgeType::Reject,
+                _ => AcknowledgeType::Accept,
+            };
+            if matches!(verdict, AcknowledgeType::Accept | AcknowledgeType::Reject) {
+                let job = jobs.entry((receipt.partition, receipt.offset)).or_default();
+                job.finished_at.get_or_insert(run.model.length_of(SHARE_STATE_TOPIC));
+            }
+            run.world.share_consumer(self.process).acknowledge(*receipt, verdict);
+            verdict == AcknowledgeType::Renew
+        });
+        run.world.tell(self.process, ());
+    }
+}

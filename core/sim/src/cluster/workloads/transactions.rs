@@ -1,0 +1,165 @@
+//! Producers whose transactions overlap and span segments, and the checks of all transactions.
+
+use ottla_base::tree::BTreeSet;
+use ottla_client::Producer;
+use ottla_client::producer::{TransactionConfig, TransactionOutcome, TransactionStatus};
+use ottla_protocol::Str;
+
+use super::sender::{Sender, draw_partition};
+use crate::cluster::model::Fate;
+use crate::cluster::plan::Feature;
+use crate::cluster::{Promise, Scenario};
+
+pub const TRANSACTION_TIMEOUT_MS: i32 = 4_000;
+
+#[derive(Clone, Debug, Default)]
+pub struct Transactions {
+    producers: Vec<Transactor>,
+    /// Those of the copiers too.
+    pub attempts: Vec<Attempt>,
+}
+
+/// One transaction, as its producer knows it.
+#[derive(Clone, Debug, Default)]
+pub struct Attempt {
+    pub numbers: Vec<usize>,
+    may_commit: bool,
+    is_committed: bool,
+}
+
+/// A transactional producer.
+#[derive(Clone, Debug)]
+pub struct Transactor {
+    pub id: Str,
+    pub sender: Sender,
+    /// The index of its open transaction among the attempts.
+    pub open: Option<usize>,
+}
+
+impl Transactions {
+    pub fn start(run: &mut Scenario) -> Self {
+        let count = if run.plan.has(Feature::Transactions) { 2 } else { 0 };
+        let producers = (0..count).map(|slot| Transactor::start(run, format!("writer-{slot}").into()));
+        Self { producers: producers.collect(), attempts: Vec::new() }
+    }
+
+    pub fn poll(&mut self, run: &mut Scenario) {
+        for producer in &mut self.producers {
+            match (producer.status(run), producer.open) {
+                (TransactionStatus::Failed(_), _) => producer.restart(run, producer.id.clone()),
+                (TransactionStatus::Ready(outcome), Some(_)) => {
+                    _ = producer.conclude(&mut self.attempts, outcome)
+                }
+                (TransactionStatus::Ready(_), None) if run.is_loaded => {
+                    producer.begin(run, &mut self.attempts)
+                }
+                (TransactionStatus::Open, Some(index)) => {
+                    let numbers = &mut self.attempts[index].numbers;
+                    if numbers.is_empty() || run.rng.chance(1, 12) {
+                        numbers.extend(draw_partition(run).map(|to| producer.sender.send(run, &to, 100)));
+                    } else if run.rng.chance(1, 24) {
+                        let commits = run.rng.chance(1, 2);
+                        producer.end(run, &mut self.attempts[index], commits);
+                    } else {
+                        continue;
+                    }
+                }
+                _ => continue,
+            }
+            run.world.tell(producer.sender.process, ());
+        }
+    }
+
+    pub fn replace_producer(&mut self, run: &mut Scenario) {
+        if let Some(producer) = self.producers.first_mut() {
+            let id = producer.draw_successor(run);
+            producer.restart(run, id);
+        }
+    }
+
+    /// Compares the markers in the logs with what each producer has asked for and was told.
+    pub fn inspect(&self, run: &mut Scenario) {
+        for attempt in &self.attempts {
+            let records = attempt.numbers.iter().map(|number| &run.model.records[*number]);
+            let places = records.clone().flat_map(|sent| &sent.places);
+            let fates: BTreeSet<Fate> = places.clone().map(|place| run.model.entry(*place).fate).collect();
+            let describe = || {
+                let found = places.map(|place| {
+                    (run.model.histories[&place.0].name.to_string(), place.1, run.model.entry(*place).fate)
+                });
+                format!("{attempt:?} has the records {:?}", Vec::from_iter(found))
+            };
+            if !attempt.may_commit {
+                run.promises.check(Promise::AbortedUnseen, !fates.contains(&Fate::Committed), describe);
+            } else if attempt.is_committed || fates.contains(&Fate::Committed) {
+                let is_whole =
+                    !fates.contains(&Fate::Aborted) && records.clone().all(|sent| !sent.places.is_empty());
+                run.promises.check(Promise::CommittedWhole, is_whole, describe);
+            }
+        }
+    }
+
+    pub fn outstanding(&self, run: &Scenario) -> Option<String> {
+        if let Some(producer) = self.producers.iter().find(|producer| producer.open.is_some()) {
+            return Some(format!("{} has not ended its transaction", producer.id));
+        }
+        let (node, replica) = run
+            .replicas()
+            .find(|(_, replica)| replica.log().last_stable_offset() < replica.high_watermark())?;
+        let offset = replica.log().last_stable_offset();
+        Some(format!("a transaction is open at {offset} of {} on node {node}", replica.name()))
+    }
+}
+
+impl Transactor {
+    pub fn start(run: &mut Scenario, id: Str) -> Self {
+        let transactions = TransactionConfig {
+            transactional_id: id.clone(),
+            timeout_ms: TRANSACTION_TIMEOUT_MS,
+            uses_kip_890: run.rng.chance(1, 2),
+        };
+        run.note(format_args!("a producer starts with {transactions:?}"));
+        let producer = Producer::transactional(Sender::config(run), transactions, run.rng.fork());
+        Self { id, sender: Sender::start(run, producer), open: None }
+    }
+
+    pub fn restart(&mut self, run: &mut Scenario, id: Str) {
+        run.world.reap(self.sender.process);
+        *self = Self::start(run, id);
+    }
+
+    /// Draws the next producer's id. Under a new one, only a time-out ends the open transaction.
+    pub fn draw_successor(&self, run: &mut Scenario) -> Str {
+        if run.rng.chance(1, 2) { self.id.clone() } else { format!("after-{}", self.sender.process.0).into() }
+    }
+
+    /// Checks the deliveries, and returns the state of the transaction.
+    pub fn status(&mut self, run: &mut Scenario) -> TransactionStatus {
+        self.sender.check_deliveries(run);
+        let status = run.world.producer(self.sender.process).transaction_status();
+        if let Some(TransactionStatus::Failed(error)) = status {
+            run.note(format_args!("{} has failed with {error:?}", self.id));
+        }
+        status.expect("a transactional producer")
+    }
+
+    pub fn begin(&mut self, run: &mut Scenario, attempts: &mut Vec<Attempt>) {
+        run.world.producer(self.sender.process).begin_transaction();
+        self.open = Some(attempts.len());
+        attempts.push(Attempt::default());
+    }
+
+    pub fn end(&self, run: &mut Scenario, attempt: &mut Attempt, commits: bool) {
+        let producer = run.world.producer(self.sender.process);
+        attempt.may_commit = commits;
+        _ = if commits { producer.commit_transaction() } else { producer.abort_transaction() };
+    }
+
+    /// Notes the outcome of the open transaction. True if it was committed.
+    pub fn conclude(&mut self, attempts: &mut [Attempt], outcome: Option<TransactionOutcome>) -> bool {
+        let attempt = &mut attempts[self.open.take().expect("an open transaction")];
+        attempt.is_committed = outcome == Some(TransactionOutcome::Committed);
+        attempt.may_commit = attempt.is_committed;
+        attempt.is_committed
+    }
+}

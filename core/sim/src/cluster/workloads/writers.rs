@@ -1,0 +1,90 @@
+//! Producers without transactions.
+
+use ottla_base::ids::TopicPartition;
+use ottla_client::Producer;
+use ottla_client::producer::ProducerOptions;
+
+use super::sender::{Sender, draw_partition};
+use crate::cluster::Scenario;
+use crate::cluster::plan::{Feature, one_of};
+
+/// A producer with so many records under way gets no more.
+const OUTSTANDING_MAX: usize = 100;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Idempotent,
+    /// `acks=all`, without idempotence.
+    Plain,
+    /// `acks=1`
+    LeaderOnly,
+    /// Its sequence numbers soon reach the largest, and begin anew.
+    Wrapping,
+    /// It has several small batches in flight.
+    Pipelining,
+}
+
+#[derive(Clone, Debug)]
+pub struct Writer {
+    kind: Kind,
+    sender: Sender,
+}
+
+impl Writer {
+    /// Starts a run's producers. The first two are idempotent.
+    pub fn start_all(run: &mut Scenario) -> Vec<Self> {
+        let mut kinds = vec![Kind::Idempotent; 2];
+        if run.plan.has(Feature::MixedProducers) {
+            kinds.extend([Kind::Plain, Kind::LeaderOnly, Kind::Wrapping]);
+        }
+        kinds.extend(run.plan.has(Feature::Pipelining).then_some(Kind::Pipelining));
+        kinds.into_iter().map(|kind| Self::start(run, kind)).collect()
+    }
+
+    fn start(run: &mut Scenario, kind: Kind) -> Self {
+        let mut config = Sender::config(run);
+        let mut options = ProducerOptions::default();
+        config.enable_idempotence = !matches!(kind, Kind::Plain | Kind::LeaderOnly);
+        match kind {
+            Kind::Idempotent | Kind::Plain => {}
+            Kind::LeaderOnly => config.acks = 1,
+            Kind::Wrapping => config.first_sequence = i32::MAX - 4,
+            Kind::Pipelining => {
+                config.batch_size = 200;
+                options.max_in_flight = Some(one_of(&mut run.rng, &[2, 5, 10]));
+                options.metadata_max_idle_ms = Some(one_of(&mut run.rng, &[0, 300_000]));
+            }
+        }
+        let producer = Producer::new(config, run.rng.fork()).with_options(options);
+        Self { kind, sender: Sender::start(run, producer) }
+    }
+
+    pub fn restart(&mut self, run: &mut Scenario) {
+        self.sender.check_deliveries(run);
+        run.world.reap(self.sender.process);
+        *self = Self::start(run, self.kind);
+    }
+
+    pub fn poll(&mut self, run: &mut Scenario) {
+        self.sender.check_deliveries(run);
+        let is_due = run.is_loaded && self.sender.under_way.len() < OUTSTANDING_MAX && run.rng.chance(1, 12);
+        if is_due && let Some(partition) = draw_partition(run) {
+            self.write(run, &partition);
+        }
+    }
+
+    /// Sends a few records at once.
+    pub fn write(&mut self, run: &mut Scenario, to: &TopicPartition) {
+        let burst = if self.kind == Kind::Pipelining { 12 } else { 4 };
+        for _ in 0..=run.rng.below(burst) {
+            let padding = if run.rng.chance(1, 8) { 400 } else { 40 };
+            self.sender.send(run, to, padding);
+        }
+        run.world.tell(self.sender.process, ());
+    }
+
+    pub fn outstanding(&self) -> Option<String> {
+        let number = self.sender.under_way.values().next()?;
+        Some(format!("record {number} of a {:?} producer has no delivery", self.kind))
+    }
+}
