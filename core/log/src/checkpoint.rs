@@ -7,6 +7,9 @@
 use std::fmt;
 
 use ottla_base::tree::BTreeMap;
+use ottla_protocol::Uuid;
+
+use crate::{LogStore, StoreError};
 
 /// Where every log is known to be on the disk up to.
 pub const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";
@@ -16,6 +19,10 @@ pub const REPLICATION_OFFSET_CHECKPOINT: &str = "replication-offset-checkpoint";
 pub const LOG_START_OFFSET_CHECKPOINT: &str = "log-start-offset-checkpoint";
 /// Up to where compacted logs have been cleaned.
 pub const CLEANER_OFFSET_CHECKPOINT: &str = "cleaner-offset-checkpoint";
+/// The id of the topic that each line of the four offset checkpoints describes. Apache Kafka has no
+/// such file.
+#[doc(hidden)]
+pub const TOPIC_ID_CHECKPOINT: &str = ".ottla_topic_ids";
 
 /// Offsets by topic and partition, as a checkpoint file of a log directory holds them.
 pub type OffsetCheckpoint = BTreeMap<(String, i32), i64>;
@@ -66,6 +73,37 @@ pub fn parse_epochs(bytes: &[u8]) -> Result<Vec<(i32, i64)>, CheckpointError> {
 /// Writes `epoch start_offset` lines.
 pub fn format_epochs(epochs: impl ExactSizeIterator<Item = (i32, i64)>) -> String {
     format(epochs.map(|(epoch, start_offset)| format!("{epoch} {start_offset}")))
+}
+
+/// Reads `topic partition topic_id` lines.
+#[doc(hidden)]
+pub fn parse_topic_ids(bytes: &[u8]) -> Result<BTreeMap<(String, i32), Uuid>, CheckpointError> {
+    let entries = parse(bytes, |fields| match fields {
+        [topic, partition, id] => Some((((*topic).to_owned(), partition.parse().ok()?), id.parse().ok()?)),
+        _ => None,
+    })?;
+    Ok(entries.into_iter().collect())
+}
+
+/// Writes `topic partition topic_id` lines.
+#[doc(hidden)]
+pub fn format_topic_ids(ids: &[(&str, i32, Uuid)]) -> String {
+    format(ids.iter().map(|(topic, partition, id)| format!("{topic} {partition} {id}")))
+}
+
+/// Reads a checkpoint whose only entry is an offset. Returns `None` if it is missing or torn.
+pub(crate) fn read_offset<S: LogStore>(store: &mut S, path: &str) -> Result<Option<i64>, StoreError> {
+    let bytes = match store.read(path) {
+        Err(StoreError::NotFound) => return Ok(None),
+        read => read?,
+    };
+    let entries = parse(&bytes, |fields| fields.first()?.parse().ok());
+    Ok(entries.unwrap_or_default().pop())
+}
+
+/// Replaces a checkpoint whose only entry is an offset.
+pub(crate) fn write_offset<S: LogStore>(store: &mut S, path: &str, offset: i64) -> Result<(), StoreError> {
+    store.write_replacing(path, format(std::iter::once(offset.to_string())).as_bytes())
 }
 
 fn format(entries: impl ExactSizeIterator<Item = String>) -> String {

@@ -25,6 +25,8 @@ pub const PARTITION_METADATA: &str = "partition.metadata";
 /// Says that recovery has changed what was durable, and has not been followed by a sync yet. Apache
 /// Kafka passes over it.
 pub const UNSETTLED_FILE: &str = ".ottla_unsettled";
+/// Holds a replica's log start offset.
+pub(crate) const LOG_START_FILE: &str = ".ottla_log_start";
 /// Ends the name of a partition directory that is being deleted.
 pub const DELETE_DIR_SUFFIX: &str = "-delete";
 /// Ends the name of a replica that is being copied from another log directory.

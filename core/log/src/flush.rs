@@ -3,7 +3,7 @@
 use ottla_base::time::{Instant, Now};
 
 use super::error::LogError;
-use super::file_names::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
+use super::file_names::{LEADER_EPOCH_CHECKPOINT, LOG_START_FILE, PARTITION_METADATA};
 use super::log::Log;
 use super::segment::Segment;
 use super::store::{LogStore, StoreError};
@@ -43,7 +43,7 @@ impl<S: LogStore> Log<S> {
         if self.unsettled || unflushed >= self.config.flush_messages || overdue {
             return Some(FlushScope::All);
         }
-        self.rolled.then_some(FlushScope::Inactive)
+        (self.rolled || self.start_changed).then_some(FlushScope::Inactive)
     }
 
     /// When [`Log::flush_due`] will ask for something because of `flush.ms`.
@@ -103,6 +103,9 @@ impl<S: LogStore> Log<S> {
         }
         if std::mem::take(&mut self.epochs_changed) {
             files.push(store.open(&self.path(LEADER_EPOCH_CHECKPOINT))?);
+        }
+        if std::mem::take(&mut self.start_changed) {
+            files.push(store.open(&self.path(LOG_START_FILE))?);
         }
         if self.is_tiered && self.directory_changed {
             // Once earlier segments are remote, only a snapshot knows the transactions open in

@@ -23,6 +23,8 @@ pub mod list_offsets;
 mod log;
 pub mod log_dir_files;
 pub mod log_file;
+#[doc(hidden)]
+pub mod log_start;
 pub mod memory;
 pub mod meta_properties;
 mod moving;

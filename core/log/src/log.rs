@@ -34,6 +34,10 @@ pub struct Log<S: LogStore> {
     /// By base offset; never empty; the last is the active one.
     pub(super) segments: Vec<Segment<S::File>>,
     pub(super) log_start_offset: i64,
+    /// The start that the next opening will find.
+    pub(super) saved_start: i64,
+    /// The start was saved since the last flush.
+    pub(super) start_changed: bool,
     pub(super) log_end_offset: i64,
     pub(super) high_watermark: i64,
     /// The position of the high watermark, looked up on first use.

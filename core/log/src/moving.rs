@@ -54,6 +54,8 @@ impl<S: LogStore> Log<S> {
         copy.config = self.config.clone();
         copy.directory_changed = true;
         copy.is_new = true;
+        // No checkpoint of its log directory names the copy yet.
+        copy.saved_start = 0;
         copy.set_tiered(self.is_tiered);
         copy.log_start_offset = copy.log_start_offset.max(self.log_start_offset);
         // Reigns without records, which a copy knows nothing of.

@@ -186,6 +186,8 @@ impl<S: LogStore> Recovery<S> {
                 true => options.log_start_offset,
                 false => options.log_start_offset.max(first_base_offset),
             },
+            saved_start: 0,
+            start_changed: false,
             is_tiered,
             log_end_offset: i64::MAX,
             high_watermark: 0,
@@ -283,6 +285,7 @@ impl<S: LogStore> Recovery<S> {
         log.remove_snapshots(store, |offset| offset > log_end_offset)?;
         log.producers.set_map_end_offset(log_end_offset);
         room_or_later(log.take_producer_snapshot(store))?;
+        log.saved_start = log.log_start_offset;
         self.report.log_end_offset = log_end_offset;
         Ok((self.log, self.report))
     }

@@ -4,6 +4,10 @@
 //! stand, writes the checkpoints on Kafka's schedule (the recovery points sooner, when there is
 //! news), and ends a clean stop with `.kafka_cleanshutdown`. A checkpoint is written beside the old
 //! one, synced, and renamed over it; a directory that refuses a sync is left alone from then on.
+//!
+//! Kafka's checkpoints name a partition by its topic's name. A further file gives the topic's id for
+//! each name, and a start ignores the lines of another id. That file is only written together with
+//! all the others, and is renamed last, so it never vouches for a deleted topic's line.
 
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::arithmetic_side_effects, clippy::unwrap_used))]
 
@@ -22,7 +26,7 @@ use ottla_base::tree::BTreeMap;
 use ottla_base::tree::IntoTree as _;
 use ottla_log::checkpoint::{
     CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, OffsetCheckpoint, RECOVERY_POINT_CHECKPOINT,
-    REPLICATION_OFFSET_CHECKPOINT, format_offsets,
+    REPLICATION_OFFSET_CHECKPOINT, TOPIC_ID_CHECKPOINT, format_offsets, format_topic_ids, parse_topic_ids,
 };
 use ottla_log::file_names;
 use ottla_log::log_dir_files::{self, CLEAN_SHUTDOWN_FILE};
@@ -80,6 +84,8 @@ pub enum LogDirsEvent {
 pub struct Checkpoints {
     /// By partition that was found, with the topic id that its directory names.
     partitions: BTreeMap<TopicPartition, (Option<Uuid>, PartitionOffsets)>,
+    /// Replicas that share their name with one in `partitions`, but belong to another topic.
+    namesakes: Vec<PartitionOffsets>,
     /// Replicas that were on their way to another directory.
     moves: BTreeMap<TopicPartition, LogDirId>,
     /// By directory; `None` if it is offline.
@@ -120,14 +126,11 @@ impl Checkpoints {
     ) -> Option<PartitionOffsets> {
         match self.partitions.get(partition) {
             Some((found, offsets)) if found.is_none_or(|found| found == topic_id) => Some(offsets.clone()),
-            _ => Some(PartitionOffsets {
-                partition: partition.clone(),
-                log_dir: self.place(partition, assigned)?,
-                recovery_point: 0,
-                high_watermark: 0,
-                log_start_offset: 0,
-                cleaned_up_to: None,
-            }),
+            _ => Some(PartitionOffsets::zero(
+                partition.clone(),
+                Some(topic_id),
+                self.place(partition, assigned)?,
+            )),
         }
     }
 
@@ -206,7 +209,7 @@ pub struct LogDirs<S: LogStore> {
     /// The next step after each running sync.
     pending: SmallMap<u64, Pending<S>>,
     next_token: u64,
-    /// A partition has gone that the checkpoints still name.
+    /// The checkpoints name other partitions than the directories hold.
     forgotten: bool,
     /// The checkpoints that say less than is known: no other is written again.
     news: SmallSet<&'static str>,
@@ -222,6 +225,15 @@ pub struct LogDirs<S: LogStore> {
     reserve_bytes: u64,
     metadata_log_dir: String,
 }
+
+/// The checkpoint files of a directory, in the order in which they are renamed.
+const ALL_CHECKPOINTS: [&str; 5] = [
+    RECOVERY_POINT_CHECKPOINT,
+    REPLICATION_OFFSET_CHECKPOINT,
+    LOG_START_OFFSET_CHECKPOINT,
+    CLEANER_OFFSET_CHECKPOINT,
+    TOPIC_ID_CHECKPOINT,
+];
 
 /// How long a full directory is left alone.
 const LOOK_AGAIN_MS: i64 = 1_000;
@@ -301,9 +313,18 @@ impl<S: LogStore> LogDirs<S> {
                         let name = TopicPartition { topic: topic.as_str().into(), partition: *partition };
                         checkpoints.moves.insert(name, LogDirId(id));
                     }
+                    let owners = read_topic_ids(cx, path);
                     for found in &contents.partitions {
-                        let offsets =
-                            offsets_of(&contents, &(found.topic.clone(), found.partition), LogDirId(id));
+                        let key = (found.topic.clone(), found.partition);
+                        let owner = owners.get(&key).copied();
+                        let mut offsets = offsets_of(&contents, &key, found.topic_id, LogDirId(id));
+                        if owner != found.topic_id && found.topic != METADATA_TOPIC {
+                            forgotten |= contents.recovery_points.contains_key(&key);
+                            if owner.is_some() {
+                                offsets =
+                                    PartitionOffsets::zero(offsets.partition, found.topic_id, LogDirId(id));
+                            }
+                        }
                         let partition = offsets.partition.clone();
                         if let Some((topic_id, other)) = checkpoints.partitions.get(&partition)
                             && topic_id.zip(found.topic_id).is_none_or(|(one, other)| one == other)
@@ -314,12 +335,21 @@ impl<S: LogStore> LogDirs<S> {
                             }
                             let other = directories.get_mut(usize::from(other.1.0));
                             other.map(|other: &mut Directory| other.offsets.remove(&partition));
+                        } else if let Some((_, namesake)) = checkpoints.partitions.remove(&partition) {
+                            checkpoints.namesakes.push(namesake);
                         }
                         checkpoints.partitions.insert(partition.clone(), (found.topic_id, offsets.clone()));
                         directory.offsets.insert(partition, offsets);
                     }
-                    absent.extend(contents.absent.iter().map(|key| offsets_of(&contents, key, LogDirId(id))));
-                    forgotten |= contents.recovery_points.iter().any(|((topic, partition), offset)| {
+                    for key in &contents.absent {
+                        absent.push(offsets_of(&contents, key, owners.get(key).copied(), LogDirId(id)));
+                    }
+                    let mut lines = contents
+                        .recovery_points
+                        .iter()
+                        .chain(&contents.high_watermarks)
+                        .chain(&contents.log_start_offsets);
+                    forgotten |= lines.any(|((topic, partition), offset)| {
                         let name = TopicPartition { topic: topic.as_str().into(), partition: *partition };
                         *offset > 0 && !directory.offsets.contains_key(&name)
                     });
@@ -344,7 +374,10 @@ impl<S: LogStore> LogDirs<S> {
         // The checkpoints go on naming a replica whose folder is gone, for the next start.
         for offsets in absent.into_iter().filter(|it| !checkpoints.partitions.contains_key(&it.partition)) {
             let Some(directory) = directories.get_mut(usize::from(offsets.log_dir.0)) else { continue };
-            checkpoints.absent.checkpointed.insert(offsets.partition.clone(), (None, offsets.log_dir));
+            checkpoints
+                .absent
+                .checkpointed
+                .insert(offsets.partition.clone(), (offsets.topic_id, offsets.log_dir));
             directory.offsets.insert(offsets.partition.clone(), offsets);
             is_whole = false;
         }
@@ -395,7 +428,10 @@ impl<S: LogStore> LogDirs<S> {
             replica.is_some_and(|replica| replica.replicas.contains(&self.node_id))
         };
         let found = std::mem::take(&mut checkpoints.partitions);
-        for (partition, (topic_id, offsets)) in found {
+        let namesakes = std::mem::take(&mut checkpoints.namesakes);
+        for offsets in found.into_values().map(|(_, offsets)| offsets).chain(namesakes) {
+            let partition = offsets.partition.clone();
+            let topic_id = offsets.topic_id;
             let (topic, index) = (&partition.topic, partition.partition);
             let directory = self.directories.get_mut(usize::from(offsets.log_dir.0));
             if **topic == *METADATA_TOPIC || is_ours(&partition, topic_id) {
@@ -405,12 +441,13 @@ impl<S: LogStore> LogDirs<S> {
                 let to = format!("{}/{}", directory.path, file_names::stray_dir(topic, index, rng.uuid()));
                 cx.store.rename(&from, &to)?;
                 directory.offsets.remove(&partition);
+                self.forgotten = true;
                 cx.traces.fault(TraceEvent::ReplicaSetAside { partition, path: to });
             }
         }
         checkpoints.absent.checkpointed.retain(|partition, (topic_id, log_dir)| {
-            *topic_id = image.topic(&partition.topic).map(|topic| topic.id);
-            let is_kept = is_ours(partition, None);
+            *topic_id = topic_id.or(image.topic(&partition.topic).map(|topic| topic.id));
+            let is_kept = is_ours(partition, *topic_id);
             if let Some(directory) = self.directories.get_mut(usize::from(log_dir.0)).filter(|_| !is_kept) {
                 directory.offsets.remove(partition);
             }
@@ -488,17 +525,14 @@ impl<S: LogStore> LogDirs<S> {
         for offsets in offsets {
             let Some(directory) = self.directories.get_mut(usize::from(offsets.log_dir.0)) else { continue };
             let before = directory.offsets.insert(offsets.partition.clone(), offsets.clone());
-            let names = [
-                RECOVERY_POINT_CHECKPOINT,
-                REPLICATION_OFFSET_CHECKPOINT,
-                LOG_START_OFFSET_CHECKPOINT,
-                CLEANER_OFFSET_CHECKPOINT,
-            ];
-            let is_news = |name: &&str| {
-                before.as_ref().and_then(|before| Directory::value(before, name))
-                    != Directory::value(&offsets, name)
+            let is_news = |name: &&str| match *name {
+                TOPIC_ID_CHECKPOINT => before.as_ref().and_then(|before| before.topic_id) != offsets.topic_id,
+                _ => {
+                    before.as_ref().and_then(|before| Directory::value(before, name))
+                        != Directory::value(&offsets, name)
+                }
             };
-            self.news.extend(names.into_iter().filter(is_news));
+            self.news.extend(ALL_CHECKPOINTS.into_iter().filter(is_news));
         }
     }
 
@@ -530,16 +564,22 @@ impl<S: LogStore> LogDirs<S> {
         // with the high watermarks.
         if !names.is_empty() {
             names.extend([RECOVERY_POINT_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT]);
+            self.forgotten |= self.news.remove(&TOPIC_ID_CHECKPOINT);
+            self.forget(cx);
         }
         let names: SmallSet<_> = names.into_iter().filter(|name| self.news.remove(name)).collect();
         self.checkpoint(cx, &names.into_iter().collect::<Vec<_>>());
     }
 
-    /// Writes what names a partition that has gone anew, once the files are free.
+    /// Writes all checkpoints anew if partitions have come or gone, once no write is under way.
     fn forget(&mut self, cx: &mut Cx<'_, S>) {
         if self.forgotten && self.pending.is_empty() && self.stop == Stop::Waiting {
             self.forgotten = false;
-            self.checkpoint(cx, &[RECOVERY_POINT_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT]);
+            if cx.traces.planted().is(Mutation::CheckpointOfDeletedTopicKept) {
+                return self.checkpoint(cx, &[RECOVERY_POINT_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT]);
+            }
+            self.news = SmallSet::new();
+            self.checkpoint(cx, &ALL_CHECKPOINTS);
         }
     }
 
@@ -571,7 +611,12 @@ impl<S: LogStore> LogDirs<S> {
         let mut pending = Pending { directory: index, names: Vec::new(), files: Vec::new(), renamed: false };
         // A write that is still on its way loses its file to this one, which says the same and
         // more.
-        for (name, text) in texts {
+        for (earlier, (name, text)) in texts.into_iter().enumerate() {
+            if name == TOPIC_ID_CHECKPOINT && pending.names.len() < earlier {
+                // A checkpoint that found no room may still have the line of a deleted topic.
+                self.news.insert(name);
+                continue;
+            }
             let path = format!("{path}/{name}");
             let mut written = write_beside(cx.store, &path, &text);
             if matches!(written, Err(StoreError::NoSpace)) {
@@ -718,13 +763,7 @@ impl<S: LogStore> LogDirs<S> {
             match self.stop {
                 Stop::Waiting => {
                     self.stop = Stop::Checkpoints;
-                    let all = [
-                        RECOVERY_POINT_CHECKPOINT,
-                        REPLICATION_OFFSET_CHECKPOINT,
-                        LOG_START_OFFSET_CHECKPOINT,
-                        CLEANER_OFFSET_CHECKPOINT,
-                    ];
-                    self.checkpoint(cx, &all);
+                    self.checkpoint(cx, &ALL_CHECKPOINTS);
                 }
                 Stop::Checkpoints => {
                     self.stop = Stop::CleanShutdown;
@@ -763,6 +802,13 @@ impl Directory {
     }
 
     fn text(&self, name: &str) -> String {
+        if name == TOPIC_ID_CHECKPOINT {
+            let ids = self
+                .offsets
+                .iter()
+                .filter_map(|(name, offsets)| Some((&*name.topic, name.partition, offsets.topic_id?)));
+            return format_topic_ids(&ids.collect::<Vec<_>>());
+        }
         let offsets: OffsetCheckpoint = self
             .offsets
             .values()
@@ -845,14 +891,26 @@ fn keep_further<S: LogStore>(
     Ok(is_further)
 }
 
+/// Reads the topic ids that a directory's checkpoints describe. A directory of Apache Kafka or of an
+/// earlier release has none.
+fn read_topic_ids<S: LogStore>(cx: &mut Cx<'_, S>, path: &str) -> BTreeMap<(String, i32), Uuid> {
+    if cx.traces.planted().is(Mutation::CheckpointOfDeletedTopicKept) {
+        return BTreeMap::new();
+    }
+    let bytes = cx.store.read(&format!("{path}/{TOPIC_ID_CHECKPOINT}")).unwrap_or_default();
+    parse_topic_ids(&bytes).unwrap_or_default()
+}
+
 fn offsets_of(
     contents: &log_dir_files::LogDirContents,
     key: &(String, i32),
+    topic_id: Option<Uuid>,
     log_dir: LogDirId,
 ) -> PartitionOffsets {
     let of = |offsets: &OffsetCheckpoint| offsets.get(key).copied().unwrap_or(0);
     PartitionOffsets {
         partition: TopicPartition { topic: key.0.as_str().into(), partition: key.1 },
+        topic_id,
         log_dir,
         recovery_point: of(&contents.recovery_points),
         high_watermark: of(&contents.high_watermarks),

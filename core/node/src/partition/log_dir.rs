@@ -2,6 +2,7 @@
 
 use ottla_base::ids::{LogDirId, TopicPartition};
 use ottla_log::{LogStore, StoreError};
+use ottla_protocol::Uuid;
 
 use crate::effect::Cx;
 
@@ -32,6 +33,9 @@ pub enum LogDirState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionOffsets {
     pub partition: TopicPartition,
+    /// The topic that the offsets belong to; `None` if no file names it.
+    #[doc(hidden)]
+    pub topic_id: Option<Uuid>,
     /// Its directory.
     pub log_dir: LogDirId,
     /// For `recovery-point-offset-checkpoint`.
@@ -42,6 +46,21 @@ pub struct PartitionOffsets {
     pub log_start_offset: i64,
     /// For `cleaner-offset-checkpoint`; `None` if it was never compacted.
     pub cleaned_up_to: Option<i64>,
+}
+
+impl PartitionOffsets {
+    /// Returns the offsets of a replica that no checkpoint describes.
+    pub(crate) fn zero(partition: TopicPartition, topic_id: Option<Uuid>, log_dir: LogDirId) -> Self {
+        Self {
+            partition,
+            topic_id,
+            log_dir,
+            recovery_point: 0,
+            high_watermark: 0,
+            log_start_offset: 0,
+            cleaned_up_to: None,
+        }
+    }
 }
 
 /// Reports an error of storage, if it concerns the whole directory.

@@ -141,6 +141,7 @@ impl<S: LogStore> Partition<S> {
     pub fn offsets(&self) -> PartitionOffsets {
         PartitionOffsets {
             partition: self.name.clone(),
+            topic_id: Some(self.id.topic_id),
             log_dir: self.log_dir,
             recovery_point: self.log.recovery_point(),
             high_watermark: self.log.high_watermark(),
@@ -285,10 +286,17 @@ impl<S: LogStore> Partition<S> {
             Ok(false) => {}
             Err(error) => return Err(self.log_error(cx, &error)),
         }
+        self.save_log_start(cx)?;
         Ok(self.log.log_start_offset())
     }
 
-    fn log_start_moved(&self, cx: &mut Cx<'_, S, impl Told>) {
+    fn save_log_start(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<(), ErrorCode> {
+        self.log.save_start(cx.store).map_err(|error| self.log_error(cx, &error))
+    }
+
+    fn log_start_moved(&mut self, cx: &mut Cx<'_, S, impl Told>) {
+        // On a full disk the start moves all the same, since that makes room.
+        _ = self.save_log_start(cx);
         let (partition, log_start_offset) = (&self.name, self.log.log_start_offset());
         cx.traces
             .emit(|| TraceEvent::LogStartOffsetAdvanced { partition: partition.clone(), log_start_offset });
@@ -350,6 +358,10 @@ impl<S: LogStore> Partition<S> {
     /// What has to be synced now, with the offset and generation to report in
     /// [`Partition::synced`].
     pub fn to_sync(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Option<(Vec<SyncTarget<S>>, (i64, u32))> {
+        if self.writable().is_ok() {
+            // This covers a start that a truncation has moved, or that a full disk could not take.
+            _ = self.save_log_start(cx);
+        }
         let scope = self.log.flush_due(cx.now.monotonic).filter(|_| self.failure.is_none())?;
         let plan = self.log.plan_flush(cx.store, cx.now, scope);
         self.planned(cx, plan)

@@ -4,8 +4,11 @@
 use std::sync::Arc;
 
 use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
+use ottla_base::planted::Mutation;
 use ottla_base::trace::TraceEvent;
-use ottla_log::{LogError, LogStore, OpenLog, Recovery, StoreError, file_names, partition_metadata};
+use ottla_log::{
+    LogError, LogStore, OpenLog, Recovery, StoreError, file_names, log_start, partition_metadata,
+};
 use ottla_protocol::Uuid;
 
 use super::{Partition, Role, log_config, rules};
@@ -43,12 +46,20 @@ impl<S: LogStore> Opening<S> {
         let PartitionOffsets { partition: name, log_dir, cleaned_up_to, .. } = place;
         // Local segments are deleted on the word of that topic, so no power loss may take it back.
         let syncs_first = broker.syncs_batches() || name.topic == METADATA_TOPIC;
+        let dir = dir(broker, log_dir, &name).ok_or("there is no log directory")?;
+        let log_start_offset = match cx.traces.planted().is(Mutation::CheckpointOfDeletedTopicKept) {
+            true => log_start::read(cx.store, &dir, 0).map(|saved| saved.max(place.log_start_offset)),
+            false => log_start::read(cx.store, &dir, place.log_start_offset),
+        };
+        let log_start_offset = log_start_offset.map_err(|error| refused(cx, log_dir, &name, &error))?;
+        // A checkpoint with a start that is not this log's may have a foreign high watermark too.
+        let high_watermark = if log_start_offset < place.log_start_offset { 0 } else { place.high_watermark };
         let options = OpenLog {
-            dir: dir(broker, log_dir, &name).ok_or("there is no log directory")?,
+            dir,
             config: log_config(broker, &config, syncs_first, cx.traces.planted()),
-            log_start_offset: place.log_start_offset,
+            log_start_offset,
             recovery_point: place.recovery_point,
-            high_watermark: place.high_watermark,
+            high_watermark,
             clean_shutdown,
             has_others,
         };

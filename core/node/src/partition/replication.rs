@@ -206,8 +206,11 @@ impl<S: LogStore> Partition<S> {
         let Role::Leader(leadership) = &mut self.role else { return Ok(false) };
         let has_moved = leadership.fetched(cx.now.monotonic, &fetch)?;
         let needed = if planted.is(Mutation::JoinedTooEarly) { i64::MIN } else { high_watermark };
-        // With the answer it drops them: who asks for the same again has had one.
-        if !(has_moved && may_hold_unknown) {
+        // This response makes such a follower truncate, or delete records that it would serve again
+        // as a leader. It may join the ISR from its next fetch on.
+        let has_deleted_records = (0..self.log.log_start_offset()).contains(&part.log_start_offset);
+        let must_drop_records = has_deleted_records || (has_moved && may_hold_unknown);
+        if !must_drop_records {
             leadership.maybe_expand(context, fetch.broker, needed);
         }
         Ok(has_moved && self.commit(cx))

@@ -92,6 +92,7 @@ impl World {
 fn offsets(partition: i32) -> PartitionOffsets {
     PartitionOffsets {
         partition: TopicPartition { topic: "t".into(), partition },
+        topic_id: None,
         log_dir: LogDirId(0),
         recovery_point: 10,
         high_watermark: 20,
@@ -121,6 +122,35 @@ fn checkpoints_follow_their_schedules() {
     world.settle(&mut dirs, &SyncOutcome::Done);
     assert_eq!(world.text("d/recovery-point-offset-checkpoint"), "0\n1\nt 1 10\n");
     assert_eq!(world.text("d/log-start-offset-checkpoint"), "0\n1\nt 1 1\n");
+}
+
+/// Checkpoints `t-1` of one topic, and puts an empty folder of the topic `found` in its place.
+fn offsets_after_a_kill(found: Uuid) -> PartitionOffsets {
+    let mut world = World::new(&["d"]);
+    let config = world.config.clone();
+    let (mut dirs, _) = world.with(now(0), |cx| LogDirs::open(cx, &config)).unwrap();
+    let old = PartitionOffsets { topic_id: Some(Uuid([1; 16])), ..offsets(1) };
+    world.with(now(5_000), |cx| {
+        dirs.handle(cx, LogDirsEvent::Offsets { shard: ShardId(0), offsets: vec![old] });
+        dirs.handle(cx, LogDirsEvent::Tick);
+    });
+    world.settle(&mut dirs, &SyncOutcome::Done);
+    world.store.create_dir("d/t-1").unwrap();
+    world.store.create("d/t-1/00000000000000000000.log").unwrap();
+    ottla_log::partition_metadata::write(&mut world.store, "d/t-1", found).unwrap();
+    let (_, checkpoints) = world.with(now(0), |cx| LogDirs::open(cx, &config)).unwrap();
+    checkpoints.of(&offsets(1).partition, found, None).unwrap()
+}
+
+#[test]
+fn the_lines_of_a_deleted_topic_do_not_apply_to_its_namesake() {
+    let old = Uuid([1; 16]);
+    assert_eq!(offsets_after_a_kill(old), PartitionOffsets { topic_id: Some(old), ..offsets(1) });
+    let new = Uuid([2; 16]);
+    assert_eq!(
+        offsets_after_a_kill(new),
+        PartitionOffsets::zero(offsets(1).partition, Some(new), LogDirId(0))
+    );
 }
 
 #[test]

@@ -136,6 +136,7 @@ impl<S: LogStore> Shard<S> {
                 self.moves.under_way.remove(&id);
                 self.moves.left.insert(id, Left { name, log_dir, dir });
                 self.sync(cx, vec![entry], Purpose::Moved(id));
+                self.flush(cx, id);
                 self.report_directory_of(cx, id);
                 self.mark_changed(id);
             }

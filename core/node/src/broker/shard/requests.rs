@@ -70,6 +70,7 @@ impl<S: LogStore> Shard<S> {
                         awaited.push(Awaited { partition, until: Until::Deleted, up_to, index });
                     }
                     moved.push((part.index, answer));
+                    self.flush(cx, part.partition);
                     self.mark_changed(part.partition);
                 }
                 return self.acknowledge(cx, token, DataResponse::Deleted(moved), awaited, timeout_ms);
