@@ -13,6 +13,8 @@ pub mod assignor;
 pub mod balancer;
 pub mod cluster;
 pub mod consumer;
+#[doc(hidden)]
+pub mod damage;
 pub mod membership;
 pub mod network;
 pub mod partitioner;

@@ -11,7 +11,7 @@ use super::log::{Log, LogOffsetMetadata};
 use super::producer_state::{AppendOrigin, BatchMetadata, Checked, Marker, ProducerEntry, ProducerState};
 use super::segment::{RollParams, Segment};
 use super::store::LogStore;
-use super::txn_index::AbortedTxn;
+
 use crate::record::{BatchHeader, NO_SEQUENCE, TimestampType, ValidatedBatch, batch_views, up_convert};
 
 /// A batch to be appended by a leader: final but for base offset and leader epoch, which are
@@ -265,6 +265,10 @@ impl<S: LogStore> Log<S> {
         let (Some(first), Some(last)) = (pending.headers.first(), pending.headers.last()) else {
             return Ok(self.nothing_appended());
         };
+        debug_assert!(
+            first.base_offset >= self.log_end_offset,
+            "a leader assigns offsets from the log's end, and a follower refuses lower ones"
+        );
         let size =
             pending.headers.iter().fold(0_u64, |size, h| size.saturating_add(h.size_in_bytes() as u64));
         if size > self.config.segment_bytes {
@@ -317,12 +321,7 @@ impl<S: LogStore> Log<S> {
             if completed.is_aborted
                 && let Some(active) = self.segments.last_mut()
             {
-                let aborted = AbortedTxn {
-                    producer_id: completed.producer_id,
-                    first_offset: completed.first_offset,
-                    last_offset: completed.last_offset,
-                    last_stable_offset: self.producers.last_stable_offset_after(&completed),
-                };
+                let aborted = self.producers.index_entry(&completed);
                 self.directory_changed |= active.txn_index.is_none();
                 // The marker is in the log already.
                 active.append_aborted(store, &self.dir, "", aborted).map_err(LogError::HalfDone)?;

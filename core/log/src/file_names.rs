@@ -27,6 +27,10 @@ pub const PARTITION_METADATA: &str = "partition.metadata";
 pub const UNSETTLED_FILE: &str = ".ottla_unsettled";
 /// Holds a replica's log start offset.
 pub(crate) const LOG_START_FILE: &str = ".ottla_log_start";
+/// Holds the offset from which an opening has to check the log for damage.
+pub(crate) const DAMAGED_FILE: &str = ".ottla_damaged";
+/// While this empty file exists, the log's line in `cleaner-offset-checkpoint` may be too high.
+pub(crate) const DIRTY_FILE: &str = ".ottla_dirty";
 /// Ends the name of a partition directory that is being deleted.
 pub const DELETE_DIR_SUFFIX: &str = "-delete";
 /// Ends the name of a replica that is being copied from another log directory.

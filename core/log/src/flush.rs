@@ -145,6 +145,10 @@ impl<S: LogStore> Log<S> {
         if generation == self.generation {
             self.recovery_point = self.recovery_point.max(up_to.min(self.log_end_offset));
         }
+        debug_assert!(
+            self.recovery_point <= self.log_end_offset,
+            "every truncation lowers the recovery point with the log's end"
+        );
     }
 
     /// Nothing was written for a while. The plan includes what a start after an unclean stop would

@@ -52,6 +52,11 @@ impl LeaderEpochs {
                 .is_some()
             {}
             self.entries.push(EpochEntry { epoch, start_offset });
+            debug_assert!(
+                self.entries
+                    .is_sorted_by(|one, next| one.epoch < next.epoch && one.start_offset < next.start_offset),
+                "a new epoch drops all entries that it does not follow"
+            );
         }
         news
     }

@@ -14,6 +14,8 @@ pub mod cleaner;
 mod config;
 #[allow(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 pub mod crc;
+#[doc(hidden)]
+pub mod damage;
 mod error;
 pub mod file_names;
 mod flush;

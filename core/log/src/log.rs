@@ -65,6 +65,8 @@ pub struct Log<S: LogStore> {
     pub(super) layout: u32,
     /// Compacted below; `None` before the first time.
     pub(super) cleaned_up_to: Option<i64>,
+    /// A repair has changed the compacted part, and a file says so until the next cleaning ends.
+    pub(super) is_marked_dirty: bool,
     pub(super) last_flush: Instant,
     /// Files were created, renamed or removed since the directory was last synced.
     pub(super) directory_changed: bool,
@@ -178,7 +180,13 @@ impl<S: LogStore> Log<S> {
 
     /// What the checkpoint said when the log was opened.
     pub fn set_cleaned_up_to(&mut self, offset: Option<i64>) {
-        self.cleaned_up_to = offset;
+        self.cleaned_up_to = offset.filter(|_| !self.is_marked_dirty);
+    }
+
+    /// Returns a number that changes whenever a segment is cut or replaced.
+    #[doc(hidden)]
+    pub fn layout(&self) -> u32 {
+        self.layout
     }
 
     /// Bytes of records.
@@ -268,10 +276,7 @@ impl<S: LogStore> Log<S> {
     pub fn tick(&mut self, store: &mut S, now: Now) -> Result<(), LogError> {
         while let Some(removal) = self.removals.pop_front_if(|removal| removal.due <= now.monotonic) {
             for name in removal.names {
-                match store.remove(&format!("{}/{name}", self.dir)) {
-                    Ok(()) | Err(StoreError::NotFound) => {}
-                    Err(error) => return Err(error.into()),
-                }
+                self.remove_file(store, &name)?;
             }
         }
         Ok(())
@@ -295,10 +300,7 @@ impl<S: LogStore> Log<S> {
         if self.unsettled_below.take_if(|below| *below <= self.recovery_point).is_none() {
             return Ok(());
         }
-        match store.remove(&self.path(UNSETTLED_FILE)) {
-            Ok(()) | Err(StoreError::NotFound) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        Ok(self.remove_file(store, UNSETTLED_FILE)?)
     }
 
     pub(super) fn active(&self) -> Option<&Segment<S::File>> {
@@ -312,6 +314,14 @@ impl<S: LogStore> Log<S> {
 
     pub(super) fn path(&self, name: &str) -> String {
         format!("{}/{name}", self.dir)
+    }
+
+    /// Removes a file of the log's directory, if it is there.
+    pub(super) fn remove_file(&self, store: &mut S, name: &str) -> Result<(), StoreError> {
+        match store.remove(&self.path(name)) {
+            Err(StoreError::NotFound) => Ok(()),
+            removed => removed,
+        }
     }
 
     pub(super) fn write_epochs(&mut self, store: &mut S) -> Result<(), LogError> {

@@ -60,3 +60,31 @@ impl<S: LogStore> Log<S> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::read;
+    use crate::tests::{DIR, append, batch, fresh, small};
+
+    #[test]
+    fn the_line_of_a_deleted_topic_is_refuted_by_the_logs_own_files() {
+        let (mut store, mut log) = fresh(small());
+        assert_eq!(read(&mut store, DIR, 500), Ok(0));
+        append(&mut log, &mut store, &batch(10, 1, 0), 0);
+        assert_eq!([5, 500].map(|line| read(&mut store, DIR, line)), [Ok(0), Ok(0)]);
+    }
+
+    #[test]
+    fn the_newer_of_the_saved_start_and_the_checkpoint_counts() {
+        let (mut store, mut log) = fresh(small());
+        append(&mut log, &mut store, &batch(10, 1, 0), 0);
+        log.set_high_watermark(10);
+        log.increment_log_start_offset(&mut store, 3).unwrap();
+        log.save_start(&mut store).unwrap();
+        assert_eq!(read(&mut store, DIR, 0), Ok(3));
+        // Apache Kafka moves the start, and writes only its checkpoint.
+        log.increment_log_start_offset(&mut store, 7).unwrap();
+        assert_eq!(read(&mut store, DIR, 7), Ok(7));
+    }
+}

@@ -6,12 +6,14 @@
 //! nothing has to be undone when storage refuses.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use ottla_base::time::Timestamp;
 use ottla_base::tree::BTreeMap;
 use ottla_base::tree::IntoTree as _;
 
 use super::error::LogError;
+use super::txn_index::AbortedTxn;
 use crate::record::{BatchHeader, EndTxnMarker, NO_PRODUCER_EPOCH, NO_SEQUENCE, record_views};
 
 /// Batches remembered for each producer; the reason why a client may have at most five requests in
@@ -251,6 +253,17 @@ pub struct ProducerState {
     unreplicated: BTreeMap<i64, i64>,
     /// All batches below are accounted for.
     map_end_offset: i64,
+    /// The damage that this state was built across.
+    pub(super) skipped: Option<Skipped>,
+}
+
+/// Batches that could not be read. Their markers are unknown, so the transactions that were open
+/// before them stay undecided.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Skipped {
+    pub first_offset: i64,
+    end_offset: i64,
+    undecided_from: Option<i64>,
 }
 
 impl ProducerState {
@@ -319,6 +332,16 @@ impl ProducerState {
         other.map_or(completed.last_offset.saturating_add(1), |(first_offset, _)| *first_offset)
     }
 
+    /// Returns the entry that `completed` gets in the index of aborted transactions.
+    pub(super) fn index_entry(&self, completed: &CompletedTxn) -> AbortedTxn {
+        AbortedTxn {
+            producer_id: completed.producer_id,
+            first_offset: completed.first_offset,
+            last_offset: completed.last_offset,
+            last_stable_offset: self.last_stable_offset_after(completed),
+        }
+    }
+
     /// The transaction is over; it is stable once the high watermark has passed its marker.
     pub fn complete(&mut self, completed: &CompletedTxn) {
         self.ongoing.remove(&completed.first_offset);
@@ -334,7 +357,25 @@ impl ProducerState {
     pub fn first_unstable_offset(&self) -> Option<i64> {
         let ongoing = self.ongoing.first_key_value();
         let unreplicated = self.unreplicated.first_key_value();
-        ongoing.into_iter().chain(unreplicated).map(|(first_offset, _)| *first_offset).min()
+        let undecided = self.skipped.and_then(|skipped| skipped.undecided_from);
+        ongoing.into_iter().chain(unreplicated).map(|(first_offset, _)| *first_offset).chain(undecided).min()
+    }
+
+    /// Notes that the batches at these offsets are damaged, and are not accounted for.
+    pub(super) fn skip(&mut self, offsets: &Range<i64>) {
+        if offsets.end > self.map_end_offset {
+            let earlier = self.skipped.and_then(|skipped| skipped.undecided_from);
+            self.skipped = Some(Skipped {
+                first_offset: self.skipped_offset().unwrap_or(offsets.start),
+                end_offset: offsets.end,
+                undecided_from: earlier.or(self.first_undecided_offset()),
+            });
+        }
+    }
+
+    /// Returns the first offset that is not accounted for because of damage.
+    pub(super) fn skipped_offset(&self) -> Option<i64> {
+        self.skipped.map(|skipped| skipped.first_offset)
     }
 
     /// Where the first transaction begins that is open.
@@ -355,6 +396,7 @@ impl ProducerState {
     /// The log now starts at `log_start_offset`. Entries stay until they expire.
     pub fn log_start_offset_advanced(&mut self, log_start_offset: i64) {
         self.high_watermark_advanced(log_start_offset);
+        self.skipped.take_if(|skipped| skipped.end_offset <= log_start_offset);
         self.map_end_offset = self.map_end_offset.max(log_start_offset);
     }
 

@@ -98,7 +98,9 @@ impl<S: LogStore> Log<S> {
         if offset >= bound.offset {
             return Ok(nothing(if offset == bound.offset { bound } else { self.log_end_offset_metadata() }));
         }
-        let Some((index, start)) = self.find_start(store, offset, hint)? else {
+        let found = self.find_start(store, offset, hint)?;
+        let damaged_from = self.damage_ahead(offset, found.as_ref())?;
+        let Some((index, start)) = found else {
             return Ok(nothing(self.log_end_offset_metadata()));
         };
         let Some(segment) = self.segments.get(index) else { return Ok(nothing(bound)) };
@@ -112,6 +114,8 @@ impl<S: LogStore> Log<S> {
         } else {
             segment.size
         };
+        let damaged_from = damaged_from.filter(|position| *position < end);
+        let end = damaged_from.unwrap_or(end);
         let stop = match end.checked_sub(start.position) {
             None | Some(0) => return Ok(nothing(fetch_offset)),
             Some(available) if available <= max_bytes => {
@@ -122,7 +126,9 @@ impl<S: LogStore> Log<S> {
                 None => return Ok(FetchDataInfo { first_entry_incomplete: true, ..nothing(fetch_offset) }),
             },
         };
-        let next = self.hint(segment, index, &stop, (end, bound.offset));
+        let next = self
+            .hint(segment, index, &stop, (end, bound.offset))
+            .filter(|_| damaged_from != Some(stop.position));
         let size = stop.position.saturating_sub(start.position);
         let records = segment.slice(store, start.position..stop.position)?;
         if let Some(next) = next {
@@ -248,6 +254,23 @@ impl<S: LogStore> Log<S> {
         Ok(None)
     }
 
+    /// Returns the position of the known damage that a read from `start` has to stop at. Fails if
+    /// the search for `offset` has stepped over damage, since the reader would miss records.
+    fn damage_ahead(&self, offset: i64, start: Option<&(usize, Start)>) -> Result<Option<u64>, LogError> {
+        let (last, position) = start.map_or((usize::MAX, 0), |(index, start)| (*index, start.position));
+        let from_offset = self.segments.iter().enumerate().skip(self.segment_index(offset).unwrap_or(0));
+        for (index, segment) in from_offset.take_while(|(index, _)| *index <= last) {
+            match segment.damage.iter().find(|damage| damage.offsets.end > offset) {
+                Some(damage) if index == last && damage.positions.start > position => {
+                    return Ok(Some(damage.positions.start));
+                }
+                Some(damage) => return Err(segment.damage_error(damage).in_dir(&self.dir)),
+                None => {}
+            }
+        }
+        Ok(None)
+    }
+
     /// Where a read of at most `max_bytes` ends; `None` if it may not have even one batch.
     fn stop_within(
         &self,
@@ -294,6 +317,18 @@ impl<S: LogStore> Log<S> {
             (None, _) => return None,
         };
         Some(ReadHint { offset, at, slot, layout: self.layout })
+    }
+
+    /// Lists the aborted transactions of a read whose isolation level has left them out.
+    #[doc(hidden)]
+    pub fn aborted_among(
+        &self,
+        store: &mut S,
+        read: &FetchDataInfo<S::Slice>,
+    ) -> Result<Vec<AbortedTxn>, LogError> {
+        let index = self.segment_index(read.fetch_offset.at.segment_base_offset).unwrap_or(0);
+        let end = read.next.map_or(self.segment_end(index), |next| next.offset);
+        self.aborted_between(store, index, read.fetch_offset.offset, end)
     }
 
     /// The transactions aborted among the records of `from..to`, from the segment at `index` on.

@@ -8,13 +8,18 @@
 //! the middle is an error, for the operator to look at. Segments below are believed; one whose
 //! index is missing or impossible is read whole too, and must be sound. Producer state comes from
 //! the newest snapshot and the batches after it.
+//!
+//! Damage among records that are both synced and committed is neither cut nor an error, since other
+//! replicas may be damaged elsewhere. Recovery marks the log, and begins again. It then checks each
+//! segment before it walks it, and steps over the damage, which a repair fills later.
 
 use ottla_base::planted::Mutation;
 use ottla_base::time::Now;
 
-use super::LogConfig;
 use super::error::LogError;
-use super::file_names::{self, LEADER_EPOCH_CHECKPOINT, LOG_SUFFIX, SNAPSHOT_SUFFIX};
+use super::file_names::{
+    self, DAMAGED_FILE, DIRTY_FILE, LEADER_EPOCH_CHECKPOINT, LOG_SUFFIX, SNAPSHOT_SUFFIX,
+};
 use super::log::Log;
 use super::producer_state::ProducerState;
 use super::read::Readers;
@@ -22,6 +27,7 @@ use super::scan::{self, Scan, ScanError, Scanned};
 use super::segment::Segment;
 use super::store::{LogStore, StoreError};
 use super::txn_index::AbortedTxn;
+use super::{LogConfig, checkpoint};
 
 mod believed;
 mod leftovers;
@@ -43,8 +49,8 @@ pub struct OpenLog {
     /// `.kafka_cleanshutdown` was in the log directory. It is believed of a log that ends at its
     /// recovery point: a power loss can bring the file back.
     pub clean_shutdown: bool,
-    /// Other brokers have replicas, so the log is truncated at any damage, as in Apache Kafka: the
-    /// leader has the records. A sole replica must not drop records below its recovery point.
+    /// Other brokers have replicas, so damaged records can be copied again. A sole replica must not
+    /// drop records below its recovery point.
     pub has_others: bool,
 }
 
@@ -90,6 +96,14 @@ pub struct Recovery<S: LogStore> {
     scan: Option<Scan>,
     /// The offset after the last batch walked over.
     next_offset: i64,
+    /// The start of the gap before the last batch that was checked, if there is one. No checksum
+    /// covers a base offset, so only a later batch would confirm it.
+    unconfirmed_from: Option<i64>,
+    /// Damage below this offset is kept for a repair, and does not end the log.
+    repairable_below: i64,
+    /// The index of the first segment that is checked for such damage before it is walked.
+    checked_from: Option<usize>,
+    started: Now,
 }
 
 impl<S: LogStore> Log<S> {
@@ -132,6 +146,17 @@ impl<S: LogStore> Recovery<S> {
             segments.push(segment);
             whole.push(!sound);
         }
+        let has_file = |name| entries.iter().any(|entry| entry.name == name);
+        let mut checked_from = None;
+        if has_file(DAMAGED_FILE) {
+            let offset = checkpoint::read_offset(store, &format!("{dir}/{DAMAGED_FILE}"))?.unwrap_or(0);
+            let first = segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1);
+            whole.iter_mut().skip(first).for_each(|whole| *whole = true);
+            checked_from = Some(first);
+        }
+        let is_repairable = checked_from.is_some() || !is_unsettled;
+        let repairable_below =
+            if is_repairable { options.recovery_point.min(options.high_watermark) } else { 0 };
         if options.config.planted.is(Mutation::LogStartForgotten) {
             options.log_start_offset = 0;
         }
@@ -141,7 +166,7 @@ impl<S: LogStore> Recovery<S> {
         whole.iter_mut().for_each(|whole| *whole |= epochs_broken);
         options.clean_shutdown = options.config.planted.is(Mutation::RecoverySkipped)
             || (options.clean_shutdown && believed::ends_at_recovery_point(store, &mut segments, &options)?);
-        let has_epochs = entries.iter().any(|entry| entry.name == LEADER_EPOCH_CHECKPOINT);
+        let has_epochs = has_file(LEADER_EPOCH_CHECKPOINT);
         let is_believed = options.clean_shutdown
             || (!was_interrupted
                 && !epochs_broken
@@ -202,6 +227,7 @@ impl<S: LogStore> Recovery<S> {
             generation: 0,
             layout: 0,
             cleaned_up_to: None,
+            is_marked_dirty: has_file(DIRTY_FILE),
             last_flush: now.monotonic,
             last_expiry: (now.wall, 0),
             directory_changed: has_changed || is_new || !report.rebuilt_indexes.is_empty(),
@@ -225,7 +251,20 @@ impl<S: LogStore> Recovery<S> {
         let unscanned = log.segment_index(producers.map_end_offset()).unwrap_or(0);
         let first_whole = whole.iter().position(|whole| *whole).unwrap_or(usize::MAX);
         let current = unscanned.min(first_whole).min(log.segments.len().saturating_sub(1));
-        Ok(Self { log, options, report, whole, producers, current, scan: None, next_offset })
+        Ok(Self {
+            log,
+            options,
+            report,
+            whole,
+            producers,
+            current,
+            scan: None,
+            next_offset,
+            unconfirmed_from: None,
+            repairable_below,
+            checked_from,
+            started: now,
+        })
     }
 
     /// Walks over about `budget` bytes. True when there is nothing left to do but
@@ -233,6 +272,25 @@ impl<S: LogStore> Recovery<S> {
     ///
     /// Errors: [`LogError::Corrupt`] for damage below the recovery point, [`LogError::Store`].
     pub fn step(&mut self, store: &mut S, budget: u64) -> Result<bool, LogError> {
+        match self.walk_some(store, budget) {
+            Err(LogError::Corrupt { .. }) if self.may_have_repairable_damage() => {
+                let base_offset =
+                    self.log.segments.get(self.current).map_or(0, |segment| segment.base_offset);
+                self.log.mark_damaged(store, base_offset)?;
+                *self = Self::start_tiered(store, self.started, self.options.clone(), self.log.is_tiered)?;
+                Ok(false)
+            }
+            stepped => stepped,
+        }
+    }
+
+    /// Tells whether a bad batch at the present position calls for a check of the segment.
+    fn may_have_repairable_damage(&self) -> bool {
+        self.checked_from.is_none_or(|first| self.current < first)
+            && self.unconfirmed_from.unwrap_or(self.next_offset) < self.repairable_below
+    }
+
+    fn walk_some(&mut self, store: &mut S, budget: u64) -> Result<bool, LogError> {
         let mut walked = 0_u64;
         while walked < budget {
             if self.scan.is_none() && !self.begin_segment(store)? {
@@ -254,6 +312,12 @@ impl<S: LogStore> Recovery<S> {
             _ => self.next_offset,
         };
         log.producers = self.producers;
+        if self.checked_from.is_some() && log.producers.skipped_offset().is_none() {
+            log.remove_file(store, DAMAGED_FILE)?;
+        }
+        if self.options.has_others && !self.options.clean_shutdown {
+            self.report.doubtful_from = self.report.doubtful_from.or(self.unconfirmed_from);
+        }
         if log.log_end_offset < self.options.log_start_offset {
             // The files end before the known log start offset, so none of their records may be
             // read.
@@ -327,6 +391,9 @@ impl<S: LogStore> Recovery<S> {
             self.cut(store, end, format!("the next segment does not begin with offset {offset}"))?;
             return Ok(false);
         }
+        if self.checked_from.is_some_and(|first| self.current >= first) {
+            self.log.check_segment(store, self.current, self.repairable_below)?;
+        }
         let count = self.log.segments.len();
         let (Some(segment), Some(whole)) =
             (self.log.segments.get_mut(self.current), self.whole.get(self.current))
@@ -336,6 +403,7 @@ impl<S: LogStore> Recovery<S> {
         let base_offset = segment.base_offset;
         let mut position = 0;
         self.next_offset = base_offset;
+        self.unconfirmed_from = None;
         if *whole {
             if !self.options.config.planted.is(Mutation::IndexNotRebuilt) {
                 segment.reset_indexes(store)?;
@@ -367,15 +435,25 @@ impl<S: LogStore> Recovery<S> {
     fn walk(&mut self, store: &mut S) -> Result<u64, LogError> {
         let whole = self.whole.get(self.current).copied().unwrap_or(false);
         let is_last = self.current.saturating_add(1) == self.log.segments.len();
+        let end_offset = self.log.segment_end(self.current);
+        let is_repairable = self.may_have_repairable_damage();
         let (Some(scan), Some(segment)) = (&mut self.scan, self.log.segments.get_mut(self.current)) else {
             return Ok(0);
         };
+        if let Some(damage) = segment.damage_at(scan.position) {
+            self.producers.skip(&damage.offsets);
+            self.next_offset = damage.offsets.end;
+            scan.position = damage.positions.end;
+        }
         let position = scan.position;
         let check = whole && !self.options.config.planted.is(Mutation::RecoveryIgnoresChecksum);
         let next = scan.next(store, segment, check).and_then(|next| match next {
             Some(next) if whole && !follows(&next, segment, self.next_offset) => {
                 let offset = next.batch.header.base_offset;
                 Err(ScanError::Torn(format!("offset {offset} cannot follow, {} does", self.next_offset)))
+            }
+            Some(next) if is_repairable && next.batch.header.last_offset() >= end_offset => {
+                Err(ScanError::Torn("the batch reaches into the next segment".to_owned()))
             }
             next => Ok(next),
         });
@@ -388,6 +466,8 @@ impl<S: LogStore> Recovery<S> {
                     self.cut(store, position, "planted".to_owned())?;
                     return Ok(0);
                 }
+                let has_gap = whole && scanned.batch.header.base_offset > self.next_offset;
+                self.unconfirmed_from = has_gap.then_some(self.next_offset);
                 self.next_offset = scanned.batch.header.next_offset();
                 self.take_in(store, &scanned, whole)?;
                 let size = scanned.batch.header.size_in_bytes() as u64;
@@ -402,7 +482,7 @@ impl<S: LogStore> Recovery<S> {
                 self.current = self.current.saturating_add(1);
                 Ok(0)
             }
-            Err(ScanError::Torn(reason)) if whole && !self.options.clean_shutdown => {
+            Err(ScanError::Torn(reason)) if whole && !self.options.clean_shutdown && !is_repairable => {
                 let is_kept = !self.options.has_others;
                 let below = is_kept && self.next_offset < self.options.recovery_point;
                 if below && self.continues_after(store, position)? {
@@ -466,13 +546,7 @@ impl<S: LogStore> Recovery<S> {
             && !self.options.config.planted.is(Mutation::TxnIndexNotRebuilt)
             && let Some(segment) = self.log.segments.get_mut(self.current)
         {
-            let aborted = AbortedTxn {
-                producer_id: completed.producer_id,
-                first_offset: completed.first_offset,
-                last_offset: completed.last_offset,
-                last_stable_offset: self.producers.last_stable_offset_after(&completed),
-            };
-            segment.append_aborted(store, &self.log.dir, "", aborted)?;
+            segment.append_aborted(store, &self.log.dir, "", self.producers.index_entry(&completed))?;
         }
         self.producers.complete(&completed);
         Ok(())
@@ -496,10 +570,7 @@ impl<S: LogStore> Recovery<S> {
         for segment in &removed {
             bytes = bytes.saturating_add(segment.size);
             for name in Segment::<S::File>::file_names(segment.base_offset) {
-                match store.remove(&self.log.path(&name)) {
-                    Ok(()) | Err(StoreError::NotFound) => {}
-                    Err(error) => return Err(error.into()),
-                }
+                self.log.remove_file(store, &name)?;
             }
         }
         self.report.truncation = Some(Truncation { path, position, reason, bytes });
@@ -509,21 +580,30 @@ impl<S: LogStore> Recovery<S> {
     }
 }
 
-/// Replays the batches of a segment from where `producers` stands to its end.
+/// Replays the batches of a segment from where `producers` stands to its end. Returns the
+/// transactions that they abort.
 pub(super) fn replay_producers<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,
     producers: &mut ProducerState,
-) -> Result<(), LogError> {
-    let first = segment.find(store, producers.map_end_offset())?;
-    let mut scan = Scan::starting_at(first.map_or(segment.size, |first| first.position));
+) -> Result<Vec<AbortedTxn>, LogError> {
+    let from = producers.map_end_offset();
+    let mut scan = Scan::starting_at(segment.offset_index.lookup(store, from)?.position);
+    let mut aborted = Vec::new();
     loop {
-        let position = scan.position;
-        let Some(scanned) = scan.next(store, segment, false).map_err(|error| error.at(segment, position))?
+        if let Some(damage) = segment.damage_at(scan.position) {
+            producers.skip(&damage.offsets);
+        }
+        let Some(scanned) =
+            scan.next(store, segment, true).map_err(|error| error.at(segment, scan.position))?
         else {
-            return Ok(());
+            return Ok(aborted);
         };
-        if let Some(completed) = producers.append(&scanned.batch.header, scanned.marker.as_ref()) {
+        let header = &scanned.batch.header;
+        if header.last_offset() >= from
+            && let Some(completed) = producers.append(header, scanned.marker.as_ref())
+        {
+            aborted.extend(completed.is_aborted.then(|| producers.index_entry(&completed)));
             producers.complete(&completed);
         }
     }

@@ -93,6 +93,7 @@ impl<S: LogStore> Log<S> {
         }
         let deleted: Vec<_> = self.segments.drain(..count).map(|segment| segment.base_offset).collect();
         let start = self.segments.first().map_or(self.log_end_offset, |first| first.base_offset);
+        debug_assert!(start <= self.high_watermark, "only segments below the high watermark are deletable");
         // In this order, so that a crash between the two leaves no records of epochs that are
         // forgotten.
         let removed = self.delete_segments(store, now, &deleted);

@@ -66,6 +66,7 @@ impl Scan {
         segment: &Segment<S::File>,
         check: bool,
     ) -> Result<Option<Scanned>, ScanError> {
+        self.position = segment.past_damage(self.position);
         let position = self.position;
         let remaining = segment.size.saturating_sub(position);
         if remaining == 0 {
@@ -102,10 +103,7 @@ impl Scan {
         header: &BatchHeader,
     ) -> Result<(), ScanError> {
         let size = header.size_in_bytes();
-        let (algorithm, from) = match header.is_legacy() {
-            true => (CrcAlgorithm::Crc32IsoHdlc, LEGACY_CRC_START),
-            false => (CrcAlgorithm::Crc32Iscsi, CRC_START),
-        };
+        let (algorithm, from) = checksummed_part(header);
         let computed = match size {
             ..=CHUNK_BYTES => {
                 checksum(algorithm, self.fill(store, segment, size)?.get(from..size).unwrap_or_default())
@@ -168,6 +166,14 @@ impl Scan {
             self.buffer_position = self.position;
         }
         Ok(held(self).and_then(|skip| self.buffer.get(skip..)).unwrap_or_default())
+    }
+}
+
+/// Returns the algorithm of an entry's checksum, and the first byte that the checksum covers.
+pub(crate) fn checksummed_part(header: &BatchHeader) -> (CrcAlgorithm, usize) {
+    match header.is_legacy() {
+        true => (CrcAlgorithm::Crc32IsoHdlc, LEGACY_CRC_START),
+        false => (CrcAlgorithm::Crc32Iscsi, CRC_START),
     }
 }
 

@@ -6,6 +6,7 @@ use std::ops::Range;
 use ottla_base::time::Timestamp;
 
 use super::LogConfig;
+use super::damage::Damage;
 use super::error::LogError;
 use super::file_names::{
     self, CLEANED_SUFFIX, INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX,
@@ -39,6 +40,12 @@ pub struct Segment<F> {
     last_modified_ms: Timestamp,
     /// Largest timestamp of the first batch; `segment.ms` counts from it.
     pub(super) rolling_based_timestamp: Option<Timestamp>,
+    /// The ranges that are known to be damaged, in the order of the file.
+    pub(super) damage: Vec<Damage>,
+    /// An operation has met a bad batch outside those ranges.
+    pub(super) is_suspect: bool,
+    /// A repair has written it, so its indexes are known to be right.
+    pub(super) is_rewritten: bool,
 }
 
 /// A batch and where it begins.
@@ -93,7 +100,7 @@ impl<F: Clone> Segment<F> {
         Self::create_as(store, dir, base_offset, CLEANED_SUFFIX, now_ms)
     }
 
-    fn create_as<S: LogStore<File = F>>(
+    pub(super) fn create_as<S: LogStore<File = F>>(
         store: &mut S,
         dir: &str,
         base_offset: i64,
@@ -174,6 +181,9 @@ impl<F: Clone> Segment<F> {
             created_ms: now_ms,
             last_modified_ms: now_ms,
             rolling_based_timestamp: None,
+            damage: Vec::new(),
+            is_suspect: false,
+            is_rewritten: false,
         })
     }
 
@@ -294,12 +304,14 @@ impl<F: Clone> Segment<F> {
         Ok(self.time_index.write_out(store)? || offsets)
     }
 
-    /// The header of the batch at `position`; `None` at the end of the segment.
+    /// Reads the header of the batch at `position`, or behind the known damage there. Returns `None`
+    /// at the end of the segment.
     pub fn batch_at<S: LogStore<File = F>>(
         &self,
         store: &mut S,
         position: u64,
     ) -> Result<Option<BatchAt>, LogError> {
+        let position = self.past_damage(position);
         if position >= self.size {
             return Ok(None);
         }
@@ -479,6 +491,8 @@ impl<F: Clone> Segment<F> {
         now_ms: Timestamp,
     ) -> Result<i64, LogError> {
         let cut = self.find(store, offset)?.map_or(self.size, |batch| batch.position);
+        let dropped = self.damage.extract_if(.., |damage| damage.offsets.end > offset);
+        let cut = dropped.map(|damage| damage.positions.start).fold(cut, u64::min);
         self.offset_index.truncate_to(store, offset)?;
         self.time_index.truncate_to(store, offset)?;
         self.truncate_txn_index(store, offset)?;

@@ -53,6 +53,14 @@ impl<S: LogStore> Log<S> {
         let is_replaced = |segment: &Segment<S::File>| replaced.binary_search(&segment.base_offset).is_ok();
         self.segments.retain(|segment| !is_replaced(segment));
         self.segments.insert(first.min(self.segments.len()), cleaned);
+        debug_assert!(
+            self.segments.is_sorted_by(|one, next| one.base_offset < next.base_offset),
+            "a cleaned segment takes the base offset of the first one that it replaces"
+        );
+        debug_assert!(
+            self.active().is_some_and(|active| active.base_offset > base_offset),
+            "the cleaner stops before the active segment, and a truncation abandons it"
+        );
         self.layout = self.layout.wrapping_add(1);
         self.high_watermark_position = self
             .high_watermark_position

@@ -94,6 +94,19 @@ impl<S: LogStore> Log<S> {
         })
     }
 
+    /// Returns the end of the segments that local retention no longer covers. It does not cover
+    /// damage that no replica can repair, since an earlier upload may have those records.
+    pub fn locally_expired_end(&self, now: Now, retention: Retention) -> i64 {
+        let damaged = self.damage().filter(|damage| damage.has_no_copy).last();
+        let damaged_end = damaged.map_or(0, |damage| damage.offsets.end);
+        let mut is_expired = retention.expiry(self.size());
+        let count = self.deletable(|segment, next, _| {
+            let is_expired = is_expired(segment.size, segment.local_age_ms(now.wall));
+            next <= self.recovery_point && (is_expired || segment.base_offset < damaged_end)
+        });
+        self.closed_segments().take(count).last().map_or(0, |(offsets, _)| offsets.end)
+    }
+
     /// Deletes the files below `tiered_end` that local retention does not cover.
     pub fn delete_tiered_segments(
         &mut self,
@@ -102,11 +115,8 @@ impl<S: LogStore> Log<S> {
         retention: Retention,
         tiered_end: i64,
     ) -> Result<(), LogError> {
-        let end = tiered_end.min(self.recovery_point);
-        let mut is_expired = retention.expiry(self.size());
-        let count =
-            self.deletable(|it, next, _| next <= end && is_expired(it.size, it.local_age_ms(now.wall)));
-        let count = count.min(self.segments.len().saturating_sub(1));
+        let end = tiered_end.min(self.locally_expired_end(now, retention));
+        let count = self.closed_segments().take_while(|(offsets, _)| offsets.end <= end).count();
         let Some(kept) = self.segments.get(count).filter(|_| count > 0) else { return Ok(()) };
         // A snapshot that is missing can only be made from the segments before it.
         self.producers_at(store, kept.base_offset)?;

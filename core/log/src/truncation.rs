@@ -28,6 +28,7 @@ impl<S: LogStore> Log<S> {
             self.truncate_fully_and_start_at(store, now, offset.min(self.log_start_offset))?;
             return Ok(true);
         }
+        let offset = self.around_damage(store, |log, store| log.intact_cut(store, offset))?;
         if offset < self.recovery_point {
             self.unsettle(store, self.recovery_point)?;
         }
@@ -44,8 +45,41 @@ impl<S: LogStore> Log<S> {
         if self.epochs.truncate_from_end(offset) {
             self.write_epochs(store)?;
         }
-        self.reload_producers(store)?;
+        self.around_damage(store, Self::reload_producers)?;
         Ok(true)
+    }
+
+    /// Returns `offset`, or the start of the damage that holds it. Reads all the headers that the
+    /// truncation will need, so that unknown damage shows before a file is changed.
+    fn intact_cut(&self, store: &mut S, offset: i64) -> Result<i64, LogError> {
+        let Some(segment) = self.segment_index(offset).and_then(|index| self.segments.get(index)) else {
+            return Ok(offset);
+        };
+        let damage = segment.damage.iter().find(|damage| damage.offsets.contains(&offset));
+        let offset = damage.map_or(offset, |damage| damage.offsets.start);
+        let last_indexed = segment.offset_index.lookup(store, offset.saturating_sub(1))?;
+        segment.batch_at(store, 0)?;
+        segment.find_from(store, last_indexed.position, offset)?;
+        Ok(offset)
+    }
+
+    /// Runs an operation that cannot wait for a repair. If it meets damage, the segment is checked at
+    /// once, and the next attempt steps over the damage.
+    fn around_damage<T>(
+        &mut self,
+        store: &mut S,
+        mut operation: impl FnMut(&mut Self, &mut S) -> Result<T, LogError>,
+    ) -> Result<T, LogError> {
+        loop {
+            let error = match operation(self, store) {
+                Err(error) => error.in_dir(&self.dir),
+                done => return done,
+            };
+            match self.segment_named_by(&error) {
+                Some(index) if self.check_segment(store, index, i64::MAX)? => {}
+                _ => return Err(error),
+            }
+        }
     }
 
     /// Drops everything; the next record will be at `offset`. A follower that fell behind its
@@ -95,6 +129,8 @@ impl<S: LogStore> Log<S> {
         let start = self.log_start_offset;
         self.remove_snapshots(store, |offset| offset > end || offset <= start)?;
         let mut producers = self.load_snapshot(store, end)?;
+        producers.skipped =
+            self.producers.skipped.filter(|skipped| skipped.first_offset < producers.map_end_offset());
         let from = self.segment_index(producers.map_end_offset()).unwrap_or(0);
         for segment in self.segments.iter().skip(from) {
             recovery::replay_producers(store, segment, &mut producers)
@@ -102,6 +138,9 @@ impl<S: LogStore> Log<S> {
         }
         producers.set_map_end_offset(end);
         producers.high_watermark_advanced(self.high_watermark);
+        if let Some(offset) = producers.skipped_offset() {
+            self.mark_damaged(store, offset)?;
+        }
         self.producers = producers;
         self.take_producer_snapshot(store)
     }

@@ -9,6 +9,7 @@ pub(crate) mod content;
 pub(crate) mod log;
 pub(crate) mod reader;
 pub(crate) mod segment;
+pub(crate) mod verification;
 
 use ottla_log::SegmentFiles;
 
@@ -19,7 +20,7 @@ pub const METADATA_TOPIC: &str = "__remote_log_metadata";
 
 #[derive(Clone, Debug)]
 pub enum StoreRequest<L> {
-    /// Stores all objects of a segment durably.
+    /// Checks the batches of a segment, and stores all its objects durably.
     Copy {
         job: u64,
         segment: RemoteSegment,
@@ -31,6 +32,11 @@ pub enum StoreRequest<L> {
         segments: Vec<RemoteSegment>,
     },
     Load(Load),
+    /// Reads all objects of a segment, and checks them.
+    Verify {
+        job: u64,
+        segment: RemoteSegment,
+    },
 }
 
 #[derive(Clone, Debug)]
@@ -46,11 +52,13 @@ pub enum StoreFailure {
     Unavailable(String),
     /// An object is missing, damaged or forbidden.
     Refused(String),
+    /// A check of a whole segment has found a bad batch.
+    Damaged(String),
 }
 
 impl std::fmt::Display for StoreFailure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (Self::Unavailable(sentence) | Self::Refused(sentence)) = self;
+        let (Self::Unavailable(sentence) | Self::Refused(sentence) | Self::Damaged(sentence)) = self;
         f.write_str(sentence)
     }
 }

@@ -40,6 +40,8 @@ pub struct Admin {
     asked_port: Vec<(RequestId, Option<Reply>)>,
     /// A request of the step had no broker to go to.
     unaddressed: bool,
+    /// The step ends at this time with the replies that have come, and is not repeated.
+    best_effort_until: Option<Instant>,
     give_up: Option<Instant>,
     exit_code: Option<i32>,
 }
@@ -91,6 +93,7 @@ impl Admin {
             asked: Vec::new(),
             asked_port: Vec::new(),
             unaddressed: false,
+            best_effort_until: None,
             give_up: None,
             exit_code: None,
         }
@@ -188,8 +191,12 @@ impl Admin {
         if let Some(reason) = self.patience.as_mut().and_then(|patience| patience.exhausted.take()) {
             return Turn::GaveUp(reason);
         }
+        let is_answered = self.is_answered();
+        if self.best_effort_until.take_if(|until| is_answered || *until <= now).is_some() {
+            return Turn::Answers(self.finish_step(now));
+        }
         match self.state {
-            State::Asked if self.is_answered() => return self.answers(now),
+            State::Asked if is_answered => return self.answers(now),
             State::Due(at) if at <= now && self.is_ready() => {
                 self.finish_step(now);
                 self.unaddressed = false;
@@ -258,6 +265,12 @@ impl Admin {
         }
     }
 
+    /// Ends the step at `until`, even if some of its requests have failed or have no reply yet.
+    pub(crate) fn wait_at_most(&mut self, until: Instant) {
+        self.best_effort_until = Some(until);
+        self.unaddressed = false;
+    }
+
     /// The cached metadata of the cluster.
     pub fn cluster(&self) -> &Cluster {
         self.port.as_ref().map_or_else(|| self.requests.session().cluster(), |port| &port.cluster)
@@ -308,7 +321,7 @@ impl Admin {
         };
         let links =
             self.port.as_ref().map_or_else(|| self.requests.session().deadline(), |port| port.deadline());
-        [links, due, self.give_up].into_iter().flatten().min()
+        [links, due, self.best_effort_until, self.give_up].into_iter().flatten().min()
     }
 
     /// What to do with its links.

@@ -3,8 +3,9 @@
 use std::fmt::Write as _;
 
 use ottla_base::time::Instant;
-use ottla_client::Reply;
 use ottla_client::balancer::{ABSENT, Node, Order, Report, State};
+use ottla_client::damage::DamageReport;
+use ottla_client::{Destination, Reply};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse};
 
@@ -20,6 +21,9 @@ pub const COMMANDS: [&str; 4] = ["status", "remove", "replicas", "kafka-remove-b
 const POLL_MS: i64 = 1_000;
 /// An order that is blocked for so long ends the tool, and stays in force.
 const BLOCKED_MS_MAX: i64 = 60_000;
+
+/// A broker that hangs must not keep `ottla status` from printing the rest.
+const DAMAGE_WAIT_MS: i64 = 3_000;
 
 static COMMON: [OptionSpec; 3] = [
     value("bootstrap-server", "host:port", "A broker of the cluster. (default: localhost:9092)"),
@@ -41,6 +45,8 @@ struct Balancing {
     waits: bool,
     progress: String,
     blocked_since: Option<Instant>,
+    /// The report to print, once the brokers have told of their damaged replicas.
+    report: Option<Report>,
 }
 
 pub fn start(name: &str, arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
@@ -95,6 +101,12 @@ pub fn start(name: &str, arguments: &[String], environment: &Environment) -> Res
 
 impl Steps for Balancing {
     fn ask(&mut self, now: Instant, admin: &mut Admin) {
+        if self.report.is_some() {
+            for broker in admin.brokers() {
+                admin.ask(now, &Destination::Node(broker), (1, 4), DamageReport::request(broker));
+            }
+            return admin.wait_at_most(now.plus_ms(DAMAGE_WAIT_MS));
+        }
         match self.order.as_ref().filter(|_| !self.is_accepted) {
             Some(order) => admin.ask(now, &admin.anyone(), (0, 0), order.request()),
             None => admin.ask(now, &admin.anyone(), (0, 0), Report::request()),
@@ -102,6 +114,11 @@ impl Steps for Balancing {
     }
 
     fn answered(&mut self, cx: &mut ToolCx<'_>, _: &Admin, replies: &[Reply]) -> Result<Next, Refusal> {
+        if let Some(mut report) = self.report.take() {
+            add_damage(&mut report, replies);
+            cx.output.stdout += &(headline(&report) + &reasons(&report) + &table(&report.nodes));
+            return Ok(Next::Exit(0));
+        }
         let is_of_order = self.order.is_some() && !self.is_accepted;
         let (code, message) = match replies.first().filter(|it| it.body.is_ok()) {
             Some(reply) if is_of_order => reply
@@ -155,7 +172,8 @@ impl Balancing {
                 return finish(format!("The replication factor of {topic} is {count}.\n"));
             }
             None if !self.waits || report.state == State::Balanced => {
-                return finish(headline(report) + &reasons(report) + &table(&report.nodes));
+                self.report = Some(report.clone());
+                return Ok(Next::Proceed);
             }
             _ => headline(report),
         };
@@ -169,6 +187,16 @@ impl Balancing {
                 Err(Refusal::terse("It goes on by itself once that is mended: see ottla status."))
             }
             _ => Ok(Next::ProceedAt(now.plus_ms(POLL_MS))),
+        }
+    }
+}
+
+fn add_damage(report: &mut Report, replies: &[Reply]) {
+    let responses = replies.iter().filter_map(|reply| reply.decode().ok());
+    for sentence in responses.flat_map(|response| DamageReport::of(&response).sentences) {
+        report.reasons.push(("damage".into(), sentence));
+        if report.state == State::Balanced {
+            report.state = State::Blocked;
         }
     }
 }

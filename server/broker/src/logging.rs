@@ -104,7 +104,7 @@ pub fn happened(event: &TraceEvent) {
             tracing::warn!(target: "kafka.log", "{path} may lack records: {reason}");
         }
         TraceEvent::PartitionUncleanable { partition, reason } => {
-            tracing::warn!(target: "kafka.log", "{partition} is not compacted any more: {reason}");
+            tracing::warn!(target: "kafka.log", "{partition} cannot be compacted: {reason}");
         }
         TraceEvent::TopicNotCreated { topic, error, reason } => {
             warn_once(&format!("Auto topic creation failed for {topic} with error '{error}': {reason}"));

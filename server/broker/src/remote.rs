@@ -61,6 +61,7 @@ struct Segments {
     layout: Layout,
     copies: Quota,
     loads: Quota,
+    verifications: Quota,
 }
 
 /// The time until which the bytes so far take at their rate.
@@ -83,8 +84,8 @@ impl RemoteStore {
             .build();
         let runtime = runtime.map_err(|error| format!("no threads: {error}"))?;
         let (objects, layout, setting) = settings::open(config, runtime.handle().clone())?;
-        let [copies, loads] = [(); 2].map(|()| Quota(Mutex::new(Instant::now())));
-        let segments = Arc::new(Segments { objects, layout, copies, loads });
+        let [copies, loads, verifications] = [(); 3].map(|()| Quota(Mutex::new(Instant::now())));
+        let segments = Arc::new(Segments { objects, layout, copies, loads, verifications });
         let (checked, (done, outcome)) = (Arc::clone(&segments), std::sync::mpsc::channel());
         runtime.spawn_blocking(move || done.send(checked.objects.check(&checked.layout.unused_key())));
         let silent = StoreFailure::Unavailable(format!("{} does not answer", segments.objects.name("")));
@@ -117,6 +118,9 @@ impl RemoteStore {
                     outcome: segments.iter().try_for_each(|it| store.delete(it)),
                 });
             }),
+            StoreRequest::Verify { job, segment } => runtime.spawn_blocking(move || {
+                respond(StoreResponse::Done { job, outcome: store.verify(&segment, rate) });
+            }),
             StoreRequest::Load(load) => runtime.spawn(async move {
                 let outcome = store.load_in_time(load.clone(), rate).await;
                 respond(StoreResponse::Loaded(load, outcome));
@@ -138,23 +142,39 @@ impl Segments {
         files: SegmentFiles<Slice>,
         rate: i64,
     ) -> Result<(), StoreFailure> {
-        let (SegmentFiles { mut records, indexes }, stem) = (files, self.layout.stem(segment)?);
-        let mut parts = (0..records.len().div_ceil(PART_BYTES)).map(|_| {
-            let len = records.len().min(PART_BYTES);
-            std::thread::sleep(self.copies.pause(len, rate));
-            let mut part = Buffer::with_capacity(len as usize);
-            part.0.resize(len as usize, 0);
-            records
-                .read_into(&mut part.0)
-                .map_err(|error| StoreFailure::Refused(format!("{stem} cannot be copied: {error}")))?;
-            records.advance(len);
-            Ok(Bytes::from_owner(part))
+        let SegmentFiles { records, indexes } = files;
+        let stem = self.layout.stem(segment)?;
+        let name = format!(
+            "the local segment {} of {}-{}",
+            segment.offsets.start, segment.topic, segment.partition.partition
+        );
+        let read = |positions| {
+            read_part(&records, positions)
+                .map_err(|error| StoreFailure::Damaged(format!("{name} cannot be read: {error}")))
+        };
+        segment.check_records(&name, read)?;
+        let mut parts = (0..records.len()).step_by(PART_BYTES as usize).map(|start| {
+            let end = records.len().min(start + PART_BYTES);
+            std::thread::sleep(self.copies.pause(end - start, rate));
+            read(start..end)
         });
         self.objects.put(&format!("{stem}.log"), &mut parts)?;
         for (suffix, bytes) in self.layout.index_objects(segment, indexes) {
             self.objects.put(&format!("{stem}{suffix}"), &mut std::iter::once(Ok(bytes)))?;
         }
         Ok(())
+    }
+
+    fn verify(&self, segment: &RemoteSegment, rate: i64) -> Result<(), StoreFailure> {
+        segment.index_loads().try_for_each(|load| self.load(&load).map(drop))?;
+        let key = format!("{}.log", self.layout.stem(segment)?);
+        segment.check_records(&self.objects.name(&key), |positions| {
+            let len = positions.end - positions.start;
+            std::thread::sleep(self.verifications.pause(len, rate));
+            let mut buffer = Buffer::with_capacity(len as usize);
+            self.objects.get(&key, Some(positions), &mut buffer.0)?;
+            Ok(Bytes::from_owner(buffer))
+        })
     }
 
     fn delete(&self, segment: &RemoteSegment) -> Result<(), StoreFailure> {
@@ -204,9 +224,19 @@ impl Segments {
         });
         content.map_err(|failure| match failure {
             StoreFailure::Refused(_) => self.layout.transformation(&*self.objects, &stem).unwrap_or(failure),
-            StoreFailure::Unavailable(_) => failure,
+            StoreFailure::Unavailable(_) | StoreFailure::Damaged(_) => failure,
         })
     }
+}
+
+fn read_part(records: &Slice, positions: Range<u64>) -> std::io::Result<Bytes> {
+    let len = (positions.end - positions.start) as usize;
+    let mut part = Buffer::with_capacity(len);
+    part.0.resize(len, 0);
+    let mut rest = records.clone();
+    rest.advance(positions.start);
+    rest.read_into(&mut part.0)?;
+    Ok(Bytes::from_owner(part))
 }
 
 impl Quota {

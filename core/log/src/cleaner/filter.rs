@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use ottla_base::time::Timestamp;
 
-use super::CleaningStats;
 use super::offset_map::OffsetMap;
 use super::transactions::{Ended, Transactions};
+use super::{CleaningStats, Removals};
 use crate::producer_state::{Marker, ProducerState};
 use crate::record::{Batch, BatchHeader, Compressors, DeleteHorizon, FilteredBatch, RecordError, RecordView};
 use crate::txn_index::AbortedTxn;
@@ -24,6 +24,7 @@ pub(super) struct Filter<'a> {
     /// Nothing from here on is cleaned. The batch before it stays, so that the offset it ends with
     /// is not lost.
     pub first_uncleanable_offset: i64,
+    pub removals: &'a mut Removals,
 }
 
 /// What becomes of a batch.
@@ -38,7 +39,7 @@ pub(super) struct Cleaned {
 impl Filter<'_> {
     /// Cleans the next batch of the log.
     pub fn clean(
-        &self,
+        &mut self,
         batch: &Batch,
         transactions: &mut Transactions,
         compressors: &Compressors,
@@ -48,7 +49,11 @@ impl Filter<'_> {
         let mut aborted = None;
         let (is_discarded, is_marker_of_empty_transaction) = if header.is_control() {
             match transactions.saw_control(header, read_marker(batch).as_ref()) {
-                Ended::Empty => (self.has_passed(header.delete_horizon_ms()), true),
+                Ended::Empty => {
+                    let is_expired = self.has_passed(header.delete_horizon_ms());
+                    let is_emptied = header.records_count == 0;
+                    (is_expired && (is_emptied || self.removals.may_remove_marker(header.base_offset)), true)
+                }
                 Ended::HadBatches(of) => {
                     aborted = of;
                     (false, false)
@@ -86,7 +91,7 @@ impl Filter<'_> {
 
     /// The last record of its key stays, unless it is a tombstone whose time is over. What the map
     /// does not reach stays.
-    fn keeps(&self, header: &BatchHeader, record: &RecordView<'_>, stats: &mut CleaningStats) -> bool {
+    fn keeps(&mut self, header: &BatchHeader, record: &RecordView<'_>, stats: &mut CleaningStats) -> bool {
         let offset = record.offset(header);
         if offset > self.map.latest_offset() {
             return true;
@@ -96,7 +101,8 @@ impl Filter<'_> {
             return false;
         };
         let is_last = self.map.get(key).is_none_or(|last| offset >= last);
-        is_last && (record.value.is_some() || !self.has_passed(header.delete_horizon_ms()))
+        let is_expired = record.value.is_none() && self.has_passed(header.delete_horizon_ms());
+        is_last && !(is_expired && self.removals.may_remove_tombstone(offset))
     }
 
     fn has_passed(&self, delete_horizon_ms: Option<Timestamp>) -> bool {

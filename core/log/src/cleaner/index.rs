@@ -50,7 +50,7 @@ impl Indexing {
                 Some(reader) => reader,
                 None => {
                     let start = segment.offset_index.lookup(work.store, self.from)?;
-                    self.reader.insert(BatchReader::starting_at(start.position))
+                    self.reader.insert(BatchReader::new(log, segment, start.position))
                 }
             };
             let position = reader.position();

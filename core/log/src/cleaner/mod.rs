@@ -16,6 +16,7 @@ mod filter;
 mod index;
 mod offset_map;
 mod reader;
+mod removal;
 mod rewrite;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::arithmetic_side_effects)]
@@ -25,16 +26,19 @@ mod transactions;
 use std::collections::VecDeque;
 
 pub use choice::LogToClean;
+use filter::Filter;
 use index::Indexing;
 pub use offset_map::ENTRY_BYTES;
 use offset_map::OffsetMap;
 use ottla_base::time::{Now, Timestamp};
 use reader::BatchReader;
+#[doc(hidden)]
+pub use removal::Removals;
 use rewrite::{Group, Rewrite};
 use transactions::Transactions;
 
 use super::error::LogError;
-use super::file_names::{LOG_SUFFIX, with_offset};
+use super::file_names::{DIRTY_FILE, LOG_SUFFIX, with_offset};
 use super::log::Log;
 use super::segment::Segment;
 use super::store::{LogStore, StoreError};
@@ -135,6 +139,9 @@ pub struct Cleaning<S: LogStore> {
     map: OffsetMap,
     phase: Phase<S::File>,
     stats: CleaningStats,
+    /// A replicated log sets this before the first step, and reads it after the last.
+    #[doc(hidden)]
+    pub removals: Removals,
 }
 
 #[derive(Clone, Debug)]
@@ -175,6 +182,7 @@ impl<S: LogStore> Cleaning<S> {
             map,
             phase: Phase::Indexing(Indexing::start(store, log, from, to)?),
             stats: CleaningStats { first_dirty_offset: from, ..CleaningStats::default() },
+            removals: Removals::UNLIMITED,
         })
     }
 
@@ -280,13 +288,23 @@ impl<S: LogStore> Cleaning<S> {
                     None => {
                         let Some(group) = ahead.pop_front() else {
                             log.cleaned_up_to = Some(self.stats.next_dirty_offset);
+                            if std::mem::take(&mut log.is_marked_dirty) {
+                                log.remove_file(work.store, DIRTY_FILE)?;
+                            }
                             return Ok(Step::Done(self.stats));
                         };
                         current.insert(Rewrite::start(work.store, log, group, self.started_ms)?)
                     }
                 };
-                let rules = (self.started_ms, self.first_uncleanable_offset);
-                if rewrite.step(&mut work, log, &self.map, transactions, rules, &mut self.stats)? {
+                let filter = Filter {
+                    map: &self.map,
+                    producers: log.producers(),
+                    now_ms: self.started_ms,
+                    delete_retention_ms: log.config.delete_retention_ms,
+                    first_uncleanable_offset: self.first_uncleanable_offset,
+                    removals: &mut self.removals,
+                };
+                if rewrite.step(&mut work, log, filter, transactions, &mut self.stats)? {
                     *is_written = true;
                     let files = rewrite.target.files().collect();
                     let (directory, io_bytes) = (log.dir().to_owned(), work.io_bytes);

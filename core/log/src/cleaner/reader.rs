@@ -1,8 +1,12 @@
 //! Walking over the batches of a segment that is to be compacted, a piece of the file at a time.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use crate::error::LogError;
+use crate::file_names::{LOG_SUFFIX, with_offset};
+use crate::log::Log;
 use crate::record::{BATCH_HEADER_SIZE, Batch, BatchError, BatchHeader};
 use crate::segment::Segment;
 use crate::store::LogStore;
@@ -13,12 +17,15 @@ pub(super) struct BatchReader {
     position: u64,
     /// What has been read and not been walked over.
     buffer: Bytes,
+    /// The offsets that the remaining batches may have. No checksum covers a base offset.
+    offsets: Range<i64>,
 }
 
 impl BatchReader {
     /// A walk that begins at `position`, where a batch begins.
-    pub fn starting_at(position: u64) -> Self {
-        Self { position, buffer: Bytes::new() }
+    pub fn new<S: LogStore>(log: &Log<S>, segment: &Segment<S::File>, position: u64) -> Self {
+        let end = log.segment_end(log.segment_index(segment.base_offset).unwrap_or(0));
+        Self { position, buffer: Bytes::new(), offsets: segment.base_offset..end }
     }
 
     /// Where the next batch begins.
@@ -56,6 +63,14 @@ impl BatchReader {
         }
         let (batch, size) = Batch::read_stored(&self.buffer).map_err(corrupt)?;
         batch.check_crc().map_err(corrupt)?;
+        if batch.base_offset < self.offsets.start || batch.last_offset() >= self.offsets.end {
+            return Err(LogError::Corrupt {
+                path: with_offset(segment.base_offset, LOG_SUFFIX),
+                position: self.position,
+                reason: format!("the batch cannot have the offset {}", batch.base_offset),
+            });
+        }
+        self.offsets.start = batch.next_offset();
         self.buffer = self.buffer.slice(size..);
         self.position = self.position.saturating_add(size as u64);
         Ok(Some(batch))

@@ -7,7 +7,6 @@ use std::io::IoSlice;
 use ottla_base::time::Timestamp;
 
 use super::filter::Filter;
-use super::offset_map::OffsetMap;
 use super::reader::BatchReader;
 use super::transactions::Transactions;
 use super::{CleaningStats, Work, in_batch};
@@ -93,19 +92,10 @@ impl<F: Clone> Rewrite<F> {
         &mut self,
         work: &mut Work<'_, S>,
         log: &Log<S>,
-        map: &OffsetMap,
+        mut filter: Filter<'_>,
         transactions: &mut Transactions,
-        rules: (Timestamp, i64),
         stats: &mut CleaningStats,
     ) -> Result<bool, LogError> {
-        let (started_ms, first_uncleanable_offset) = rules;
-        let filter = Filter {
-            map,
-            producers: log.producers(),
-            now_ms: started_ms,
-            delete_retention_ms: log.config().delete_retention_ms,
-            first_uncleanable_offset,
-        };
         let mut output = Output::default();
         while !work.is_done() {
             let Some(segment) = self.ahead.front().and_then(|base_offset| log.segment_at(*base_offset))
@@ -116,7 +106,7 @@ impl<F: Clone> Rewrite<F> {
                 Some(reader) => reader,
                 None => {
                     transactions.expect_aborted(log.aborted_in(work.store, segment.base_offset)?);
-                    self.reader.insert(BatchReader::starting_at(0))
+                    self.reader.insert(BatchReader::new(log, segment, 0))
                 }
             };
             let position = reader.position();
@@ -184,10 +174,7 @@ struct Output {
 /// Removes what was written for a group that begins with `base_offset`.
 pub(super) fn discard<S: LogStore>(store: &mut S, log: &Log<S>, base_offset: i64) -> Result<(), StoreError> {
     for name in Segment::<S::File>::file_names(base_offset) {
-        match store.remove(&format!("{}/{name}{CLEANED_SUFFIX}", log.dir())) {
-            Ok(()) | Err(StoreError::NotFound) => {}
-            Err(error) => return Err(error),
-        }
+        log.remove_file(store, &format!("{name}{CLEANED_SUFFIX}"))?;
     }
     Ok(())
 }
@@ -196,8 +183,6 @@ impl<S: LogStore> Log<S> {
     /// The transactions aborted among the records of a segment.
     fn aborted_in(&self, store: &mut S, base_offset: i64) -> Result<Vec<AbortedTxn>, LogError> {
         let Some(index) = self.segment_index(base_offset) else { return Ok(Vec::new()) };
-        let next = index.checked_add(1).and_then(|next| self.segments.get(next));
-        let end = next.map_or(self.log_end_offset, |next| next.base_offset);
-        self.aborted_between(store, index, base_offset, end)
+        self.aborted_between(store, index, base_offset, self.segment_end(index))
     }
 }

@@ -4,7 +4,7 @@
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
-use ottla_base::tree::BTreeSet;
+use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_log::LogStore;
 use ottla_log::cleaner::{CleanerLimits, Cleaning, LogToClean, Step};
 
@@ -25,8 +25,8 @@ pub struct Cleaner<S: LogStore> {
     bytes_per_second: f64,
     /// The partitions that are to be compacted; no others are ever looked at.
     compacted: BTreeSet<TopicIdPartition>,
-    /// Those that could not be.
-    uncleanable: BTreeSet<TopicIdPartition>,
+    /// The partitions whose cleaning has failed, each with [`Partition::cleaning_key`] at that time.
+    uncleanable: BTreeMap<TopicIdPartition, (i64, u32)>,
     current: Option<(TopicIdPartition, Cleaning<S>)>,
     /// Partitions whose logs the cleaner has changed since the last `take_touched`.
     touched: Vec<TopicIdPartition>,
@@ -49,7 +49,7 @@ impl<S: LogStore> Cleaner<S> {
             backoff_ms: 0,
             bytes_per_second: f64::MAX,
             compacted: BTreeSet::new(),
-            uncleanable: BTreeSet::new(),
+            uncleanable: BTreeMap::new(),
             current: None,
             touched: Vec::new(),
             is_syncing: false,
@@ -74,7 +74,13 @@ impl<S: LogStore> Cleaner<S> {
 
     /// The partitions that could not be compacted, for views and metrics.
     pub fn uncleanable(&self) -> impl Iterator<Item = TopicIdPartition> {
-        self.uncleanable.iter().copied()
+        self.uncleanable.keys().copied()
+    }
+
+    /// Tells whether a compacted partition is damaged, or would fail its next cleaning again.
+    pub(super) fn is_uncleanable(&self, partition: &Partition<S>) -> bool {
+        let has_failed = self.uncleanable.get(&partition.id()) == Some(&partition.cleaning_key());
+        partition.is_compacted() && (has_failed || partition.is_being_repaired())
     }
 
     /// When [`Cleaner::tick`] has something to do.
@@ -115,14 +121,20 @@ impl<S: LogStore> Cleaner<S> {
         std::mem::take(&mut self.touched)
     }
 
-    /// Goes on if it is time.
-    pub(super) fn tick(&mut self, cx: &mut Cx<'_, S>, partitions: &mut Partitions<S>) -> Option<ToSync<S>> {
+    /// Goes on if it is time. A partition that `is_moving` to another log directory is left alone,
+    /// since its copy could get a value and miss the tombstone.
+    pub(super) fn tick(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        partitions: &mut Partitions<S>,
+        is_moving: impl Fn(TopicIdPartition) -> bool,
+    ) -> Option<ToSync<S>> {
         let now = cx.now.monotonic;
         if self.deadline().is_none_or(|due| due > now) {
             return None;
         }
         if self.current.is_none() {
-            self.current = self.choose(cx, partitions);
+            self.current = self.choose(cx, partitions, is_moving);
         }
         let Some((id, mut cleaning)) = self.current.take() else {
             self.delete_old_segments(cx, partitions);
@@ -151,7 +163,7 @@ impl<S: LogStore> Cleaner<S> {
                 self.delete_old_segments(cx, partitions);
             }
             Ok(Step::Abandoned) => self.finished(now),
-            Err(error) => self.not_cleaned(now, id, error),
+            Err(error) => self.not_cleaned(now, partition, error),
         }
         None
     }
@@ -171,36 +183,43 @@ impl<S: LogStore> Cleaner<S> {
         &mut self,
         cx: &mut Cx<'_, S>,
         partitions: &mut Partitions<S>,
+        is_moving: impl Fn(TopicIdPartition) -> bool,
     ) -> Option<(TopicIdPartition, Cleaning<S>)> {
         let mut dirtiest: Option<(TopicIdPartition, LogToClean)> = None;
-        let ids: Vec<_> = self.compacted.difference(&self.uncleanable).copied().collect();
-        for id in ids {
-            match partitions.get_mut(&id).map(|partition| partition.to_clean(cx)) {
-                Some(Ok(Some(found))) => {
+        for id in self.compacted.clone() {
+            let Some(partition) = partitions.get_mut(&id) else { continue };
+            if self.is_uncleanable(partition) || is_moving(id) {
+                continue;
+            }
+            self.uncleanable.remove(&id);
+            match partition.to_clean(cx) {
+                Ok(Some(found)) => {
                     let is_dirtier = |(_, other): &(_, LogToClean)| found.dirty_ratio() > other.dirty_ratio();
                     if dirtiest.as_ref().is_none_or(is_dirtier) {
                         dirtiest = Some((id, found));
                     }
                 }
-                Some(Err(error)) => self.not_cleaned(cx.now.monotonic, id, error),
-                Some(Ok(None)) | None => {}
+                Err(error) => self.not_cleaned(cx.now.monotonic, partition, error),
+                Ok(None) => {}
             }
         }
         let (id, to_clean) = dirtiest?;
         let hash_key = [self.rng.next_u64(), self.rng.next_u64()];
-        match partitions.get_mut(&id)?.start_cleaning(cx, &to_clean, self.limits, hash_key) {
+        let partition = partitions.get_mut(&id)?;
+        match partition.start_cleaning(cx, &to_clean, self.limits, hash_key) {
             Ok(cleaning) => Some((id, cleaning)),
             Err(error) => {
-                self.not_cleaned(cx.now.monotonic, id, error);
+                self.not_cleaned(cx.now.monotonic, partition, error);
                 None
             }
         }
     }
 
-    fn not_cleaned(&mut self, now: Instant, id: TopicIdPartition, error: NotCleaned) {
+    fn not_cleaned(&mut self, now: Instant, partition: &Partition<S>, error: NotCleaned) {
+        self.touched.push(partition.id());
         self.finished(now);
         match error {
-            NotCleaned::Uncleanable => _ = self.uncleanable.insert(id),
+            NotCleaned::Uncleanable => _ = self.uncleanable.insert(partition.id(), partition.cleaning_key()),
             NotCleaned::NoSpace => self.due = Some(now.plus_ms(self.backoff_ms.max(1))),
             NotCleaned::Failed => {}
         }
@@ -208,17 +227,18 @@ impl<S: LogStore> Cleaner<S> {
 
     /// What retention does for a compacted log, between two cleanings.
     fn delete_old_segments(&mut self, cx: &mut Cx<'_, S>, partitions: &mut Partitions<S>) {
-        for id in self.compacted.difference(&self.uncleanable) {
+        for id in &self.compacted {
             let Some(partition) = partitions.get_mut(id) else { continue };
-            let before = partition.deadline();
+            let before = (partition.deadline(), partition.log_start_offset());
             partition.delete_after_cleaning(cx);
-            if partition.deadline() != before {
+            if (partition.deadline(), partition.log_start_offset()) != before {
                 self.touched.push(*id);
             }
         }
     }
 
-    fn abandon_if(&mut self, cx: &mut Cx<'_, S>, partition: &mut Partition<S>) {
+    /// Undoes the cleaning of a partition, if one is under way.
+    pub(super) fn abandon_if(&mut self, cx: &mut Cx<'_, S>, partition: &mut Partition<S>) {
         let id = partition.id();
         if let Some((_, mut cleaning)) = self.current.take_if(|(current, _)| *current == id) {
             partition.abandon_cleaning(cx, &mut cleaning);

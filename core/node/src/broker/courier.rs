@@ -3,6 +3,7 @@
 //! A broker serves one request of a connection at a time. So each kind of call has one request
 //! under way, and the calls that gather meanwhile share the next request.
 
+mod peers;
 mod records;
 mod shares;
 mod transactions;
@@ -18,6 +19,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Request, Response};
 
+pub(super) use self::peers::PeerFetch;
 pub(super) use self::records::ProduceCall;
 pub(super) use self::shares::EndCall;
 use self::shares::StateCall;
@@ -75,10 +77,11 @@ pub(super) struct Courier {
     pub produces: Calls<ProduceCall>,
     pub metadata_offsets: Calls<ListOffsetsPart>,
     pub metadata_reads: Calls<WatchPart>,
+    pub peer_fetches: Calls<PeerFetch>,
 }
 
 impl Courier {
-    fn all(&mut self) -> [&mut dyn Carried; 11] {
+    fn all(&mut self) -> [&mut dyn Carried; 12] {
         [
             &mut self.markers,
             &mut self.additions,
@@ -91,6 +94,7 @@ impl Courier {
             &mut self.produces,
             &mut self.metadata_offsets,
             &mut self.metadata_reads,
+            &mut self.peer_fetches,
         ]
     }
 

@@ -65,6 +65,9 @@ pub enum Answer {
     Offset(Result<i64, ErrorCode>),
     /// Of a leader that a shard reads.
     Records(Result<Bytes, ErrorCode>),
+    /// Another replica's response to a replica that reads it.
+    #[doc(hidden)]
+    Peer(Result<crate::partition::api::PeerRecords, ErrorCode>),
     /// Of the controller.
     TopicsCreated(ottla_protocol::messages::CreateTopicsResponse),
     /// Of a partition's leader.

@@ -7,6 +7,7 @@ pub(super) mod fixture;
 mod moving;
 mod opening;
 mod passing_on;
+mod peers;
 mod placing;
 mod producing;
 mod replicas;
@@ -139,6 +140,8 @@ enum Purpose {
     Rest(TopicIdPartition, (i64, u32)),
     /// The cleaner goes on.
     Cleaning(TopicIdPartition),
+    /// The repair of a damaged segment goes on.
+    Repair(TopicIdPartition),
     /// Partitions of a directory can be served.
     Opening(LogDirId),
     /// A copy in another directory is durable so far.
@@ -259,6 +262,7 @@ impl<S: LogStore> Shard<S> {
             total,
             replicas: self.partitions.values().map(|partition| partition.measure()).collect(),
             waiting: self.openings.ids().count(),
+            uncleanable: self.partitions().filter(|partition| self.cleaner.is_uncleanable(partition)).count(),
             groups: self.coordinators.groups.groups(),
             delayed_fetches: self.watches.len(),
             delayed_produces: self.acknowledgements.len(),
@@ -282,16 +286,23 @@ impl<S: LogStore> Shard<S> {
         }
         if self.chores.retention <= now {
             self.chores.retention = now.plus_ms(self.config.log_retention_check_interval_ms);
+            let mut shortened = Vec::new();
             for (id, partition) in &mut self.partitions {
                 let before = partition.log_start_offset();
                 partition.retain(cx);
                 self.due.set(*id, partition.deadline());
                 if partition.log_start_offset() != before {
-                    self.touched.insert(*id);
+                    shortened.push(*id);
                 }
+            }
+            for id in shortened {
+                self.flush(cx, id);
+                self.mark_changed(id);
             }
         }
         for id in self.due.by(now) {
+            self.maybe_repair(cx, id);
+            self.maybe_ask_cleaners(cx, id);
             let Some(partition) = self.partitions.get_mut(&id) else { continue };
             partition.tick(cx);
             if let Some((targets, reached)) = partition.to_sync(cx) {
@@ -306,10 +317,13 @@ impl<S: LogStore> Shard<S> {
         self.sync_idle(cx);
         self.open_some(cx);
         self.move_some(cx);
-        if let Some((id, targets)) = self.cleaner.tick(cx, &mut self.partitions) {
+        if let Some((id, targets)) =
+            self.cleaner.tick(cx, &mut self.partitions, |id| self.moves.is_under_way(id))
+        {
             self.sync(cx, targets, Purpose::Cleaning(id));
         }
         for id in self.cleaner.take_touched() {
+            self.flush(cx, id);
             self.mark_changed(id);
         }
         if self.chores.checkpoint <= now {

@@ -254,6 +254,18 @@ fn replicas(text: &mut Text, shards: &[Measured]) {
     text.sample(name, &[("delayedOperation", &"Fetch")], sum(|shard| shard.delayed_fetches));
     text.sample(name, &[("delayedOperation", &"Produce")], sum(|shard| shard.delayed_produces));
     text.gauge("ottla_partitions_opening", "Replicas that wait to be opened.", sum(|shard| shard.waiting));
+    let name = "kafka_log_logcleanermanager_uncleanable_partitions_count";
+    text.gauge(name, "Compacted replicas that cannot be compacted.", sum(|shard| shard.uncleanable));
+    let help = "Expired tombstones and markers that are kept until all replicas have compacted past them.";
+    text.gauge(
+        "ottla_log_cleaner_held_back_records",
+        help,
+        all().map(|replica| replica.held_back_records).sum::<u64>(),
+    );
+    let damaged = all().filter(|replica| replica.is_damaged).count();
+    text.gauge("ottla_damaged_replicas", "Replicas with damaged batches.", damaged);
+    let help = "Replicas with damaged batches that no other replica can supply.";
+    text.gauge("ottla_unrepairable_replicas", help, all().filter(|replica| replica.has_lost_records).count());
     let name = "kafka_log_logmanager_offlinelogdirectorycount";
     let offline = shards.iter().map(|shard| shard.offline_log_dirs).max().unwrap_or(0);
     text.gauge(name, "Log directories that are offline.", offline);
@@ -418,8 +430,12 @@ mod tests {
                 is_under_min_isr: false,
                 is_at_min_isr: true,
                 has_failed: false,
+                is_damaged: false,
+                has_lost_records: false,
+                held_back_records: 0,
             }],
             waiting: 0,
+            uncleanable: 0,
             groups: 1,
             delayed_fetches: 2,
             delayed_produces: 0,

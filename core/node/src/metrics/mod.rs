@@ -96,6 +96,14 @@ pub struct MeasuredReplica {
     pub is_at_min_isr: bool,
     /// It does not serve: its storage failed.
     pub has_failed: bool,
+    #[doc(hidden)]
+    pub is_damaged: bool,
+    /// It has damaged records that no other replica can supply.
+    #[doc(hidden)]
+    pub has_lost_records: bool,
+    /// Expired tombstones and markers that the cleaner keeps for another replica.
+    #[doc(hidden)]
+    pub held_back_records: u64,
 }
 
 /// What a shard says when it is asked.
@@ -110,6 +118,9 @@ pub struct Measured {
     pub replicas: Vec<MeasuredReplica>,
     /// Replicas that wait to be opened.
     pub waiting: usize,
+    /// Compacted replicas that the cleaner cannot work on.
+    #[doc(hidden)]
+    pub uncleanable: usize,
     /// Groups that it coordinates.
     pub groups: usize,
     /// Fetches that wait for records.

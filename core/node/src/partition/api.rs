@@ -114,6 +114,32 @@ pub struct Reader {
     pub leader_only: bool,
     /// Where a consumer is that had better be sent to a replica nearby, if the broker does that.
     pub place: Option<Place>,
+    /// It is another replica that reads this one without following it; see [`PeerRecords`].
+    #[doc(hidden)]
+    pub is_peer: bool,
+}
+
+impl Reader {
+    /// Tells whether the reader needs ClusterAction, and is exempt from the quotas of clients.
+    pub(crate) fn is_broker(&self) -> bool {
+        self.replica.is_some() || self.is_peer
+    }
+}
+
+/// The response to a replica that reads another one, for a repair or for its cleaner.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PeerRecords {
+    /// The offset that was fetched.
+    pub(crate) offset: i64,
+    pub(crate) records: Bytes,
+    /// The producer id and the first offset of each aborted transaction among the records.
+    pub(crate) aborted: Vec<(i64, i64)>,
+    pub(crate) high_watermark: i64,
+    /// The offset below which that replica is compacted. It travels in the place of the last stable
+    /// offset, so a broker that does not know such readers tells how far it has replicated.
+    pub(crate) cleaned_offset: i64,
 }
 
 /// A replica that fetches.
@@ -388,6 +414,8 @@ pub struct DescribedLogs {
     /// The remote bytes of the tiered partitions that it leads.
     #[doc(hidden)]
     pub remote: Vec<(TopicIdPartition, u64)>,
+    #[doc(hidden)]
+    pub damage: Vec<(TopicIdPartition, ottla_log::damage::Damage)>,
 }
 
 /// One log, for DescribeLogDirs.

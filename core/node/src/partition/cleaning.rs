@@ -25,6 +25,12 @@ impl<S: LogStore> Partition<S> {
         self.log.config().compact
     }
 
+    /// Returns a value that changes when retention, a truncation or a repair may have removed the
+    /// cause of a failed cleaning.
+    pub(crate) fn cleaning_key(&self) -> (i64, u32) {
+        (self.log.segments().first().map_or(0, |first| first.base_offset), self.log.layout())
+    }
+
     /// What there is to clean, if it is worth it.
     pub fn to_clean(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<Option<LogToClean>, NotCleaned> {
         if self.failure.is_some() {
@@ -32,7 +38,8 @@ impl<S: LogStore> Partition<S> {
         }
         match self.log.to_clean(cx.store, cx.now.wall, self.log.recovery_point()) {
             Ok(to_clean) => {
-                Ok(Some(to_clean).filter(|found| found.is_due(self.log.config().min_cleanable_dirty_ratio)))
+                let is_due = to_clean.is_due(self.log.config().min_cleanable_dirty_ratio);
+                Ok((is_due || self.may_remove_held_back()).then_some(to_clean))
             }
             Err(error) => Err(self.not_cleaned(cx, &error)),
         }
@@ -46,8 +53,10 @@ impl<S: LogStore> Partition<S> {
         limits: CleanerLimits,
         hash_key: [u64; 2],
     ) -> Result<Cleaning<S>, NotCleaned> {
-        Cleaning::start(cx.store, &self.log, to_clean, limits, hash_key, cx.now.wall)
-            .map_err(|error| self.not_cleaned(cx, &error))
+        let mut cleaning = Cleaning::start(cx.store, &self.log, to_clean, limits, hash_key, cx.now.wall)
+            .map_err(|error| self.not_cleaned(cx, &error))?;
+        cleaning.removals = self.begin_removals(to_clean.first_dirty_offset);
+        Ok(cleaning)
     }
 
     /// Cleans on.
@@ -65,6 +74,7 @@ impl<S: LogStore> Partition<S> {
             self.not_cleaned(cx, &error)
         })?;
         if let Step::Done(stats) = &step {
+            self.end_removals(cx.now.monotonic, cleaning.removals);
             cx.traces.emit(|| TraceEvent::LogCleaned {
                 partition: self.name.clone(),
                 first_dirty_offset: stats.first_dirty_offset,
@@ -103,6 +113,9 @@ impl<S: LogStore> Partition<S> {
                 NotCleaned::Failed
             }
             _ => {
+                if self.log.suspect(error) {
+                    self.maybe_begin_repair(cx.now.monotonic);
+                }
                 cx.traces.fault(TraceEvent::PartitionUncleanable { partition: self.name.clone(), reason });
                 NotCleaned::Uncleanable
             }

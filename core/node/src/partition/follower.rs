@@ -174,6 +174,10 @@ impl<S: LogStore> Partition<S> {
 
     /// Drops the records from `offset` on. False if the replica does not serve any more.
     pub fn truncate(&mut self, cx: &mut Cx<'_, S, impl Told>, offset: i64) -> bool {
+        debug_assert!(
+            !self.is_leader(),
+            "only a leader's response cuts a log, and a new leader leaves its fetcher"
+        );
         let truncated = self.log.truncate_to(cx.store, cx.now, offset);
         self.shortened(cx, truncated.map(|_| ()))
     }
@@ -188,6 +192,12 @@ impl<S: LogStore> Partition<S> {
         self.hint = None;
         match outcome {
             Ok(()) => {
+                debug_assert!(
+                    self.log.log_start_offset() <= self.log.log_end_offset(),
+                    "a truncation below the log's start moves the start too"
+                );
+                self.peer_cleaning.forget();
+                self.maybe_begin_repair(cx.now.monotonic);
                 self.trace(cx);
                 true
             }

@@ -56,6 +56,8 @@ pub struct Follower {
     pub log_end_offset: i64,
     /// Where the leader's log ended when it last fetched.
     leader_end_offset: i64,
+    /// The offset from which it was last sent records.
+    sent_from: i64,
     last_fetch: Option<Instant>,
     last_caught_up: Option<Instant>,
     /// The epoch of the broker, as its last fetch named it.
@@ -250,6 +252,12 @@ impl Leadership {
         Ok(has_moved)
     }
 
+    /// Notes that a follower is sent the records at `offset`. Returns true if it got them before.
+    pub(super) fn is_repeated_read(&mut self, broker: i32, offset: i64) -> bool {
+        let follower = self.followers.iter_mut().find(|follower| follower.broker == broker);
+        follower.is_some_and(|follower| std::mem::replace(&mut follower.sent_from, offset) == offset)
+    }
+
     /// Proposes that a follower joins, if it has caught up with everything committed and with the
     /// start of the epoch.
     pub fn maybe_expand(&mut self, context: ProposalContext, broker: i32, high_watermark: i64) {
@@ -287,6 +295,11 @@ impl Leadership {
     }
 
     fn propose(&mut self, context: ProposalContext, isr: Vec<i32>, joining: Option<i32>) {
+        debug_assert!(self.change.is_none(), "a leader awaits the result of one ISR change before the next");
+        debug_assert!(
+            isr.contains(&self.node_id),
+            "a leader is elected into the ISR, and removes only followers"
+        );
         let epoch_of = |broker: i32| {
             if broker == self.node_id {
                 return context.broker_epoch;
@@ -402,6 +415,7 @@ impl Follower {
             log_start_offset: UNKNOWN_OFFSET,
             log_end_offset: UNKNOWN_OFFSET,
             leader_end_offset: UNKNOWN_OFFSET,
+            sent_from: UNKNOWN_OFFSET,
             last_fetch: None,
             last_caught_up: None,
             broker_epoch: None,

@@ -7,8 +7,10 @@ mod leader;
 pub mod log_dir;
 mod moving;
 mod opening;
+mod peer_cleaning;
 mod produce;
 mod read;
+mod repair;
 mod replication;
 pub mod share;
 mod tiering;
@@ -28,6 +30,9 @@ use ottla_log::producer_state::Marker;
 use ottla_log::record::{BatchRules, Compression, CompressionType, TimestampType};
 use ottla_log::{FetchIsolation, FlushPlan, Log, LogConfig, LogError, LogStore, ReadHint, StoreError};
 use ottla_protocol::ErrorCode;
+use peer_cleaning::PeerCleaning;
+pub(crate) use repair::RepairAction;
+use repair::Repairing;
 pub(crate) use tiering::Remote;
 
 use crate::config::{BrokerConfig, TopicConfig};
@@ -60,6 +65,10 @@ pub struct Partition<S: LogStore> {
     /// Counts the changes that the controller made.
     partition_epoch: i32,
     role: Role,
+    /// The brokers of the other assigned replicas.
+    peers: Vec<i32>,
+    peer_cleaning: PeerCleaning,
+    repairing: Option<Box<Repairing<S>>>,
     /// Records may be missing from here on: it has them from its leader, if it finds one.
     doubtful_from: Option<i64>,
     /// Where the last sequential reader stands.
@@ -186,6 +195,9 @@ impl<S: LogStore> Partition<S> {
             is_under_min_isr: self.has_too_few_in_sync(),
             is_at_min_isr: is_leader && leadership.is_none_or(is_at_min_isr),
             has_failed: self.failure.is_some(),
+            is_damaged: self.damage().next().is_some(),
+            has_lost_records: self.damage().any(|damage| damage.has_no_copy),
+            held_back_records: self.held_back_records(),
         }
     }
 
@@ -221,13 +233,15 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// A log operation failed. A full disk is waited for, a broken one takes the directory along.
+    /// Handles a failed log operation. A full disk is waited for, damaged batches are repaired, and a
+    /// broken disk takes its directory offline.
     fn failed(&mut self, cx: &mut Cx<'_, S, impl Told>, error: &LogError) {
         if let LogError::Store(error) = error {
             log_dir::refused(cx, self.log_dir, error);
         }
         match error {
             LogError::Store(StoreError::NoSpace) => self.has_room = false,
+            error if self.log.suspect(error) => self.maybe_begin_repair(cx.now.monotonic),
             error => self.fail(error.to_string()),
         }
     }
@@ -344,8 +358,13 @@ impl<S: LogStore> Partition<S> {
 
     /// When [`Partition::tick`] has something to do.
     pub fn deadline(&self) -> Option<Instant> {
-        let deadlines = self.log.deadline().into_iter().chain(self.log.flush_deadline());
-        deadlines.min().filter(|_| self.failure.is_none())
+        let deadlines = [
+            self.log.deadline(),
+            self.log.flush_deadline(),
+            self.repair_deadline(),
+            self.peer_cleaning_deadline(),
+        ];
+        deadlines.into_iter().flatten().min().filter(|_| self.failure.is_none())
     }
 
     /// Removes files whose time has come.
@@ -477,8 +496,15 @@ impl<S: LogStore> Partition<S> {
         if from >= end {
             return Ok(end);
         }
+        if let Some(lost) = self.damage_at(from).filter(|damage| damage.has_no_copy) {
+            // A refusal would leave all other groups of the partition without a coordinator.
+            return Ok(lost.offsets.end);
+        }
         let read = self.log.read(cx.store, from, bytes_max, FetchIsolation::LogEnd, true, None);
-        let bytes = read.and_then(|read| Ok(read.records.map(|it| cx.store.read_slice(&it)).transpose()?));
+        let bytes = read.and_then(|read| {
+            self.log.check_read(cx.store, from, &read)?;
+            Ok(read.records.map(|slice| cx.store.read_slice(&slice)).transpose()?)
+        });
         let bytes = bytes.inspect_err(|error| self.failed(cx, error)).map_err(|error| error.to_string())?;
         let Some(bytes) = bytes else { return Ok(end) };
         let mut next = from;

@@ -108,8 +108,13 @@ impl<S: LogStore> Partition<S> {
             let emptied = moving.log.truncate_fully_and_start_at(cx.store, cx.now, start);
             emptied.map_err(|error| moving.failed(cx, &error))?;
         }
-        let copied = moving.log.copy(cx.store, cx.now, &mut self.log, bytes_max);
-        let copied = copied.map_err(|error| moving.failed(cx, &error))?;
+        let copied = match moving.log.copy(cx.store, cx.now, &mut self.log, bytes_max) {
+            Err(error) if self.log.suspect(&error) => {
+                self.maybe_begin_repair(cx.now.monotonic);
+                return Ok(Moved::Copied(0));
+            }
+            copied => copied.map_err(|error| moving.failed(cx, &error))?,
+        };
         if copied > 0 || moving.log_end_offset() < self.log.log_end_offset() {
             return Ok(Moved::Copied(copied));
         }

@@ -11,7 +11,7 @@ use ottla_log::{
 };
 use ottla_protocol::Uuid;
 
-use super::{Partition, Role, log_config, rules};
+use super::{Partition, PeerCleaning, Role, log_config, rules};
 use crate::config::{BrokerConfig, TopicConfig};
 use crate::effect::Cx;
 use crate::metrics::Meters;
@@ -104,7 +104,7 @@ impl<S: LogStore> Opening<S> {
             let (truncated_bytes, reason) = (truncation.bytes, truncation.reason);
             cx.traces.fault(TraceEvent::LogRecovered { partition, log_end_offset, truncated_bytes, reason });
         }
-        Ok(Partition {
+        let mut partition = Partition {
             id,
             name,
             log_dir,
@@ -120,7 +120,12 @@ impl<S: LogStore> Opening<S> {
             syncs_first,
             failure: None,
             meters: Meters::default(),
-        })
+            peers: Vec::new(),
+            peer_cleaning: PeerCleaning::default(),
+            repairing: None,
+        };
+        partition.maybe_begin_repair(cx.now.monotonic);
+        Ok(partition)
     }
 }
 

@@ -7,11 +7,11 @@ use ottla_log::list_offsets::{
 use ottla_log::{FetchIsolation, LogStore, TimestampAndOffset};
 use ottla_protocol::ErrorCode;
 
-use super::{Leadership, Partition};
+use super::{Leadership, Partition, Role};
 use crate::effect::Cx;
 use crate::metrics::count;
 use crate::partition::api::{
-    Fetched, Isolation, ListOffsetsPart, ListedOffset, Readable, Reader, Tiered, WatchPart,
+    Bounds, Fetched, Isolation, ListOffsetsPart, ListedOffset, Readable, Reader, Tiered, WatchPart,
 };
 use crate::partition::log_dir::Told;
 
@@ -68,9 +68,16 @@ impl<S: LogStore> Partition<S> {
         bytes_left: u64,
         first_batch_whole: bool,
     ) -> Result<Fetched<S>, ErrorCode> {
+        if reader.is_peer && part.max_bytes == 0 {
+            self.may_read(part, false)?;
+            return Ok(Fetched::nothing(Bounds {
+                last_stable_offset: self.cleaned_offset(),
+                ..self.bounds()
+            }));
+        }
         let fetched = self.try_read(cx, part, reader, bytes_left, first_batch_whole);
         let bytes = fetched.as_ref().map_or(0, Fetched::size);
-        if reader.replica.is_some() {
+        if reader.is_broker() {
             count(&mut self.meters.replication_bytes_out, bytes);
         } else {
             count(&mut self.meters.bytes_out, bytes);
@@ -107,6 +114,11 @@ impl<S: LogStore> Partition<S> {
                 return Err(ErrorCode::UnknownServerError);
             }
         }
+        if let Some(damage) = self.damage_at(part.fetch_offset) {
+            // Clients retry a storage error, and so they wait for the repair.
+            let is_final = damage.has_no_copy || reader.is_peer;
+            return Err(if is_final { ErrorCode::CorruptMessage } else { ErrorCode::KafkaStorageError });
+        }
         let limit = u64::try_from(part.max_bytes).unwrap_or(0).min(bytes_left);
         let read = self.log.read(
             cx.store,
@@ -116,11 +128,19 @@ impl<S: LogStore> Partition<S> {
             first_batch_whole,
             self.hint.as_ref(),
         );
-        let read = read.map_err(|error| self.log_error(cx, &error))?;
+        let mut read = read.map_err(|error| self.log_error(cx, &error))?;
+        if self.needs_check(reader, part.fetch_offset, read.size) {
+            let checked = self.log.check_read(cx.store, part.fetch_offset, &read);
+            checked.map_err(|error| self.log_error(cx, &error))?;
+        }
+        if reader.is_peer {
+            let aborted = self.log.aborted_among(cx.store, &read);
+            read.aborted_transactions = aborted.map_err(|error| self.log_error(cx, &error))?;
+        }
         if read.next.is_some() {
             self.hint = read.next;
         }
-        let aborted = (isolation == Isolation::ReadCommitted).then(|| {
+        let aborted = (isolation == Isolation::ReadCommitted || reader.is_peer).then(|| {
             let entry = |aborted: &ottla_log::AbortedTxn| (aborted.producer_id, aborted.first_offset);
             read.aborted_transactions.iter().map(entry).collect()
         });
@@ -130,6 +150,17 @@ impl<S: LogStore> Partition<S> {
             aborted,
             ..Fetched::nothing(self.bounds())
         })
+    }
+
+    /// Tells whether a read's batches are checked before they are sent. Those for a replica that
+    /// catches up have been on the disk for a while. A follower in sync gets fresh ones unchecked,
+    /// but it fetches the same offset again if their checksums are wrong.
+    fn needs_check(&mut self, reader: &Reader, offset: i64, size: u64) -> bool {
+        let (Some(replica), Role::Leader(leadership)) = (reader.replica, &mut self.role) else {
+            return reader.is_peer;
+        };
+        size > 0
+            && (leadership.is_repeated_read(replica.broker, offset) || offset < self.log.high_watermark())
     }
 
     /// Where it stands, for a consumer that is sent to another replica.

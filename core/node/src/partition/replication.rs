@@ -33,6 +33,10 @@ impl<S: LogStore> Partition<S> {
             && !self.is_planted(Mutation::ProposalForgotten);
         self.partition_epoch = registration.partition_epoch;
         self.doubtful_from = None;
+        debug_assert!(
+            registration.leader_epoch >= self.leader_epoch,
+            "the controller never lowers a leader epoch, and older partition epochs were ignored above"
+        );
         let (now, end) = (cx.now.monotonic, self.log.log_end_offset());
         let is_new_epoch = registration.leader_epoch > self.leader_epoch;
         // In an epoch between, the followers may have cut their logs for another leader.
@@ -65,6 +69,19 @@ impl<S: LogStore> Partition<S> {
             self.trace(cx);
         }
         self.commit(cx)
+    }
+
+    /// Takes the partition's other replicas from the metadata. Call it before a role is assigned.
+    pub(crate) fn assign_peers(&mut self, node_id: i32, registration: &PartitionRegistration) {
+        self.peers.clone_from(&registration.replicas);
+        self.peers.retain(|broker| *broker != node_id);
+        let is_being_added = registration.adding_replicas.contains(&node_id)
+            && !registration.isr.contains(&node_id)
+            && !registration.elr.contains(&node_id);
+        if matches!(self.role, Role::Idle) && is_being_added && self.is_compacted() {
+            // Its files may date from an earlier assignment, after which no cleaner waited for it.
+            self.doubtful_from = Some(self.log.log_start_offset());
+        }
     }
 
     /// Where the present epoch began.
@@ -121,6 +138,10 @@ impl<S: LogStore> Partition<S> {
                 }
             }
         };
+        debug_assert!(
+            committed <= own_end_offset,
+            "the leader is in the ISR, so its own log bounds every commit"
+        );
         let moved = self.log.maybe_increment_high_watermark(committed);
         if let Some(high_watermark) = moved {
             self.trace_high_watermark(cx, high_watermark);

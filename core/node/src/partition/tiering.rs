@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::task::Poll;
 
 use ottla_base::planted::Mutation;
+use ottla_base::time::{Instant, Now};
 use ottla_log::list_offsets::{EARLIEST_PENDING_UPLOAD_TIMESTAMP, LATEST_TIERED_TIMESTAMP, MAX_TIMESTAMP};
 use ottla_log::{LogError, LogStore, ProducerState, Retention, Segment, SegmentFiles, TimestampAndOffset};
 use ottla_protocol::{ErrorCode, Uuid};
@@ -13,14 +14,17 @@ use super::api::{Fetched, Isolation, ListOffsetsPart, ListedOffset, Readable, Re
 use super::log_dir::Told;
 use crate::effect::{Cx, Effect};
 use crate::metrics::{RemoteMeters, count};
-use crate::remote::cache::{Cache, Need, Unready};
+use crate::remote::cache::{Cache, Unready};
 use crate::remote::content::index_checksum;
 use crate::remote::log::RemoteLog;
 use crate::remote::reader::{Extent, RemoteReader, RemoteRecords};
 use crate::remote::segment::State;
-use crate::remote::{Content, Index, Piece, RemoteSegment};
+use crate::remote::{Content, Index, RemoteSegment};
 
-const PROBES_MAX: usize = 4;
+/// The rounds that a follower leaves to the leader before it replaces a rejected copy itself.
+const FOLLOWER_ROUNDS: i64 = 3;
+/// The pause before another upload doubles with each rejected copy, up to this many times.
+const DOUBLINGS_MAX: usize = 7;
 
 /// A shard lends this for a read. After `Poll::Pending` it repeats the read when there is news.
 pub(crate) struct Remote<'a> {
@@ -193,16 +197,23 @@ impl<S: LogStore> Partition<S> {
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
         remote: &mut RemoteLog,
-        cache: &mut Cache,
+        round_ms: i64,
     ) {
         if self.failure.is_none()
             && let Err(error) = self.try_retain_tiered(cx, remote)
         {
             self.failed(cx, &error);
         }
-        // Before its own file is deleted, a replica reads a small part of the copy.
-        for unseen in remote.copies(&self.log).filter(|it| !it.is_seen).take(PROBES_MAX) {
-            _ = cache.get(cx.now.monotonic, unseen, Piece::Index(Index::Epochs), Need::Ahead);
+        let now = cx.now.monotonic;
+        if self.next_to_verify(remote, cx.now).is_none() {
+            remote.findings.expire_verified(now);
+        }
+        if self.uncopied(remote).next().is_none() {
+            // This replica replaces no copy, so it verifies the rejected ones again after a while.
+            remote
+                .findings
+                .rejected
+                .retain(|_, at| now.ms_since(*at) < round_ms.saturating_mul(FOLLOWER_ROUNDS));
         }
         let due = self.next_copy(remote, cx.now.wall).map(|(its, _)| its.start);
         let since = remote.due_since.filter(|(offset, _)| Some(*offset) == due);
@@ -233,16 +244,64 @@ impl<S: LogStore> Partition<S> {
         }
         self.log.delete_old_segments(cx.store, cx.now)?;
         let copied = match self.is_planted(Mutation::UnfinishedCopyCounted) {
-            false => remote.copies(&self.log).take_while(|it| it.is_seen).last(),
+            false => remote
+                .copies(&self.log)
+                .take_while(|copy| remote.findings.verified.contains_key(&copy.id))
+                .last(),
             true => remote.segments.values().last(),
         };
         let end = copied.map_or(0, |it| it.offsets.end);
         self.log.delete_tiered_segments(cx.store, cx.now, self.config.local_retention(), end)
     }
 
+    /// Returns the copy that has to be verified before the next local file can be deleted.
+    pub(crate) fn next_to_verify(&self, remote: &RemoteLog, now: Now) -> Option<RemoteSegment> {
+        let findings = &remote.findings;
+        let deletable_end = self
+            .log
+            .locally_expired_end(now, self.config.local_retention())
+            .min(remote.tiered_end(&self.log));
+        let (first, _) = self.log.closed_segments().next()?;
+        let copy = if first.end <= deletable_end {
+            remote
+                .copies(&self.log)
+                .find(|copy| !findings.verified.contains_key(&copy.id))
+                .filter(|copy| copy.offsets.start < first.end)
+        } else {
+            // The newest copy tells a lost object from a store that this broker does not share.
+            let is_in_doubt = !findings.has_found_objects && !findings.rejected.is_empty();
+            let newest = remote.segments.values().rfind(|copy| copy.state == State::CopyFinished);
+            newest.filter(|copy| is_in_doubt && !findings.rejected.contains_key(&copy.id))
+        };
+        copy.map(|copy| RemoteSegment { lost_offsets: self.lost_offsets(), ..copy.clone() })
+    }
+
+    /// Lists the offsets that are deleted, or damaged without a sound copy on any replica.
+    fn lost_offsets(&self) -> Vec<Range<i64>> {
+        let start =
+            if self.is_planted(Mutation::UploadNotVerified) { i64::MAX } else { self.log.log_start_offset() };
+        let lost = self.damage().filter(|damage| damage.has_no_copy).map(|damage| damage.offsets.clone());
+        let widened = lost.map(|offsets| if offsets.start <= start { 0..offsets.end } else { offsets });
+        widened.chain(std::iter::once(0..start)).collect()
+    }
+
+    /// Tells whether the pause after the last rejected copy has passed, if there is such a copy.
+    pub(crate) fn may_copy_again(&self, remote: &RemoteLog, now: Instant, round_ms: i64) -> bool {
+        let rejections = Vec::from_iter(remote.rejections(remote.tiered_end(&self.log)));
+        let Some(last) = rejections.iter().max() else { return true };
+        let backoff_rounds = (1 << (rejections.len() - 1).min(DOUBLINGS_MAX)) - 1;
+        let rounds = backoff_rounds + if self.is_leader() { 0 } else { FOLLOWER_ROUNDS };
+        now.ms_since(*last) >= round_ms.saturating_mul(rounds)
+    }
+
+    /// Lists the segments that this replica has yet to upload. A follower only replaces rejected
+    /// copies, for which the leader may no longer have the file.
     fn uncopied(&self, remote: &RemoteLog) -> impl Iterator<Item = (Range<i64>, &Segment<S::File>)> {
-        let copies = self.leading().is_ok() && self.log.is_tiered() && !self.config.remote_log_copy_disable;
-        let tiered_end = if copies { remote.tiered_end(&self.log) } else { i64::MAX };
+        let tiered_end = remote.tiered_end(&self.log);
+        let replaces = remote.findings.has_found_objects && remote.rejections(tiered_end).next().is_some();
+        let is_enabled =
+            self.serving().is_ok() && self.log.is_tiered() && !self.config.remote_log_copy_disable;
+        let tiered_end = if is_enabled && (self.is_leader() || replaces) { tiered_end } else { i64::MAX };
         self.log.closed_segments().filter(move |(its, _)| its.end > tiered_end)
     }
 
@@ -265,6 +324,9 @@ impl<S: LogStore> Partition<S> {
         let (offsets, local) = self
             .next_copy(remote, cx.now.wall)
             .filter(|(its, _)| its.end <= self.log.last_stable_offset())?;
+        if self.damage().any(|damage| !damage.has_no_copy && damage.offsets.start < offsets.end) {
+            return None;
+        }
         let (size, max_timestamp) = (local.size(), local.largest_timestamp());
         let files = self
             .log
@@ -289,7 +351,7 @@ impl<S: LogStore> Partition<S> {
             custom_metadata: None,
             has_aborts: !files.indexes[Index::Aborts as usize].is_empty(),
             state: State::CopyStarted,
-            is_seen: false,
+            lost_offsets: self.lost_offsets(),
             tiered_at: Some(metadata_offset),
             checksums: Some(files.indexes.each_ref().map(|it| index_checksum(it))),
         };

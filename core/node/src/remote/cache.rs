@@ -125,7 +125,7 @@ impl Cache {
         entry.kept_until = now.plus_ms(LIKELY_MS).max(if outcome.is_ok() { entry.kept_until } else { now });
         entry.content = Some(outcome.map_err(|failure| match failure {
             StoreFailure::Unavailable(_) => Unready::Loading,
-            StoreFailure::Refused(sentence) => Unready::Failed(sentence),
+            StoreFailure::Refused(sentence) | StoreFailure::Damaged(sentence) => Unready::Failed(sentence),
         }));
     }
 

@@ -1,10 +1,12 @@
 //! Loading a part of a remote segment: the bytes are checked and parsed off the shard's thread.
 
+use std::convert::Infallible;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_log::crc::{CrcAlgorithm, checksum};
+use ottla_log::damage::BatchCheck;
 use ottla_log::record::{Batch, BatchHeader};
 use ottla_log::time_index::TimestampOffset;
 use ottla_log::{
@@ -53,6 +55,8 @@ pub enum Content {
     Epochs(LeaderEpochs),
     Aborts(Vec<AbortedTxn>),
     Chunk(Arc<Chunk>),
+    /// A chunk that begins with damage: a sentence for the log, and the next valid batch.
+    Damaged(String, Cut),
 }
 
 /// A position between two batches.
@@ -83,6 +87,7 @@ impl Load {
         object: &str,
         mut get: impl FnMut(Piece) -> Result<Bytes, StoreFailure>,
     ) -> Result<Content, StoreFailure> {
+        let damaged = |reason: &str| format!("{object} is damaged: {reason}");
         let content = match self.piece {
             Piece::Index(index) => self
                 .index(index, &get(Piece::Index(index))?)
@@ -95,11 +100,15 @@ impl Load {
                 if first > CHUNK_BYTES_MAX {
                     bytes = get(first)?;
                 }
-                chunk(bytes, start, self.segment.offsets.start..below)
-                    .map_err(|reason| format!("at byte {start}: {reason}"))
+                let allowed = self.segment.offsets.start..below;
+                chunk(bytes.clone(), start, allowed.clone()).or_else(|reason| {
+                    let reason = format!("at byte {start}: {reason}");
+                    let next = cut_after_damage(&bytes, start, allowed);
+                    next.map(|next| Content::Damaged(damaged(&reason), next)).ok_or(reason)
+                })
             }
         };
-        content.map_err(|reason| StoreFailure::Refused(format!("{object} is damaged: {reason}")))
+        content.map_err(|reason| StoreFailure::Refused(damaged(&reason)))
     }
 
     fn index(&self, index: Index, bytes: &[u8]) -> Option<Content> {
@@ -133,7 +142,7 @@ impl Content {
             Self::Times(all) => size_of_val(&all[..]),
             Self::Aborts(all) => size_of_val(&all[..]),
             Self::Chunk(chunk) => chunk.bytes.len() + size_of_val(&chunk.ends[..]),
-            Self::Cuts(_) | Self::Producers(_) | Self::Epochs(_) => 0,
+            Self::Cuts(_) | Self::Producers(_) | Self::Epochs(_) | Self::Damaged(..) => 0,
         }) as u64
     }
 }
@@ -156,6 +165,16 @@ pub(super) fn cuts(segment: &RemoteSegment, index: &[u8]) -> Vec<Cut> {
     }
     cuts.extend((segment.size > 0).then_some(Cut { position: segment.size, offset: end, base: (end, end) }));
     cuts
+}
+
+/// Finds the first valid batch behind the damage in `bytes`, which begin at `position`.
+fn cut_after_damage(bytes: &Bytes, position: u64, allowed: Range<i64>) -> Option<Cut> {
+    let size = bytes.len() as u64;
+    let mut check = BatchCheck::new(allowed, size, size);
+    let Ok(_) = check.advance::<Infallible>(size, &mut |range| Ok(bytes.slice(range.start as usize..)));
+    let damage = check.finish().into_iter().next().filter(|damage| damage.positions.end < size)?;
+    let offset = damage.offsets.end;
+    Some(Cut { position: position + damage.positions.end, offset, base: (offset, offset) })
 }
 
 /// The batches before the first damage. The reader meets that at the start of its next chunk.

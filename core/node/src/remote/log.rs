@@ -11,6 +11,7 @@ use ottla_log::{LeaderEpochs, Log, LogStore, Retention};
 use ottla_protocol::Uuid;
 
 use super::segment::{RemoteSegment, SegmentEvent, State};
+use super::verification::Findings;
 use crate::metrics::RemoteMeters;
 
 /// Bounds the search for all copies of an offset.
@@ -29,6 +30,7 @@ pub(crate) struct RemoteLog {
     pub is_loaded: bool,
     /// Since when the first segment without a copy, by its offset, is due for one.
     pub due_since: Option<(i64, Instant)>,
+    pub findings: Findings,
     pub meters: RemoteMeters,
 }
 
@@ -42,6 +44,7 @@ impl RemoteLog {
                 self.segments.insert((segment.offsets.end, segment.id), segment);
             }
             SegmentEvent::Updated { id, state: State::DeleteFinished, .. } => {
+                self.findings.forget(id);
                 self.ends.remove(&id).map(|end| self.segments.remove(&(end, id)));
             }
             SegmentEvent::Updated { id, state, custom_metadata, .. } => {
@@ -60,11 +63,9 @@ impl RemoteLog {
         Some(self.segments.get(&(segment.offsets.end, segment.id))?.state)
     }
 
-    /// True if that is news.
-    pub fn mark_seen(&mut self, segment: &RemoteSegment) -> bool {
-        self.segments
-            .get_mut(&(segment.offsets.end, segment.id))
-            .is_some_and(|it| !std::mem::replace(&mut it.is_seen, true))
+    /// Lists the times at which this replica has rejected the copies that have an offset.
+    pub fn rejections(&self, offset: i64) -> impl Iterator<Item = Instant> {
+        self.holding(offset).filter_map(|copy| self.findings.rejected.get(&copy.id).copied())
     }
 
     fn ending_above(&self, offset: i64) -> impl DoubleEndedIterator<Item = &RemoteSegment> {
@@ -90,7 +91,12 @@ impl RemoteLog {
                 Some((start..common_end(log, it, start)?, it)).filter(|_| it.state == State::CopyFinished)
             };
             let after_gap = || self.ending_above(from).filter_map(stretch).min_by_key(|(its, _)| its.start);
-            let found = self.holding(from).find_map(stretch).or_else(after_gap)?;
+            let candidates = || self.holding(from).filter_map(stretch);
+            let failed_at = |(_, copy): &(_, &RemoteSegment)| self.findings.unreadable.get(&copy.id);
+            let found = candidates()
+                .find(|candidate| failed_at(candidate).is_none())
+                .or_else(|| candidates().min_by_key(failed_at))
+                .or_else(after_gap)?;
             from = found.0.end;
             Some(found)
         })
@@ -102,6 +108,7 @@ impl RemoteLog {
         self.ending_above(end).filter(move |it| {
             let counts = it.offsets.contains(&end)
                 && it.state == State::CopyFinished
+                && !self.findings.rejected.contains_key(&it.id)
                 && it.tiered_at.is_none_or(|at| Some(at) > self.enabled_after)
                 && agrees(log, it, it.offsets.end - 1);
             end = if counts { it.offsets.end } else { end };

@@ -158,10 +158,17 @@ impl<'a, S: LogStore> RemoteReader<'a, S> {
                 offset = offsets.end;
                 continue;
             };
-            let Content::Chunk(chunk) =
-                self.cache.get(self.now, segment, between(cut, next), Need::Now)?.clone()
-            else {
-                return Err(Unready::Loading);
+            let chunk = match self.cache.get(self.now, segment, between(cut, next), Need::Now)?.clone() {
+                Content::Chunk(chunk) => chunk,
+                Content::Damaged(_, behind)
+                    if (cut.offset + 1..=offset).contains(&behind.offset)
+                        && behind.position < next.position =>
+                {
+                    self.cuts(segment)?.insert(at + 1, behind);
+                    continue;
+                }
+                Content::Damaged(sentence, _) => return Err(Unready::Failed(sentence)),
+                _ => return Err(Unready::Loading),
             };
             if !(cut.base.0..=cut.base.1).contains(&chunk.offsets.start) {
                 self.cache.release(self.now, segment.id, chunk.position, true);

@@ -31,8 +31,8 @@ pub struct RemoteSegment {
     pub custom_metadata: Option<Bytes>,
     pub(crate) has_aborts: bool,
     pub(crate) state: State,
-    /// This broker has written or read its objects, so the store that has them is its own.
-    pub(crate) is_seen: bool,
+    /// The offsets at which a check tolerates damage, because no replica has a better copy.
+    pub(crate) lost_offsets: Vec<Range<i64>>,
     /// An offset of the cluster's metadata at which the topic was tiered. A broker whose metadata
     /// is older must not conclude that the topic is deleted.
     pub(crate) tiered_at: Option<i64>,
@@ -109,7 +109,7 @@ fn added(mut record: RemoteLogSegmentMetadataRecord, mut header: Decoder) -> Opt
         custom_metadata: record.custom_metadata,
         has_aborts: !record.txn_index_empty,
         state: State::CopyStarted,
-        is_seen: false,
+        lost_offsets: Vec::new(),
         tiered_at: header.i64().ok(),
         checksums: Vec::from_iter(std::iter::from_fn(|| header.u32().ok())).try_into().ok(),
     })

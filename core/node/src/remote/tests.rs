@@ -47,7 +47,7 @@ fn segment(id: usize, offsets: Range<i64>, entries: &[(i32, i64)]) -> RemoteSegm
         epochs: epochs(entries),
         custom_metadata: None,
         has_aborts: false,
-        is_seen: false,
+        lost_offsets: Vec::new(),
         state: State::CopyFinished,
         tiered_at: Some(7),
         checksums: None,
@@ -183,6 +183,19 @@ fn no_damaged_or_missing_byte_makes_a_reader_skip_records() {
             }
         }
     }
+}
+
+#[test]
+fn the_batches_behind_a_damaged_one_stay_readable() {
+    let mut scene = Scene::new(LogConfig::default(), (0..4).map(|number| (2 * number, 1)), 8);
+    let mut damaged = scene.objects[0].records.to_vec();
+    let end_of_second = damaged.len() / 2;
+    damaged[end_of_second - 1] ^= 1;
+    scene.objects[0].records = damaged.into();
+    assert_eq!(
+        [6, 4, 2, 0].map(|offset| scene.read(offset).ok()),
+        [Some(Some(6)), Some(Some(4)), None, Some(Some(0))]
+    );
 }
 
 #[test]

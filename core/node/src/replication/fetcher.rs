@@ -29,6 +29,10 @@ pub const FETCH_VERSIONS: (i16, i16) = (15, 17);
 /// The versions of ListOffsets that a replica speaks: it names its leader epoch (4).
 pub const LIST_OFFSETS_VERSIONS: (i16, i16) = (4, 9);
 
+/// The replica id of a Fetch that reads another replica without following it. Apache Kafka has it
+/// for debugging tools.
+pub(crate) const PEER_REPLICA_ID: i32 = -2;
+
 /// By what name a shard of a broker asks others.
 pub fn client_id(node_id: i32, shard: u16) -> String {
     format!("broker-{node_id}-fetcher-{shard}")

@@ -1,5 +1,6 @@
 //! Three brokers and a partition: produced, copied, cut off, elected, truncated.
 
+mod ageing;
 mod cluster;
 mod groups;
 mod leaving;
@@ -32,7 +33,13 @@ fn with_min_isr() -> Cluster {
 }
 
 fn consumer() -> Reader {
-    Reader { isolation: Isolation::ReadUncommitted, replica: None, leader_only: false, place: None }
+    Reader {
+        isolation: Isolation::ReadUncommitted,
+        replica: None,
+        leader_only: false,
+        place: None,
+        is_peer: false,
+    }
 }
 
 fn part(fetch_offset: i64) -> WatchPart {

@@ -1,12 +1,13 @@
 //! The remote store of tiered storage, which all hosts share.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_base::ids::ShardId;
 use ottla_log::SegmentFiles;
 use ottla_node::broker::{Message, ShardEvent};
-use ottla_node::remote::{Piece, StoreFailure, StoreRequest, StoreResponse};
+use ottla_node::remote::{Content, Load, Piece, RemoteSegment, StoreFailure, StoreRequest, StoreResponse};
 use ottla_protocol::Uuid;
 
 use super::{Event, Program, World};
@@ -21,6 +22,35 @@ pub(crate) struct RemoteStore {
     pub delay_max_ms: u64,
     /// The sentences that brokers have logged.
     pub warnings: BTreeSet<String>,
+}
+
+impl RemoteStore {
+    fn files(&self, segment: &RemoteSegment) -> Result<&SegmentFiles<Bytes>, StoreFailure> {
+        let files = self.segments.get(&segment.id).and_then(Option::as_ref);
+        files.ok_or_else(|| StoreFailure::Refused(format!("{} is missing", name(segment))))
+    }
+
+    fn load(&self, load: &Load) -> Result<Content, StoreFailure> {
+        let files = self.files(&load.segment)?;
+        load.run(&name(&load.segment), |piece| match piece {
+            Piece::Index(index) => Ok(files.indexes[index as usize].clone()),
+            Piece::Records { positions, .. } => Ok(slice(&files.records, positions)),
+        })
+    }
+
+    fn verify(&self, segment: &RemoteSegment) -> Result<(), StoreFailure> {
+        segment.index_loads().try_for_each(|load| self.load(&load).map(drop))?;
+        segment.check_records(&name(segment), |positions| Ok(slice(&self.files(segment)?.records, positions)))
+    }
+}
+
+fn name(segment: &RemoteSegment) -> String {
+    format!("{}/{segment}", segment.topic)
+}
+
+fn slice(object: &Bytes, positions: Range<u64>) -> Bytes {
+    let within = |position: u64| object.len().min(position as usize);
+    object.slice(within(positions.start)..within(positions.end))
 }
 
 #[derive(Clone, Debug)]
@@ -42,6 +72,7 @@ impl<S: Disk, P: Program> World<S, P> {
             }
             StoreRequest::Delete { job, segments } => StoreRequest::Delete { job, segments },
             StoreRequest::Load(load) => StoreRequest::Load(load),
+            StoreRequest::Verify { job, segment } => StoreRequest::Verify { job, segment },
         };
         let call = Box::new(Call { incarnation: host.incarnation(), shard, request });
         let at = self.now.plus_ms(1 + self.rng.below(self.remote.delay_max_ms + 20).cast_signed());
@@ -61,23 +92,20 @@ impl<S: Disk, P: Program> World<S, P> {
         let (has_effect, stored) = (!fails || self.rng.chance(1, 2), &mut self.remote.segments);
         let response = match request {
             StoreRequest::Copy { job, segment, files } => {
-                stored.extend(has_effect.then_some((segment.id, Some(files))));
-                StoreResponse::Done { job, outcome }
+                let checked =
+                    segment.check_records(&name(&segment), |positions| Ok(slice(&files.records, positions)));
+                stored.extend((has_effect && checked.is_ok()).then_some((segment.id, Some(files))));
+                StoreResponse::Done { job, outcome: checked.and(outcome) }
+            }
+            StoreRequest::Verify { job, segment } => {
+                StoreResponse::Done { job, outcome: outcome.and_then(|()| self.remote.verify(&segment)) }
             }
             StoreRequest::Delete { job, segments } => {
                 segments.iter().filter(|_| has_effect).for_each(|it| _ = stored.remove(&it.id));
                 StoreResponse::Done { job, outcome }
             }
             StoreRequest::Load(load) => {
-                let name = format!("{}/{}", load.segment.topic, load.segment);
-                let get = |piece| match (stored.get(&load.segment.id), piece) {
-                    (Some(Some(it)), Piece::Index(index)) => Ok(it.indexes[index as usize].clone()),
-                    (Some(Some(it)), Piece::Records { positions, .. }) => {
-                        Ok(it.records.slice(positions.start as usize..positions.end as usize))
-                    }
-                    _ => Err(StoreFailure::Refused(format!("{name} is missing"))),
-                };
-                let content = outcome.and_then(|()| load.run(&name, get));
+                let content = outcome.and_then(|()| self.remote.load(&load));
                 StoreResponse::Loaded(load, content)
             }
         };

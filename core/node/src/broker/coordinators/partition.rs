@@ -281,6 +281,11 @@ impl<C: PartitionCoordinator> PartitionCoordinators<C> {
             });
         match replayed {
             Ok(next) => *next_offset = next,
+            Err(_) if partition.is_being_repaired() => {
+                // The shard schedules the repair, and loads the coordinator again after it.
+                self.grown.push(partition.id());
+                return TopicCoordinators::<S>::unload(self, cx.now, index);
+            }
             Err(reason) => {
                 let path = partition.name().to_string();
                 partition.fail(reason.clone());

@@ -30,6 +30,7 @@ use crate::metadata::quotas::QuotaKind;
 use crate::partition::api::{
     DataRequest, DataResponse, Fetched, Isolation, Place, Readable, Reader, Replica, Tiered, WatchPart,
 };
+use crate::replication::fetcher::{PEER_REPLICA_ID, is_client_id};
 
 /// From here on clients are told who leads instead (KIP-951).
 const CURRENT_LEADER_VERSION: i16 = 16;
@@ -107,7 +108,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         .collect();
     // An unknown partition does not end the wait: its answer will be the same later.
     let refused = parts.iter().any(|part| matches!(part.read, Some(Err(ErrorCode::NotLeaderOrFollower))));
-    let quota = if reader.replica.is_some() { i32::MAX } else { bytes_max(env, request) };
+    let quota = if reader.is_broker() { i32::MAX } else { bytes_max(env, request) };
     let max_bytes = asked.max_bytes.min(env.config.fetch_max_bytes).min(quota).max(0);
     let mut partial = PendingFetch {
         resolved,
@@ -143,7 +144,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
 /// Asked at every Fetch for every partition of its session, so that a revoked permission holds.
 fn is_forbidden(access: Access<'_>, reader: &Reader, wanted: &Wanted, version: i16) -> bool {
     let name = match version {
-        _ if reader.replica.is_some() => return !access.allows(Operation::ClusterAction, Resource::Cluster),
+        _ if reader.is_broker() => return !access.allows(Operation::ClusterAction, Resource::Cluster),
         13.. => access.image.topic_by_id(wanted.topic_id).map(|topic| &topic.name),
         _ => Some(&wanted.topic),
     };
@@ -180,18 +181,16 @@ fn reader<S: LogStore>(
     asked: &FetchRequest,
     isolation: Isolation,
 ) -> Reader {
-    if let Some(replica) = replica(asked, request.version) {
-        return Reader {
-            isolation: Isolation::LogEnd,
-            replica: Some(replica),
-            leader_only: true,
-            place: None,
-        };
+    let replica = replica(asked, request.version);
+    let is_peer = asked.replica_state.replica_id == PEER_REPLICA_ID
+        && request.context.client_id.as_deref().is_some_and(is_client_id);
+    if replica.is_some() || is_peer {
+        return Reader { isolation: Isolation::LogEnd, replica, leader_only: !is_peer, place: None, is_peer };
     }
     let is_placed = env.config.selects_replicas() && request.version >= 11 && !asked.rack_id.is_empty();
     let place = is_placed
         .then(|| Place { rack: asked.rack_id.detached(), listener: request.context.listener.clone() });
-    Reader { isolation, replica: None, leader_only: request.version < 11, place }
+    Reader { isolation, replica: None, leader_only: request.version < 11, place, is_peer }
 }
 
 pub fn resume<S: LogStore>(
@@ -453,7 +452,7 @@ impl<S: LogStore> PendingFetch<S> {
         }
         let frame = request.respond(&response, slices);
         match unanswered {
-            _ if reader.replica.is_some() => Outcome::Exempt(frame),
+            _ if reader.is_broker() => Outcome::Exempt(frame),
             Some(unanswered) => Outcome::Fetched(frame, unanswered),
             None => Outcome::Reply(frame),
         }

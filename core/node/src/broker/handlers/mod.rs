@@ -4,6 +4,7 @@ mod acls;
 mod alter_configs;
 mod alter_replica_log_dirs;
 pub mod api_versions;
+mod damage;
 mod delegation_tokens;
 mod delete_records;
 mod describe_client_quotas;
@@ -127,6 +128,7 @@ pub enum Pending<S: LogStore> {
     /// For the levels of the loggers.
     DescribeConfigs(DescribeConfigsRequest),
     RemoteBytes(describe_configs::PendingRemoteBytes),
+    Damage(damage::PendingDamage),
     /// For group coordinators.
     Group(group::PendingGroupAnswer),
     /// For the machines that serve a share group.
@@ -335,6 +337,9 @@ pub fn resume<S: LogStore>(
         (Pending::Controller, Resume::ZooKeeper(answer)) => Ok(ensemble::resume(request, answer)),
         (Pending::AlterConfigs(partial), Resume::Controller(response)) => {
             alter_configs::resume(request, partial, response)
+        }
+        (Pending::Damage(partial), Resume::Shard(_, DataResponse::Logs(logs))) => {
+            Ok(damage::resume(env, request, partial, logs))
         }
         (Pending::RemoteBytes(partial), Resume::Shard(_, DataResponse::Logs(logs))) => {
             Ok(describe_configs::remote_bytes(env, request, partial, logs))

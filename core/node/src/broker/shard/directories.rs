@@ -64,9 +64,9 @@ impl<S: LogStore> Shard<S> {
     /// Has the controller told where a replica is, if the metadata says otherwise. Of directories
     /// that are offline heartbeats tell.
     ///
-    /// A replica that cannot take records for now, because its directory is full, or for good,
-    /// because its log is broken, is said to be lost while others are in sync: the controller has
-    /// one of these lead and waits for this one no more. Once there is room it is where it was.
+    /// A replica whose directory is full, or whose log is broken or damaged, is reported as lost
+    /// while others are in sync. The controller then elects one of those, and keeps this one out of
+    /// the ISR until it reports its directory again.
     pub(super) fn report_directory(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -95,10 +95,12 @@ impl<S: LogStore> Shard<S> {
         else {
             return;
         };
-        let is_unable = has_failed || state != LogDirState::Online;
+        let is_damaged = self.partitions.get(&id).is_some_and(|partition| partition.is_unfit_to_lead());
+        let is_unable = has_failed || is_damaged || state != LogDirState::Online;
         let has_lead = registration.leader != NO_LEADER;
         let others_have_it = has_lead && registration.isr.iter().any(|member| *member != me);
-        let is_counted_on = registration.isr.contains(&me) || known == Some(DIRECTORY_LOST);
+        // A damaged replica goes on fetching, so it would join the ISR.
+        let is_counted_on = is_damaged || registration.isr.contains(&me) || known == Some(DIRECTORY_LOST);
         let is_left = is_unable && others_have_it && is_counted_on;
         let directory = if is_left { DIRECTORY_LOST } else { actual };
         // A partition that this broker gave up as its last replica has no leader. Reporting the

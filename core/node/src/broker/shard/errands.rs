@@ -59,6 +59,10 @@ pub(super) enum Errand {
     /// A write to that topic, for a job.
     RemoteJob(u64),
     RemoteMetadataTopic,
+    /// A fetch from this broker, for a replica's repair.
+    Repair(TopicIdPartition, i32),
+    /// A fetch from this broker, which tells how far its replica is compacted.
+    CleanedOffset(TopicIdPartition, i32),
 }
 
 /// The place where a partition is led.
@@ -231,6 +235,14 @@ impl<S: LogStore> Shard<S> {
             (Errand::RemoteMetadata(id), answer) => self.remote_metadata_answered(cx, id, answer),
             (Errand::RemoteJob(job), Answer::Produced(error)) => self.job_written(cx, job, error),
             (Errand::RemoteMetadataTopic, answer) => self.metadata_topic_answered(cx, &answer),
+            (Errand::Repair(id, broker), Answer::Peer(response)) => {
+                self.repair_fetched(cx, id, broker, response)
+            }
+            (Errand::CleanedOffset(id, broker), Answer::Peer(response)) => {
+                if let Some(partition) = self.partitions.get_mut(&id) {
+                    partition.peer_has_cleaned(broker, response.ok().map(|peer| peer.cleaned_offset));
+                }
+            }
             (errand, answer) => debug_assert!(false, "{errand:?} was answered with {answer:?}"),
         }
     }

@@ -53,6 +53,10 @@ impl<S: LogStore> Moves<S> {
         Self { under_way: SmallMap::new(), left: SmallMap::new() }
     }
 
+    pub(super) fn is_under_way(&self, id: TopicIdPartition) -> bool {
+        self.under_way.contains_key(&id)
+    }
+
     /// Those that can go on, and when.
     fn waiting(&self) -> impl Iterator<Item = (Instant, TopicIdPartition)> {
         let waiting = self.under_way.iter().filter(|(_, it)| it.syncing.is_none());
@@ -115,7 +119,10 @@ impl<S: LogStore> Shard<S> {
         };
         let (name, log_dir) = (partition.name().clone(), partition.log_dir());
         match partition.step_moving(cx, &self.config, &mut it.copy, STEP_BYTES) {
-            Ok(Moved::Copied(0)) => it.due = now.plus_ms(LOOK_AGAIN_MS),
+            Ok(Moved::Copied(0)) => {
+                it.due = now.plus_ms(LOOK_AGAIN_MS);
+                self.notice_damage(id);
+            }
             Ok(Moved::Copied(bytes)) => {
                 let rate = self.in_force.replica_alter_log_dirs_io_max_bytes_per_second;
                 let rate = u64::try_from(rate).unwrap_or(0) / u64::from(self.shards.max(1));

@@ -218,6 +218,7 @@ impl<S: LogStore> Shard<S> {
         if partition.log().is_tiered() {
             self.tiering.schedule(cx.now.monotonic, id);
         }
+        partition.assign_peers(self.config.node_id, registration);
         let was_leader = partition.is_leader();
         if registration.leader == self.config.node_id {
             let has_committed = partition.become_leader(cx, &self.config, image, registration);
@@ -464,6 +465,10 @@ impl<S: LogStore> Shard<S> {
             log_start_offset: data.log_start_offset,
             diverging,
         };
+        debug_assert!(
+            partition.is_follower(),
+            "only a follower has a fetch position, which was compared above"
+        );
         let start = partition.log_end_offset();
         let followed = partition.follow(cx, &data);
         if self.throttles.follower.concerns(id) {

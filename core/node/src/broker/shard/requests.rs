@@ -99,7 +99,11 @@ impl<S: LogStore> Shard<S> {
                 let offline = self.offline_log_dirs().collect();
                 let led = self.remote_meters(cx).filter(|(it, _)| it.is_leader());
                 let remote = led.map(|(it, meters)| (it.id(), meters.size)).collect();
-                DataResponse::Logs(DescribedLogs { logs: self.describe_logs(cx), offline, remote })
+                let damage = self
+                    .partitions()
+                    .flat_map(|partition| partition.damage().map(|damage| (partition.id(), damage.clone())))
+                    .collect();
+                DataResponse::Logs(DescribedLogs { logs: self.describe_logs(cx), offline, remote, damage })
             }
             DataRequest::MoveReplicas { parts } => {
                 let begin =
@@ -145,6 +149,9 @@ impl<S: LogStore> Shard<S> {
                 }
                 first_batch_whole = false;
             }
+            if fetched.is_err() {
+                self.notice_damage(part.partition);
+            }
             read.push((part.index, fetched));
         }
         if read.iter().flat_map(|(_, it)| it).any(|it| it.tiered.is_some() && it.size() > 0) {
@@ -189,6 +196,9 @@ impl<S: LogStore> Shard<S> {
                         answer = Err(ProduceError { appended, log_start_offset, ..ProduceError::of(code) });
                     }
                 }
+            }
+            if answer.is_err() {
+                self.notice_damage(part.partition);
             }
             answers.push((part.index, answer));
         }
@@ -332,7 +342,13 @@ impl<S: LogStore> Shard<S> {
         let is_elsewhere = self.elsewhere(cx, part, reader).is_some();
         let absent = self.absent(part.partition);
         let partition = self.partitions.get_mut(&part.partition).ok_or(absent)?;
-        let mut readable = partition.readable(cx, part, reader)?;
+        let mut readable = match partition.readable(cx, part, reader) {
+            Ok(readable) => readable,
+            Err(error) => {
+                self.notice_damage(part.partition);
+                return Err(error);
+            }
+        };
         if readable.is_loading && !is_elsewhere {
             readable = partition.readable_remotely(cx, self.tiering.remote(part.partition), part, reader)?;
         }

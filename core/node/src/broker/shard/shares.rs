@@ -212,6 +212,9 @@ impl<S: LogStore> Shard<S> {
                 for partition in partitions {
                     let key = ShareKey { partition, group: member.group.clone() };
                     let acquired = self.acquire(cx, token, &key, (&member.id, config), &mut appetite);
+                    if acquired.is_err() {
+                        self.notice_damage(partition);
+                    }
                     found.extend(acquired.transpose().map(|acquired| (partition, acquired)));
                     self.save_share(cx, &key);
                 }

@@ -80,6 +80,7 @@ impl<S: LogStore> Shard<S> {
                 self.sync_opened(cx);
             }
             Purpose::Opening(_) => {}
+            Purpose::Repair(id) => self.repair_synced(cx, id, outcome),
             Purpose::Moving(id, reached) => self.copy_synced(cx, id, token, reached, outcome),
             Purpose::Moved(id) => self.moved(cx, id, outcome),
         }

@@ -24,7 +24,7 @@ use crate::metrics::RemoteMeters;
 use crate::partition::{Partition, Remote};
 use crate::remote::cache::Cache;
 use crate::remote::log::RemoteLog;
-use crate::remote::{Content, Index, METADATA_TOPIC, Piece, StoreFailure, StoreRequest, StoreResponse};
+use crate::remote::{Content, METADATA_TOPIC, StoreFailure, StoreRequest, StoreResponse};
 
 const RETRY_MS: i64 = 250;
 
@@ -136,7 +136,7 @@ impl<S: LogStore> Shard<S> {
             log.segments.values_mut().for_each(|it| _ = it.tiered_at.get_or_insert(self.published.offset));
         }
         if let Some(partition) = self.partitions.get_mut(&id).filter(|it| it.log().is_tiered()) {
-            partition.retain_tiered(cx, log, &mut self.tiering.cache);
+            partition.retain_tiered(cx, log, self.config.remote_log_manager_task_interval_ms);
             self.flush(cx, id);
             self.mark_changed(id);
             self.choose_restore(cx, id);
@@ -148,22 +148,17 @@ impl<S: LogStore> Shard<S> {
         match response {
             StoreResponse::Done { job, outcome } => self.job_stored(cx, job, outcome),
             StoreResponse::Loaded(load, outcome) => {
-                let (id, is_probe) =
-                    (load.segment.partition, matches!(load.piece, Piece::Index(Index::Epochs)));
-                let log = self.tiering.logs.entry(id).or_default();
+                let log = self.tiering.logs.entry(load.segment.partition).or_default();
                 log.meters.fetches.count(outcome.as_ref().ok().map(Content::size));
                 match &outcome {
-                    Ok(_) if is_probe && log.mark_seen(&load.segment) => {
-                        self.tiering.schedule(cx.now.monotonic, id);
-                    }
                     Err(StoreFailure::Unavailable(sentence)) => {
                         cx.effects.push(Effect::Warn(sentence.clone()));
                     }
-                    Err(failure) if is_probe => cx.effects.push(Effect::Warn(format!(
-                        "{failure}, so local segments are kept. Do all brokers have the same store?"
-                    ))),
-                    // A reader reports a damaged object when it gets there.
-                    _ => {}
+                    // A reader reports a damaged object when it gets there, unless it has another copy.
+                    Err(_) | Ok(Content::Damaged(..)) => {
+                        log.findings.unreadable.insert(load.segment.id, cx.now.monotonic);
+                    }
+                    Ok(_) => {}
                 }
                 self.tiering.cache.loaded(cx.now.monotonic, &load, outcome);
                 self.wake_remote_readers(cx);

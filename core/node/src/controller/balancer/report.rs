@@ -53,7 +53,7 @@ impl Cause {
             Self::NoRoom => ("no_room", "No disk has room for {}. Let a node join, or shorten the retention."),
             Self::Offline => ("offline", "There is no leader for {}."),
             Self::FailedDirectory => ("failed_directory",
-                "A log directory with {} has failed. Replace the disk, or remove the node."),
+                "A log directory with {} has failed, or the replica is damaged. If that lasts, replace the disk or remove the node."),
             Self::Down | Self::DownAndEmpty => ("down", "Broker {} is down. Start it, or give it up by ottla remove."),
             Self::FullDisk => ("full_disk", "The disks of broker {} are more than 80 % full."),
             Self::OneReplica => ("one_replica", "There is only one replica of {}: see ottla replicas."),

@@ -454,7 +454,7 @@ impl Cluster {
                         outside.push((broker.connections[&connection].1, Bytes::from(bytes).slice(4..)));
                     }
                     Effect::Link { effect, .. } => broker.links.push(effect),
-                    Effect::Answered(_) | Effect::Written(_) => {}
+                    Effect::Answered(_) | Effect::Written(_) | Effect::Warn(_) => {}
                     other => panic!("{other:?}"),
                 }
             }

@@ -1,7 +1,7 @@
 //! Copies and deletions. Each writes its STARTED records, asks the store, and writes FINISHED.
 //!
 //! A record counts once it is read back. A job that dies with its broker leaves segments in a
-//! STARTED state, which a later deletion finds.
+//! STARTED state, which a later deletion finds. A verification only reads, and writes no record.
 
 use std::collections::VecDeque;
 
@@ -31,7 +31,7 @@ const BACKOFF: Backoff = Backoff::from_ms(RETRY_MS, 5_000);
 pub(super) struct Jobs<S: LogStore> {
     running: BTreeMap<u64, Job<S>>,
     /// The partitions that may have work, by [`Kind`].
-    queues: [VecDeque<TopicIdPartition>; 2],
+    queues: [VecDeque<TopicIdPartition>; 3],
     last: u64,
 }
 
@@ -39,6 +39,7 @@ pub(super) struct Jobs<S: LogStore> {
 enum Kind {
     Copy,
     Deletion,
+    Verification,
 }
 
 #[derive(Clone, Debug)]
@@ -58,6 +59,7 @@ struct Job<S: LogStore> {
 enum Step {
     Write(State),
     Upload,
+    Verify,
     /// Deletes without a record. An upload may arrive after its timeout, so its segment stays
     /// STARTED, and retention deletes it once more.
     Discard,
@@ -91,21 +93,22 @@ impl<S: LogStore> Shard<S> {
         for (kind, threads) in [
             (Kind::Copy, self.in_force.remote_log_manager_copier_thread_pool_size),
             (Kind::Deletion, self.in_force.remote_log_manager_expiration_thread_pool_size),
+            (Kind::Verification, self.in_force.remote_log_manager_copier_thread_pool_size),
         ] {
             while let Some(id) = self.tiering.jobs.next(kind, (threads as usize).div_ceil(self.shards.into()))
             {
-                let Some((job, state)) = self.plan_job(cx, kind, id) else { continue };
+                let Some((job, step)) = self.plan_job(cx, kind, id) else { continue };
                 self.tiering.jobs.last += 1;
                 self.tiering.jobs.running.insert(self.tiering.jobs.last, job);
-                self.take_step(cx, self.tiering.jobs.last, Step::Write(state));
+                self.take_step(cx, self.tiering.jobs.last, step);
             }
         }
     }
 
-    fn plan_job(&mut self, cx: &mut Cx<'_, S>, kind: Kind, id: TopicIdPartition) -> Option<(Job<S>, State)> {
+    fn plan_job(&mut self, cx: &mut Cx<'_, S>, kind: Kind, id: TopicIdPartition) -> Option<(Job<S>, Step)> {
         let (log, published) = (self.tiering.logs.get(&id)?, &self.published);
-        let leader =
-            self.partitions.get_mut(&id).filter(|it| log.is_loaded && it.is_leader() && it.log().is_tiered());
+        let replica =
+            self.partitions.get_mut(&id).filter(|replica| log.is_loaded && replica.log().is_tiered());
         let job = |segments, files| Job {
             kind,
             partition: id,
@@ -115,16 +118,22 @@ impl<S: LogStore> Shard<S> {
             failures: 0,
             retry_at: None,
         };
+        if kind == Kind::Verification {
+            return Some((job(vec![replica?.next_to_verify(log, cx.now)?], None), Step::Verify));
+        }
         if kind == Kind::Copy {
-            let (segment, files) = leader?.begin_copy(cx, log, self.rng.uuid(), published.offset)?;
-            return Some((job(vec![segment], Some(files)), State::CopyStarted));
+            let round_ms = self.config.remote_log_manager_task_interval_ms;
+            let replica =
+                replica.filter(|replica| replica.may_copy_again(log, cx.now.monotonic, round_ms))?;
+            let (segment, files) = replica.begin_copy(cx, log, self.rng.uuid(), published.offset)?;
+            return Some((job(vec![segment], Some(files)), Step::Write(State::CopyStarted)));
         }
         let obsolete: &mut dyn Iterator<Item = &RemoteSegment> = if !published.image.is_tiered(id.topic_id) {
             led_here(&published.image, &self.config, METADATA_TOPIC, self.tiering.metadata.index_of(id))
                 .ok()?;
             &mut log.segments.values().filter(|it| it.tiered_at.is_some_and(|at| at <= published.offset))
         } else {
-            &mut log.obsolete(leader?.log())
+            &mut log.obsolete(replica.filter(|replica| replica.is_leader())?.log())
         };
         let is_free = |segment: &&RemoteSegment| {
             let mut taken = self.tiering.jobs.running.values().flat_map(|it| &it.segments);
@@ -133,7 +142,7 @@ impl<S: LogStore> Shard<S> {
             !is_kept && taken.all(|it| it.id != segment.id)
         };
         let segments = Vec::from_iter(obsolete.filter(is_free).take(DELETED_AT_ONCE_MAX).cloned());
-        (!segments.is_empty()).then(|| (job(segments, None), State::DeleteStarted))
+        (!segments.is_empty()).then(|| (job(segments, None), Step::Write(State::DeleteStarted)))
     }
 
     fn take_step(&mut self, cx: &mut Cx<'_, S>, number: u64, step: Step) {
@@ -154,6 +163,10 @@ impl<S: LogStore> Shard<S> {
             Step::Upload => {
                 let Some((segment, files)) = segments.pop().zip(job.files.take()) else { return };
                 self.ask_store(cx, StoreRequest::Copy { job: number, segment, files });
+            }
+            Step::Verify => {
+                let Some(segment) = segments.pop() else { return };
+                self.ask_store(cx, StoreRequest::Verify { job: number, segment });
             }
             Step::Discard | Step::Delete => {
                 self.ask_store(cx, StoreRequest::Delete { job: number, segments });
@@ -239,8 +252,15 @@ impl<S: LogStore> Shard<S> {
     pub(super) fn job_stored(&mut self, cx: &mut Cx<'_, S>, number: u64, outcome: Result<(), StoreFailure>) {
         let Some(job) = self.tiering.jobs.running.get(&number) else { return };
         let log = self.tiering.logs.entry(job.partition).or_default();
-        if let (Step::Upload, Ok(()), [segment]) = (job.step, &outcome, &job.segments[..]) {
-            log.mark_seen(segment);
+        if let (Step::Verify, [copy]) = (job.step, &job.segments[..]) {
+            log.findings.note(cx.now.monotonic, copy.id, &outcome);
+            return self.job_verified(cx, number, job.partition, outcome);
+        }
+        if let (Err(StoreFailure::Damaged(_)), [segment]) = (&outcome, &job.segments[..])
+            && let Some(partition) = self.partitions.get_mut(&job.partition)
+        {
+            partition.suspect(cx.now.monotonic, segment.offsets.clone());
+            self.due.set(job.partition, partition.deadline());
         }
         let meters = &mut log.meters;
         let meter = if job.step == Step::Upload { &mut meters.copies } else { &mut meters.deletions };
@@ -252,11 +272,30 @@ impl<S: LogStore> Shard<S> {
             (Step::Upload, Ok(())) => self.take_step(cx, number, Step::Write(State::CopyFinished)),
             (Step::Upload, Err(StoreFailure::Unavailable(_))) => self.take_step(cx, number, Step::Discard),
             (Step::Upload, Err(_)) => self.take_step(cx, number, Step::Write(State::DeleteStarted)),
-            (Step::Discard, Ok(())) | (_, Err(StoreFailure::Refused(_))) => {
+            (Step::Discard, Ok(())) | (_, Err(StoreFailure::Refused(_) | StoreFailure::Damaged(_))) => {
                 self.retry_step(cx, number, Step::End);
             }
             (_, Ok(())) => self.take_step(cx, number, Step::Write(State::DeleteFinished)),
             (step, Err(StoreFailure::Unavailable(_))) => self.retry_step(cx, number, step),
         }
+    }
+
+    fn job_verified(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        number: u64,
+        id: TopicIdPartition,
+        outcome: Result<(), StoreFailure>,
+    ) {
+        match outcome {
+Ok(()) => {}
+Err(StoreFailure::Unavailable(sentence)) => {
+cx.effects.push(Effect::Warn(sentence));
+return self.retry_step(cx, number, Step::End);
+}
+Err(failure) => cx.effects.push(Effect::Warn(format!("{failure}, so local segments are kept until they are uploaded again. If this recurs, check that all brokers have the same store"))),
+}
+        self.take_step(cx, number, Step::End);
+        self.tiering.schedule(cx.now.monotonic, id);
     }
 }

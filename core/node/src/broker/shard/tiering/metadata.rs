@@ -149,7 +149,7 @@ impl<S: LogStore> Shard<S> {
             if leader != self.config.node_id {
                 return self.call(cx, (leader, token), |it| &mut it.metadata_reads, part);
             }
-            let reader = Reader { isolation, replica: None, leader_only: true, place: None };
+            let reader = Reader { isolation, replica: None, leader_only: true, place: None, is_peer: false };
             DataRequest::Read {
                 parts: vec![part],
                 reader,

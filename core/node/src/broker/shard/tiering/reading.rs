@@ -71,6 +71,7 @@ impl<S: LogStore> Shard<S> {
                 ),
                 None => Poll::Ready(Err(self.absent(part.partition))),
             };
+            self.notice_damage(part.partition);
             listed.map(|it| lookup.found.push((part.index, it))).is_pending()
         });
         match lookup.open.is_empty() {

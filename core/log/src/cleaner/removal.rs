@@ -1,0 +1,49 @@
+//! Decides whether an expired tombstone or transaction marker may be removed.
+//!
+//! A tombstone is needed for as long as any replica has a value that it deletes. Such a replica
+//! would keep the value if it never fetched the tombstone, and could pass it on to a new replica.
+//! So a tombstone goes only once every replica has compacted its own log past it. A replica compacts
+//! only below its high watermark and its recovery point, so not even a power loss undoes that.
+//!
+//! A marker is needed for as long as any replica has a batch of its transaction. Committed batches
+//! are removed by later records, so a marker also waits until those are compacted everywhere.
+
+/// The limits of one cleaning, and the records that they have held back.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Removals {
+    cleaned_everywhere: i64,
+    emptied_below: i64,
+    /// The number of expired tombstones and markers that were kept for other replicas.
+    pub held_back: u64,
+    /// The offset that all replicas must have compacted up to before all of those can go.
+    pub awaited_offset: i64,
+}
+
+impl Removals {
+    /// No other replica has to be waited for.
+    pub const UNLIMITED: Self = Self::new(i64::MAX, 0);
+
+    /// All other replicas have compacted up to `cleaned_everywhere`. The transactions whose markers
+    /// have expired were emptied by records below `emptied_below`.
+    pub const fn new(cleaned_everywhere: i64, emptied_below: i64) -> Self {
+        Self { cleaned_everywhere, emptied_below, held_back: 0, awaited_offset: 0 }
+    }
+
+    pub(super) fn may_remove_tombstone(&mut self, offset: i64) -> bool {
+        self.is_cleaned_everywhere(offset.saturating_add(1))
+    }
+
+    pub(super) fn may_remove_marker(&mut self, offset: i64) -> bool {
+        self.is_cleaned_everywhere(offset.saturating_add(1).max(self.emptied_below))
+    }
+
+    fn is_cleaned_everywhere(&mut self, offset: i64) -> bool {
+        if offset <= self.cleaned_everywhere {
+            return true;
+        }
+        self.held_back = self.held_back.saturating_add(1);
+        self.awaited_offset = self.awaited_offset.max(offset);
+        false
+    }
+}

@@ -1,0 +1,190 @@
+//! Damaged bytes in the middle of a log.
+//!
+//! An operation that meets a bad batch fails with [`LogError::Corrupt`], and the log's owner passes
+//! that error to [`Log::suspect`]. A [`Repair`] then reads the whole segment, and notes each damaged
+//! range in it. From then on, walks over the segment step over those ranges and reads stop before
+//! them, so all other records stay available. The file is left as it is until another replica has
+//! supplied the missing batches.
+//!
+//! The ranges are kept in memory, and are found again after a restart. Only if the producers' state
+//! was rebuilt across a range does a file tell the next opening, since the snapshots are then wrong.
+
+mod check;
+mod repair;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::arithmetic_side_effects)]
+mod tests;
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+pub use self::check::BatchCheck;
+pub use self::repair::{Repair, RepairStep};
+use crate::file_names::{self, DAMAGED_FILE, LOG_SUFFIX};
+use crate::{FetchDataInfo, Log, LogError, LogStore, Segment, StoreError, checkpoint};
+
+/// The bytes of a local file that a check reads at once.
+const WINDOW_BYTES: u64 = 256 << 10;
+
+/// A range of a segment that holds no valid batch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Damage {
+    pub positions: Range<u64>,
+    /// The offsets between the valid batches on either side.
+    pub offsets: Range<i64>,
+    /// Every other replica has responded that it cannot supply the first of these offsets.
+    pub has_no_copy: bool,
+}
+
+#[doc(hidden)]
+impl<S: LogStore> Log<S> {
+    /// Lists the known damage from the log's start on.
+    pub fn damage(&self) -> impl Iterator<Item = &Damage> {
+        let all = self.segments.iter().flat_map(|segment| &segment.damage);
+        all.filter(|damage| damage.offsets.end > self.log_start_offset)
+    }
+
+    /// Tells whether a [`Repair`] has work to do.
+    pub fn needs_repair(&self) -> bool {
+        self.segments.iter().any(Segment::needs_repair)
+    }
+
+    /// Has the next repair check the segment that `error` names. Returns false if the error is not
+    /// about the batches of a segment.
+    pub fn suspect(&mut self, error: &LogError) -> bool {
+        let LogError::Corrupt { position, .. } = error else { return false };
+        let Some(segment) = self.segment_named_by(error).and_then(|index| self.segments.get_mut(index))
+        else {
+            return false;
+        };
+        segment.is_suspect |= segment.damage_at(*position).is_none();
+        true
+    }
+
+    /// Has the next repair check the segments that hold these offsets.
+    pub fn suspect_offsets(&mut self, offsets: Range<i64>) {
+        let first = self.segment_index(offsets.start).unwrap_or(0);
+        for segment in self.segments.iter_mut().skip(first) {
+            segment.is_suspect |= segment.base_offset < offsets.end;
+        }
+    }
+
+    /// Checks the batches of a read at `offset`. Their neighbours are checked too, because only
+    /// those reveal a wrong base offset.
+    pub fn check_read(
+        &self,
+        store: &mut S,
+        offset: i64,
+        read: &FetchDataInfo<S::Slice>,
+    ) -> Result<(), LogError> {
+        let start = read.fetch_offset.at;
+        let first = self.segment_index(offset).unwrap_or(0);
+        let from_first = self.segments.iter().enumerate().skip(first);
+        for (index, segment) in
+            from_first.take_while(|(_, segment)| segment.base_offset <= start.segment_base_offset)
+        {
+            let from = segment.offset_index.lookup(store, offset.saturating_sub(1))?.position;
+            let until = match segment.base_offset == start.segment_base_offset {
+                true => start.position.saturating_add(read.size).saturating_add(1),
+                false => segment.size,
+            };
+            let mut check = self.begin_check(index).starting_at(from);
+            check.advance(until, &mut |range| segment.read_range(store, range))?;
+            let is_known =
+                |found: &Damage| segment.damage_at(found.positions.end.saturating_sub(1)).is_some();
+            if let Some(found) = check.finish().iter().find(|found| !is_known(found)) {
+                return Err(segment.damage_error(found).in_dir(&self.dir));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<S: LogStore> Log<S> {
+    /// Returns the index of the segment whose `.log` file an error names.
+    pub(crate) fn segment_named_by(&self, error: &LogError) -> Option<usize> {
+        let LogError::Corrupt { path, .. } = error else { return None };
+        self.segment_index(file_names::offset_of(path.rsplit('/').next()?, LOG_SUFFIX)?)
+    }
+
+    /// Returns the offset that the batches of the segment at `index` stay below.
+    pub(crate) fn segment_end(&self, index: usize) -> i64 {
+        self.segments.get(index.saturating_add(1)).map_or(self.log_end_offset, |next| next.base_offset)
+    }
+
+    fn begin_check(&self, index: usize) -> BatchCheck {
+        let (base_offset, size) =
+            self.segments.get(index).map_or((0, 0), |segment| (segment.base_offset, segment.size));
+        BatchCheck::new(base_offset..self.segment_end(index), size, WINDOW_BYTES)
+    }
+
+    /// Reads the whole segment at `index`, and notes the damage that ends at or below `end`. Returns
+    /// true if that differs from the damage known before.
+    pub(crate) fn check_segment(&mut self, store: &mut S, index: usize, end: i64) -> Result<bool, LogError> {
+        let mut check = self.begin_check(index);
+        let Some(segment) = self.segments.get(index) else { return Ok(false) };
+        check.advance(u64::MAX, &mut |range| segment.read_range(store, range))?;
+        let mut found = check.finish();
+        found.retain(|damage| damage.offsets.end <= end);
+        Ok(self.set_damage(index, found))
+    }
+
+    /// Returns true if the damaged positions have changed.
+    fn set_damage(&mut self, index: usize, found: Vec<Damage>) -> bool {
+        let Some(segment) = self.segments.get_mut(index) else { return false };
+        segment.is_suspect = false;
+        if segment.damage.iter().map(|known| &known.positions).eq(found.iter().map(|new| &new.positions)) {
+            return false;
+        }
+        segment.damage = found;
+        self.forget_positions();
+        true
+    }
+
+    fn forget_positions(&mut self) {
+        self.layout = self.layout.wrapping_add(1);
+        self.high_watermark_position = None;
+    }
+
+    /// Has every opening check the segments from the one that holds `offset` on.
+    pub(crate) fn mark_damaged(&mut self, store: &mut S, offset: i64) -> Result<(), StoreError> {
+        self.directory_changed = true;
+        checkpoint::write_offset(store, &self.path(DAMAGED_FILE), offset)
+    }
+}
+
+impl<F: Clone> Segment<F> {
+    fn needs_repair(&self) -> bool {
+        self.is_suspect || !self.damage.is_empty()
+    }
+
+    pub(crate) fn damage_at(&self, position: u64) -> Option<&Damage> {
+        self.damage.iter().find(|damage| damage.positions.contains(&position))
+    }
+
+    /// Returns `position`, or the end of the known damage that it lies in.
+    pub(crate) fn past_damage(&self, position: u64) -> u64 {
+        self.damage_at(position).map_or(position, |damage| damage.positions.end)
+    }
+
+    pub(crate) fn damage_error(&self, damage: &Damage) -> LogError {
+        LogError::Corrupt {
+            path: file_names::with_offset(self.base_offset, LOG_SUFFIX),
+            position: damage.positions.start,
+            reason: "the batch there is damaged".to_owned(),
+        }
+    }
+
+    /// Reads a range of the file. If the file was cut short, the missing bytes read as zeros.
+    fn read_range<S: LogStore<File = F>>(
+        &self,
+        store: &mut S,
+        range: Range<u64>,
+    ) -> Result<Bytes, StoreError> {
+        let mut bytes = vec![0; usize::try_from(range.end.saturating_sub(range.start)).unwrap_or(0)];
+        store.read_at(&self.log, range.start, &mut bytes)?;
+        Ok(bytes.into())
+    }
+}

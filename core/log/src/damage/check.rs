@@ -1,0 +1,185 @@
+//! Finds the damaged ranges of a segment, whether its bytes are in a file or in a remote object.
+//!
+//! A batch is valid if its checksum matches and its offsets lie between those of its neighbours.
+//! After a bad batch the check tries the position that the batch's length names, and else every
+//! following byte, until a valid batch begins.
+//!
+//! No checksum covers a batch's base offset and leader epoch. A value that is too high shows only
+//! in the next batch, so the damage may begin one batch before the place where it is noticed.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::Damage;
+use crate::crc::Digest;
+use crate::record::{BATCH_HEADER_SIZE, BatchHeader};
+use crate::scan::checksummed_part;
+
+/// Returns the bytes at a range of positions, or fewer if the segment was cut short.
+type Read<'a, E> = &'a mut dyn FnMut(Range<u64>) -> Result<Bytes, E>;
+
+/// A check of one segment. Call [`BatchCheck::advance`] until it returns true, then
+/// [`BatchCheck::finish`].
+#[derive(Clone, Debug)]
+pub struct BatchCheck {
+    offsets: Range<i64>,
+    size: u64,
+    next: Cursor,
+    /// The last valid batch, and the cursor as it stood before that batch.
+    previous: Option<(BatchHeader, Cursor)>,
+    /// The start of the damage whose end is being searched for.
+    damaged_from: Option<Cursor>,
+    found: Vec<Damage>,
+    window: Bytes,
+    window_position: u64,
+    window_bytes: u64,
+}
+
+/// A position, with the lowest offset and leader epoch that a batch there is expected to have.
+#[derive(Clone, Copy, Debug)]
+struct Cursor {
+    position: u64,
+    offset: i64,
+    epoch: i32,
+}
+
+impl BatchCheck {
+    /// Begins to check a segment of `size` bytes, which is read `window_bytes` at a time.
+    pub fn new(offsets: Range<i64>, size: u64, window_bytes: u64) -> Self {
+        Self {
+            next: Cursor { position: 0, offset: offsets.start, epoch: 0 },
+            offsets,
+            size,
+            previous: None,
+            damaged_from: None,
+            found: Vec::new(),
+            window: Bytes::new(),
+            window_position: 0,
+            window_bytes,
+        }
+    }
+
+    /// Leaves out the batches before `position`.
+    pub(super) fn starting_at(mut self, position: u64) -> Self {
+        self.next.position = position;
+        self
+    }
+
+    pub(super) fn position(&self) -> u64 {
+        self.next.position
+    }
+
+    /// Checks the batches that begin below the position `until`. Returns true at the segment's end.
+    pub fn advance<E>(&mut self, until: u64, read: Read<'_, E>) -> Result<bool, E> {
+        while self.next.position < until.min(self.size) {
+            match self.valid_batch_at(self.next.position, read)? {
+                Some(header) => self.accept(header),
+                None if self.damaged_from.is_none() => self.begin_damage(read)?,
+                None if self.window.is_empty() => self.next.position = self.size,
+                None => self.next.position = self.next.position.saturating_add(1),
+            }
+        }
+        Ok(self.next.position >= self.size)
+    }
+
+    /// Returns the damage found so far, in the order of the file.
+    pub fn finish(mut self) -> Vec<Damage> {
+        self.end_damage(self.offsets.end);
+        self.found
+    }
+
+    fn accept(&mut self, header: BatchHeader) {
+        if let Some((previous, before)) = self.previous
+            && (before.epoch.max(0)..previous.partition_leader_epoch).contains(&header.partition_leader_epoch)
+        {
+            // The epoch rose for one batch and fell again.
+            self.damaged_from = Some(before);
+        }
+        self.end_damage(header.base_offset);
+        self.previous = Some((header, self.next));
+        self.next = Cursor {
+            position: self.next.position.saturating_add(header.size_in_bytes() as u64),
+            offset: header.next_offset(),
+            epoch: header.partition_leader_epoch,
+        };
+    }
+
+    fn begin_damage<E>(&mut self, read: Read<'_, E>) -> Result<(), E> {
+        let position = self.next.position;
+        let header = self.header_at(position, read)?;
+        let overlaps = header.is_some_and(|header| header.base_offset < self.next.offset);
+        if let Some((previous, before)) = self.previous.take()
+            && overlaps
+            && previous.base_offset > before.offset
+        {
+            // A gap lies before the previous batch, so either of the two may have the wrong offset.
+            self.next = before;
+        }
+        self.damaged_from = Some(self.next);
+        self.next.position = position.saturating_add(1);
+        if let Some(header) = header {
+            let end = position.saturating_add(header.size_in_bytes() as u64);
+            if end == self.size || self.valid_batch_at(end, read)?.is_some() {
+                self.next.position = end;
+            }
+        }
+        Ok(())
+    }
+
+    fn end_damage(&mut self, end_offset: i64) {
+        let Some(from) = self.damaged_from.take() else { return };
+        let mut damage = Damage {
+            positions: from.position..self.next.position,
+            offsets: from.offset..end_offset,
+            has_no_copy: false,
+        };
+        if let Some(adjacent) = self.found.pop_if(|last| last.positions.end == from.position) {
+            damage.positions.start = adjacent.positions.start;
+            damage.offsets.start = adjacent.offsets.start;
+        }
+        self.found.push(damage);
+    }
+
+    fn valid_batch_at<E>(&mut self, position: u64, read: Read<'_, E>) -> Result<Option<BatchHeader>, E> {
+        let Some(header) = self.header_at(position, read)? else { return Ok(None) };
+        let end = position.saturating_add(header.size_in_bytes() as u64);
+        let is_in_order = header.base_offset >= self.next.offset
+            && (header.base_offset..self.offsets.end).contains(&header.last_offset());
+        if !is_in_order || end > self.size {
+            return Ok(None);
+        }
+        let (algorithm, skipped) = checksummed_part(&header);
+        let mut digest = Digest::new(algorithm);
+        let mut done = position.saturating_add(skipped as u64);
+        while done < end {
+            let held = self.bytes_at(done, 1, read)?;
+            let wanted = usize::try_from(end.saturating_sub(done)).unwrap_or(usize::MAX);
+            let part = held.get(..wanted).unwrap_or(held);
+            if part.is_empty() {
+                return Ok(None);
+            }
+            digest.update(part);
+            done = done.saturating_add(part.len() as u64);
+        }
+        Ok((digest.finalize() == u64::from(header.crc)).then_some(header))
+    }
+
+    fn header_at<E>(&mut self, position: u64, read: Read<'_, E>) -> Result<Option<BatchHeader>, E> {
+        Ok(BatchHeader::read_stored(self.bytes_at(position, BATCH_HEADER_SIZE as u64, read)?).ok())
+    }
+
+    /// Returns the bytes from `position` on: at least `wanted`, unless the segment ends sooner.
+    fn bytes_at<E>(&mut self, position: u64, wanted: u64, read: Read<'_, E>) -> Result<&[u8], E> {
+        if position >= self.size {
+            return Ok(&[]);
+        }
+        let window_end = self.window_position.saturating_add(self.window.len() as u64);
+        if position < self.window_position || position.saturating_add(wanted).min(self.size) > window_end {
+            self.window = read(position..position.saturating_add(self.window_bytes).min(self.size))?;
+            self.window_position = position;
+        }
+        let skipped = usize::try_from(position.saturating_sub(self.window_position)).unwrap_or(usize::MAX);
+        Ok(self.window.get(skipped..).unwrap_or_default())
+    }
+}

@@ -1,0 +1,386 @@
+//! Repairs one segment with the batches of other replicas.
+//!
+//! A repair checks the segment, and gathers a patch for each damaged range. It then writes a new
+//! file with the segment's own valid batches and the patches, and has it synced. Only then does it
+//! rename that file over the old one. The bytes of a range that no replica could supply are carried
+//! over unchanged, so a repair never discards anything that it has not replaced.
+
+use std::collections::VecDeque;
+use std::io::IoSlice;
+use std::ops::Range;
+
+use bytes::Bytes;
+use ottla_base::time::Now;
+
+use super::{BatchCheck, Damage};
+use crate::file_names::{DAMAGED_FILE, DIRTY_FILE};
+use crate::record::{Batch, batches};
+use crate::scan::Scan;
+use crate::{Log, LogError, LogStore, Segment, recovery};
+
+/// The bytes that one step checks or copies.
+const STEP_BYTES: u64 = 1 << 20;
+/// The memory for patches. Larger damage takes several repairs.
+const PATCH_BYTES_MAX: usize = 64 << 20;
+/// Ends the names of the new files. An opening removes such files.
+const NEW_SUFFIX: &str = ".tmp";
+
+/// The repair of one segment. Its owner steps it, and serves the log in between.
+#[derive(Clone, Debug)]
+pub struct Repair<S: LogStore> {
+    base_offset: i64,
+    generation: u32,
+    /// One for each damaged range, in the order of the file.
+    patches: VecDeque<Patch>,
+    patch_bytes: usize,
+    stage: Stage<S::File>,
+}
+
+/// The result of [`Repair::step`].
+// Exhaustive: the only caller must handle every step.
+#[derive(Clone, Debug)]
+pub enum RepairStep<F> {
+    Worked,
+    /// The batches from this offset on are needed. Call [`Repair::supply`] or [`Repair::skip`].
+    Needs(i64),
+    /// These files and the log's directory must be synced before the next step.
+    Sync(Vec<F>),
+    /// The repair has ended. Ranges that were skipped are still damaged.
+    Done,
+}
+
+#[derive(Clone, Debug)]
+enum Stage<F> {
+    Checking(BatchCheck),
+    /// The index of the patch that is being gathered.
+    Gathering(usize),
+    /// The new segment, and the position in the old one up to which it is written.
+    Writing(Segment<F>, u64),
+    Written(Segment<F>),
+    Swapped,
+}
+
+#[derive(Clone, Debug)]
+struct Patch {
+    batches: Vec<Batch>,
+    /// The damage, with those of its offsets that `batches` do not cover yet.
+    rest: Damage,
+}
+
+impl<S: LogStore> Repair<S> {
+    /// Begins with the first segment from the base offset `from` on that is suspect or damaged.
+    pub fn start(store: &mut S, log: &mut Log<S>, now: Now, from: i64) -> Result<Option<Self>, LogError> {
+        let mut segments = log.segments.iter().enumerate();
+        let Some((index, segment)) =
+            segments.find(|(_, segment)| segment.base_offset >= from && segment.needs_repair())
+        else {
+            return Ok(None);
+        };
+        let repair = Self {
+            base_offset: segment.base_offset,
+            generation: log.generation,
+            patches: empty_patches(log, index),
+            patch_bytes: 0,
+            stage: if segment.is_suspect {
+                Stage::Checking(log.begin_check(index))
+            } else {
+                Stage::Gathering(0)
+            },
+        };
+        if index.saturating_add(1) == log.segments.len() {
+            let is_empty = segment.base_offset == log.log_end_offset;
+            // The segment must not grow while it is copied. Rolling an empty one replaces it.
+            log.roll(store, now, log.log_end_offset)?;
+            if is_empty {
+                return Ok(None);
+            }
+        }
+        Ok(Some(repair))
+    }
+
+    pub fn base_offset(&self) -> i64 {
+        self.base_offset
+    }
+
+    /// Does a bounded piece of work. After an error, call [`Repair::abandon`].
+    pub fn step(
+        &mut self,
+        store: &mut S,
+        log: &mut Log<S>,
+        now: Now,
+    ) -> Result<RepairStep<S::File>, LogError> {
+        let Some((index, segment)) = self.segment(log) else {
+            self.abandon(store, log)?;
+            return Ok(RepairStep::Done);
+        };
+        match &mut self.stage {
+            Stage::Checking(check) => {
+                let until = check.position().saturating_add(STEP_BYTES);
+                if check.advance(until, &mut |range| segment.read_range(store, range))? {
+                    log.set_damage(index, check.clone().finish());
+                    self.patches = empty_patches(log, index);
+                    self.stage = Stage::Gathering(0);
+                }
+            }
+            Stage::Gathering(current) => {
+                match self.patches.get(*current).filter(|_| self.patch_bytes < PATCH_BYTES_MAX) {
+                    Some(patch) if patch.rest.offsets.is_empty() => *current = current.saturating_add(1),
+                    Some(patch) => return Ok(RepairStep::Needs(patch.rest.offsets.start)),
+                    None if self.would_improve(segment) => {
+                        let new =
+                            Segment::create_as(store, &log.dir, self.base_offset, NEW_SUFFIX, now.wall)?;
+                        self.stage = Stage::Writing(new, 0);
+                    }
+                    None => return Ok(RepairStep::Done),
+                }
+            }
+            Stage::Writing(new, position) if *position < segment.size => {
+                let interval = log.config.index_interval_bytes;
+                self.patches.pop_front_if(|patch| patch.rest.positions.end <= *position);
+                *position =
+                    match self.patches.front_mut().filter(|patch| patch.rest.positions.contains(position)) {
+                        Some(patch) => patch.write(store, segment, *position, new, interval)?,
+                        None => copy_batches(store, segment, *position, new, interval)?,
+                    };
+            }
+            Stage::Writing(new, _) => {
+                new.write_out_indexes(store, true)?;
+                let files = new.files().collect();
+                self.stage = Stage::Written(new.clone());
+                return Ok(RepairStep::Sync(files));
+            }
+            Stage::Written(new) => {
+                let swapped =
+                    log.swap_repaired(store, index, new.clone()).and_then(|()| log.replay_repaired(store));
+                self.stage = Stage::Swapped;
+                return swapped.map(RepairStep::Sync).map_err(|error| match error {
+                    LogError::Store(error) => LogError::HalfDone(error),
+                    error => error,
+                });
+            }
+            Stage::Swapped => {
+                if log.producers.skipped_offset().is_none() {
+                    log.remove_file(store, DAMAGED_FILE)?;
+                }
+                return Ok(RepairStep::Done);
+            }
+        }
+        Ok(RepairStep::Worked)
+    }
+
+    /// Takes another replica's records from the needed offset on. Returns true if they were of use.
+    ///
+    /// `aborted` has the producer id and first offset of each transaction that was aborted among
+    /// them. Below `committed` they are known to be the leader's. Others count only if this log has
+    /// the same leader epoch at their offset.
+    pub fn supply(
+        &mut self,
+        store: &mut S,
+        log: &Log<S>,
+        records: &Bytes,
+        mut aborted: Vec<(i64, i64)>,
+        committed: i64,
+    ) -> Result<bool, LogError> {
+        let (Some((index, _)), Stage::Gathering(current)) = (self.segment(log), &self.stage) else {
+            return Ok(false);
+        };
+        let Some(patch) = self.patches.get_mut(*current) else { return Ok(false) };
+        let Range { start, end } = patch.rest.offsets;
+        // The cleaner may have removed an aborted transaction here together with its index entry.
+        // Its batches would come back as committed ones.
+        let indexed = log.aborted_between(store, index, start, end)?;
+        let was_cleaned = |batch: &Batch| {
+            log.producers.skipped_offset().is_none()
+                && batch.base_offset < log.last_stable_offset()
+                && !indexed.iter().any(|known| {
+                    known.producer_id == batch.producer_id
+                        && (known.first_offset..known.last_offset).contains(&batch.base_offset)
+                })
+        };
+        // A copy, since the patch outlives the response's frame.
+        for batch in batches(&Bytes::copy_from_slice(records)).map_while(Result::ok) {
+            let epoch = log.epochs.epoch_for_offset(batch.last_offset());
+            let is_ours = batch.next_offset() <= committed
+                || epoch.is_none_or(|epoch| epoch == batch.partition_leader_epoch);
+            if !is_ours || batch.check_crc().is_err() {
+                break;
+            }
+            if batch.base_offset >= end {
+                patch.rest.offsets.start = end;
+                break;
+            }
+            // DeleteRecords may have put the log's start inside the first batch.
+            let needed = patch.rest.offsets.start;
+            let follows = batch.base_offset >= needed
+                || (needed == log.log_start_offset && batch.base_offset >= self.base_offset);
+            if !follows || !patch.rest.offsets.contains(&batch.last_offset()) {
+                break;
+            }
+            patch.rest.offsets.start = batch.next_offset();
+            patch.rest.has_no_copy = false;
+            let holds_batch = |&(producer_id, first_offset): &(i64, i64)| {
+                producer_id == batch.producer_id && first_offset <= batch.base_offset
+            };
+            if batch.is_control() {
+                aborted.retain(|transaction| !holds_batch(transaction));
+            } else if aborted.iter().any(holds_batch) && was_cleaned(&batch) {
+                continue;
+            }
+            self.patch_bytes = self.patch_bytes.saturating_add(batch.size_in_bytes());
+            patch.batches.push(batch);
+        }
+        Ok(patch.rest.offsets.start > start)
+    }
+
+    /// Leaves the needed range damaged. `has_no_copy` says that every other replica has responded.
+    pub fn skip(&mut self, log: &mut Log<S>, has_no_copy: bool) {
+        let index = self.segment(log).map(|(index, _)| index);
+        let Stage::Gathering(current) = &mut self.stage else { return };
+        let known = index.and_then(|index| log.segments.get_mut(index)?.damage.get_mut(*current));
+        if let Some((known, patch)) = known.zip(self.patches.get_mut(*current)) {
+            patch.rest.has_no_copy |= has_no_copy;
+            known.has_no_copy = patch.rest.has_no_copy && patch.batches.is_empty();
+        }
+        *current = current.saturating_add(1);
+    }
+
+    /// Removes the files of an unfinished new segment.
+    pub fn abandon(&self, store: &mut S, log: &Log<S>) -> Result<(), LogError> {
+        for name in Segment::<S::File>::file_names(self.base_offset) {
+            log.remove_file(store, &format!("{name}{NEW_SUFFIX}"))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the segment and its index, unless retention or a truncation has interfered.
+    fn segment<'a>(&self, log: &'a Log<S>) -> Option<(usize, &'a Segment<S::File>)> {
+        let index = log.segment_index(self.base_offset).filter(|_| log.generation == self.generation)?;
+        let segment = log.segments.get(index).filter(|segment| segment.base_offset == self.base_offset)?;
+        Some((index, segment))
+    }
+
+    fn would_improve(&self, segment: &Segment<S::File>) -> bool {
+        // If all batches are valid, an index has misled the read that failed. A rewrite rebuilds it.
+        let has_bad_index = self.patches.is_empty() && !segment.is_rewritten;
+        has_bad_index
+            || self.patches.iter().any(|patch| !patch.batches.is_empty() || patch.rest.offsets.is_empty())
+    }
+}
+
+/// Returns a patch for each damaged range of a segment. Deleted offsets need no batches.
+fn empty_patches<S: LogStore>(log: &Log<S>, index: usize) -> VecDeque<Patch> {
+    let damage = log.segments.get(index).into_iter().flat_map(|segment| segment.damage.clone());
+    let patch = |mut rest: Damage| {
+        rest.offsets.start = rest.offsets.start.max(log.log_start_offset);
+        Patch { batches: Vec::new(), rest }
+    };
+    damage.map(patch).collect()
+}
+
+impl Patch {
+    /// Appends the batches to `new`, and the damaged bytes too if offsets are still missing. Returns
+    /// the position in `old` at which the copy continues.
+    fn write<S: LogStore>(
+        &mut self,
+        store: &mut S,
+        old: &Segment<S::File>,
+        position: u64,
+        new: &mut Segment<S::File>,
+        index_interval_bytes: u64,
+    ) -> Result<u64, LogError> {
+        for batch in self.batches.drain(..) {
+            new.append(store, &[IoSlice::new(batch.bytes())], &[*batch.header()], index_interval_bytes, 0)?;
+        }
+        let Range { start, end } = self.rest.positions;
+        if self.rest.offsets.is_empty() {
+            return Ok(end);
+        }
+        if position == start {
+            let positions = new.size..new.size.saturating_add(end.saturating_sub(start));
+            new.damage.push(Damage { positions, ..self.rest.clone() });
+        }
+        let until = end.min(position.saturating_add(STEP_BYTES));
+        let bytes = old.read_range(store, position..until)?;
+        store.append(&new.log, &[IoSlice::new(&bytes)])?;
+        new.size = new.size.saturating_add(bytes.len() as u64);
+        Ok(until)
+    }
+}
+
+/// Copies a step's worth of valid batches from `position` on. Returns the position after them.
+fn copy_batches<S: LogStore>(
+    store: &mut S,
+    old: &Segment<S::File>,
+    position: u64,
+    new: &mut Segment<S::File>,
+    index_interval_bytes: u64,
+) -> Result<u64, LogError> {
+    let mut scan = Scan::starting_at(position);
+    let mut headers = Vec::new();
+    while scan.position < position.saturating_add(STEP_BYTES) && old.damage_at(scan.position).is_none() {
+        let Some(scanned) = scan.next(store, old, true).map_err(|error| error.at(old, scan.position))? else {
+            break;
+        };
+        headers.push(scanned.batch.header);
+    }
+    let bytes = old.read_range(store, position..scan.position)?;
+    new.append(store, &[IoSlice::new(&bytes)], &headers, index_interval_bytes, 0)?;
+    Ok(scan.position)
+}
+
+impl<S: LogStore> Log<S> {
+    /// Puts a synced segment in place of the one at `index`. The old indexes go first and the new
+    /// ones come last, so a crash leaves either file of records whole, at worst without indexes.
+    fn swap_repaired(
+        &mut self,
+        store: &mut S,
+        index: usize,
+        mut new: Segment<S::File>,
+    ) -> Result<(), LogError> {
+        let Some(old) = self.segments.get(index) else { return Ok(()) };
+        new.as_old_as(old);
+        new.txn_index.clone_from(&old.txn_index);
+        new.is_suspect = old.is_suspect;
+        new.is_rewritten = true;
+        if self.cleaned_up_to > Some(new.base_offset) {
+            // A replica that has compacted less may have supplied records that were superseded.
+            store.write_replacing(&self.path(DIRTY_FILE), &[])?;
+            self.is_marked_dirty = true;
+            self.cleaned_up_to = Some(new.base_offset);
+        }
+        let [records, offsets, times, _] = Segment::<S::File>::file_names(new.base_offset);
+        self.remove_file(store, &offsets)?;
+        self.remove_file(store, &times)?;
+        for name in [records, offsets, times] {
+            let path = self.path(&name);
+            store.rename(&format!("{path}{NEW_SUFFIX}"), &path)?;
+        }
+        self.segments.splice(index..=index, [new]);
+        self.forget_positions();
+        Ok(())
+    }
+
+    /// Rebuilds the producers and the aborted transactions, if they were last built across damage.
+    /// Returns the files that have changed.
+    fn replay_repaired(&mut self, store: &mut S) -> Result<Vec<S::File>, LogError> {
+        let Some(skipped) = self.producers.skipped_offset() else { return Ok(Vec::new()) };
+        let first = self.segment_index(skipped).unwrap_or(0);
+        let base_offset = self.segments.get(first).map_or(skipped, |segment| segment.base_offset);
+        self.remove_snapshots(store, |offset| offset > base_offset)?;
+        self.last_snapshot_offset = base_offset;
+        let mut producers = self.producers_at(store, base_offset)?;
+        let mut files = Vec::new();
+        for segment in self.segments.iter_mut().skip(first) {
+            let aborted = recovery::replay_producers(store, segment, &mut producers)?;
+            segment.truncate_txn_index(store, i64::MIN)?;
+            for transaction in aborted {
+                segment.append_aborted(store, &self.dir, "", transaction)?;
+            }
+            files.extend(segment.txn_index.clone());
+        }
+        producers.set_map_end_offset(self.log_end_offset);
+        producers.high_watermark_advanced(self.high_watermark);
+        self.producers = producers;
+        Ok(files)
+    }
+}

@@ -1,0 +1,177 @@
+//! Two replicas of a log, of which one is damaged.
+
+use std::io::IoSlice;
+
+use super::*;
+use crate::record::{Batch, BatchOptions, EndTxnMarker};
+use crate::tests::{DIR, append, batch, batch_of, fresh, now, options, read_bases, small};
+use crate::{FetchIsolation, MemoryStore, OpenLog};
+
+#[derive(Clone)]
+struct Replica {
+    store: MemoryStore,
+    log: Log<MemoryStore>,
+}
+
+fn first_segment() -> String {
+    format!("{DIR}/{:020}.log", 0)
+}
+
+/// Five batches of two records, all in the active segment.
+fn plain() -> Replica {
+    Replica::of(&vec![batch(2, 30, 0); 5])
+}
+
+fn batch_bytes() -> usize {
+    batch(2, 30, 0).size_in_bytes()
+}
+
+impl Replica {
+    fn of(batches: &[Batch]) -> Self {
+        let (mut store, mut log) = fresh(small());
+        for batch in batches {
+            append(&mut log, &mut store, batch, 0);
+        }
+        log.set_high_watermark(log.log_end_offset());
+        Self { store, log }
+    }
+
+    fn bytes(&mut self) -> Vec<u8> {
+        self.store.read(&first_segment()).unwrap()
+    }
+
+    fn flipped(&self, position: usize, mask: u8) -> Self {
+        let mut replica = self.clone();
+        let mut bytes = replica.bytes();
+        bytes[position] ^= mask;
+        let file = replica.store.open(&first_segment()).unwrap();
+        replica.store.truncate(&file, 0).unwrap();
+        replica.store.append(&file, &[IoSlice::new(&bytes)]).unwrap();
+        replica
+    }
+
+    /// Opens the log as after a kill, with all but its last offset synced and committed.
+    fn reopened(mut self) -> Self {
+        let synced = self.log.log_end_offset() - 1;
+        let options =
+            OpenLog { recovery_point: synced, high_watermark: synced, has_others: true, ..options(small()) };
+        self.log = Log::open(&mut self.store, now(0), options).unwrap().0;
+        self
+    }
+
+    fn read(&mut self, offset: i64) -> Result<Bytes, LogError> {
+        let read = self.log.read(&mut self.store, offset, 1 << 20, FetchIsolation::LogEnd, true, None)?;
+        self.log.check_read(&mut self.store, offset, &read)?;
+        Ok(read.records.map(|slice| self.store.read_slice(&slice).unwrap()).unwrap_or_default())
+    }
+
+    fn repair(&mut self, mut source: Option<&mut Self>) {
+        let Self { store, log } = self;
+        log.suspect_offsets(0..1);
+        let mut repair = Repair::start(store, log, now(0), 0).unwrap().unwrap();
+        loop {
+            match repair.step(store, log, now(0)).unwrap() {
+                RepairStep::Needs(offset) => {
+                    let records =
+                        source.as_mut().and_then(|source| source.read(offset).ok()).unwrap_or_default();
+                    if !repair.supply(store, log, &records, Vec::new(), 0).unwrap() {
+                        repair.skip(log, true);
+                    }
+                }
+                RepairStep::Done => return,
+                RepairStep::Worked | RepairStep::Sync(_) => {}
+            }
+        }
+    }
+
+    fn damaged_offsets(&self) -> Vec<(i64, i64)> {
+        self.log.damage().map(|damage| (damage.offsets.start, damage.offsets.end)).collect()
+    }
+}
+
+#[test]
+fn any_flipped_bit_is_found_and_repaired_while_running_or_at_a_start() {
+    let mut sound = plain();
+    // The epoch's sign bit only makes it unknown, and no later batch confirms the last one.
+    for position in (0..4 * batch_bytes()).filter(|position| position % batch_bytes() != 12) {
+        for mask in [1, 2, 128] {
+            let mut running = sound.flipped(position, mask);
+            assert!(running.read(0).is_err(), "byte {position} ^ {mask}");
+            let is_epoch = (12..16).contains(&(position % batch_bytes()));
+            let restarted = (!is_epoch).then(|| running.clone().reopened());
+            for mut replica in restarted.into_iter().chain([running]) {
+                replica.repair(Some(&mut sound));
+                assert!(replica.bytes() == sound.bytes(), "byte {position} ^ {mask}");
+                assert!(!replica.log.needs_repair());
+                assert_eq!(read_bases(&mut replica.log, &mut replica.store, 6, 1 << 20), [6, 8]);
+            }
+        }
+    }
+}
+
+#[test]
+fn without_a_sound_copy_the_file_is_kept_and_only_the_damage_is_refused() {
+    let mut replica = plain().flipped(2 * batch_bytes() + 9, 1);
+    let before = replica.bytes();
+    replica.repair(None);
+    assert_eq!(replica.damaged_offsets(), [(4, 6)]);
+    assert!(replica.bytes() == before);
+    let batches =
+        [0, 3, 4, 5, 6].map(|offset| replica.read(offset).ok().map(|bytes| bytes.len() / batch_bytes()));
+    assert_eq!(batches, [Some(2), Some(1), None, None, Some(2)]);
+
+    replica.log.increment_log_start_offset(&mut replica.store, 6).unwrap();
+    replica.repair(None);
+    assert!(!replica.log.needs_repair());
+}
+
+#[test]
+fn replicas_that_are_damaged_in_different_places_repair_each_other() {
+    let both = plain().flipped(3 * batch_bytes() + 70, 1);
+    let mut one = both.flipped(70, 1);
+    let mut other = both.flipped(2 * batch_bytes() + 70, 1);
+    other.repair(None);
+    one.repair(Some(&mut other));
+    other.repair(Some(&mut one));
+    for mut replica in [one, other] {
+        assert_eq!(replica.damaged_offsets(), [(6, 8)]);
+        replica.repair(Some(&mut plain()));
+        assert!(replica.bytes() == plain().bytes());
+    }
+}
+
+#[test]
+fn a_truncation_inside_damage_leaves_no_gap() {
+    let mut replica = plain().flipped(batch_bytes() + 9, 1).flipped(2 * batch_bytes() + 9, 1);
+    replica.log.truncate_to(&mut replica.store, now(0), 4).unwrap();
+    assert_eq!(replica.log.log_end_offset(), 2);
+    assert!(!replica.log.needs_repair());
+}
+
+#[test]
+fn a_damaged_abort_marker_keeps_its_transaction_undecided_until_the_repair() {
+    let data = |base_sequence| {
+        let options = BatchOptions {
+            producer_id: 7,
+            producer_epoch: 0,
+            base_sequence,
+            is_transactional: true,
+            ..BatchOptions::default()
+        };
+        batch_of(options, 2, 30, 0)
+    };
+    let marker =
+        |is_commit| Batch::read(&EndTxnMarker { is_commit, coordinator_epoch: 0 }.batch(7, 0, 0, 0)).unwrap();
+    let mut sound = Replica::of(&[data(0), marker(false), data(2), marker(true), batch(1, 1, 0)]);
+    let mut replica = sound.flipped(batch_bytes() + 70, 1).reopened().reopened();
+    assert_eq!((replica.log.log_end_offset(), replica.log.last_stable_offset()), (7, 0));
+
+    replica.repair(Some(&mut sound));
+    assert_eq!(replica.log.last_stable_offset(), 6);
+    let aborted = replica.log.aborted_between(&mut replica.store, 0, 0, 7).unwrap();
+    assert_eq!(
+        Vec::from_iter(aborted.iter().map(|aborted| (aborted.first_offset, aborted.last_offset))),
+        [(0, 2)]
+    );
+    assert!(replica.store.open(&format!("{DIR}/{DAMAGED_FILE}")).is_err());
+}

@@ -1,0 +1,75 @@
+//! The Fetch by which a replica reads another replica of its partition, leader or not.
+
+use ottla_base::ids::TopicIdPartition;
+use ottla_client::network::Lane;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::{FetchRequest, FetchResponse};
+
+use super::Call;
+use crate::broker::Answer;
+use crate::partition::api::PeerRecords;
+use crate::replication::fetcher::{FETCH_VERSIONS, PEER_REPLICA_ID};
+
+const READ_COMMITTED: i8 = 1;
+
+/// Apache Kafka and earlier releases serve it as a consumer's fetch.
+#[derive(Clone, Debug)]
+pub(in crate::broker) struct PeerFetch {
+    pub partition: TopicIdPartition,
+    pub offset: i64,
+    /// 0 asks only for the replica's offsets.
+    pub max_bytes: i32,
+}
+
+impl Call for PeerFetch {
+    type Request = FetchRequest;
+    type Response = FetchResponse;
+    const LANE: Lane = Lane::PassedOn;
+    const VERSIONS: (i16, i16) = FETCH_VERSIONS;
+
+    fn goes_with(&self, other: &Self) -> bool {
+        self.max_bytes == 0 && other.max_bytes == 0 && self.partition != other.partition
+    }
+
+    fn add_to(&self, request: &mut FetchRequest) {
+        request.replica_state.replica_id = PEER_REPLICA_ID;
+        request.isolation_level = READ_COMMITTED;
+        let partition = FetchPartition {
+            partition: self.partition.partition,
+            fetch_offset: self.offset,
+            partition_max_bytes: self.max_bytes,
+            ..Default::default()
+        };
+        request.topics.push(FetchTopic {
+            topic_id: self.partition.topic_id,
+            partitions: vec![partition],
+            ..Default::default()
+        });
+    }
+
+    fn answer(self, response: Result<&FetchResponse, ErrorCode>) -> Answer {
+        Answer::Peer(response.and_then(|response| self.records_in(response)))
+    }
+}
+
+impl PeerFetch {
+    fn records_in(&self, response: &FetchResponse) -> Result<PeerRecords, ErrorCode> {
+        let topics = response.responses.iter().filter(|topic| topic.topic_id == self.partition.topic_id);
+        let mut partitions = topics.flat_map(|topic| &topic.partitions);
+        let data = partitions
+            .find(|data| data.partition_index == self.partition.partition)
+            .ok_or(ErrorCode::ReplicaNotAvailable)?;
+        if data.error_code != ErrorCode::None.code() {
+            return Err(ErrorCode::of(data.error_code));
+        }
+        let aborted = data.aborted_transactions.iter().flatten();
+        Ok(PeerRecords {
+            offset: self.offset,
+            records: data.records.bytes().cloned().unwrap_or_default(),
+            aborted: aborted.map(|aborted| (aborted.producer_id, aborted.first_offset)).collect(),
+            high_watermark: data.high_watermark,
+            cleaned_offset: data.last_stable_offset,
+        })
+    }
+}

@@ -1,0 +1,93 @@
+//! A replica's requests to the partition's other replicas: for the records that a repair needs, and
+//! for the progress of their cleaners.
+
+use ottla_base::ids::TopicIdPartition;
+use ottla_log::LogStore;
+use ottla_protocol::ErrorCode;
+
+use super::errands::Errand;
+use super::{Purpose, Shard};
+use crate::broker::courier::PeerFetch;
+use crate::broker::{Answer, Message};
+use crate::machine::{Cx, SyncOutcome};
+use crate::partition::RepairAction;
+use crate::partition::api::PeerRecords;
+
+impl<S: LogStore> Shard<S> {
+    /// Takes the next step of a partition's repair, if one is due.
+    pub(super) fn maybe_repair(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
+        let Some(partition) = self.partitions.get_mut(&id) else { return };
+        if partition.repair_deadline().is_none_or(|due| due > cx.now.monotonic) {
+            return;
+        }
+        self.cleaner.abandon_if(cx, partition);
+        match partition.step_repair(cx) {
+            None => {}
+            Some(RepairAction::Fetch { broker, offset }) => {
+                let fetch = PeerFetch {
+                    partition: id,
+                    offset,
+                    max_bytes: self.config.replica_fetch_max_bytes.max(1),
+                };
+                self.fetch_from_peer(cx, broker, Errand::Repair(id, broker), fetch);
+            }
+            Some(RepairAction::Sync(targets)) => self.sync(cx, targets, Purpose::Repair(id)),
+            Some(RepairAction::RoundEnded) => {
+                if partition.is_leader()
+                    && let Some(coordinators) = self.coordinators.beside(&partition.name().topic)
+                {
+                    coordinators.load(cx, partition.name().partition, partition, self.rng.fork());
+                }
+            }
+        }
+        self.report_directory_of(cx, id);
+    }
+
+    pub(super) fn repair_fetched(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        id: TopicIdPartition,
+        broker: i32,
+        response: Result<PeerRecords, ErrorCode>,
+    ) {
+        let Some(partition) = self.partitions.get_mut(&id) else { return };
+        let registration = self.published.image.partition(id.topic_id, id.partition);
+        let is_in_sync = registration.is_some_and(|registration| registration.isr.contains(&broker));
+        partition.supply_repair(cx, broker, is_in_sync, response);
+        self.mark_changed(id);
+    }
+
+    pub(super) fn repair_synced(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, outcome: &SyncOutcome) {
+        let Some(partition) = self.partitions.get_mut(&id) else { return };
+        match outcome {
+            SyncOutcome::Done => partition.continue_repair(cx.now.monotonic),
+            SyncOutcome::Failed(reason) => self.sync_failed(cx, id, reason),
+        }
+        self.mark_changed(id);
+    }
+
+    /// Schedules the repair of damage that a read has just met.
+    pub(super) fn notice_damage(&mut self, id: TopicIdPartition) {
+        if self.partitions.get(&id).is_some_and(|partition| partition.is_being_repaired()) {
+            self.mark_changed(id);
+        }
+    }
+
+    /// Asks the other replicas of a compacted partition how far they have compacted, if that is due.
+    pub(super) fn maybe_ask_cleaners(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
+        let Some(partition) = self.partitions.get_mut(&id) else { return };
+        for (broker, offset) in partition.peers_to_ask(cx.now.monotonic, self.in_force.log_cleaner_backoff_ms)
+        {
+            let fetch = PeerFetch { partition: id, offset, max_bytes: 0 };
+            self.fetch_from_peer(cx, broker, Errand::CleanedOffset(id, broker), fetch);
+        }
+    }
+
+    fn fetch_from_peer(&mut self, cx: &mut Cx<'_, S>, broker: i32, errand: Errand, fetch: PeerFetch) {
+        let token = self.errands.begin(errand);
+        if self.published.image.broker(broker).is_none_or(|registration| registration.fenced) {
+            return cx.effects.tell(Message::answer(token, Answer::Peer(Err(ErrorCode::BrokerNotAvailable))));
+        }
+        self.call(cx, (broker, token), |courier| &mut courier.peer_fetches, fetch);
+    }
+}

@@ -1,0 +1,226 @@
+//! The repair of a damaged replica from the partition's other replicas.
+//!
+//! A round goes through the suspect and damaged segments in order. For each damaged range it asks
+//! the other replicas in turn, leader or not, since each of them may be damaged elsewhere. Rounds
+//! are repeated for as long as damage remains: a replica may return, or retention may pass it.
+
+use std::ops::Range;
+
+use ottla_base::backoff::Backoff;
+use ottla_base::time::Instant;
+use ottla_log::damage::{Damage, Repair, RepairStep};
+use ottla_log::{LogError, LogStore};
+use ottla_protocol::ErrorCode;
+
+use super::Partition;
+use super::api::PeerRecords;
+use super::log_dir::Told;
+use crate::effect::{Cx, Effect, SyncTarget};
+
+const PAUSE_BETWEEN_ROUNDS: Backoff = Backoff::from_ms(500, 10_000);
+/// Lets the shard serve requests between two steps.
+const PAUSE_BETWEEN_STEPS_MS: i64 = 1;
+
+/// The state of a replica that has suspect or damaged segments.
+#[derive(Clone, Debug)]
+pub(super) struct Repairing<S: LogStore> {
+    segment: Option<Repair<S>>,
+    /// The base offset at which this round continues.
+    next_segment: i64,
+    rounds: u32,
+    /// The time of the next step; `None` while a response or a sync is awaited.
+    due: Option<Instant>,
+    /// The brokers that could not supply the needed offset, and whether each one has said so.
+    asked: Vec<(i32, bool)>,
+    /// The damaged offsets that the server's log has been told of.
+    reported: Vec<Damage>,
+}
+
+/// The work that a step of a repair leaves to the shard.
+#[derive(Debug)]
+pub(crate) enum RepairAction<S: LogStore> {
+    /// Fetch from this broker, then call [`Partition::supply_repair`].
+    Fetch { broker: i32, offset: i64 },
+    /// Sync these, then call [`Partition::continue_repair`].
+    Sync(Vec<SyncTarget<S>>),
+    /// Reads that have failed may succeed now.
+    RoundEnded,
+}
+
+impl<S: LogStore> Partition<S> {
+    pub(crate) fn is_being_repaired(&self) -> bool {
+        self.repairing.is_some()
+    }
+
+    /// Lists the known damage. This costs an undamaged replica nothing.
+    pub(crate) fn damage(&self) -> impl Iterator<Item = &Damage> {
+        self.repairing.iter().flat_map(|_| self.log.damage())
+    }
+
+    pub(super) fn damage_at(&self, offset: i64) -> Option<&Damage> {
+        self.damage().find(|damage| damage.offsets.contains(&offset))
+    }
+
+    /// Tells whether another replica would be a better leader. That is not so if all of them lack
+    /// the same committed records. Damage that is not committed ends with a new leader's truncation.
+    pub(crate) fn is_unfit_to_lead(&self) -> bool {
+        self.damage().any(|damage| !damage.has_no_copy || damage.offsets.end > self.log.high_watermark())
+    }
+
+    /// Has the segments with these offsets checked.
+    pub(crate) fn suspect(&mut self, now: Instant, offsets: Range<i64>) {
+        self.log.suspect_offsets(offsets);
+        self.maybe_begin_repair(now);
+    }
+
+    pub(super) fn maybe_begin_repair(&mut self, now: Instant) {
+        if self.repairing.is_none() && self.log.needs_repair() {
+            self.repairing = Some(Box::new(Repairing {
+                segment: None,
+                next_segment: 0,
+                rounds: 0,
+                due: Some(now),
+                asked: Vec::new(),
+                reported: Vec::new(),
+            }));
+        }
+    }
+
+    pub(crate) fn repair_deadline(&self) -> Option<Instant> {
+        self.repairing.as_ref()?.due.filter(|_| self.holds().and(self.serving()).is_ok())
+    }
+
+    /// Takes the next step, at [`Partition::repair_deadline`].
+    pub(crate) fn step_repair(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Option<RepairAction<S>> {
+        let stepped = self.try_step_repair(cx);
+        let action = stepped.unwrap_or_else(|error| {
+            self.repair_failed(cx, &error);
+            None
+        });
+        self.report_damage(cx);
+        if matches!(action, Some(RepairAction::RoundEnded)) && !self.log.needs_repair() {
+            self.repairing = None;
+        }
+        action
+    }
+
+    fn try_step_repair(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+    ) -> Result<Option<RepairAction<S>>, LogError> {
+        let Some(repairing) = &mut self.repairing else { return Ok(None) };
+        repairing.due = Some(cx.now.monotonic.plus_ms(PAUSE_BETWEEN_STEPS_MS));
+        if repairing.segment.is_none() {
+            repairing.segment = Repair::start(cx.store, &mut self.log, cx.now, repairing.next_segment)?;
+            repairing.asked.clear();
+        }
+        let Some(repair) = &mut repairing.segment else {
+            repairing.end_round(cx.now.monotonic);
+            return Ok(Some(RepairAction::RoundEnded));
+        };
+        match repair.step(cx.store, &mut self.log, cx.now)? {
+            RepairStep::Worked => {}
+            RepairStep::Needs(offset) => {
+                let is_new = |broker: &i32| repairing.asked.iter().all(|(asked, _)| asked != broker);
+                if let Some(broker) = self.peers.iter().copied().find(is_new) {
+                    repairing.due = None;
+                    return Ok(Some(RepairAction::Fetch { broker, offset }));
+                }
+                let has_no_copy = repairing.asked.drain(..).all(|(_, lacks_it)| lacks_it);
+                repair.skip(&mut self.log, has_no_copy);
+            }
+            RepairStep::Sync(files) => {
+                repairing.due = None;
+                let directory = SyncTarget::Directory(self.log.dir().to_owned());
+                let targets = files.into_iter().map(SyncTarget::File).chain([directory]);
+                return Ok(Some(RepairAction::Sync(targets.collect())));
+            }
+            RepairStep::Done => {
+                repairing.next_segment = repair.base_offset().saturating_add(1);
+                repairing.segment = None;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Takes a broker's response to [`RepairAction::Fetch`].
+    pub(crate) fn supply_repair(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+        broker: i32,
+        is_in_sync: bool,
+        response: Result<PeerRecords, ErrorCode>,
+    ) {
+        self.continue_repair(cx.now.monotonic);
+        let Some(repairing) = &mut self.repairing else { return };
+        let Some(repair) = &mut repairing.segment else { return };
+        let lacks_it = match response {
+            // Committed records that are not in the response may be on their way from a remote store.
+            Ok(peer) if peer.records.is_empty() => peer.high_watermark <= peer.offset,
+            Ok(peer) => {
+                let committed = if is_in_sync { peer.high_watermark } else { 0 };
+                match repair.supply(cx.store, &self.log, &peer.records, peer.aborted, committed) {
+                    Ok(true) => return repairing.asked.clear(),
+                    Ok(false) => true,
+                    Err(error) => return self.repair_failed(cx, &error),
+                }
+            }
+            Err(error) => matches!(
+                error,
+                ErrorCode::CorruptMessage | ErrorCode::OffsetOutOfRange | ErrorCode::UnknownServerError
+            ),
+        };
+        repairing.asked.push((broker, lacks_it));
+    }
+
+    /// Ends the wait for a response or a sync.
+    pub(crate) fn continue_repair(&mut self, now: Instant) {
+        if let Some(repairing) = &mut self.repairing {
+            repairing.due = Some(now);
+        }
+    }
+
+    fn repair_failed(&mut self, cx: &mut Cx<'_, S, impl Told>, error: &LogError) {
+        self.failed(cx, error);
+        let Some(repairing) = &mut self.repairing else { return };
+        repairing.end_round(cx.now.monotonic);
+        if let Some(repair) = repairing.segment.take()
+            && let Err(error) = repair.abandon(cx.store, &self.log)
+        {
+            self.failed(cx, &error);
+        }
+    }
+
+    /// Logs each damaged range when it is found, when no replica has it, and when it is gone.
+    fn report_damage(&mut self, cx: &mut Cx<'_, S, impl Told>) {
+        let Some(repairing) = &mut self.repairing else { return };
+        let before = std::mem::replace(&mut repairing.reported, self.log.damage().cloned().collect());
+        let mut warn = |damage: &Damage, state: &str| {
+            let Range { start, end } = damage.offsets;
+            cx.effects.push(Effect::Warn(format!(
+                "{}: the offsets {start} to {} {state}",
+                self.log.dir(),
+                end.saturating_sub(1)
+            )));
+        };
+        for damage in repairing.reported.iter().filter(|damage| !before.contains(damage)) {
+            warn(
+                damage,
+                if damage.has_no_copy { "are damaged, and no other replica has them" } else { "are damaged" },
+            );
+        }
+        let is_gone =
+            |old: &&Damage| repairing.reported.iter().all(|damage| damage.offsets.end != old.offsets.end);
+        for damage in before.iter().filter(is_gone) {
+            warn(damage, "are no longer damaged");
+        }
+    }
+}
+
+impl<S: LogStore> Repairing<S> {
+    fn end_round(&mut self, now: Instant) {
+        self.due = Some(now.plus_ms(PAUSE_BETWEEN_ROUNDS.pause_ms(self.rounds)));
+        self.rounds = self.rounds.saturating_add(1);
+        self.next_segment = 0;
+    }
+}
