@@ -14,6 +14,8 @@ pub mod cleaner;
 mod config;
 #[allow(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 pub mod crc;
+#[doc(hidden)]
+pub mod damage;
 mod error;
 pub mod file_names;
 mod flush;
@@ -23,6 +25,8 @@ pub mod list_offsets;
 mod log;
 pub mod log_dir_files;
 pub mod log_file;
+#[doc(hidden)]
+pub mod log_start;
 pub mod memory;
 pub mod meta_properties;
 mod moving;
