@@ -162,13 +162,15 @@ impl<'a> PartitionChange<'a> {
         self.adding.clear();
     }
 
-    /// Who left the ISR with every committed record, and has not come back to it.
+    /// Who left the ISR with every committed record, and has not come back to it. A replica that a
+    /// reassignment has removed has deleted its log, even if a later one adds it again.
     fn eligible(&self) -> Vec<i32> {
         if self.isr.len() >= self.min_isr {
             return Vec::new();
         }
         let ever: BTreeSet<i32> = self.before.elr.iter().chain(&self.before.isr).copied().into_set();
         ever.into_iter()
+            .filter(|replica| self.before.replicas.contains(replica) && self.replicas.contains(replica))
             .filter(|replica| !self.isr.contains(replica) && self.lossy != Some(*replica))
             .collect()
     }

@@ -66,6 +66,19 @@ fn a_move_ends_with_the_isr_that_has_the_new_ones() {
 }
 
 #[test]
+fn a_removed_replica_is_not_eligible_to_lead() {
+    let mut house = House::of(&[1, 2]);
+    house.topic(&[&[1]]);
+    house.set("min.insync.replicas", "2");
+    assert_eq!(reassign(&mut house, Some(&[2]), true), (0, None));
+    ask_for(&mut house, &[1, 2]);
+    assert_eq!(house.shape(0), "2 [2] []");
+    assert_eq!(reassign(&mut house, Some(&[2, 1]), true), (0, None));
+    house.kill(2);
+    assert_eq!(house.shape(0), "-1 [] [2]", "1 has begun with an empty log");
+}
+
+#[test]
 fn another_order_is_done_at_once() {
     let mut house = House::of(&[1, 2]);
     house.topic(&[&[1, 2]]);
