@@ -95,6 +95,11 @@ impl Device {
         Self { next_directory: 1, ..Self::default() }
     }
 
+    /// Copies only the cache, which is all that a read needs.
+    pub(super) fn cached(&self) -> Self {
+        Self { cache: self.cache.clone(), ..Self::new() }
+    }
+
     /// An empty device on which a directory was made long ago.
     pub fn with_directory(path: &str) -> Self {
         let mut disk = Self::new();

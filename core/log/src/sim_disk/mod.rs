@@ -141,6 +141,19 @@ impl SimDisk {
         disk
     }
 
+    /// Copies the files as a process sees them, without any trouble. That is cheap, since the copy
+    /// does not know what is durable.
+    #[doc(hidden)]
+    pub fn readable(&self) -> Self {
+        let copy = |slot: &Slot| Slot {
+            path: slot.path.clone(),
+            device: slot.device.cached(),
+            trouble: None,
+            refusals: 0,
+        };
+        Self { devices: self.devices.iter().map(copy).collect(), fuse: Fuse::None, planted: self.planted }
+    }
+
     /// Something befalls a device, or is over.
     pub fn trouble(&mut self, device: usize, trouble: Option<Trouble>) {
         if let Some(slot) = self.devices.get_mut(device) {

@@ -1,13 +1,14 @@
 //! The checks that need no files: leaders, in-sync replicas, offsets and metadata.
 
-use ottla_base::ids::TopicIdPartition;
+use ottla_base::ids::{TopicIdPartition, TopicPartition};
 use ottla_base::trace::TraceEvent;
-use ottla_base::tree::BTreeMap;
+use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_node::broker::Node;
 use ottla_node::metadata::{PartitionRegistration, Published};
 use ottla_node::partition::Partition;
 use ottla_node::quorum::raft::RoleName;
 
+use super::model::Fate;
 use super::promises::Promise;
 use super::protocols::check_owners;
 use super::scenario::Scenario;
@@ -25,6 +26,8 @@ pub(super) struct Seen {
     pub leaders: BTreeMap<(TopicIdPartition, i32), (i32, u64)>,
     /// By the quorum's epoch.
     pub controllers: BTreeMap<i32, i32>,
+    /// Brokers that were killed, and have not registered again.
+    pub killed: BTreeSet<i32>,
     /// Digests of the metadata, by offset.
     images: BTreeMap<i64, u64>,
     /// Last stable offsets below their high watermarks, and since when they could have moved, µs.
@@ -49,9 +52,12 @@ impl Scenario {
             match &event {
                 TraceEvent::MetadataPublished { .. } => self.learn_metadata(node),
                 TraceEvent::HighWatermarkAdvanced { partition, .. }
-                | TraceEvent::LogStartOffsetAdvanced { partition, .. }
-                | TraceEvent::PartitionServed { partition, .. } => {
+                | TraceEvent::LogStartOffsetAdvanced { partition, .. } => {
                     self.learn_offsets(node, |replica| replica.name() == partition);
+                }
+                TraceEvent::PartitionServed { partition, .. } => {
+                    self.learn_offsets(node, |replica| replica.name() == partition);
+                    self.check_open_transactions(node, partition);
                 }
                 TraceEvent::LogRecovered { .. }
                 | TraceEvent::StorageFailed { .. }
@@ -68,6 +74,8 @@ impl Scenario {
         }
         self.model.learn_metadata(&published, &mut self.promises);
         self.check_moves();
+        self.check_leaders();
+        self.check_unclean_returns();
         for id in Vec::from_iter(self.model.histories.keys().copied()) {
             let Some(known) = self.registration(id).cloned() else { continue };
             if self.seen.journaled.insert(id, known.partition_epoch) != Some(known.partition_epoch) {
@@ -84,7 +92,7 @@ impl Scenario {
     /// Brings the model up to the high watermarks and log starts of some of a node's replicas.
     fn learn_offsets(&mut self, node: i32, is_wanted: impl Fn(&Partition<SimDisk>) -> bool) {
         let Some((_, host)) = self.world.hosts().find(|(id, _)| *id == node) else { return };
-        self.model.latest_time = self.model.latest_time.max(self.world.now().wall + host.wall_off_ms);
+        self.model.learn_clock(self.world.now().wall, host.wall_off_ms);
         let mut grown = Vec::new();
         for replica in host.node().into_iter().flat_map(partitions).filter(|replica| is_wanted(replica)) {
             if self.model.learn_commits(replica, &host.store, &mut self.promises) {
@@ -121,9 +129,6 @@ impl Scenario {
                     format!("{leader} and {id} lead the quorum in epoch {}", quorum.epoch())
                 });
             }
-            if !is_registered(node, &node.published) {
-                continue;
-            }
             for replica in partitions(node).filter(|replica| replica.is_leader()) {
                 let epoch = replica.leader_epoch();
                 let process = (id, host.incarnation());
@@ -153,6 +158,23 @@ impl Scenario {
         }
     }
 
+    /// Checks that a killed broker is trusted with nothing when it registers again, whether or not
+    /// it has lost records this time (KIP-966).
+    fn check_unclean_returns(&mut self) {
+        let returned: Vec<i32> =
+            self.seen.killed.iter().copied().filter(|id| self.is_registered(*id)).collect();
+        for id in returned {
+            self.seen.killed.remove(&id);
+            let is_trusted =
+                |known: &&PartitionRegistration| known.isr.contains(&id) || known.elr.contains(&id);
+            let trusting =
+                self.registrations().filter(is_trusted).find(|known| known.replicas.len() > 1).cloned();
+            self.promises.check(Promise::InSyncHaveCommitted, trusting.is_none(), || {
+                format!("{id} has registered after a kill, and may lead {trusting:?}")
+            });
+        }
+    }
+
     /// Checks that a leader which has yet to hear of a grown ISR already waits for the new member.
     fn check_joiner_awaited(&mut self, id: TopicIdPartition) {
         let Some((leader, known)) = self.leader(id).zip(self.registration(id)) else { return };
@@ -166,6 +188,22 @@ impl Scenario {
             leadership.isr()
         );
         self.promises.check(Promise::InSyncHaveCommitted, is_awaited, || sentence);
+    }
+
+    /// Checks that a log which was opened, cut or restored knows the transactions open at its end.
+    fn check_open_transactions(&mut self, node: i32, name: &TopicPartition) {
+        let found = self.replicas().find(|(id, replica)| *id == node && replica.name() == name);
+        let Some((_, replica)) = found.filter(|(_, replica)| !replica.log().needs_repair()) else { return };
+        let Some(history) = self.model.histories.get(&replica.id()) else { return };
+        let stable = replica.log().last_stable_offset();
+        let end = replica.log_end_offset();
+        let open = history.between(0..stable).iter().find(|entry| {
+            let is_open = entry.fate == Fate::Open || entry.marker >= Some(end);
+            is_open && !history.may_lack(entry, self.model.latest_time)
+        });
+        self.promises.check(Promise::AbortedUnseen, open.is_none(), || {
+            format!("{name} ends at {end} on {node}, and is stable up to {stable}, past {open:?}")
+        });
     }
 
     fn check_leaders_offsets(&mut self, id: TopicIdPartition) {

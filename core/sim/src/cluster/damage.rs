@@ -40,11 +40,11 @@ struct Flip {
 
 impl Flip {
     fn is_on(&self, disk: &SimDisk) -> bool {
-        disk.untroubled().read(&self.path).is_ok_and(|content| content.starts_with(&self.content))
+        disk.readable().read(&self.path).is_ok_and(|content| content.starts_with(&self.content))
     }
 
     fn toggle(&self, disk: &mut SimDisk) {
-        if let Ok(file) = disk.untroubled().open(&self.path) {
+        if let Ok(file) = disk.readable().open(&self.path) {
             disk.flip(&file, self.position as u64, 0);
         }
     }
@@ -62,7 +62,7 @@ impl Scenario {
         let segment = if rng.chance(1, 2) { log.segments().last()? } else { pick(rng, log.segments())? };
         let file = file_names::with_offset(segment.base_offset, file_names::LOG_SUFFIX);
         let path = format!("{}/{file}", log.dir());
-        let mut content = self.host(node)?.store.untroubled().read(&path).ok()?;
+        let mut content = self.host(node)?.store.readable().read(&path).ok()?;
 
         let all: Vec<_> = batches(&Bytes::from(content.clone())).map_while(Result::ok).collect();
         let index = rng.below(all.len() as u64) as usize;
@@ -107,7 +107,8 @@ impl Scenario {
     }
 
     /// Restores the flipped bits that no broker has to find, as an operator would after consumers
-    /// have failed: a fetch sends a file's bytes unread. Damage that an upload meets stays.
+    /// have failed: a fetch sends a file's bytes unread. Damage stays if a broker has found it, or
+    /// has yet to upload it.
     pub(super) fn restore_unread_damage(&mut self) {
         if self.damage.flips.is_empty() {
             return;
@@ -120,7 +121,8 @@ impl Scenario {
             let tiered = leader.map(|leader| leader.log()).filter(|log| log.is_tiered());
             let is_closed =
                 tiered.is_some_and(|log| log.closed_segments().any(|(range, _)| range.contains(&offset)));
-            if is_closed && !is_uploaded {
+            let is_found = self.replica(flip.node, id).is_some_and(|replica| replica.log().needs_repair());
+            if is_found || is_closed && !is_uploaded {
                 self.damage.flips.push(flip);
             } else if let Some(host) = self.world.host_mut(flip.node).filter(|host| flip.is_on(&host.store)) {
                 flip.toggle(&mut host.store);

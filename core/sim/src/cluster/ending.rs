@@ -18,6 +18,12 @@ impl Scenario {
         self.heal();
         self.strike_healthy_cluster();
         self.finish_work();
+        self.wait_for(Promise::DamageRepaired, |run| {
+            run.replicas().find_map(|(node, replica)| {
+                let damage = replica.log().damage().next()?;
+                Some(format!("{} has {damage:?} on node {node}", replica.name()))
+            })
+        });
         self.wait_for(Promise::RetentionApplied, |run| {
             let (node, replica) = run.replicas().find(|(_, replica)| run.exceeds_retention(replica))?;
             Some(format!(
@@ -75,8 +81,10 @@ impl Scenario {
     }
 
     fn hang(&mut self) {
-        let node = one_of(&mut self.rng, &self.shape.brokers);
         self.pass_under_load(1_000_000);
+        let awaiting_marker = self.model.partitions().find(|history| history.first_open().is_some());
+        let leader = awaiting_marker.and_then(|history| Some(self.registration(history.id)?.leader));
+        let node = leader.unwrap_or_else(|| one_of(&mut self.rng, &self.shape.brokers));
         self.note(format_args!("{node} hangs"));
         self.count(Fault::Hang);
         self.world.pause_host(node, HANG_US);

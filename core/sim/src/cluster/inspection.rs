@@ -16,6 +16,9 @@ use crate::checkers::Checker;
 
 impl Scenario {
     pub(super) fn inspect(&mut self) {
+        if self.promises.is_broken() {
+            return;
+        }
         self.watch();
         self.check_images();
         self.check_ledger();
@@ -68,7 +71,7 @@ impl Inspection<'_> {
     fn check_local_log(&mut self) {
         let log = self.replica.log();
         let start = log.local_log_start_offset().max(log.log_start_offset());
-        let mut held = BTreeSet::new();
+        let mut held: BTreeSet<i64> = log.damage().flat_map(|damage| damage.offsets.clone()).collect();
         let mut records = Vec::new();
         let mut next = 0;
         for batch in read_batches(self.replica, self.disk, start) {
@@ -139,7 +142,7 @@ impl Inspection<'_> {
     fn check_time_index(&mut self, records: &[Entry]) {
         let Some(time) = records.get(records.len() / 2).map(|record| record.timestamp) else { return };
         let expected = records.iter().find(|record| record.timestamp >= time).map(|record| record.offset);
-        let mut disk = self.disk.untroubled();
+        let mut disk = self.disk.readable();
         let found = self.replica.log().fetch_offset_by_timestamp(&mut disk, &Compressors::default(), time);
         let is_found = found.as_ref().is_ok_and(|found| found.map(|found| found.offset) == expected);
         self.promises.check(Checker::TimesAreFound, is_found, || {

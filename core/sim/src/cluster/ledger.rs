@@ -113,7 +113,7 @@ impl Scenario {
 
     /// Tells whether an offset that was committed at this time may have expired.
     pub(super) fn may_offsets_expire(&self, since: Timestamp) -> bool {
-        let age_ms = self.model.latest_time - since + super::nemesis::CLOCK_JUMP_MAX_MS.cast_signed();
+        let age_ms = self.model.latest_time - since;
         self.plan.has(Feature::ShortExpiries) && age_ms >= OFFSET_EXPIRY_MS
     }
 

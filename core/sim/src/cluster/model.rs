@@ -12,6 +12,7 @@ use bytes::Bytes;
 use ottla_base::ids::{TopicIdPartition, TopicPartition};
 use ottla_base::time::Timestamp;
 use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_log::file_names::LOG_SUFFIX;
 use ottla_log::record::{Batch, batches};
 use ottla_log::{FetchIsolation, LogStore as _};
 use ottla_node::broker::internal_topics::SHARE_STATE_TOPIC;
@@ -44,8 +45,11 @@ pub(super) struct Model {
     pub unanswered_deletions: Vec<(TopicPartition, i64)>,
     /// The topics whose deletion was requested.
     pub deleted_topics: BTreeSet<Uuid>,
-    /// The latest time that any node's wall clock has shown.
+    /// The latest time that any node's wall clock has shown, plus `clock_lag_ms`. Expiries are
+    /// judged by it, since a period may begin by a slow clock and end by a fast one.
     pub latest_time: Timestamp,
+    /// The most that any node's wall clock has been behind.
+    clock_lag_ms: i64,
     pub producer_expiry_ms: Option<i64>,
     producers: BTreeMap<i64, ProcessId>,
 }
@@ -103,6 +107,11 @@ impl Model {
         places.iter().rfind(|place| place.0.partition == partition && place.1 == offset).copied()
     }
 
+    pub fn learn_clock(&mut self, now: Timestamp, off_ms: i64) {
+        self.clock_lag_ms = self.clock_lag_ms.max(-off_ms);
+        self.latest_time = self.latest_time.max(now + off_ms.max(0) + self.clock_lag_ms);
+    }
+
     /// Learns of topics and their settings. No topic may vanish unless it was deleted.
     pub fn learn_metadata(&mut self, published: &Arc<Published>, promises: &mut Promises) {
         for topic in published.image.topics_by_name() {
@@ -140,7 +149,10 @@ impl Model {
         let high_watermark = replica.high_watermark();
         let known_end = self.histories.get(&id).map(History::end);
         let Some(mut next) = known_end.filter(|end| *end < high_watermark) else { return false };
-        for entry in read_batches(replica, disk, next).iter().flat_map(entries) {
+        let is_deleted_already = next < replica.log().local_log_start_offset();
+        let found =
+            if is_deleted_already { read_files(replica, disk) } else { read_batches(replica, disk, next) };
+        for entry in found.iter().flat_map(entries) {
             if entry.offset == next && next < high_watermark {
                 self.commit(id, entry, promises);
                 next += 1;
@@ -202,12 +214,15 @@ impl Model {
         promises: &mut Promises,
     ) {
         let start = replica.log_start_offset();
+        let is_topic_gone =
+            self.image().is_some_and(|image| image.topic_by_id(replica.id().topic_id).is_none());
         let Some(history) = self.histories.get_mut(&replica.id()) else { return };
         if start <= history.removable_below {
             return;
         }
         // The share coordinator deletes its own old records. The workload checks what remains.
-        let is_requested = history.name.topic == SHARE_STATE_TOPIC
+        let is_requested = is_topic_gone
+            || history.name.topic == SHARE_STATE_TOPIC
             || self.unanswered_deletions.contains(&(history.name.clone(), start));
         let uncommitted = read_batches(replica, disk, history.end());
         let uncommitted_bytes = uncommitted.iter().map(|batch| batch.bytes().len() as u64).sum();
@@ -223,10 +238,14 @@ impl Model {
 /// Reads a replica's local batches from an offset on, without any effect on the node or its disk.
 pub(super) fn read_batches(replica: &Partition<SimDisk>, disk: &SimDisk, from: i64) -> Vec<Batch> {
     let mut log = replica.log().clone();
-    let mut disk = disk.untroubled();
+    let mut disk = disk.readable();
     let mut next = from.max(log.local_log_start_offset()).max(log.log_start_offset());
     let mut found: Vec<Batch> = Vec::new();
     while next < log.log_end_offset() {
+        if let Some(damage) = log.damage().find(|damage| damage.offsets.contains(&next)) {
+            next = damage.offsets.end;
+            continue;
+        }
         let read = log.read(&mut disk, next, READ_BYTES, FetchIsolation::LogEnd, true, None);
         let slice = read.ok().and_then(|read| read.records);
         let bytes: Bytes = slice.and_then(|slice| disk.read_slice(&slice).ok()).unwrap_or_default();
@@ -236,6 +255,20 @@ pub(super) fn read_batches(replica: &Partition<SimDisk>, disk: &SimDisk, from: i
             _ => break,
         }
     }
+    found
+}
+
+/// Reads the batches of all segment files, also of those that await their removal. One event may
+/// both commit a record and delete it. Of two batches at one offset, the later epoch's comes first.
+fn read_files(replica: &Partition<SimDisk>, disk: &SimDisk) -> Vec<Batch> {
+    let mut disk = disk.readable();
+    let dir = replica.log().dir();
+    let mut found = Vec::new();
+    for file in disk.list(dir).unwrap_or_default().iter().filter(|file| file.name.contains(LOG_SUFFIX)) {
+        let bytes = disk.read(&format!("{dir}/{}", file.name)).unwrap_or_default();
+        found.extend(batches(&bytes.into()).map_while(Result::ok));
+    }
+    found.sort_by_key(|batch| (batch.base_offset, -batch.partition_leader_epoch));
     found
 }
 

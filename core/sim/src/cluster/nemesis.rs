@@ -18,7 +18,7 @@ const ABSENCE_US: u64 = 9_000_000;
 /// How long a node may take to stop, µs.
 const STOP_MAX_US: u64 = 45_000_000;
 /// How far a wall clock is off, ms at most.
-pub(super) const CLOCK_JUMP_MAX_MS: u64 = 4_000;
+const CLOCK_JUMP_MAX_MS: u64 = 4_000;
 /// All leaps together stay below the default expiries, of which the shortest is a day.
 const TIME_LEAPS_MS: [i64; 2] = [60_000, 1_800_000];
 
@@ -194,6 +194,9 @@ impl Scenario {
         }
         if is_power_loss || self.has_damage(id) {
             self.weaken(id);
+        }
+        if self.is_registered(id) && !self.stopping.contains_key(&id) {
+            self.seen.killed.insert(id);
         }
         match is_power_loss {
             true => self.world.power_loss(id),

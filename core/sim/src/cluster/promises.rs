@@ -58,6 +58,8 @@ pub enum Promise {
     MembersServed,
     /// A replica deletes its copy of a tiered record only if the store has a sound one.
     ObjectsWhole,
+    /// Damage that a replica has found is repaired.
+    DamageRepaired,
     /// In the end the disks and the store hold only what their retentions cover.
     RetentionApplied,
     /// The objects of deleted topics are deleted.
@@ -106,6 +108,7 @@ impl Promise {
         Self::DeliveriesBounded,
         Self::MembersServed,
         Self::ObjectsWhole,
+        Self::DamageRepaired,
         Self::RetentionApplied,
         Self::StoreEmptied,
         Self::IsrKept,

@@ -263,8 +263,9 @@ impl Scenario {
 
     fn poll(&mut self) {
         self.end_due_faults();
-        let clock_ahead_ms = self.world.hosts().map(|(_, host)| host.wall_off_ms).max().unwrap_or(0);
-        self.model.latest_time = self.model.latest_time.max(self.world.now().wall + clock_ahead_ms);
+        for (_, host) in self.world.hosts() {
+            self.model.learn_clock(self.world.now().wall, host.wall_off_ms);
+        }
         for warning in std::mem::take(&mut self.world.remote.warnings) {
             self.note(format_args!("warning: {warning}"));
         }

@@ -25,7 +25,7 @@ use crate::delivery::client::Client;
 const INPUT: &str = TOPICS[0];
 const OUTPUT: &str = TOPICS[1];
 const GROUP: &str = "copiers";
-/// The workers' `group.instance.id`, and their first transactional ids.
+/// The workers' names, and their first transactional ids.
 const SLOTS: [&str; 2] = ["copier-0", "copier-1"];
 
 /// By input record: the numbers of its copies, aborted ones too.
@@ -195,9 +195,12 @@ impl Worker {
 }
 
 fn join(run: &mut Scenario, slot: &str) -> Reader {
+    // As with Java's consumer, a static leader that restarts overlooks partitions that were added
+    // meanwhile. So the instance ids change with the partitions, which causes a rebalance.
+    let partitions_ever = run.model.histories.values().filter(|history| history.name.topic == INPUT).count();
     let membership = MembershipConfig {
         group_id: GROUP.into(),
-        group_instance_id: Some(slot.into()),
+        group_instance_id: Some(format!("{slot}-{partitions_ever}").into()),
         session_timeout_ms: 6_000,
         heartbeat_interval_ms: 500,
         rebalance_timeout_ms: 3_000,

@@ -55,9 +55,9 @@ impl Transactions {
                 }
                 (TransactionStatus::Open, Some(index)) => {
                     let numbers = &mut self.attempts[index].numbers;
-                    if numbers.is_empty() || run.rng.chance(1, 12) {
+                    if numbers.is_empty() || run.is_loaded && run.rng.chance(1, 12) {
                         numbers.extend(draw_partition(run).map(|to| producer.sender.send(run, &to, 100)));
-                    } else if run.rng.chance(1, 24) {
+                    } else if !run.is_loaded || run.rng.chance(1, 24) {
                         let commits = run.rng.chance(1, 2);
                         producer.end(run, &mut self.attempts[index], commits);
                     } else {
