@@ -8,7 +8,7 @@ use ottla_node::metadata::{PartitionRegistration, Published};
 use ottla_node::partition::Partition;
 use ottla_node::quorum::raft::RoleName;
 
-use super::model::Fate;
+use super::model::{Entry, Fate, History, Kind, entries, read_batches};
 use super::promises::Promise;
 use super::protocols::check_owners;
 use super::scenario::Scenario;
@@ -115,6 +115,7 @@ impl Scenario {
         }
         for id in Vec::from_iter(self.model.histories.keys().copied()) {
             self.check_leaders_offsets(id);
+            self.check_stable_offset(id);
         }
         check_owners(&mut self.promises, self.world.hosts().filter_map(|(_, host)| host.node()));
     }
@@ -199,11 +200,37 @@ impl Scenario {
         let end = replica.log_end_offset();
         let open = history.between(0..stable).iter().find(|entry| {
             let is_open = entry.fate == Fate::Open || entry.marker >= Some(end);
-            is_open && !history.may_lack(entry, self.model.latest_time)
+            is_open
+                && !history.may_lack(entry, self.model.latest_time)
+                && self.uncommitted_verdict(history, entry).is_none()
         });
         self.promises.check(Promise::AbortedUnseen, open.is_none(), || {
             format!("{name} ends at {end} on {node}, and is stable up to {stable}, past {open:?}")
         });
+    }
+
+    fn check_stable_offset(&mut self, id: TopicIdPartition) {
+        let history = &self.model.histories[&id];
+        let Some((leader, open)) = self.leader(id).zip(history.first_open()) else { return };
+        let stable = leader.log().last_stable_offset();
+        let is_kept =
+            stable <= open || self.uncommitted_verdict(history, self.model.entry((id, open))).is_some();
+        self.promises.check(Promise::AbortedUnseen, is_kept, || {
+            format!("{} is stable up to {stable}, and a transaction is open at {open}", history.name)
+        });
+    }
+
+    /// Finds a marker of an open transaction that is appended and not committed yet, and tells
+    /// whether it commits. As in Apache Kafka, a log that is opened acts on such a marker at once.
+    /// That is safe, since the coordinator has stored its decision before.
+    pub(super) fn uncommitted_verdict(&self, history: &History, open: &Entry) -> Option<bool> {
+        self.world.hosts().filter(|_| open.fate == Fate::Open).find_map(|(node, host)| {
+            let tail = read_batches(self.replica(node, history.id)?, &host.store, history.end());
+            tail.iter().flat_map(entries).find_map(|entry| match entry.kind {
+                Kind::Marker { is_commit } if entry.producer_id == open.producer_id => Some(is_commit),
+                _ => None,
+            })
+        })
     }
 
     fn check_leaders_offsets(&mut self, id: TopicIdPartition) {
@@ -225,11 +252,6 @@ impl Scenario {
             }),
             // As in Apache Kafka, a deletion does not wait for a fenced replica, which may lead later.
             None => history.deleted_below.retain(|_, deleted| *deleted <= start),
-        }
-        if let Some(open) = history.first_open() {
-            self.promises.check(Promise::AbortedUnseen, stable <= open, || {
-                format!("{name} is stable up to {stable} on {node}, and a transaction is open at {open}")
-            });
         }
         if is_held {
             let since_us = *self.seen.held.entry((id, stable)).or_insert(now_us);

@@ -90,9 +90,10 @@ impl Reader {
         let name = &history.name;
         let entry = run.model.entry((id, offset));
         if self.reads_committed {
-            run.promises.check(Promise::AbortedUnseen, entry.fate == Fate::Committed, || {
-                format!("{name}: {entry:?} was read")
-            });
+            let is_committed =
+                entry.fate == Fate::Committed || run.uncommitted_verdict(history, entry) == Some(true);
+            run.promises
+                .check(Promise::AbortedUnseen, is_committed, || format!("{name}: {entry:?} was read"));
         }
         let Some(next) = self.next.insert(id, offset + 1) else { return place };
         // A leader that is cut off moves its log start alone, and turns consumers away to one whose

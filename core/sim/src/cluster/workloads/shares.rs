@@ -13,7 +13,7 @@ use crate::checkers::Checker;
 use crate::cluster::model::{Entry, Kind, Model, Place, TOPICS};
 use crate::cluster::operation::{Operation, Setting};
 use crate::cluster::plan::one_of;
-use crate::cluster::{Promise, Scenario};
+use crate::cluster::{Fault, Promise, Scenario};
 use crate::delivery::client::Client;
 
 const GROUP: &str = "queue";
@@ -133,9 +133,17 @@ impl Worker {
         Self { process: run.world.spawn(Client::Share(consumer)), held: Vec::new() }
     }
 
-    fn take_events(&self, run: &mut Scenario, jobs: &mut BTreeMap<Place, Job>) {
+    fn take_events(&mut self, run: &mut Scenario, jobs: &mut BTreeMap<Place, Job>) {
         use AcknowledgeType::{Accept, Reject};
         for event in run.world.share_consumer(self.process).take_events() {
+            // A broker sends a damaged batch until it has found the damage. The worker exits on it.
+            if matches!(event, ShareEvent::Fatal(ErrorCode::CorruptMessage))
+                && run.faults.contains_key(&Fault::SegmentDamaged)
+            {
+                run.world.reap(self.process);
+                *self = Self::start(run);
+                return;
+            }
             run.promises.check(Promise::MembersServed, !matches!(event, ShareEvent::Fatal(_)), || {
                 format!("{event:?}")
             });
