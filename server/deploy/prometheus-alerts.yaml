@@ -30,6 +30,11 @@ groups:
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0
         labels: {severity: critical}
         annotations: {summary: "A disk of {{ $labels.instance }} has failed."}
+      - alert: OttlaRecordsDamaged
+        expr: ottla_damaged_replicas > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} has damaged records that were not repaired."}
       - alert: OttlaUnderReplicated
         expr: kafka_server_replicamanager_underreplicatedpartitions > 0
         for: 15m

@@ -14,6 +14,7 @@ mod repair;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 mod tests;
+mod unsynced;
 
 use std::ops::Range;
 
@@ -117,6 +118,7 @@ impl<S: LogStore> Log<S> {
     fn begin_check(&self, index: usize) -> BatchCheck {
         let (base_offset, size) =
             self.segments.get(index).map_or((0, 0), |segment| (segment.base_offset, segment.size));
+
         BatchCheck::new(base_offset..self.segment_end(index), size, WINDOW_BYTES)
     }
 

@@ -312,8 +312,10 @@ impl<S: LogStore> Recovery<S> {
             _ => self.next_offset,
         };
         log.producers = self.producers;
-        if self.checked_from.is_some() && log.producers.skipped_offset().is_none() {
-            log.remove_file(store, DAMAGED_FILE)?;
+        match log.producers.skipped_offset() {
+            Some(offset) => log.mark_damaged(store, offset)?,
+            None if self.checked_from.is_some() => log.remove_file(store, DAMAGED_FILE)?,
+            None => {}
         }
         if self.options.has_others && !self.options.clean_shutdown {
             self.report.doubtful_from = self.report.doubtful_from.or(self.unconfirmed_from);
@@ -392,6 +394,11 @@ impl<S: LogStore> Recovery<S> {
             return Ok(false);
         }
         if self.checked_from.is_some_and(|first| self.current >= first) {
+            if self.options.clean_shutdown {
+                // The log's end is known, so even a bad last batch is no torn write.
+                self.log.log_end_offset = self.options.recovery_point;
+                self.repairable_below = self.options.recovery_point;
+            }
             self.log.check_segment(store, self.current, self.repairable_below)?;
         }
         let count = self.log.segments.len();
@@ -483,6 +490,18 @@ impl<S: LogStore> Recovery<S> {
                 Ok(0)
             }
             Err(ScanError::Torn(reason)) if whole && !self.options.clean_shutdown && !is_repairable => {
+                if self.options.has_others
+                    && let Some(damage) = segment.untorn_damage_at(store, position, self.next_offset)?
+                {
+                    match segment.damage.last_mut().filter(|last| last.positions.end == position) {
+                        Some(last) => {
+                            (last.positions.end, last.offsets.end) =
+                                (damage.positions.end, damage.offsets.end)
+                        }
+                        None => segment.damage.push(damage),
+                    }
+                    return Ok(0);
+                }
                 let is_kept = !self.options.has_others;
                 let below = is_kept && self.next_offset < self.options.recovery_point;
                 if below && self.continues_after(store, position)? {
@@ -561,6 +580,7 @@ impl<S: LogStore> Recovery<S> {
             store.truncate(&segment.log, position)?;
         }
         segment.size = position;
+        segment.damage.retain(|damage| damage.positions.end <= position);
         // Until this file is synced, a power loss can bring the truncated bytes back.
         self.log.recovery_point = self.log.recovery_point.min(segment.base_offset);
         let path = format!("{}/{}", self.log.dir, file_names::with_offset(segment.base_offset, LOG_SUFFIX));

@@ -3,7 +3,7 @@
 
 use std::io::IoSlice;
 
-use ottla_core::log::{Log, LogConfig, LogStore as _, MemoryStore, OpenLog};
+use ottla_core::log::{Log, LogConfig, LogStore as _, MemoryStore, OpenLog, checkpoint};
 use ottla_core::record::{BatchView, Compressors};
 use ottla_core::time::{Instant, Now};
 use ottla_core::tools::{Check, DUMP_LOG, DumpLent, DumpLog};
@@ -15,6 +15,7 @@ const NOW: Now = Now { monotonic: Instant(0), wall: 1_760_000_000_000 };
 
 pub fn run(input: &[u8]) {
     let mut choices = Choices(input);
+    _ = checkpoint::parse_topic_ids(input);
     let flags = choices.byte();
     let mut store = MemoryStore::new();
     store.create_dir(DIR).expect("memory");
@@ -35,13 +36,20 @@ pub fn run(input: &[u8]) {
     let segment = choices.0.to_vec();
     write(&mut store, "00000000000000000000.log", &if flags & 0x40 == 0 { mended(segment) } else { segment });
     read_only(&mut store);
+    // As a replica's log with synced records, whose damage recovery keeps.
+    let replica = OpenLog {
+        recovery_point: flags.into(),
+        high_watermark: flags.into(),
+        has_others: true,
+        ..options(false)
+    };
+    _ = Log::open(&mut store.clone(), NOW, replica);
     let Some(first) = open(&mut store, flags & 0x80 != 0) else { return };
     assert_eq!(open(&mut store, false), Some(first), "a log that was recovered is whole");
 }
 
-/// Opens the log and returns its end offset.
-fn open(store: &mut MemoryStore, clean_shutdown: bool) -> Option<i64> {
-    let options = OpenLog {
+fn options(clean_shutdown: bool) -> OpenLog {
+    OpenLog {
         dir: DIR.to_owned(),
         config: LogConfig { segment_bytes: 1_000, index_interval_bytes: 100, ..LogConfig::default() },
         log_start_offset: 0,
@@ -49,8 +57,12 @@ fn open(store: &mut MemoryStore, clean_shutdown: bool) -> Option<i64> {
         high_watermark: 0,
         clean_shutdown,
         has_others: false,
-    };
-    let (mut log, _) = Log::open(store, NOW, options).ok()?;
+    }
+}
+
+/// Opens the log and returns its end offset.
+fn open(store: &mut MemoryStore, clean_shutdown: bool) -> Option<i64> {
+    let (mut log, _) = Log::open(store, NOW, options(clean_shutdown)).ok()?;
     let end = log.log_end_offset();
     log.close(store, NOW).ok()?;
     Some(end)

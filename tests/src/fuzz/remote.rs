@@ -28,6 +28,8 @@ pub fn run(input: &[u8]) {
         batch.build(&Compressors::default())
     });
     let object = Bytes::from(choices.changed(&Vec::from_iter(batches.flatten())));
+    let within = |position: u64| object.len().min(position as usize);
+    _ = segment.check_records("it", |range| Ok(object.slice(within(range.start)..within(range.end))));
     let indexes =
         [Index::Offsets, Index::Times, Index::Producers, Index::Epochs, Index::Aborts].map(Piece::Index);
     for piece in

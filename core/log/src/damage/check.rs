@@ -145,7 +145,8 @@ impl BatchCheck {
         let Some(header) = self.header_at(position, read)? else { return Ok(None) };
         let end = position.saturating_add(header.size_in_bytes() as u64);
         let is_in_order = header.base_offset >= self.next.offset
-            && (header.base_offset..self.offsets.end).contains(&header.last_offset());
+            && (header.base_offset..self.offsets.end).contains(&header.last_offset())
+            && i32::try_from(header.last_offset().saturating_sub(self.offsets.start)).is_ok();
         if !is_in_order || end > self.size {
             return Ok(None);
         }

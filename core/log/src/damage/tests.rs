@@ -92,8 +92,8 @@ impl Replica {
 #[test]
 fn any_flipped_bit_is_found_and_repaired_while_running_or_at_a_start() {
     let mut sound = plain();
-    // The epoch's sign bit only makes it unknown, and no later batch confirms the last one.
-    for position in (0..4 * batch_bytes()).filter(|position| position % batch_bytes() != 12) {
+    // The epoch's sign bit only makes it unknown, and recovery cuts damage that reaches the log's end.
+    for position in (0..3 * batch_bytes()).filter(|position| position % batch_bytes() != 12) {
         for mask in [1, 2, 128] {
             let mut running = sound.flipped(position, mask);
             assert!(running.read(0).is_err(), "byte {position} ^ {mask}");
@@ -138,6 +138,22 @@ fn replicas_that_are_damaged_in_different_places_repair_each_other() {
         replica.repair(Some(&mut plain()));
         assert!(replica.bytes() == plain().bytes());
     }
+}
+
+#[test]
+fn among_unsynced_records_a_flipped_bit_is_kept_and_a_lost_sector_ends_the_log() {
+    let recovered = |mut replica: Replica| {
+        let options = OpenLog { has_others: true, ..options(small()) };
+        replica.log = Log::open(&mut replica.store, now(0), options).unwrap().0;
+        (replica.log.log_end_offset(), replica.damaged_offsets())
+    };
+    // The first value is all zeros, and the second all ones.
+    let zeros = Replica::of(&[batch(1, 600, 0), batch(1, 1, 0)]);
+    assert_eq!(recovered(zeros.flipped(300, 4)), (2, vec![(0, 1)]));
+    let ones = Replica::of(&[batch(2, 300, 0), batch(1, 1, 0)]);
+    assert_eq!(recovered(ones.flipped(500, 0xff)), (3, vec![(0, 2)]));
+    let torn = (480..512).fold(ones, |replica, position| replica.flipped(position, 1));
+    assert_eq!(recovered(torn), (0, Vec::new()));
 }
 
 #[test]

@@ -414,8 +414,9 @@ pub struct DescribedLogs {
     /// The remote bytes of the tiered partitions that it leads.
     #[doc(hidden)]
     pub remote: Vec<(TopicIdPartition, u64)>,
+    /// The damaged offsets of its logs, each with whether no replica has a sound copy.
     #[doc(hidden)]
-    pub damage: Vec<(TopicIdPartition, ottla_log::damage::Damage)>,
+    pub damage: Vec<(TopicIdPartition, (std::ops::Range<i64>, bool))>,
 }
 
 /// One log, for DescribeLogDirs.

@@ -34,6 +34,7 @@ use peer_cleaning::PeerCleaning;
 pub(crate) use repair::RepairAction;
 use repair::Repairing;
 pub(crate) use tiering::Remote;
+use tiering::RemoteDamage;
 
 use crate::config::{BrokerConfig, TopicConfig};
 use crate::coordinator::ReplayAt;
@@ -69,6 +70,7 @@ pub struct Partition<S: LogStore> {
     peers: Vec<i32>,
     peer_cleaning: PeerCleaning,
     repairing: Option<Box<Repairing<S>>>,
+    remote_damage: RemoteDamage,
     /// Records may be missing from here on: it has them from its leader, if it finds one.
     doubtful_from: Option<i64>,
     /// Where the last sequential reader stands.
@@ -195,8 +197,8 @@ impl<S: LogStore> Partition<S> {
             is_under_min_isr: self.has_too_few_in_sync(),
             is_at_min_isr: is_leader && leadership.is_none_or(is_at_min_isr),
             has_failed: self.failure.is_some(),
-            is_damaged: self.damage().next().is_some(),
-            has_lost_records: self.damage().any(|damage| damage.has_no_copy),
+            is_damaged: self.damaged_offsets().next().is_some(),
+            has_lost_records: self.damaged_offsets().any(|(_, has_no_copy)| has_no_copy),
             held_back_records: self.held_back_records(),
         }
     }

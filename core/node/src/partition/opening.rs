@@ -11,7 +11,7 @@ use ottla_log::{
 };
 use ottla_protocol::Uuid;
 
-use super::{Partition, PeerCleaning, Role, log_config, rules};
+use super::{Partition, PeerCleaning, RemoteDamage, Role, log_config, rules};
 use crate::config::{BrokerConfig, TopicConfig};
 use crate::effect::Cx;
 use crate::metrics::Meters;
@@ -123,6 +123,7 @@ impl<S: LogStore> Opening<S> {
             peers: Vec::new(),
             peer_cleaning: PeerCleaning::default(),
             repairing: None,
+            remote_damage: RemoteDamage::default(),
         };
         partition.maybe_begin_repair(cx.now.monotonic);
         Ok(partition)

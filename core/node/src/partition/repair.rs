@@ -53,7 +53,7 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Lists the known damage. This costs an undamaged replica nothing.
-    pub(crate) fn damage(&self) -> impl Iterator<Item = &Damage> {
+    pub(super) fn damage(&self) -> impl Iterator<Item = &Damage> {
         self.repairing.iter().flat_map(|_| self.log.damage())
     }
 

@@ -6,6 +6,7 @@ use std::task::Poll;
 use ottla_base::planted::Mutation;
 use ottla_base::time::{Instant, Now};
 use ottla_log::list_offsets::{EARLIEST_PENDING_UPLOAD_TIMESTAMP, LATEST_TIERED_TIMESTAMP, MAX_TIMESTAMP};
+use ottla_log::record::batch_views;
 use ottla_log::{LogError, LogStore, ProducerState, Retention, Segment, SegmentFiles, TimestampAndOffset};
 use ottla_protocol::{ErrorCode, Uuid};
 
@@ -33,7 +34,45 @@ pub(crate) struct Remote<'a> {
     pub cache: &'a mut Cache,
 }
 
+/// The damage that a replica knows of below its local log.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RemoteDamage {
+    /// The offsets that were uploaded as damaged, since no replica had a sound copy.
+    uploaded: Vec<Range<i64>>,
+    /// The last offset that a consumer could read from no copy.
+    unreadable: Option<i64>,
+}
+
+impl RemoteDamage {
+    fn note_read(&mut self, offset: i64, read: &Poll<Result<Option<RemoteRecords>, ErrorCode>>) {
+        match read {
+            Poll::Ready(Err(_)) if !self.uploaded.iter().any(|known| known.contains(&offset)) => {
+                self.unreadable = Some(offset)
+            }
+            Poll::Ready(Ok(Some(read))) => {
+                let holds = |offset: &mut i64| {
+                    batch_views(&read.bytes)
+                        .flatten()
+                        .any(|batch| (batch.base_offset..batch.next_offset()).contains(offset))
+                };
+                self.unreadable.take_if(holds);
+            }
+            _ => {}
+        }
+    }
+}
+
 impl<S: LogStore> Partition<S> {
+    /// Lists the damaged offsets of both tiers, each with whether no replica has a sound copy.
+    pub(crate) fn damaged_offsets(&self) -> impl Iterator<Item = (Range<i64>, bool)> {
+        let RemoteDamage { uploaded, unreadable } = &self.remote_damage;
+        let remote = uploaded.iter().cloned().chain(unreadable.map(|offset| offset..offset + 1));
+        let remote = remote
+            .filter(|offsets| self.is_remote(offsets.end.saturating_sub(1)))
+            .map(|offsets| (offsets, true));
+        remote.chain(self.damage().map(|damage| (damage.offsets.clone(), damage.has_no_copy)))
+    }
+
     pub(crate) fn is_remote(&self, offset: i64) -> bool {
         (self.log.log_start_offset()..self.log.local_log_start_offset()).contains(&offset)
     }
@@ -105,7 +144,9 @@ impl<S: LogStore> Partition<S> {
             first_batch_whole,
             ..Extent::batch_at(part.fetch_offset, reader.isolation.into())
         };
-        let read = match self.remote_records(cx, &mut remote, extent)? {
+        let read = self.remote_records(cx, &mut remote, extent);
+        self.remote_damage.note_read(part.fetch_offset, &read);
+        let read = match read? {
             Poll::Ready(None) => {
                 return self.read(cx, &self.at_local_start(part), reader, bytes_left, first_batch_whole);
             }
@@ -204,6 +245,8 @@ impl<S: LogStore> Partition<S> {
         {
             self.failed(cx, &error);
         }
+        let stretches = remote.stretches(&self.log, self.log.log_start_offset());
+        self.remote_damage.uploaded = stretches.flat_map(|(_, copy)| copy.lost_offsets.clone()).collect();
         let now = cx.now.monotonic;
         if self.next_to_verify(remote, cx.now).is_none() {
             remote.findings.expire_verified(now);
@@ -273,16 +316,17 @@ impl<S: LogStore> Partition<S> {
             let newest = remote.segments.values().rfind(|copy| copy.state == State::CopyFinished);
             newest.filter(|copy| is_in_doubt && !findings.rejected.contains_key(&copy.id))
         };
-        copy.map(|copy| RemoteSegment { lost_offsets: self.lost_offsets(), ..copy.clone() })
+        copy.map(|copy| RemoteSegment { lost_offsets: self.lost_offsets(&copy.offsets), ..copy.clone() })
     }
 
-    /// Lists the offsets that are deleted, or damaged without a sound copy on any replica.
-    fn lost_offsets(&self) -> Vec<Range<i64>> {
+    /// Lists a segment's offsets that are deleted, or damaged without a sound copy on any replica.
+    fn lost_offsets(&self, segment: &Range<i64>) -> Vec<Range<i64>> {
         let start =
             if self.is_planted(Mutation::UploadNotVerified) { i64::MAX } else { self.log.log_start_offset() };
         let lost = self.damage().filter(|damage| damage.has_no_copy).map(|damage| damage.offsets.clone());
         let widened = lost.map(|offsets| if offsets.start <= start { 0..offsets.end } else { offsets });
-        widened.chain(std::iter::once(0..start)).collect()
+        let overlaps = |offsets: &Range<i64>| offsets.start < segment.end && segment.start < offsets.end;
+        widened.chain(std::iter::once(0..start)).filter(overlaps).collect()
     }
 
     /// Tells whether the pause after the last rejected copy has passed, if there is such a copy.
@@ -340,6 +384,7 @@ impl<S: LogStore> Partition<S> {
             // Records from before Kafka 0.11 have none, and Apache Kafka needs one.
             epochs.assign(0, offsets.start);
         }
+        let lost_offsets = self.lost_offsets(&offsets);
         let segment = RemoteSegment {
             id,
             topic: self.name.topic.clone(),
@@ -351,7 +396,7 @@ impl<S: LogStore> Partition<S> {
             custom_metadata: None,
             has_aborts: !files.indexes[Index::Aborts as usize].is_empty(),
             state: State::CopyStarted,
-            lost_offsets: self.lost_offsets(),
+            lost_offsets,
             tiered_at: Some(metadata_offset),
             checksums: Some(files.indexes.each_ref().map(|it| index_checksum(it))),
         };

@@ -13,6 +13,8 @@ use ottla_protocol::{Decoder, Encoder, Message, Str, Uuid};
 
 /// The header with `tiered_at` and the checksums. Apache Kafka ignores headers here.
 const HEADER: &[u8] = b"ottla.segment.v1";
+/// The header with the start and end of each range of `lost_offsets`.
+const LOST_HEADER: &[u8] = b"ottla.lost.v1";
 /// The beginnings of values: the frame's version, the record's type and its version.
 const ADDED: [u8; 3] = [1, 0, 0];
 const UPDATED: [u8; 3] = [1, 1, 0];
@@ -31,7 +33,7 @@ pub struct RemoteSegment {
     pub custom_metadata: Option<Bytes>,
     pub(crate) has_aborts: bool,
     pub(crate) state: State,
-    /// The offsets at which a check tolerates damage, because no replica has a better copy.
+    /// The offsets that are deleted, or damaged on all replicas. A check tolerates damage there.
     pub(crate) lost_offsets: Vec<Range<i64>>,
     /// An offset of the cluster's metadata at which the topic was tiered. A broker whose metadata
     /// is older must not conclude that the topic is deleted.
@@ -64,10 +66,14 @@ impl SegmentEvent {
         let mut body = Decoder::new(Bytes::copy_from_slice(body));
         match *kind {
             ADDED => {
-                let header =
-                    record.headers.iter().find(|it| it.key == HEADER).and_then(|it| it.value.clone());
-                added(Message::decode(&mut body, 0).ok()?, Decoder::new(header.unwrap_or_default()))
-                    .map(Self::Added)
+                let header = |key: &[u8]| {
+                    let found = record.headers.iter().find(|header| header.key == key);
+                    Decoder::new(found.and_then(|header| header.value.clone()).unwrap_or_default())
+                };
+                let mut segment = added(Message::decode(&mut body, 0).ok()?, header(HEADER))?;
+                let mut lost = header(LOST_HEADER);
+                segment.lost_offsets.extend(std::iter::from_fn(|| Some(lost.i64().ok()?..lost.i64().ok()?)));
+                Some(Self::Added(segment))
             }
             UPDATED => {
                 let update = RemoteLogSegmentMetadataUpdateRecord::decode(&mut body, 0).ok()?;
@@ -152,7 +158,11 @@ impl RemoteSegment {
         };
         let mut header = Vec::from_iter(self.tiered_at.into_iter().flat_map(i64::to_be_bytes));
         header.extend(self.checksums.into_iter().flatten().flat_map(u32::to_be_bytes));
-        batch.append(now_ms, None, value!(ADDED, record).as_deref(), &[(HEADER, Some(&header))]);
+        let bounds = self.lost_offsets.iter().flat_map(|offsets| [offsets.start, offsets.end]);
+        let lost = Vec::from_iter(bounds.flat_map(i64::to_be_bytes));
+        let mut headers = vec![(HEADER, Some(&header[..]))];
+        headers.extend((!lost.is_empty()).then_some((LOST_HEADER, Some(&lost[..]))));
+        batch.append(now_ms, None, value!(ADDED, record).as_deref(), &headers);
     }
 }
 

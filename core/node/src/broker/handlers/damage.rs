@@ -34,16 +34,16 @@ pub(super) fn resume<S: LogStore>(
 ) -> Outcome<S> {
     let broker = env.config.node_id;
     let sentences = &mut pending.report.sentences;
-    for (id, damage) in logs.damage {
+    for (id, (offsets, has_no_copy)) in logs.damage {
         let Some(name) = name_of(env.image(), id) else { continue };
-        let outlook = match damage.has_no_copy {
+        let outlook = match has_no_copy {
             true => "No replica has a sound copy: see \"Damaged records\" in docs/operating.md.",
             false => "They will be copied from another replica.",
         };
         sentences.push(format!(
             "The offsets {} to {} of {name} are damaged on broker {broker}. {outlook}",
-            damage.offsets.start,
-            damage.offsets.end - 1
+            offsets.start,
+            offsets.end - 1
         ));
     }
     pending.waiting -= 1;

@@ -212,7 +212,14 @@ fn a_replica_of_a_deleted_topic_is_set_aside() {
     image.replay(&topic.into()).unwrap();
     image.replay(&partition.into()).unwrap();
     world.with(now(0), |cx| dirs.set_strays_aside(cx, &mut found, &mut rng, &image)).unwrap();
-    let names: Vec<_> = world.store.list("d").unwrap().into_iter().map(|entry| entry.name).collect();
+    let names: Vec<_> = world
+        .store
+        .list("d")
+        .unwrap()
+        .into_iter()
+        .filter(|entry| entry.is_dir)
+        .map(|entry| entry.name)
+        .collect();
     let [metadata, aside, kept] = names.as_slice() else { panic!("{names:?}") };
     assert_eq!((metadata.as_str(), kept.as_str()), ("__cluster_metadata-0", "t-1"));
     assert!(aside.starts_with("t-0.") && aside.ends_with("-stray"), "{aside}");

@@ -101,7 +101,7 @@ impl<S: LogStore> Shard<S> {
                 let remote = led.map(|(it, meters)| (it.id(), meters.size)).collect();
                 let damage = self
                     .partitions()
-                    .flat_map(|partition| partition.damage().map(|damage| (partition.id(), damage.clone())))
+                    .flat_map(|partition| partition.damaged_offsets().map(|damage| (partition.id(), damage)))
                     .collect();
                 DataResponse::Logs(DescribedLogs { logs: self.describe_logs(cx), offline, remote, damage })
             }
