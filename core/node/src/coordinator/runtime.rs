@@ -137,9 +137,16 @@ impl<C: Coordinator> Runtime<C> {
         while let Some(parked) = self.parked.pop_front_if(|parked| parked.offset < high_watermark) {
             self.ready.extend(parked.replies);
         }
+        // A response waits for a pending write, and both are released by the same high watermark.
+        debug_assert!(
+            self.parked.is_empty() || self.state.last_pending().is_some(),
+            "a response waits for no write"
+        );
     }
 
     fn park(&mut self, now: Now, offset: i64, replies: Vec<(Token, C::Response)>) {
+        // A response is decided from the tip, so it waits for every write that the tip contains.
+        debug_assert_eq!(Some(offset), self.state.last_pending());
         self.parked.push_back(Parked { offset, since: now.monotonic, replies });
     }
 
@@ -241,6 +248,8 @@ impl<C: Coordinator> Runtime<C> {
         base_offset: i64,
         records: &[C::Record],
     ) -> i64 {
+        // A runtime ends with its leadership, and a leader's log is never truncated.
+        debug_assert!(self.state.last_pending() < Some(base_offset), "offset {base_offset} is written twice");
         let Producer { id: producer_id, epoch: producer_epoch } = producer.unwrap_or(Producer::NONE);
         let mut offset = base_offset;
         for record in records {

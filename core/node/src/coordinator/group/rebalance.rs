@@ -110,6 +110,10 @@ impl Turn<'_> {
             }
             self.group.pending_sync.insert(member_id);
         }
+        // The count follows every change of a member, and each parked JoinGroup was just answered.
+        debug_assert_eq!(self.group.awaiting_join_count(), 0, "a JoinGroup of {} has no response", self.id);
+        // A generation with members begins only after a leader was elected among them.
+        debug_assert!(self.group.leader_id.as_ref().is_some_and(|leader| self.group.has_member(leader)));
         let deadline = self.now.monotonic.plus_ms(i64::from(self.group.rebalance_timeout_ms()));
         self.timers.set(Timer::Sync { group: self.id.clone() }, deadline);
     }

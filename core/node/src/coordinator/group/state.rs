@@ -115,6 +115,10 @@ impl GroupState {
             GroupRecord::Modern { group, kind, change } => self.replay_modern(group, *kind, change),
             GroupRecord::Other { .. } => {}
         }
+        if let GroupRecord::GroupMetadata { group, .. } | GroupRecord::Modern { group, .. } = record {
+            // The record that creates a group of one type removes the group of the other.
+            debug_assert!(!(self.has_group(group) && self.is_other_group(group)), "{group} has two types");
+        }
     }
 
     /// A transaction of `producer_id` ended: its offsets count if it committed, unless a later

@@ -121,6 +121,15 @@ impl ShareCoordinator {
     /// The record of a request that has passed its check, if it changes anything.
     fn record(&self, cx: &Cx<'_>, request: StateRequest, stored: Option<&Stored>) -> Option<ShareRecord> {
         let StateRequest { key, operation, state } = request;
+        // `check` has fenced a replaced leader, and a write from before an administrator's reset.
+        debug_assert!(
+            operation != Operation::Write
+                || stored.is_some_and(|stored| {
+                    state.leader_epoch >= stored.state.leader_epoch
+                        && state.state_epoch >= stored.state.state_epoch
+                }),
+            "a fenced write of {key}"
+        );
         let (stored, change) = match (operation, stored) {
             // A repeated first initialisation must not undo the progress made since.
             (Operation::Initialize, Some(it))
@@ -146,6 +155,8 @@ impl ShareCoordinator {
             }
             _ => return None,
         };
+        // A read raises the leader epoch and a write keeps it, so a fenced leader stays fenced.
+        debug_assert!(change.leader_epoch >= stored.state.leader_epoch, "the leader epoch of {key} falls");
         Some(match stored.updates < self.updates_per_snapshot {
             true => ShareRecord::update(key, stored, &change),
             false => ShareRecord::snapshot(key, Some(stored), &stored.state.changed(&change), cx.now.wall),

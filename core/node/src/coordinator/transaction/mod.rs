@@ -130,12 +130,12 @@ impl TransactionCoordinator {
         let first = turn.session.waiting.pop_front().ok_or(None)?;
         let (wait_ms, error, obstacle) = match turn.take(&first.step, first.token.connection) {
             Ok((next, answer)) => {
-                let records = next.map(|next| self.record(turn.id, Some(next)));
+                let records = next.map(|next| self.record(turn, Some(next)));
                 return Ok(Decided::write(records.into_iter().collect(), first.token, answer));
             }
             // A refusal ends a producer, so it waits for a write like any other answer.
             Err(Obstacle::Refused(error)) if !turn.is_outdated(&first.step) => {
-                let same = self.record(turn.id, turn.transaction.cloned());
+                let same = self.record(turn, turn.transaction.cloned());
                 return Ok(Decided::write(vec![same], first.token, first.step.refusal(turn.id, error)));
             }
             Err(it @ Obstacle::Refused(error)) => (0, error, it),
@@ -173,11 +173,13 @@ impl TransactionCoordinator {
             }
             _ => has_passed(now, known.updated_at, self.id_expiration_ms).map(|()| None)?,
         };
-        Ok(Decided::records(vec![self.record(turn.id, next)]))
+        Ok(Decided::records(vec![self.record(turn, next)]))
     }
 
     /// Markers leave once the outcome is committed, and again until each of them is.
     fn write_markers(&mut self, cx: &mut Cx<'_>, turn: &mut Turn<'_>, known: &Transaction) -> Advanced {
+        // `look_after` asks for markers only after the outcome was appended.
+        debug_assert!(known.state.is_ending(), "markers for a transaction that is {:?}", known.state);
         let markers = turn.session.markers.get_or_insert_with(|| MarkerRound {
             round: cx.rng.next_u64(),
             unsent: known.partitions.clone(),
@@ -198,10 +200,14 @@ impl TransactionCoordinator {
         if !markers.unanswered.is_empty() {
             return Err(None);
         }
-        Ok(Decided::records(vec![self.record(turn.id, Some(known.completed(turn.now)))]))
+        Ok(Decided::records(vec![self.record(turn, Some(known.completed(turn.now)))]))
     }
 
-    fn record(&mut self, id: &Str, transaction: Option<Transaction>) -> TransactionRecord {
+    fn record(&mut self, turn: &Turn<'_>, transaction: Option<Transaction>) -> TransactionRecord {
+        if let Some(known) = turn.transaction {
+            known.debug_assert_followed_by(transaction.as_ref());
+        }
+        let id = turn.id;
         self.written = id.clone();
         let is_flexible = self.cluster_version > 0 || transaction.as_ref().is_some_and(|it| it.version > 0);
         TransactionRecord {

@@ -121,15 +121,45 @@ impl Transaction {
 
     /// The same transaction in another state; a new one, if none was open.
     pub(super) fn step(&self, state: TransactionState, version: i16, now: Timestamp) -> Self {
-        let is_open = self.state == TransactionState::Ongoing || self.state.is_ending();
         Self {
             previous_producer_id: self.producer.id,
             state,
-            started_at: if is_open { self.started_at } else { now },
+            started_at: if self.is_open() { self.started_at } else { now },
             updated_at: now,
             version,
             ..self.clone()
         }
+    }
+
+    /// Checks the invariants of a step to `next`, which is `None` when the id expires.
+    pub(super) fn debug_assert_followed_by(&self, next: Option<&Self>) {
+        let Some(next) = next else {
+            // An open transaction times out and gets its markers before its id can expire.
+            debug_assert!(!self.is_open(), "an open transaction expires: {self:?}");
+            return;
+        };
+        // While markers are written, every step waits, is refused, or repeats the outcome.
+        debug_assert!(
+            !self.state.is_ending() || next.state.is_commit() == self.state.is_commit(),
+            "the outcome changes from {self:?} to {next:?}"
+        );
+        // Only `completed` clears the partitions, and it follows a prepared state.
+        debug_assert!(
+            self.state != TransactionState::Ongoing
+                || next.is_open() && next.partitions.len() >= self.partitions.len(),
+            "partitions are left without a marker from {self:?} to {next:?}"
+        );
+        // Epochs start again only with a new producer id, so a fenced producer stays fenced.
+        debug_assert!(
+            self.is_exhausted()
+                || self.next_producer_id.is_some()
+                || next.producer.id == self.producer.id && next.producer.epoch >= self.producer.epoch,
+            "the producer goes back from {self:?} to {next:?}"
+        );
+    }
+
+    fn is_open(&self) -> bool {
+        self.state == TransactionState::Ongoing || self.state.is_ending()
     }
 
     /// Every partition has its marker.

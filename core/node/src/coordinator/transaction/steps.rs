@@ -137,6 +137,9 @@ impl Turn<'_> {
             return Err(Obstacle::Ending);
         }
         check_owner(known, producer)?;
+        if known.state.is_ending() {
+            return Err(Obstacle::Ending);
+        }
         // An abort needs no open transaction: the producer may not know whether a write arrived.
         if is_commit && known.state != TransactionState::Ongoing {
             return Err(INVALID_STATE);

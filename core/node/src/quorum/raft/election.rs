@@ -180,6 +180,8 @@ impl<S: LogStore> Quorum<S> {
     }
 
     fn set_epoch(&mut self, epoch: i32) {
+        // A message of an older epoch is refused or dropped before it can cause a transition.
+        debug_assert!(epoch >= self.epoch, "epoch {epoch} follows epoch {}", self.epoch);
         if epoch > self.epoch {
             self.epoch = epoch;
             self.voted = None;
@@ -208,6 +210,8 @@ impl<S: LogStore> Quorum<S> {
         leader_id: i32,
         endpoints: Endpoints,
     ) {
+        // A message that names this replica as the leader never causes a transition.
+        debug_assert_ne!(leader_id, self.config.node_id, "a replica follows itself");
         self.set_epoch(epoch);
         let follower = self.new_follower(cx.now.monotonic, leader_id, endpoints);
         self.set_role(cx, Role::Follower(follower));
@@ -260,6 +264,10 @@ impl<S: LogStore> Quorum<S> {
     /// Leads: the first record of its epoch says so, and which voters it found.
     fn become_leader(&mut self, cx: &mut QuorumCx<'_, S>) -> Result<(), QuorumError> {
         let Role::Candidate(candidate) = &self.role else { return Ok(()) };
+        // A candidate votes for itself, and grants no other vote until its epoch ends.
+        debug_assert_eq!(self.voted.map(|voted| voted.id), Some(self.config.node_id));
+        // Each voter is counted on one side only, and two majorities overlap.
+        debug_assert!(candidate.election.is_granted() && !candidate.election.is_rejected());
         let (granting, voters) = (candidate.election.granting(), self.voters().clone());
         let epoch_start_offset = self.log.end_offset();
         let mut batch = BatchBuilder::control(epoch_start_offset, self.epoch);
@@ -289,6 +297,8 @@ impl<S: LogStore> Quorum<S> {
         cx: &mut QuorumCx<'_, S>,
         batch: &BatchBuilder,
     ) -> Result<i64, QuorumError> {
+        // Only a new leader and a leader's change of voters write control records.
+        debug_assert!(matches!(self.role, Role::Leader(_)), "a {:?} appends", self.role.name());
         let bytes = batch.build(&Compressors::default());
         let view = BatchView::read(&bytes).map_err(|error| QuorumError::Broken(error.to_string()))?;
         let append = AppendBatch { header: *view.header(), body: view.body() };
@@ -431,6 +441,13 @@ impl<S: LogStore> Quorum<S> {
                 _ => {}
             }
         }
+        // The candidate's epoch was adopted above, and a vote is recorded before it is granted.
+        debug_assert!(
+            !is_granted
+                || asked.pre_vote
+                || (self.epoch, self.voted.map(|voted| voted.id)) == (asked.epoch, Some(asked.replica.id)),
+            "a granted vote is not recorded"
+        );
         Ok(is_granted)
     }
 

@@ -245,6 +245,11 @@ impl Leader {
             self.fetched.insert(key.id);
         }
         let is_voter = self.voters.get(&own.id).is_some_and(|progress| progress.key.stands_for(own));
+        // Only voters are added, and a change of the voter set removes those that have left.
+        debug_assert!(
+            self.fetched.iter().all(|id| self.voters.contains_key(id)),
+            "an observer counts as a voter"
+        );
         let needed = majority(self.voters.len()).saturating_sub(usize::from(is_voter));
         if self.fetched.len() >= needed {
             self.fetched.clear();
@@ -299,6 +304,8 @@ impl<S: LogStore> Quorum<S> {
         if !is_of_this_epoch || leader.high_watermark >= Some(offset) {
             return;
         }
+        // A fetch counts only if its offset is within the leader's log, which is never truncated.
+        debug_assert!(offset <= self.log.end_offset(), "offset {offset} is committed beyond the log's end");
         leader.high_watermark = Some(offset);
         leader.has_claimed = true;
         self.advance_high_watermark(cx, offset);

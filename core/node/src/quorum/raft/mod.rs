@@ -655,6 +655,9 @@ impl<S: LogStore> Quorum<S> {
         for (waits_for, _) in self.outbox.iter_mut().filter(|(waits_for, _)| *waits_for == u64::MAX) {
             *waits_for = number;
         }
+        // The writes of `quorum-state` are numbered in order, so `release` may stop at the first
+        // message that still waits.
+        debug_assert!(self.outbox.iter().is_sorted_by_key(|(waits_for, _)| *waits_for));
     }
 
     fn tell_leader(&mut self, cx: &mut QuorumCx<'_, S>) {
@@ -663,6 +666,13 @@ impl<S: LogStore> Quorum<S> {
             Role::Resigned(_) => None,
             role => role.leader_id(self.config.node_id),
         };
+        // A leader claims its epoch with its first commit, so the state machine has every record of
+        // earlier epochs before it decides anything.
+        debug_assert!(
+            !self.has_claimed()
+                || self.high_watermark > self.epoch_start_offset()
+                || cx.planted.is(Mutation::OldEpochCommitted)
+        );
         let news = (self.epoch, leader_id);
         if news != self.told {
             self.told = news;

@@ -80,11 +80,17 @@ impl StateFile {
         Ok((file, found))
     }
 
-    /// It is to say this.
+    /// Schedules a write of `quorum-state`.
     pub fn write(&mut self, state: QuorumState, voters: &VoterHistory) {
         if self.wanted.as_ref().is_some_and(|(_, wanted)| *wanted == state) {
             return;
         }
+        // A vote is cast, and a leader is accepted, only while the epoch has none.
+        debug_assert!(
+            self.wanted.as_ref().is_none_or(|(_, before)| may_follow(before, &state)),
+            "{state:?} contradicts {:?}",
+            self.wanted
+        );
         self.number = self.number.saturating_add(1);
         self.wanted = Some((self.number, state));
         self.static_voters = if voters.kraft_version() == 0 { voters.last().ids() } else { Vec::new() };
@@ -160,4 +166,15 @@ impl StateFile {
             _ => Ok(false),
         }
     }
+}
+
+/// Checks that the epoch does not fall, and that an epoch keeps its vote and its leader. The
+/// largest epoch, which any peer can name, has no successor and so may see several elections.
+fn may_follow(before: &QuorumState, after: &QuorumState) -> bool {
+    let is_kept = |old_id: i32, new_id: i32| old_id == new_id || old_id < 0 || new_id < 0;
+    if before.leader_epoch != after.leader_epoch {
+        return before.leader_epoch < after.leader_epoch;
+    }
+    after.leader_epoch == i32::MAX
+        || is_kept(before.voted_id, after.voted_id) && is_kept(before.leader_id, after.leader_id)
 }

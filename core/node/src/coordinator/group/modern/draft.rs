@@ -310,6 +310,8 @@ impl Draft {
 
     /// Records the targets that have changed; `targets` has one for each member, in their order.
     pub fn set_targets(&mut self, targets: Vec<Units>) {
+        // Every assignor starts from the group's members, also from those that get nothing.
+        debug_assert_eq!(targets.len(), self.group.members.size());
         for (member_id, target) in self.group.members.clone().keys().zip(targets) {
             if self.group.targets.get(member_id).is_none_or(|old| **old != target) {
                 self.write(Change::Target(member_id.clone(), Some(Arc::new(target))));

@@ -56,6 +56,18 @@ impl Draft {
         }
         let next = Arc::new(self.step(member_id, &member, owned));
         if next != member.current {
+            // A member stays in its epoch until it has confirmed every revocation.
+            debug_assert!(next.revoking.is_empty() || next.epoch == member.current.epoch);
+            // A partition is granted only after its last holder has released it.
+            debug_assert!(
+                next.assigned
+                    .keys()
+                    .filter(|unit| matches!(unit.source, Source::Topic(_)))
+                    .all(|unit| member.current.assigned.contains_key(unit)
+                        || !self.is_taken(unit, member_id, &member)),
+                "a partition has two owners in {}",
+                self.id
+            );
             self.write(Change::Current(member_id.clone(), Some(next.clone())));
             self.watch_revocation(member_id);
         }
