@@ -3,7 +3,9 @@
 use std::cell::RefCell;
 use std::io::Write as _;
 
-use ottla_log::record::compression::{Codec, Compressors, DecompressError, gunzip_with, lz4_with};
+use ottla_log::record::compression::{
+    Codec, Compressors, DecompressError, LZ4_FAST_LEVEL, gunzip_with, lz4_with,
+};
 use zstd::bulk::Compressor;
 use zstd::zstd_safe::{DCtx, InBuffer, OutBuffer, ResetDirective};
 
@@ -24,7 +26,11 @@ pub fn compressors() -> Compressors {
     }
 }
 
-fn lz4(input: &[u8], _level: Option<i32>, output: &mut Vec<u8>) {
+fn lz4(input: &[u8], level: Option<i32>, output: &mut Vec<u8>) {
+    if level.is_some_and(|level| level != LZ4_FAST_LEVEL) {
+        // `lz4_flex` has only the fast compressor.
+        return (Compressors::default().lz4.compress)(input, level, output);
+    }
     let block = |block: &[u8], compressed: &mut Vec<u8>| {
         compressed.resize(lz4_flex::block::get_maximum_output_size(block.len()), 0);
         // A block that has not shrunk is stored as it is.

@@ -3,7 +3,8 @@
 //! one after another.
 //!
 //! The compressor is our own because its bytes must be the same on 32 and 64 bits: it is greedy,
-//! with one table of the last position of each hash.
+//! with one table of the last position of each hash. Levels other than the default also try
+//! earlier positions of the hash, and take the longest match.
 
 use bytes::Bytes;
 use lz4_flex::block::{DecompressError::OutputTooSmall, decompress_into, decompress_into_with_dict};
@@ -40,7 +41,18 @@ const HASH_BITS: u32 = 13;
 /// After this many misses (as a power of two) the search takes longer steps.
 const SKIP_TRIGGER_BITS: usize = 6;
 
-pub(super) fn compress(input: &[u8], _level: Option<i32>, output: &mut Vec<u8>) {
+/// Kafka's default level, which selects its fast compressor. All others select LZ4 HC there.
+pub const FAST_LEVEL: i32 = 9;
+
+pub(super) fn compress(input: &[u8], level: Option<i32>, output: &mut Vec<u8>) {
+    if let Some(level) = level.filter(|level| *level != FAST_LEVEL) {
+        let candidates_max = level.clamp(1, 17).pow(2).unsigned_abs() as usize;
+        return compress_with(
+            |block, compressed| search_block(block, candidates_max, compressed),
+            input,
+            output,
+        );
+    }
     let mut table = [0; 1 << HASH_BITS];
     compress_with(|block, compressed| compress_block(block, &mut table, compressed), input, output);
 }
@@ -240,6 +252,39 @@ fn compress_block(input: &[u8], table: &mut [u16; 1 << HASH_BITS], output: &mut 
         literals_start = at;
     }
     put_sequence(input.get(literals_start..).unwrap_or_default(), None, output);
+}
+
+/// Compresses a block with the longest match among `candidates_max` earlier positions.
+fn search_block(input: &[u8], candidates_max: usize, output: &mut Vec<u8>) {
+    let chains = hash_chains(input);
+    let earlier = |at: &usize| chains.get(*at).copied().flatten().map(usize::from);
+    let matchable = input.get(..input.len().saturating_sub(LITERALS_AT_END)).unwrap_or_default();
+    let from = |at: usize| matchable.get(at..).unwrap_or_default();
+    let mut literals_start = 0usize;
+    let mut at = 1usize;
+    while at < input.len().saturating_sub(MATCH_START_MARGIN) {
+        let candidates = std::iter::successors(earlier(&at), earlier).take(candidates_max);
+        let longest = candidates.map(|candidate| (common_prefix(from(candidate), from(at)), candidate)).max();
+        let Some((length @ MATCH_MIN.., candidate)) = longest else {
+            at = at.saturating_add(1);
+            continue;
+        };
+        let literals = input.get(literals_start..at).unwrap_or_default();
+        put_sequence(
+            literals,
+            Some((at.saturating_sub(candidate), length.saturating_sub(MATCH_MIN))),
+            output,
+        );
+        at = at.saturating_add(length);
+        literals_start = at;
+    }
+    put_sequence(input.get(literals_start..).unwrap_or_default(), None, output);
+}
+
+/// Returns, for each position of a block, the last position before it with the same hash.
+fn hash_chains(input: &[u8]) -> Vec<Option<u16>> {
+    let mut last = vec![None; 1 << HASH_BITS];
+    (0..input.len()).map(|at| last.get_mut(hash(word_at(input, at)?))?.replace(at as u16)).collect()
 }
 
 /// Literals, then a match of a distance and a length beyond the shortest.

@@ -163,7 +163,9 @@ impl From<CompressionType> for Compression {
 
 pub(super) use lz4::{is_portable as is_portable_lz4, with_valid_header as lz4_with_valid_header};
 #[doc(hidden)]
-pub use {gzip::decompress_with as gunzip_with, lz4::compress_with as lz4_with};
+pub use {
+    gzip::decompress_with as gunzip_with, lz4::FAST_LEVEL as LZ4_FAST_LEVEL, lz4::compress_with as lz4_with,
+};
 
 /// The codec of a batch: the low three bits of its attributes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

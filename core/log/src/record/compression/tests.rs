@@ -34,6 +34,19 @@ fn compressed(kind: CompressionType, input: &[u8]) -> Bytes {
 }
 
 #[test]
+fn every_level_of_lz4_comes_back() {
+    for input in inputs() {
+        for level in [i32::MIN, 2, 17] {
+            let mut frame = Vec::new();
+            lz4::compress(&input, Some(level), &mut frame);
+            let mut output = Vec::new();
+            lz4::decompress(&frame, input.len(), &mut output).unwrap();
+            assert!(output == input && lz4::is_portable(&frame), "{} bytes at level {level}", input.len());
+        }
+    }
+}
+
+#[test]
 fn what_is_compressed_comes_back() {
     for kind in codecs() {
         for input in inputs() {
