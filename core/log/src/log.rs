@@ -345,7 +345,9 @@ impl<S: LogStore> Log<S> {
         }
         self.directory_changed = true;
         let due = now.monotonic.plus_ms(self.config.file_delete_delay_ms);
-        self.removals.push_back(Removal { due, names: renamed });
+        // The delay may have been lowered since the earlier removals were queued.
+        let place = self.removals.partition_point(|removal| removal.due <= due);
+        self.removals.insert(place, Removal { due, names: renamed });
         Ok(())
     }
 

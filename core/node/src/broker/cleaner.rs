@@ -68,6 +68,8 @@ impl<S: LogStore> Cleaner<S> {
             config.log_cleaner_io_buffer_size,
             shards,
         );
+        // A pause that the old backoff or rate has set may last for hours.
+        self.due = self.due.map(|_| Instant(0));
         self.backoff_ms = config.log_cleaner_backoff_ms;
         self.bytes_per_second = config.log_cleaner_io_max_bytes_per_second / f64::from(shards.max(1));
     }
@@ -277,9 +279,13 @@ mod tests {
         let mut shard = Shard::new(ShardId(0), 1, config, Some(Arc::default()), Instant(0), rng);
         assert_eq!(shard.cleaner().backoff_ms, 15_000);
         let mut image = MetadataImage::default();
-        for (name, value) in
-            [("log.cleaner.backoff.ms", "7"), ("log.cleaner.io.max.bytes.per.second", "1000.5")]
-        {
+        for (name, value) in [
+            ("log.cleaner.backoff.ms", "7"),
+            ("log.cleaner.io.max.bytes.per.second", "1000.5"),
+            ("log.cleaner.dedupe.buffer.size", "4800"),
+            ("log.cleaner.io.buffer.load.factor", "0.5"),
+            ("log.cleaner.io.buffer.size", "100000"),
+        ] {
             let record = ConfigRecord {
                 resource_type: 4,
                 resource_name: "".into(),
@@ -300,6 +306,7 @@ mod tests {
         };
         shard.handle(&mut cx, ShardEvent::Metadata(Published::first(image, 1, 1, 0)));
         let cleaner = shard.cleaner();
+        assert_eq!(cleaner.limits, CleanerLimits::new(4_800, 0.5, 100_000, 1));
         assert_eq!((cleaner.backoff_ms, cleaner.bytes_per_second.to_bits()), (7, 1000.5_f64.to_bits()));
     }
 }
