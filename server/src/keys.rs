@@ -142,6 +142,8 @@ fn table(entries: &[Entry]) -> String {
 
 fn default_of(key: &ConfigKey) -> &'static str {
     match key.preset {
+        // DescribeConfigs reports Kafka's default, which the listeners do not use.
+        _ if ["socket.receive.buffer.bytes", "socket.send.buffer.bytes"].contains(&key.name) => "1048576",
         Preset::Required => "none: it has to be set",
         Preset::Null => "none",
         Preset::Is("") => "empty",
@@ -151,6 +153,13 @@ fn default_of(key: &ConfigKey) -> &'static str {
 
 fn change_of(key: &ConfigKey) -> &'static str {
     match key.update_mode {
+        // Kafka's protocol accepts these at run time, and for one broker, so the node only warns.
+        _ if key.name == "config.providers" => "at a start only",
+        _ if ["confluent.balancer.enable", "confluent.balancer.heal.broker.failure.threshold.ms"]
+            .contains(&key.name) =>
+        {
+            "while it runs, for all brokers"
+        }
         UpdateMode::ReadOnly => "at a start only",
         UpdateMode::PerBroker => "while it runs, for one broker",
         UpdateMode::ClusterWide => "while it runs, for one broker or all",

@@ -51,9 +51,14 @@ fn end(mut child: Child) -> (Option<i32>, String) {
 fn the_manual_has_the_keys_of_this_binary() {
     let tables = String::from_utf8(run(&["config", "--markdown"]).stdout).expect("text");
     assert!(tables.contains("\n| `ottla.shards` | "), "{tables}");
+    let manual = include_str!("../../docs/configuration.md");
     assert!(
-        include_str!("../../docs/configuration.md").ends_with(&tables),
-        "put the output of `ottla config --markdown` below the first paragraph of docs/configuration.md"
+        manual.starts_with("# Configuration\n\nThese are all keys"),
+        "the title or the introduction is lost"
+    );
+    assert!(
+        manual.ends_with(&tables),
+        "put the output of `ottla config --markdown` below the introduction of docs/configuration.md"
     );
 }
 

@@ -200,7 +200,7 @@ kinds! {
     Text, OptionalText => |it| "text", it.0;
     Flag, OptionalFlag => |it| "true or false", it.0;
     Number, OptionalNumber => |it| numbers(&it.1), it.0;
-    List => |it| "a list between commas", it.0;
+    List => |it| "a comma-separated list", it.0;
     Listeners => |it| "`http://host:port` or `https://host:port`, with commas between several", it.0;
     Choice => |it| it.1, it.0;
     Prefix => |_| "", "";

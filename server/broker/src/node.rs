@@ -5,6 +5,7 @@ pub mod format;
 pub mod joining;
 #[doc(hidden)]
 pub mod membership;
+mod network;
 pub mod znodes;
 
 use std::any::Any;
@@ -19,6 +20,7 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
+use self::network::Network;
 use crate::driver::dispatcher::Dispatcher;
 use crate::driver::metrics;
 use crate::driver::{Clock, Driver, Surroundings};
@@ -132,6 +134,8 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
     let mut signals = Signals::listen()?;
     // Until the end: while this node hands over, others need to reach it.
     let of_controllers = limits.apart(&config);
+    let mut network =
+        Network::new(Arc::clone(&driver), dispatcher.clone(), limits.clone(), of_controllers.clone());
     for listener in controllers {
         serve(listener, &of_controllers, [&forever, &forever]);
     }
@@ -164,8 +168,7 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
     tokio::task::block_in_place(|| security.reload());
     joining::say_what_is_not_heeded(&config, &driver.published().image);
     joining::warn_of_unlisted_controllers(&config, &driver.published().image);
-    let brokers: Vec<_> =
-        brokers.into_iter().map(|listener| serve(listener, &limits, [&closed, &parted])).collect();
+    network.start(brokers).await;
     let of_zookeeper = limits.of_zookeeper(&config);
     let zookeepers: Arc<[IpAddr]> = zookeeper
         .iter()
@@ -175,6 +178,8 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
     let zookeeper: Vec<_> =
         zookeeper.into_iter().map(|listener| serve(listener, &of_zookeeper, [&closed, &parted])).collect();
     drop(parted);
+    addresses.extend(network.addresses());
+    let network = tokio::spawn(network.follow(closed.clone()));
     let page = |(listener, has_tls): &(TcpListener, bool)| {
         Some(format!("http{}://{}/", if *has_tls { "s" } else { "" }, listener.local_addr().ok()?))
     };
@@ -208,14 +213,12 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
     // A client that comes back to a listener that still accepts would take a second to look
     // elsewhere.
     close.send_replace(true);
-    for mut listener in brokers.into_iter().chain(zookeeper) {
-        // One that has as many clients as it may have waits for one of them to go.
-        if tokio::time::timeout(PARTING, &mut listener).await.is_err() {
-            listener.abort();
-        }
+    for listener in zookeeper {
+        _ = listener.await;
     }
     part.send_replace(true);
     let _ = tokio::time::timeout(PARTING, part.closed()).await;
+    _ = network.await;
     stop(&driver, &dispatcher).await
 }
 

@@ -144,6 +144,14 @@ impl<S: LogStore> Connection<S> {
         }
     }
 
+    /// Sets the protocol of a listener that was opened after the node's start. Call it first.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_protocol(mut self, protocol: crate::config::SecurityProtocol) -> Self {
+        self.authentication = protocol.has_sasl().then(Box::default);
+        self
+    }
+
     /// Enables SASL logins; without this call a SASL listener refuses every client. `nonce` must be
     /// printable, free of commas and unguessable.
     #[must_use]

@@ -9,6 +9,7 @@ use super::authorizer::Authorizer;
 use super::error::ConfigError;
 use super::fields::{Password, config_struct};
 use super::listener::{Listener, parse_listeners, parse_protocol_map};
+use super::network::is_of_network;
 use super::rules;
 use super::settings::{Notice, Origin, Resolved, Setting, Settings, StartError, is_of_security};
 use super::topic::TopicConfig;
@@ -305,7 +306,7 @@ impl BrokerConfig {
     #[must_use]
     pub fn with_dynamic(&self, cluster: BTreeMap<String, String>, broker: BTreeMap<String, String>) -> Self {
         let mut settings = Settings { fixed: self.settings.fixed.clone(), cluster, broker };
-        let Ok(mut config) = Self::build(&settings) else {
+        let Ok(mut config) = Self::build_dynamic(&settings) else {
             // A conflict between other keys must not bring back the file's passwords.
             settings.cluster.retain(|name, _| is_of_security(name));
             settings.broker.retain(|name, _| is_of_security(name));
@@ -328,11 +329,23 @@ impl BrokerConfig {
         let mut settings = self.settings.clone();
         let layer = if per_broker { &mut settings.broker } else { &mut settings.cluster };
         layer.clone_from(configs);
-        Self::build(&settings).map_err(|(_, error)| error)
+        Self::build_dynamic(&settings)
+    }
+
+    /// Builds a configuration from settings of run time. Listeners and connection limits have their
+    /// own checks, so a conflict among them leaves the other keys in force.
+    pub(crate) fn build_dynamic(settings: &Settings) -> Result<Self, ConfigError> {
+        Self::build(settings).or_else(|_| {
+            let mut others = settings.clone();
+            others.cluster.retain(|name, _| !is_of_network(name));
+            others.broker.retain(|name, _| !is_of_network(name));
+            let config = Self::build(&others).map_err(|(_, error)| error)?;
+            Ok(Self { settings: settings.clone(), ..config })
+        })
     }
 
     /// The error names the key whose setting is at fault.
-    fn build(settings: &Settings) -> Result<Self, (&'static str, ConfigError)> {
+    pub(super) fn build(settings: &Settings) -> Result<Self, (&'static str, ConfigError)> {
         let mut config = BrokerConfig::from_values(settings, |settings, name| settings.in_force(name));
         config.derive(settings)?;
         rules::check(&config, settings)?;
@@ -443,7 +456,7 @@ impl Default for BrokerConfig {
 }
 
 /// `host:count,…`
-fn parse_ip_overrides(text: Option<String>) -> Result<SmallMap<String, i32>, ConfigError> {
+pub(super) fn parse_ip_overrides(text: Option<String>) -> Result<SmallMap<String, i32>, ConfigError> {
     let text = text.unwrap_or_default();
     let entries = text.split(',').map(str::trim).filter(|e| !e.is_empty());
     entries

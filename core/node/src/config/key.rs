@@ -168,7 +168,7 @@ impl ConfigKey {
             ConfigType::Int => "a 32-bit integer",
             ConfigType::Long => "a 64-bit integer",
             ConfigType::Double => "a number",
-            ConfigType::List => "a list between commas",
+            ConfigType::List => "a comma-separated list",
             ConfigType::Class => "a class name",
             ConfigType::String | ConfigType::Password => "text",
         };
@@ -181,13 +181,15 @@ impl ConfigKey {
             Bounds::OneOf(values) => return format!("one of {}", values.join(", ")),
             Bounds::OneOfIgnoringCase(values) => return format!("one of {}, in any case", values.join(", ")),
             Bounds::NonEmptyString => ", not empty".into(),
-            Bounds::Distinct => ", none twice".into(),
-            Bounds::DistinctNonEmpty => ", none twice, one at least".into(),
-            Bounds::SetOf(values) => format!(" of {}, none twice", values.join(", ")),
-            Bounds::NonEmptySetOf(values) => format!(" of {}, none twice, one at least", values.join(", ")),
-            Bounds::ThrottledReplicas => return "* or partition:broker pairs between commas".into(),
-            Bounds::QuorumVoters => return "id@host:port entries between commas".into(),
-            Bounds::BootstrapServers => return "host:port entries between commas".into(),
+            Bounds::Distinct => ", without duplicates".into(),
+            Bounds::DistinctNonEmpty => ", not empty and without duplicates".into(),
+            Bounds::SetOf(values) => format!(" of {}, without duplicates", values.join(", ")),
+            Bounds::NonEmptySetOf(values) => {
+                format!(" of {}, not empty and without duplicates", values.join(", "))
+            }
+            Bounds::ThrottledReplicas => return "* or comma-separated partition:broker pairs".into(),
+            Bounds::QuorumVoters => return "comma-separated id@host:port entries".into(),
+            Bounds::BootstrapServers => return "comma-separated host:port entries".into(),
             Bounds::ShareOffsetReset => return "latest, earliest or by_duration:PnDTnHnMn.nS".into(),
         };
         format!("{kind}{bounds}")

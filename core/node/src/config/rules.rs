@@ -184,7 +184,7 @@ mod tests {
     fn what_no_listener_uses_is_spoken_of_and_starts() {
         for (properties, said) in [
             ("ssl.endpoint.identification.algorithm=", "no listener uses it"),
-            ("ssl.protocol=TLS", "no listener uses it"),
+            ("ssl.protocol=TLS", "ssl.enabled.protocols"),
             ("ssl.keystore.location=/k\nssl.keystore.password=p", "no listener uses it"),
             ("sasl.enabled.mechanisms=PLAIN", "no listener uses it"),
             ("quota.producer.default=1", "a key of before Kafka 4.0"),

@@ -164,14 +164,7 @@ impl Settings {
                 let (name, origin) = (name.clone(), setting.origin.clone());
                 notices.push(Notice::NoComment { name, origin });
             }
-            let reason = match key.status {
-                Status::Ignored(reason) => reason,
-                _ if is_of_secure_listeners(key) => continue,
-                _ if of_listener && key.name != "max.connection.creation.rate" => {
-                    "it is honoured for all listeners, not for one"
-                }
-                _ => continue,
-            };
+            let Some(reason) = why_ignored(key, of_listener) else { continue };
             if setting.origin != Origin::SingleNode && (of_listener || !is_default(key, &setting.value)) {
                 notices.push(Notice::WithoutEffect {
                     name: name.clone(),
@@ -234,6 +227,34 @@ impl Settings {
         };
         self.fixed.iter().filter_map(notice).collect()
     }
+}
+
+/// Returns the reason for a warning that a key has no effect. With `of_listener` the key has a
+/// listener's prefix.
+fn why_ignored(key: &ConfigKey, of_listener: bool) -> Option<&'static str> {
+    let is_per_listener =
+        is_of_secure_listeners(key) || matches!(key.name, "max.connections" | "max.connection.creation.rate");
+    match key.status {
+        // The store is read in its own format, which is all that the key asks for.
+        Status::Ignored(table::STORE_FORMAT) => None,
+        Status::Ignored(reason) => Some(reason),
+        _ => (of_listener && !is_per_listener).then_some("it is honoured for all listeners, not for one"),
+    }
+}
+
+/// Returns the reason why a broker key has no effect when it is set at run time: for one broker
+/// (`per_broker`), or for all.
+pub(crate) fn why_dynamic_key_is_ignored(name: &str, per_broker: bool) -> Option<&'static str> {
+    let Some((key, of_listener)) = find(name) else { return Some("there is no such key") };
+    why_ignored(key, of_listener).or(match key.name {
+        _ if key.update_mode == UpdateMode::ReadOnly || key.name == "config.providers" => {
+            Some("it is read only from the node's file, at startup")
+        }
+        "confluent.balancer.enable" | "confluent.balancer.heal.broker.failure.threshold.ms" if per_broker => {
+            Some("the balancer reads the value for all brokers, so use --broker-defaults")
+        }
+        _ => None,
+    })
 }
 
 /// The row for a name, also when it is qualified as `listener.name.{listener}.{key}`.

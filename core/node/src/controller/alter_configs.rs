@@ -2,7 +2,7 @@
 
 use ottla_base::tree::IntoTree as _;
 use ottla_base::tree::{BTreeMap, BTreeSet};
-use ottla_protocol::messages::alter_configs_request::AlterConfigsRequest;
+use ottla_protocol::messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
 use ottla_protocol::messages::alter_configs_response::{self, AlterConfigsResponse};
 use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterableConfig, IncrementalAlterConfigsRequest,
@@ -17,6 +17,7 @@ use crate::config::{
     self, AlterOp, Alteration, BrokerConfig, ConfigError, Scope, validate_broker_configs,
     validate_client_metrics_configs, validate_group_configs, validate_topic_configs,
 };
+use crate::metadata::broker_configs::confirmation_key;
 use crate::metadata::{ConfigResource, ConfigResourceType, MetadataImage, goals};
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -53,15 +54,10 @@ pub fn alter_configs(
     broker: &BrokerConfig,
     request: &AlterConfigsRequest,
 ) -> (Vec<MetadataRecord>, AlterConfigsResponse) {
-    let resources = request.resources.iter().map(|resource| {
-        let set = |name: &Str, value: &Option<Str>| AlterableConfig {
-            name: name.clone(),
-            config_operation: AlterOp::Set as i8,
-            value: value.clone(),
-        };
-        let asked = resource.configs.iter().map(|one| set(&one.name, &one.value));
-        (resource.resource_type, resource.resource_name.clone(), asked.collect())
-    });
+    let resources = request
+        .resources
+        .iter()
+        .map(|resource| (resource.resource_type, resource.resource_name.clone(), as_operations(resource)));
     let (records, outcomes) = alter(image, broker, resources.collect(), true);
     let responses = outcomes.into_iter().map(|(resource_type, resource_name, outcome)| {
         let (error_code, error_message) = ApiError::split(outcome);
@@ -137,12 +133,11 @@ fn alter_resource(
     let mut alterations = parse(asked)?;
     check_name(image, broker, resource_type, name)?;
     let resource = ConfigResource::new(resource_type, name.detached());
-    let mut current = texts(&image.configs.of(&resource));
-    current.retain(|key, _| !key.starts_with(goals::PREFIX));
+    let current = image.visible_configs(&resource);
     alterations.retain(|it| !it.name.starts_with(goals::PREFIX));
     let alterations = if replace { with_removals(alterations, &current) } else { alterations };
     check_elr(image, &resource, resource_type, &alterations)?;
-    let changes =
+    let mut changes =
         config::alter_configs(scope(resource_type), &current, &alterations).map_err(invalid_config)?;
     let mut after = current.clone();
     for (key, value) in &changes {
@@ -167,6 +162,13 @@ fn alter_resource(
             return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, sentence));
         }
     }
+    if resource_type == ConfigResourceType::Broker {
+        // AlterConfigs has to repeat every key to change one, which confirms none of the others.
+        let repeats_others = replace && after != current;
+        let meant =
+            changes.iter().filter(|(key, value)| !repeats_others || current.get(key) != value.as_ref());
+        changes.extend(confirmations(meant)?);
+    }
     let record = |(key, value): (String, Option<String>)| {
         ConfigRecord {
             resource_type: resource.kind,
@@ -177,6 +179,64 @@ fn alter_resource(
         .into()
     };
     Ok(changes.into_iter().map(record).collect())
+}
+
+/// Returns the further changes that make listeners and connection limits act.
+fn confirmations<'a>(
+    changes: impl Iterator<Item = &'a (String, Option<String>)>,
+) -> Result<Vec<(String, Option<String>)>, ApiError> {
+    let mut confirmations = Vec::new();
+    for (key, value) in changes.filter(|(key, _)| config::is_of_network(key)) {
+        if let Some(text) = value {
+            config::check_network_value(key, text).map_err(|error| invalid_request(error.to_string()))?;
+        }
+        let confirmation = confirmation_key(key);
+        if i16::try_from(confirmation.len()).is_err() {
+            return Err(invalid_request("The name of the listener is too long."));
+        }
+        confirmations.push((confirmation, value.clone()));
+    }
+    Ok(confirmations)
+}
+
+/// Checks a change of listeners or connection limits against the file of the node that was asked.
+/// The controller reports all other faults of the request. With `replace`, keys that are not given
+/// are removed.
+pub(crate) fn check_network(
+    image: &MetadataImage,
+    node: &BrokerConfig,
+    resource: &ConfigResource,
+    asked: &[AlterableConfig],
+    replace: bool,
+) -> Result<(), ApiError> {
+    let is_own = resource.name.parse() == Ok(node.node_id);
+    if resource.kind != ConfigResourceType::Broker.code() || !(is_own || resource.name.is_empty()) {
+        return Ok(());
+    }
+    let Ok(alterations) = parse(asked) else { return Ok(()) };
+    let current = image.visible_configs(resource);
+    let alterations = if replace { with_removals(alterations, &current) } else { alterations };
+    let changes = config::alter_configs(Scope::Broker, &current, &alterations).unwrap_or_default();
+    let before = image.network_settings(node.node_id);
+    let mut after = before.clone();
+    let layer = if is_own { &mut after.broker } else { &mut after.cluster };
+    for (key, value) in changes {
+        match value {
+            Some(value) => layer.insert(key, value),
+            None => layer.remove(&key),
+        };
+    }
+    before.check_change(&after, node).map_err(|error| invalid_request(error.to_string()))
+}
+
+/// Returns a resource of AlterConfigs as the operations of IncrementalAlterConfigs.
+pub(crate) fn as_operations(resource: &AlterConfigsResource) -> Vec<AlterableConfig> {
+    let operations = resource.configs.iter().map(|config| AlterableConfig {
+        name: config.name.clone(),
+        config_operation: AlterOp::Set as i8,
+        value: config.value.clone(),
+    });
+    operations.collect()
 }
 
 /// The resources that are named more than once.
@@ -306,10 +366,6 @@ fn scope(resource_type: ConfigResourceType) -> Scope {
         ConfigResourceType::ClientMetrics => Scope::ClientMetrics,
         ConfigResourceType::Group => Scope::Group,
     }
-}
-
-fn texts(configs: &BTreeMap<Str, Str>) -> BTreeMap<String, String> {
-    configs.iter().map(|(key, value)| (key.to_string(), value.to_string())).into_map()
 }
 
 fn invalid_request(sentence: impl Into<Str>) -> ApiError {

@@ -5,6 +5,7 @@
 //! image that lacked one would delete it for the whole cluster.
 
 pub mod acls;
+pub(crate) mod broker_configs;
 pub mod cluster;
 pub mod configs;
 pub mod delta;

@@ -2,7 +2,8 @@
 
 use ottla_auth::{Keys, NodeSettings};
 
-use crate::config::{Settings, is_of_security};
+use crate::config::{Settings, decides_listeners, is_of_security};
+use crate::metadata::goals;
 
 impl NodeSettings for Settings {
     /// Keys that are set at run time override the file's.
@@ -29,5 +30,6 @@ pub(crate) fn decides_logins(key: &str) -> bool {
         "ssl.keystore.certificate.chain",
         "ssl.key.password",
     ];
-    is_of_security(key) && !OF_KEY_STORE.iter().any(|name| key.ends_with(name))
+    let is_harmless = key.starts_with(goals::PREFIX) || OF_KEY_STORE.iter().any(|name| key.ends_with(name));
+    decides_listeners(key) || is_of_security(key) && !is_harmless
 }

@@ -142,6 +142,7 @@ impl<S: Durable> Driver<S> {
         let mut node = Node::open(&mut cx, config, seed)?;
         security.publish(&node.published);
         security.watch();
+        node.published.config_warnings(&node.config).iter().for_each(|sentence| logging::warn_once(sentence));
         if node.config.serves_zookeeper() {
             node.open_zookeeper(&mut cx)?;
         }
@@ -460,6 +461,7 @@ impl<S: Durable> Driver<S> {
 
     fn publish(&self, published: &Arc<Published>, ready: &mut Ready<S>) {
         self.security.publish(published);
+        published.config_warnings(&self.config).iter().for_each(|sentence| logging::warn_once(sentence));
         self.count_changes(published);
         for message in router::announcements(self.shards.len(), [].iter(), published) {
             self.post(message, ready);

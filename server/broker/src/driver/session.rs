@@ -50,7 +50,7 @@ impl<S: Durable> Service for Driver<S> {
     }
 
     fn connection_limits(&self, listener: &str, host: IpAddr) -> ConnectionLimits {
-        ConnectionLimits::new(&self.config, &self.published().image, listener, host)
+        ConnectionLimits::new(&self.security.listening(), &self.published().image, listener, host)
     }
 
     fn address(&self, node: i32, listener: &str) -> Option<Target> {
@@ -66,7 +66,7 @@ impl<S: Durable> Driver<S> {
         proof: Proof,
         outbox: Arc<dyn Outbox>,
     ) -> Box<dyn Session> {
-        let protocol = self.config.security_protocol(&peer.listener);
+        let protocol = self.security.listening().security_protocol(&peer.listener);
         if protocol.has_tls() && proof == Proof::None {
             return turn_away(&*outbox, "the clients of this listener come by its TLS");
         }
@@ -82,7 +82,8 @@ impl<S: Durable> Driver<S> {
                 listener: (*peer.listener).into(),
                 host: format!("/{}", peer.host).into(),
             };
-            let machine = Connection::new(peer, Arc::clone(&self.config), published, shards, seed);
+            let machine = Connection::new(peer, Arc::clone(&self.config), published, shards, seed)
+                .with_protocol(protocol);
             let machine = match (proof, realm) {
                 (Proof::Visitor(user), _) => machine.of_user(user),
                 (Proof::Tls(Some(user)), _) if !protocol.has_sasl() => machine.of_user(user),

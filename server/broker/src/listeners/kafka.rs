@@ -17,6 +17,7 @@ use crate::driver::Clock;
 use crate::driver::dispatcher::Dispatcher;
 use crate::driver::outbox::TcpOutbox;
 use crate::driver::service::{Peer, Proof, Service, Session};
+use crate::listeners::counts::{ConnectionCounts, CountedConnection};
 use crate::listeners::frames::FrameReader;
 use crate::listeners::zookeeper;
 use crate::memory::{COUNTED_MIN, Charge, Memory};
@@ -57,7 +58,9 @@ pub struct KafkaListener {
 pub struct Limits {
     request_bytes_max: usize,
     idle_max: Option<Duration>,
+    /// The share of the process's file descriptors.
     connections: Arc<Semaphore>,
+    counts: Arc<ConnectionCounts>,
     per_ip: Arc<PerIp>,
     rates: Arc<Mutex<ConnectionRates>>,
     memory: Arc<Memory>,
@@ -75,8 +78,20 @@ pub struct Stops {
 #[derive(Debug)]
 struct PerIp {
     counts: Mutex<HashMap<IpAddr, usize>>,
+    limits: Arc<Mutex<IpLimits>>,
+}
+
+/// `max.connections.per.ip` and its overrides.
+#[derive(Debug)]
+struct IpLimits {
     max: usize,
     overrides: HashMap<IpAddr, usize>,
+}
+
+/// The reasons for which the node closes a connection that behaves well.
+struct Closing {
+    stop: watch::Receiver<bool>,
+    counted: CountedConnection,
 }
 
 /// One client's place in the count of its address.
@@ -118,11 +133,10 @@ impl KafkaListener {
         mut stops: Stops,
     ) {
         loop {
-            let permit = limits.permit().await;
-            let accepted = tokio::select! {
+            let (permit, accepted) = tokio::select! {
                 biased;
                 () = stopped(&mut stops.listener) => return,
-                accepted = self.socket.accept() => accepted,
+                accepted = async { (limits.permit().await, self.socket.accept().await) } => accepted,
             };
             let (stream, address) = match accepted {
                 Ok(accepted) => accepted,
@@ -156,12 +170,17 @@ impl KafkaListener {
                 tracing::info!(target: "kafka.network", %host, listener = %self.name, "refusing a connection: too many from this address");
                 continue;
             };
+            let counted = tokio::select! {
+                () = stopped(&mut stops.listener) => return,
+                counted = limits.counts.admit(&self.name) => counted,
+            };
             let peer = Peer { listener: Arc::clone(&self.name), host };
             let (service, dispatcher, limits) = (Arc::clone(&service), dispatcher.clone(), limits.clone());
-            let mut stop = stops.connections.clone();
+            let mut closing = Closing { stop: stops.connections.clone(), counted };
             tokio::spawn(async move {
                 let _place = place;
-                serve_connection(stream, peer, self.protocol, service, dispatcher, &limits, &mut stop).await;
+                serve_connection(stream, peer, self.protocol, service, dispatcher, &limits, &mut closing)
+                    .await;
             });
         }
     }
@@ -175,7 +194,7 @@ async fn serve_connection(
     service: Arc<dyn Service>,
     dispatcher: Dispatcher,
     limits: &Limits,
-    stop: &mut watch::Receiver<bool>,
+    closing: &mut Closing,
 ) {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(target: "kafka.network", %error, "TCP_NODELAY");
@@ -204,6 +223,10 @@ async fn serve_connection(
         }
         _ => return,
     };
+    if *closing.stop.borrow() {
+        // The listener was closed during the handshake, and its name may have another protocol now.
+        return;
+    }
     let outbox = Arc::new(TcpOutbox::new(writer, dispatcher, Arc::clone(&limits.memory)));
     let session = service.connected_with(peer, proof, Arc::clone(&outbox) as _);
     match word {
@@ -214,7 +237,7 @@ async fn serve_connection(
         }
         None => tokio::select! {
             biased;
-            () = read_requests(reader, host, pending.as_ref(), &*session, &outbox, limits, stop) => {}
+            () = read_requests(reader, host, pending.as_ref(), &*session, &outbox, limits, closing) => {}
             () = dismissed(pending.as_ref(), &*session) => {
                 tracing::debug!(target: "kafka.network", %host, "closing a connection without a login");
             }
@@ -249,13 +272,14 @@ async fn read_requests(
     session: &dyn Session,
     outbox: &TcpOutbox,
     limits: &Limits,
-    stop: &mut watch::Receiver<bool>,
+    Closing { stop, counted }: &mut Closing,
 ) {
     let memory = &limits.memory;
     let bytes_max = pending.map_or(usize::MAX, |(_, bytes_max)| *bytes_max).min(limits.request_bytes_max);
     let mut frames = FrameReader::new(bytes_max, Arc::clone(memory));
     let mut idle = Idle::new(limits.idle_max);
     let mut parting = Parting { stop, until: None };
+    let mut evicted = std::pin::pin!(counted.evicted());
     let mut has_produced = false;
     loop {
         if parting.is_over(|| frames.is_empty() && session.may_part()) {
@@ -313,7 +337,10 @@ async fn read_requests(
             () = outbox.stuck() => if !outbox.drain_in_time().await { return },
             read = frames.fill(&mut read) => match read {
                 Ok(0) => break,
-                Ok(_) => idle.is_active(),
+                Ok(_) => {
+                    idle.is_active();
+                    counted.mark_used();
+                }
                 Err(error) => {
                     tracing::debug!(target: "kafka.network", %host, %error, "a connection broke");
                     break;
@@ -322,6 +349,10 @@ async fn read_requests(
             () = frames_wanted_back(since, memory) => {
                 tracing::info!(target: "kafka.network", %host, "closing the connection of a client whose request does not end");
                 return;
+            }
+            () = &mut evicted => {
+                tracing::info!(target: "kafka.network", %host, "closing a connection: there are more than max.connections");
+                break;
             }
             () = idle.passed(outbox) => {
                 tracing::debug!(target: "kafka.network", %host, "closing an idle connection");
@@ -434,25 +465,14 @@ impl Idle {
 }
 
 impl Limits {
-    /// As the configuration says. Names in `max.connections.per.ip.overrides` are looked up here,
-    /// once.
+    /// As the configuration says. Names in `max.connections.per.ip.overrides` are looked up here.
     pub async fn new(config: &BrokerConfig) -> Self {
-        let mut overrides = HashMap::new();
-        for (host, max) in &config.max_connections_per_ip_overrides {
-            match tokio::net::lookup_host((host.as_str(), 0)).await {
-                Ok(addresses) => {
-                    overrides.extend(addresses.map(|address| (address.ip().to_canonical(), bound(*max))));
-                }
-                Err(error) => {
-                    tracing::warn!(target: "kafka.network", %host, %error, "max.connections.per.ip.overrides: unknown host");
-                }
-            }
-        }
-        let per_ip = PerIp { counts: Mutex::default(), max: bound(config.max_connections_per_ip), overrides };
+        let per_ip = PerIp::new(IpLimits::resolve(config).await);
         Self {
             request_bytes_max: bound(config.socket_request_max_bytes),
             idle_max: u64::try_from(config.connections_max_idle_ms).ok().map(Duration::from_millis),
-            connections: places(config, DescriptorShares::of_process().connections),
+            connections: places(DescriptorShares::of_process().connections),
+            counts: ConnectionCounts::new(config),
             per_ip: Arc::new(per_ip),
             rates: Arc::new(Mutex::new(ConnectionRates::new(config))),
             memory: Memory::new(config.queued_max_request_bytes),
@@ -460,15 +480,28 @@ impl Limits {
         }
     }
 
+    /// Applies new limits on the number of connections. Open connections stay counted.
+    pub(crate) async fn reconfigure(&self, config: &BrokerConfig) {
+        self.counts.reconfigure(config);
+        let per_ip = IpLimits::resolve(config).await;
+        *self.per_ip.limits.lock().unwrap_or_else(PoisonError::into_inner) = per_ip;
+    }
+
     /// The account of long requests and unsent answers.
     pub fn memory(&self) -> &Arc<Memory> {
         &self.memory
     }
 
-    /// The same for other listeners, whose connections come at a rate of their own.
+    /// Returns limits for other listeners, whose connections are counted and paced separately.
     #[must_use]
     pub fn apart(&self, config: &BrokerConfig) -> Self {
-        Self { rates: Arc::new(Mutex::new(ConnectionRates::new(config))), ..self.clone() }
+        let per_ip = PerIp { counts: Mutex::default(), limits: Arc::clone(&self.per_ip.limits) };
+        Self {
+            counts: ConnectionCounts::new(config),
+            per_ip: Arc::new(per_ip),
+            rates: Arc::new(Mutex::new(ConnectionRates::new(config))),
+            ..self.clone()
+        }
     }
 
     /// The same for ZooKeeper's listeners, which count the connections of an address for
@@ -476,15 +509,17 @@ impl Limits {
     #[must_use]
     pub fn of_zookeeper(&self, config: &BrokerConfig) -> Self {
         let max = usize::try_from(config.ottla_zookeeper_max_client_cnxns).ok().filter(|max| *max > 0);
-        let per_ip =
-            PerIp { counts: Mutex::default(), max: max.unwrap_or(usize::MAX), overrides: HashMap::new() };
+        let per_ip = PerIp::new(IpLimits { max: max.unwrap_or(usize::MAX), overrides: HashMap::new() });
         Self { per_ip: Arc::new(per_ip), ..self.apart(config) }
     }
 
     /// The same for the page's listeners: who looks does not take a client's place.
     #[must_use]
     pub fn of_the_page(&self, config: &BrokerConfig) -> Self {
-        Self { connections: places(config, DescriptorShares::of_process().page), ..self.clone() }
+        Self {
+            connections: places(bound(config.max_connections).min(DescriptorShares::of_process().page)),
+            ..self.clone()
+        }
     }
 
     /// `connections.max.idle.ms`
@@ -522,14 +557,42 @@ impl Limits {
 
     /// A place in the count of this address, if it has one left.
     pub fn admit(&self, host: IpAddr, permit: OwnedSemaphorePermit) -> Option<Place> {
-        let max = self.per_ip.overrides.get(&host).copied().unwrap_or(self.per_ip.max);
+        let max = self.per_ip.max(host);
         let mut counts = self.per_ip.counts.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = counts.entry(host).or_default();
-        if *count >= max {
+        if counts.get(&host).copied().unwrap_or(0) >= max {
             return None;
         }
-        *count += 1;
+        *counts.entry(host).or_default() += 1;
         Some(Place { per_ip: Arc::clone(&self.per_ip), host, _permit: permit })
+    }
+}
+
+impl PerIp {
+    fn new(limits: IpLimits) -> Self {
+        Self { counts: Mutex::default(), limits: Arc::new(Mutex::new(limits)) }
+    }
+
+    fn max(&self, host: IpAddr) -> usize {
+        let limits = self.limits.lock().unwrap_or_else(PoisonError::into_inner);
+        limits.overrides.get(&host).copied().unwrap_or(limits.max)
+    }
+}
+
+impl IpLimits {
+    /// Looks up the host names of the overrides.
+    async fn resolve(config: &BrokerConfig) -> Self {
+        let mut overrides = HashMap::new();
+        for (host, max) in &config.max_connections_per_ip_overrides {
+            match tokio::net::lookup_host((host.trim_matches(['[', ']']), 0)).await {
+                Ok(addresses) => {
+                    overrides.extend(addresses.map(|address| (address.ip().to_canonical(), bound(*max))));
+                }
+                Err(error) => {
+                    tracing::warn!(target: "kafka.network", %host, %error, "max.connections.per.ip.overrides: unknown host");
+                }
+            }
+        }
+        Self { max: bound(config.max_connections_per_ip), overrides }
     }
 }
 
@@ -545,9 +608,8 @@ impl Drop for Place {
     }
 }
 
-/// `max.connections`, within a share of the descriptors: the logs need theirs.
-fn places(config: &BrokerConfig, share: usize) -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(bound(config.max_connections).min(share).min(Semaphore::MAX_PERMITS)))
+fn places(count: usize) -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(count.min(Semaphore::MAX_PERMITS)))
 }
 
 fn bound(number: i32) -> usize {

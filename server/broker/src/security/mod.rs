@@ -7,12 +7,12 @@ pub(crate) mod warning;
 
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, Once, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
 pub(crate) use ottla_link::process::{nonce, now_ms};
 pub use ottla_link::{credentials, identity_provider};
-use ottla_node::config::BrokerConfig;
+use ottla_node::config::{BrokerConfig, Listener};
 use ottla_node::metadata::Published;
 use ottla_node::security::{Keys, User};
 use tokio::net::TcpStream;
@@ -30,6 +30,9 @@ const LOOK_AGAIN: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Security {
     config: Arc<BrokerConfig>,
+    /// `config` with the listeners that are open now.
+    listening: RwLock<Arc<BrokerConfig>>,
+    watcher: Once,
     settings: RwLock<Arc<SecuritySettings>>,
     /// The settings and files that `settings` were read from.
     sources: Mutex<Sources>,
@@ -53,6 +56,8 @@ impl Security {
                 &sources.0,
                 &SecuritySettings::default(),
             )?)),
+            listening: RwLock::new(Arc::clone(&config)),
+            watcher: Once::new(),
             config,
             sources: Mutex::new(sources),
             published: RwLock::new(Published::first(Default::default(), -1, 0, 0)),
@@ -71,6 +76,35 @@ impl Security {
         self.settings()
     }
 
+    /// Returns the node's configuration at its start, with the listeners that are open now.
+    pub(crate) fn listening(&self) -> Arc<BrokerConfig> {
+        Arc::clone(&self.listening.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Reads the TLS and SASL of a listener that is about to open. The error is a sentence.
+    pub(crate) fn add_listener(self: &Arc<Self>, listener: &Listener) -> Result<(), String> {
+        let mut known = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut listening = Arc::unwrap_or_clone(self.listening());
+        listening.listeners.retain(|open| open.name != listener.name);
+        listening.listeners.push(listener.clone());
+        listening.security_protocols.insert(listener.name.clone(), listener.security_protocol);
+        let sources = Sources::of(&self.published().image.in_force(&self.config));
+        let settings = SecuritySettings::new(&listening, &sources.0, &self.settings())?;
+        *self.settings.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(settings);
+        *self.listening.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(listening);
+        *known = sources;
+        drop(known);
+        self.watch();
+        Ok(())
+    }
+
+    /// Stops reading the stores of a closed listener. Its protocol stays known, so a connection
+    /// that was just accepted still has to log in.
+    pub(crate) fn remove_listener(&self, name: &str) {
+        let mut listening = self.listening.write().unwrap_or_else(PoisonError::into_inner);
+        Arc::make_mut(&mut listening).listeners.retain(|open| open.name != name);
+    }
+
     /// Takes the newest users, ACLs and settings.
     pub(crate) fn publish(&self, published: &Arc<Published>) {
         *self.published.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(published);
@@ -86,6 +120,10 @@ impl Security {
             return;
         }
         self.reload();
+        self.watcher.call_once(|| self.spawn_watcher());
+    }
+
+    fn spawn_watcher(self: &Arc<Self>) {
         let this = Arc::downgrade(self);
         std::thread::spawn(move || {
             while let Some(this) = this.upgrade() {
@@ -108,7 +146,7 @@ impl Security {
         if *known == sources {
             return;
         }
-        match SecuritySettings::new(&self.config, &sources.0, &self.settings()) {
+        match SecuritySettings::new(&self.listening(), &sources.0, &self.settings()) {
             Ok(settings) => {
                 *self.settings.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(settings);
                 *known = sources;

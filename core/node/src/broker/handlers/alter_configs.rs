@@ -16,7 +16,7 @@ use crate::broker::request::Request;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse, alter_configs};
 use crate::loggers::{self, LevelChange};
 use crate::machine::Effect;
-use crate::metadata::ConfigResourceType;
+use crate::metadata::{ConfigResource, ConfigResourceType};
 
 /// What was decided here of a request.
 #[derive(Clone, Debug, Default)]
@@ -41,7 +41,13 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         }
         if resource.resource_type != ConfigResourceType::BrokerLogger.code() {
             let foreign = foreign(env, request, resource.resource_type, &resource.resource_name)
-                .or_else(|| unknown_directory(env, resource));
+                .or_else(|| unknown_directory(env, resource))
+                .or_else(|| {
+                    let altered =
+                        ConfigResource { kind: resource.resource_type, name: resource.resource_name.clone() };
+                    alter_configs::check_network(env.image(), env.config, &altered, &resource.configs, false)
+                        .err()
+                });
             return foreign.filter(|_| alter_configs::parse(&resource.configs).is_ok()).map(Err);
         }
         let changes = changes(env, resource);
@@ -65,7 +71,13 @@ pub fn handle_all<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body
     let name =
         |it: &alter_configs_request::AlterConfigsResource| (it.resource_type, it.resource_name.clone());
     let own = part(&mut asked.resources, name, |resource, _| {
-        foreign(env, request, resource.resource_type, &resource.resource_name).map(Err)
+        let altered = ConfigResource { kind: resource.resource_type, name: resource.resource_name.clone() };
+        let operations = alter_configs::as_operations(resource);
+        foreign(env, request, altered.kind, &altered.name)
+            .or_else(|| {
+                alter_configs::check_network(env.image(), env.config, &altered, &operations, true).err()
+            })
+            .map(Err)
     });
     if asked.resources.is_empty() && !own.0.is_empty() {
         return resume(request, own, ControllerResponse::AlterConfigs(AlterConfigsResponse::default()));

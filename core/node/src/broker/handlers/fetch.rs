@@ -109,6 +109,10 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     let refused = parts.iter().any(|part| matches!(part.read, Some(Err(ErrorCode::NotLeaderOrFollower))));
     let quota = if reader.replica.is_some() { i32::MAX } else { bytes_max(env, request) };
     let max_bytes = asked.max_bytes.min(env.config.fetch_max_bytes).min(quota).max(0);
+    let remote_wait_ms = match env.config.remote_log_storage_system_enable {
+        true => env.image().dynamic_number(env.config.node_id, "remote.fetch.max.wait.ms"),
+        false => None,
+    };
     let mut partial = PendingFetch {
         resolved,
         reader,
@@ -116,7 +120,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         min_bytes: if refused { 0 } else { u64::try_from(asked.min_bytes.min(max_bytes)).unwrap_or(0) },
         max_bytes: u64::try_from(max_bytes).unwrap_or(0),
         deadline: now.plus_ms(i64::from(asked.max_wait_ms)),
-        remote_deadline: now.plus_ms(env.config.remote_fetch_max_wait_ms.into()),
+        remote_deadline: now.plus_ms(remote_wait_ms.unwrap_or(env.config.remote_fetch_max_wait_ms).into()),
         parts,
         phase: FetchStage::ReadingAll { unread: 0 },
     };

@@ -8,6 +8,7 @@ keys! { KEYS: Broker, internal = false;
     /// Whether a topic is created when a client first asks for it.
     "auto.create.topics.enable" Boolean = "true", Any, High, ReadOnly, Honoured;
     /// Providers that fill in values from variables and files when the server reads its own file.
+    /// Set at run time, the key is without effect.
     "config.providers" List = "", Distinct, Low, ClusterWide, Honoured;
     /// Plugin that may veto new topics.
     "create.topic.policy.class.name" Class = null, Any, Low, ReadOnly, NotBuilt;

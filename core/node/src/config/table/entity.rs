@@ -77,7 +77,8 @@ keys! { TOPIC_KEYS: Topic, internal = false;
     /// Level of gzip when the broker compresses this topic: 1 is fastest, 9 smallest, -1 the
     /// codec's own choice.
     "compression.gzip.level" Int = "-1", LevelOrMinusOne(1, 9), Medium, Entity, Honoured;
-    /// Level of lz4 when the broker compresses this topic: 1 is fastest, 17 smallest.
+    /// Level of lz4 when the broker compresses this topic. As in Kafka, 9 selects the fast
+    /// compressor; among the other levels, 1 is fastest and 17 smallest.
     "compression.lz4.level" Int = "9", Between(1, 17), Medium, Entity, Honoured;
     /// Codec in which this topic is stored; `producer` keeps batches as they came.
     "compression.type" String = "producer", OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]), Medium, Entity, Honoured;

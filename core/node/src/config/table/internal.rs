@@ -49,7 +49,7 @@ keys! { KEYS: Broker, internal = true;
     "remote.log.manager.task.retry.backoff.ms" Long = "500", AtLeast(1), Low, ReadOnly, Ignored(REMOTE);
     /// Random part of the pauses between tries of a task of tiered storage.
     "remote.log.manager.task.retry.jitter" Double = "0.2", UpTo(0.5), Low, ReadOnly, Ignored(REMOTE);
-    /// How long a start may take before it is archived.
+    /// The longest time that startup may take.
     "server.max.startup.time.ms" Long = "9223372036854775807", AtLeast(0), Medium, ReadOnly, Ignored(WATCHDOG);
     /// How often share partitions without news are written as a snapshot.
     "share.coordinator.cold.partition.snapshot.interval.ms" Int = "300000", AtLeast(1), Low, ReadOnly, Ignored(SHARE);

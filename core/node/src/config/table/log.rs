@@ -6,7 +6,8 @@ keys! { KEYS: Broker, internal = false;
     /// Level of gzip when the broker compresses: 1 is fastest, 9 smallest, -1 the codec's own
     /// choice.
     "compression.gzip.level" Int = "-1", LevelOrMinusOne(1, 9), Medium, ClusterWide, Honoured;
-    /// Level of lz4 when the broker compresses: 1 is fastest, 17 smallest.
+    /// Level of lz4 when the broker compresses. As in Kafka, 9 selects the fast compressor; among
+    /// the other levels, 1 is fastest and 17 smallest.
     "compression.lz4.level" Int = "9", Between(1, 17), Medium, ClusterWide, Honoured;
     /// Codec in which batches are stored; `producer` keeps them as they came.
     "compression.type" String = "producer", OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]), High, ClusterWide, Honoured;

@@ -43,6 +43,9 @@ mod security;
 mod share;
 mod transaction;
 
+/// Why the type of a key store or trust store is accepted without effect.
+pub(super) const STORE_FORMAT: &str = "JKS, PKCS12 and PEM are recognized by their content";
+
 /// What a row is written with.
 mod rows {
     pub(super) use super::super::key::Bounds::*;
@@ -72,6 +75,8 @@ mod rows {
         "brokers reach the metadata topic by their inter-broker listener";
     pub(super) const SHARDS: &str = "threads follow from `ottla.shards` and the machine's cores";
     pub(super) const SHARE: &str = "an idle share-partition gets a new snapshot when its log is pruned";
+    pub(super) const TLS_VERSION: &str =
+        "a connection uses the newest version that `ssl.enabled.protocols` allows";
     pub(super) const TRANSACTIONS: &str = "a transaction has its own timer, and is acted upon when it is due";
     pub(super) const OFFLOAD: &str = "assignors run on the thread of their coordinator";
     pub(super) const WARM_UP: &str = "all tasks that are to move warm up at the same time";

@@ -16,11 +16,13 @@ keys! { KEYS: Broker, internal = false;
     "inter.broker.listener.name" String = null, Any, Medium, ReadOnly, Honoured;
     /// Which security protocol each listener uses.
     "listener.security.protocol.map" String = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", Any, Low, PerBroker, Honoured;
-    /// Addresses to listen on, as `NAME://host:port`; no host means every interface.
+    /// Addresses to listen on, as `NAME://host:port`; no host means every interface. Controller
+    /// listeners and advertised addresses change only with a restart.
     "listeners" List = "PLAINTEXT://:9092", DistinctNonEmpty, High, PerBroker, Honoured;
     /// Maximum number of new connections per second.
     "max.connection.creation.rate" Int = "2147483647", AtLeast(0), Medium, ClusterWide, Honoured;
-    /// Maximum number of connections at the same time.
+    /// Maximum number of connections at the same time; further ones wait.
+    /// `listener.name.NAME.max.connections` limits one listener.
     "max.connections" Int = "2147483647", AtLeast(0), Medium, ClusterWide, Honoured;
     /// Maximum number of connections from one address at the same time.
     "max.connections.per.ip" Int = "2147483647", AtLeast(0), Medium, ClusterWide, Honoured;
@@ -30,7 +32,8 @@ keys! { KEYS: Broker, internal = false;
     "num.io.threads" Int = "8", AtLeast(1), High, ClusterWide, Ignored(SHARDS);
     /// Threads that read and write the network.
     "num.network.threads" Int = "3", AtLeast(1), High, ClusterWide, Ignored(SHARDS);
-    /// Bytes of requests that may wait before no more is read from the network; -1 for no limit.
+    /// Bytes of requests and unsent responses that may wait before no more is read from the
+    /// network; -1 means a quarter of the available memory.
     "queued.max.request.bytes" Long = "-1", Any, Medium, ReadOnly, Honoured;
     /// Requests that may wait before no more is read from the network.
     "queued.max.requests" Int = "500", AtLeast(1), High, ReadOnly, Ignored(QUEUES);
@@ -42,10 +45,12 @@ keys! { KEYS: Broker, internal = false;
     "socket.connection.setup.timeout.ms" Long = "10000", Any, Medium, ReadOnly, Ignored(LINKS);
     /// Connections that may wait to be accepted; the system may hold fewer.
     "socket.listen.backlog.size" Int = "50", AtLeast(1), Medium, ReadOnly, Honoured;
-    /// Receive buffer of connections; -1 leaves it to the system.
+    /// Receive buffer of connections; -1 leaves it to the system. Unless the key is set, the buffer
+    /// is 1 MiB, although DescribeConfigs reports Kafka's default.
     "socket.receive.buffer.bytes" Int = "102400", Any, High, ReadOnly, Honoured;
     /// Largest request that is read.
     "socket.request.max.bytes" Int = "104857600", AtLeast(1), High, ReadOnly, Honoured;
-    /// Send buffer of connections; -1 leaves it to the system.
+    /// Send buffer of connections; -1 leaves it to the system. Unless the key is set, the buffer is
+    /// 1 MiB, although DescribeConfigs reports Kafka's default.
     "socket.send.buffer.bytes" Int = "102400", Any, High, ReadOnly, Honoured;
 }

@@ -47,6 +47,7 @@ keys! { KEYS: Broker, internal = false;
     /// How long one sample of a replication quota lasts.
     "replication.quota.window.size.seconds" Int = "1", AtLeast(1), Low, ReadOnly, Honoured;
     /// Whether a replica that is not in sync may lead when no other is left. That can lose records.
+    /// A value for one node counts only while that node is the active controller.
     "unclean.leader.election.enable" Boolean = "false", Any, High, ClusterWide, Honoured;
 }
 

@@ -157,11 +157,11 @@ keys! { KEYS: Broker, internal = false;
     /// Password of the key store.
     "ssl.keystore.password" Password = null, Any, Medium, PerBroker, Honoured;
     /// Format of the key store.
-    "ssl.keystore.type" String = "JKS", Any, Medium, PerBroker, Honoured;
+    "ssl.keystore.type" String = "JKS", Any, Medium, PerBroker, Ignored(super::STORE_FORMAT);
     /// Rules that make short names of certificates' subjects.
     "ssl.principal.mapping.rules" String = "DEFAULT", Any, Low, ReadOnly, Honoured;
     /// Version of TLS that is preferred.
-    "ssl.protocol" String = "TLSv1.3", Any, Medium, PerBroker, Honoured;
+    "ssl.protocol" String = "TLSv1.3", Any, Medium, PerBroker, Ignored(TLS_VERSION);
     /// Security provider of a JVM for TLS.
     "ssl.provider" String = null, Any, Medium, PerBroker, Ignored(JVM);
     /// Random generator of a JVM for TLS.
@@ -175,5 +175,5 @@ keys! { KEYS: Broker, internal = false;
     /// Password of the trust store.
     "ssl.truststore.password" Password = null, Any, Medium, PerBroker, Honoured;
     /// Format of the trust store.
-    "ssl.truststore.type" String = "JKS", Any, Medium, PerBroker, Honoured;
+    "ssl.truststore.type" String = "JKS", Any, Medium, PerBroker, Ignored(super::STORE_FORMAT);
 }

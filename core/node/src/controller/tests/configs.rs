@@ -175,3 +175,61 @@ fn alter_configs_replaces_everything() {
     let configs = world.image().topic_configs("alpha");
     assert_eq!(configs.keys().map(|key| &**key).collect::<Vec<_>>(), ["segment.ms"]);
 }
+
+/// Returns a cluster in which release 0.1.0 has stored `max.connections=0`.
+fn upgraded() -> World {
+    let record = ottla_protocol::records::metadata::ConfigRecord {
+        resource_type: 4,
+        resource_name: "1".into(),
+        name: "max.connections".into(),
+        value: Some("0".into()),
+    };
+    let mut world = World::new();
+    append_to_log(&mut world.store, &[record.into()]);
+    world.restart()
+}
+
+/// Returns the `max.connections` in force, and the node's warnings.
+fn connection_limit(world: &World) -> (i32, String) {
+    let file = config(&[]);
+    let limits = world.image().network_settings(1).limits(&file).expect("no conflict");
+    let warnings = crate::metadata::Published::first(world.image().clone(), 0, 0, 0).config_warnings(&file);
+    (limits.max_connections, warnings.concat())
+}
+
+#[test]
+fn a_limit_that_an_earlier_release_ignored_acts_only_once_it_is_set_again() {
+    let mut world = upgraded();
+    assert_eq!(refused(&mut world, 4, "1", &[("max.connections.per.ip", SET, Some("9"))]).0, 0);
+    let (limit, warning) = connection_limit(&world);
+    assert_eq!(limit, i32::MAX);
+    assert!(warning.contains("--broker 1 --add-config 'max.connections=[0]'"), "{warning}");
+    refused(&mut world, 4, "1", &[("max.connections", SET, Some("0"))]);
+    let mut world = world.restart();
+    assert_eq!(connection_limit(&world), (0, String::new()));
+    refused(
+        &mut world,
+        4,
+        "1",
+        &[("max.connections", DELETE, None), ("max.connections.per.ip", DELETE, None)],
+    );
+    assert!(world.image().broker_configs(1).is_empty());
+}
+
+#[test]
+fn a_limit_that_is_only_repeated_beside_another_change_stays_ignored() {
+    let mut world = upgraded();
+    let configs = [("max.connections", "0"), ("log.retention.ms", "5")].map(|(name, value)| {
+        alter_configs_request::AlterableConfig { name: name.into(), value: Some(value.into()) }
+    });
+    let resource = alter_configs_request::AlterConfigsResource {
+        resource_type: 4,
+        resource_name: "1".into(),
+        configs: configs.into(),
+    };
+    let request = AlterConfigsRequest { resources: vec![resource], validate_only: false };
+    for expected in [i32::MAX, 0] {
+        world.ask(ControllerRequest::AlterConfigs(request.clone()));
+        assert_eq!(connection_limit(&world).0, expected);
+    }
+}

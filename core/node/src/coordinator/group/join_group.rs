@@ -73,7 +73,10 @@ impl GroupCoordinator {
             .protocols
             .iter()
             .map(|protocol| protocol.name.len().saturating_add(protocol.metadata.len()));
-        let metadata_max = usize::try_from(self.config.member_metadata_max_bytes).unwrap_or(0);
+        let raised =
+            self.cluster.published.image.dynamic_number(self.cluster.broker.node_id, "message.max.bytes");
+        let metadata_max =
+            usize::try_from(self.config.member_metadata_max_bytes.max(raised.unwrap_or(0))).unwrap_or(0);
         if metadata.fold(0, usize::saturating_add) > metadata_max {
             // What Apache Kafka answers when it cannot store a group.
             return refuse(&request.member_id, ErrorCode::UnknownServerError);

@@ -190,8 +190,7 @@ fn config_path(resource: &ConfigResource) -> String {
 }
 
 fn config(image: &MetadataImage, resource: ConfigResource) -> Change {
-    let values = image.configs.of(&resource).into_iter();
-    let values = values.map(|(key, value)| (key.to_string(), value.to_string())).collect();
+    let values = image.visible_configs(&resource);
     put(config_path(&resource), config_text(&values))
 }
 

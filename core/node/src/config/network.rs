@@ -1,0 +1,143 @@
+//! The rules for changing listeners and connection limits while a node runs (KIP-226, KIP-402).
+
+use ottla_base::tree::BTreeMap;
+
+use super::broker::parse_ip_overrides;
+use super::listener::{is_wildcard, parse_protocol_map};
+use super::settings::{Settings, find};
+use super::zookeeper::ZOOKEEPER_LISTENER;
+use super::{BrokerConfig, ConfigError, Listener};
+
+const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+const IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
+
+/// The listeners and connection limits that were set at run time.
+///
+/// They are valid only together with a node's own file, so that node checks them, and not the
+/// controller. Listeners and limits are applied separately: a conflict in one leaves the other.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NetworkSettings {
+    pub(crate) cluster: BTreeMap<String, String>,
+    pub(crate) broker: BTreeMap<String, String>,
+}
+
+impl NetworkSettings {
+    /// Returns the configuration `at_start` with these connection limits.
+    pub fn limits(&self, at_start: &BrokerConfig) -> Result<BrokerConfig, ConfigError> {
+        self.over(at_start, is_connection_limit)
+    }
+
+    /// Returns the listeners of a node that started with `at_start`. Other nodes and clients must
+    /// still reach it at the addresses that it has registered.
+    pub fn listeners(&self, at_start: &BrokerConfig) -> Result<Vec<Listener>, ConfigError> {
+        if !self.broker.keys().any(|name| decides_listeners(name)) {
+            return Ok(at_start.listeners.clone());
+        }
+        let wanted = self.over(at_start, decides_listeners)?.listeners;
+        let removed = at_start.listeners.iter().filter(|listener| !wanted.contains(listener));
+        let added = wanted.iter().filter(|listener| !at_start.listeners.contains(listener));
+        for Listener { name, .. } in removed.chain(added) {
+            if at_start.is_controller_listener(name) || name == ZOOKEEPER_LISTENER {
+                return Err(ConfigError::Rule(format!(
+                    "The controller listener {name} cannot be changed dynamically: keep it in listeners as the node's file has it"
+                )));
+            }
+        }
+        for advertised in &at_start.advertised_listeners {
+            check_still_reachable(advertised, &at_start.listeners, &wanted)?;
+        }
+        Ok(wanted)
+    }
+
+    /// Checks that a running node can go from these settings to `next`.
+    pub(crate) fn check_change(&self, next: &Self, at_start: &BrokerConfig) -> Result<(), ConfigError> {
+        // A conflict that an edited file has caused does not block changes of the other keys.
+        if self.only(is_connection_limit) != next.only(is_connection_limit) {
+            next.limits(at_start)?;
+        }
+        if self.only(decides_listeners) == next.only(decides_listeners) {
+            return Ok(());
+        }
+        let open = self.listeners(at_start).unwrap_or_else(|_| at_start.listeners.clone());
+        for wanted in next.listeners(at_start)? {
+            named(&open, &wanted.name).map_or(Ok(()), |open| check_same_protocol(open, &wanted))?;
+        }
+        Ok(())
+    }
+
+    fn only(&self, is_kept: fn(&str) -> bool) -> Self {
+        let mut kept = self.clone();
+        kept.cluster.retain(|name, _| is_kept(name));
+        kept.broker.retain(|name, _| is_kept(name));
+        kept
+    }
+
+    fn over(&self, at_start: &BrokerConfig, is_kept: fn(&str) -> bool) -> Result<BrokerConfig, ConfigError> {
+        let Self { cluster, broker } = self.only(is_kept);
+        if cluster.is_empty() && broker.is_empty() {
+            return Ok(at_start.clone());
+        }
+        let settings = Settings { fixed: at_start.settings.fixed.clone(), cluster, broker };
+        BrokerConfig::build(&settings).map_err(|(_, error)| error)
+    }
+}
+
+/// Whether a key belongs to [`NetworkSettings`].
+pub(crate) fn is_of_network(name: &str) -> bool {
+    decides_listeners(name) || is_connection_limit(name)
+}
+
+pub(crate) fn decides_listeners(name: &str) -> bool {
+    name == "listeners" || name == PROTOCOL_MAP
+}
+
+fn is_connection_limit(name: &str) -> bool {
+    matches!(name, "max.connections" | "max.connections.per.ip" | IP_OVERRIDES)
+        || name.starts_with("listener.name.") && name.ends_with(".max.connections")
+}
+
+/// Checks the form of one value, which needs no node's file.
+pub(crate) fn check_network_value(name: &str, text: &str) -> Result<(), ConfigError> {
+    match name {
+        PROTOCOL_MAP => parse_protocol_map(text).map(drop),
+        IP_OVERRIDES => parse_ip_overrides(Some(text.to_owned())).map(drop),
+        _ => find(name).map_or(Ok(()), |(key, _)| key.parse(text).map(drop)),
+    }
+}
+
+fn named<'a>(listeners: &'a [Listener], name: &str) -> Option<&'a Listener> {
+    listeners.iter().find(|listener| listener.name == name)
+}
+
+/// An advertised host or port that differs from the bound one is a proxy's, which can follow.
+fn check_still_reachable(
+    advertised: &Listener,
+    at_start: &[Listener],
+    wanted: &[Listener],
+) -> Result<(), ConfigError> {
+    let Listener { name, host, port, .. } = advertised;
+    let Some(old) = named(at_start, name) else { return Ok(()) };
+    let stays = |new: &&Listener| {
+        let leaves_port = new.port != old.port && [*port, 0].contains(&old.port);
+        let leaves_host = new.host != old.host && *host == old.host && !is_wildcard(&new.host);
+        !leaves_port && !leaves_host
+    };
+    match named(wanted, name).filter(stays) {
+        Some(new) => check_same_protocol(old, new),
+        None => Err(ConfigError::Rule(format!(
+            "The listener {name} is advertised at {host}:{port}, so it cannot be removed or moved dynamically: \
+             change advertised.listeners in the node's file, and restart the node"
+        ))),
+    }
+}
+
+fn check_same_protocol(old: &Listener, new: &Listener) -> Result<(), ConfigError> {
+    if old.security_protocol == new.security_protocol {
+        return Ok(());
+    }
+    let name = &old.name;
+    Err(ConfigError::Rule(format!(
+        "Security protocol cannot be updated for existing listener ListenerName({name})"
+    )))
+}

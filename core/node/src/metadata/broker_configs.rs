@@ -1,0 +1,114 @@
+//! Which of the stored broker settings act, and warnings for those that do not.
+//!
+//! Release 0.1.0 stored listeners and connection limits without applying them. Applied after an
+//! upgrade, such a value could lock every client out. So the controller now writes a *confirmation*
+//! with each of these values: a second, hidden key with the same value. A value acts only while its
+//! confirmation equals it, which also covers a change made by an older controller.
+
+use ottla_base::tree::{BTreeMap, IntoTree as _};
+
+use super::{ConfigResource, ConfigResourceType, MetadataImage, Published, goals};
+use crate::config::{
+    self, BrokerConfig, NetworkSettings, Scope, Settings, Status, is_of_network, why_dynamic_key_is_ignored,
+};
+
+/// Returns the key that confirms the value of `name`. It has the balancer's prefix because older
+/// nodes already hide such keys from clients, and let no request change them.
+pub(crate) fn confirmation_key(name: &str) -> String {
+    format!("{}confirmed.{name}", goals::PREFIX)
+}
+
+impl MetadataImage {
+    /// Returns a node's confirmed listeners and connection limits.
+    #[doc(hidden)]
+    pub fn network_settings(&self, node_id: i32) -> NetworkSettings {
+        let [broker, cluster] = resources_of(node_id).map(|resource| {
+            let mut values = self.visible_configs(&resource);
+            values.retain(|name, _| is_of_network(name) && self.is_confirmed(&resource, name));
+            values
+        });
+        NetworkSettings { cluster, broker }
+    }
+
+    /// Returns a number that was set at run time for this node, or else for all.
+    pub(crate) fn dynamic_number(&self, node_id: i32, name: &str) -> Option<i32> {
+        resources_of(node_id)
+            .iter()
+            .find_map(|resource| self.configs.value(resource, name)?.trim().parse().ok())
+    }
+
+    /// Returns a resource's settings without the keys that only the controller writes.
+    pub(crate) fn visible_configs(&self, resource: &ConfigResource) -> BTreeMap<String, String> {
+        let all = self.configs.resources.get(resource).into_iter().flatten();
+        let visible = all.filter(|(name, _)| !name.starts_with(goals::PREFIX));
+        visible.map(|(name, value)| (name.to_string(), value.to_string())).into_map()
+    }
+
+    fn is_confirmed(&self, resource: &ConfigResource, name: &str) -> bool {
+        self.configs.value(resource, &confirmation_key(name)) == self.configs.value(resource, name)
+    }
+
+    fn broker_warnings(&self, resource: &ConfigResource) -> Vec<String> {
+        let per_broker = !resource.name.is_empty();
+        let option =
+            if per_broker { format!("--broker {}", resource.name) } else { "--broker-defaults".to_owned() };
+        let warning = |(name, value): (String, String)| {
+            if is_of_network(&name) && !self.is_confirmed(resource, &name) {
+                return Some(format!(
+                    "{name}={value} is stored without effect: it was set before the upgrade, and could lock clients out. \
+                     To apply it, set it again once all controllers are upgraded: kafka-configs --alter {option} \
+                     --add-config '{name}=[{value}]'. To drop it, use --delete-config {name}"
+                ));
+            }
+            let reason = why_dynamic_key_is_ignored(&name, per_broker)?;
+            Some(format!("kafka-configs {option}: {name:.249} is accepted without effect: {reason}"))
+        };
+        self.visible_configs(resource).into_iter().filter_map(warning).take(WARNINGS_MAX).collect()
+    }
+}
+
+/// A broker may have any number of unknown keys, and each warning is a line in the log.
+const WARNINGS_MAX: usize = 100;
+
+impl Published {
+    /// Returns a warning for each setting without effect, among the resources that have changed.
+    #[doc(hidden)]
+    pub fn config_warnings(&self, at_start: &BrokerConfig) -> Vec<String> {
+        let Self { image, delta, .. } = self;
+        if delta.configs_changed.is_empty() {
+            return Vec::new();
+        }
+        let own = resources_of(at_start.node_id);
+        let mut warnings = Vec::new();
+        if own.iter().any(|resource| delta.configs_changed.contains(resource)) {
+            warnings.extend(own.iter().flat_map(|resource| image.broker_warnings(resource)));
+            let [broker, cluster] = own.map(|resource| image.visible_configs(&resource));
+            let settings = Settings { fixed: at_start.settings.fixed.clone(), cluster, broker };
+            if let Err(error) = BrokerConfig::build_dynamic(&settings) {
+                warnings.push(format!(
+                    "the broker settings of kafka-configs are without effect, except for security, listeners and \
+                     connection limits, until this conflict is resolved: {error}"
+                ));
+            }
+        }
+        for (scope, kind) in
+            [(Scope::Topic, ConfigResourceType::Topic), (Scope::Group, ConfigResourceType::Group)]
+        {
+            for key in config::keys(scope) {
+                let Status::Ignored(reason) = key.status else { continue };
+                let mut changed =
+                    delta.configs_changed.iter().filter(|resource| resource.kind == kind.code());
+                if changed.any(|resource| image.configs.value(resource, key.name).is_some()) {
+                    let owner = kind.name().to_ascii_lowercase();
+                    warnings.push(format!("a {owner}'s {} is accepted without effect: {reason}", key.name));
+                }
+            }
+        }
+        warnings
+    }
+}
+
+/// Returns the node's own resource, then the one of all brokers.
+fn resources_of(node_id: i32) -> [ConfigResource; 2] {
+    [node_id.to_string(), String::new()].map(|name| ConfigResource::new(ConfigResourceType::Broker, name))
+}

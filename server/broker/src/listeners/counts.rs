@@ -1,0 +1,151 @@
+//! Counts connections against `max.connections`: of a node, and of each listener (KIP-402).
+//!
+//! A connection beyond a limit waits until another one closes. If a node has several listeners,
+//! the inter-broker listener does not wait for the node's limit, so replication goes on.
+//! Whenever that limit is exceeded, the least recently used connections of the others are closed.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use ottla_node::config::BrokerConfig;
+use tokio::sync::Notify;
+
+#[derive(Debug)]
+pub(super) struct ConnectionCounts {
+    state: Mutex<State>,
+    /// The number of connections so far. It also dates activity, so a request reads no clock.
+    admitted: AtomicU64,
+    /// Notified when a connection has closed or the limits have changed.
+    changed: Notify,
+}
+
+/// One counted connection, until it is dropped.
+#[derive(Debug)]
+pub(super) struct CountedConnection {
+    counts: Arc<ConnectionCounts>,
+    id: u64,
+    entry: Arc<Entry>,
+}
+
+#[derive(Debug)]
+struct State {
+    config: BrokerConfig,
+    by_listener: HashMap<Arc<str>, usize>,
+    open: HashMap<u64, Arc<Entry>>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    listener: Arc<str>,
+    last_used: AtomicU64,
+    evicted: Notify,
+}
+
+impl ConnectionCounts {
+    pub fn new(config: &BrokerConfig) -> Arc<Self> {
+        let state = State { config: config.clone(), by_listener: HashMap::new(), open: HashMap::new() };
+        Arc::new(Self { state: Mutex::new(state), admitted: AtomicU64::new(0), changed: Notify::new() })
+    }
+
+    pub fn reconfigure(&self, config: &BrokerConfig) {
+        let mut state = self.state();
+        state.config.clone_from(config);
+        state.evict_excess();
+        self.changed.notify_waiters();
+    }
+
+    /// Waits until a listener may have one more connection.
+    pub async fn admit(self: &Arc<Self>, listener: &Arc<str>) -> CountedConnection {
+        loop {
+            let changed = self.changed.notified();
+            if let Some(connection) = self.try_admit(listener) {
+                return connection;
+            }
+            crate::logging::warn_once(&format!(
+                "new connections wait: the listener {listener} has as many as max.connections allows"
+            ));
+            changed.await;
+        }
+    }
+
+    fn try_admit(self: &Arc<Self>, listener: &Arc<str>) -> Option<CountedConnection> {
+        let mut state = self.state();
+        if !state.has_room(listener) {
+            return None;
+        }
+        let id = self.admitted.fetch_add(1, Ordering::Relaxed);
+        let entry =
+            Arc::new(Entry { listener: Arc::clone(listener), last_used: id.into(), evicted: Notify::new() });
+        state.open.insert(id, Arc::clone(&entry));
+        *state.by_listener.entry(Arc::clone(listener)).or_default() += 1;
+        state.evict_excess();
+        Some(CountedConnection { counts: Arc::clone(self), id, entry })
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl CountedConnection {
+    pub fn mark_used(&self) {
+        self.entry.last_used.store(self.counts.admitted.load(Ordering::Relaxed), Ordering::Relaxed);
+    }
+
+    /// Returns when the connection has to close because the node has too many.
+    pub async fn evicted(&self) {
+        self.entry.evicted.notified().await;
+    }
+}
+
+impl Drop for CountedConnection {
+    fn drop(&mut self) {
+        self.counts.state().remove(self.id);
+        self.counts.changed.notify_waiters();
+    }
+}
+
+impl State {
+    fn has_room(&self, listener: &str) -> bool {
+        let key = format!("listener.name.{}.max.connections", listener.to_ascii_lowercase());
+        let own_max = self.config.settings.text(&key).and_then(|text| text.trim().parse().ok());
+        self.by_listener.get(listener).copied().unwrap_or(0) < own_max.unwrap_or(usize::MAX)
+            && (self.open.len() < self.total_max() || self.is_protected(listener))
+    }
+
+    fn total_max(&self) -> usize {
+        usize::try_from(self.config.max_connections).unwrap_or(0)
+    }
+
+    fn is_protected(&self, listener: &str) -> bool {
+        let config = &self.config;
+        listener == config.inter_broker_listener_name
+            && config
+                .listeners
+                .iter()
+                .any(|other| other.name != listener && !config.is_controller_listener(&other.name))
+    }
+
+    fn evict_excess(&mut self) {
+        let excess = self.open.len().saturating_sub(self.total_max());
+        if excess == 0 {
+            return;
+        }
+        let unprotected = self.open.iter().filter(|(_, entry)| !self.is_protected(&entry.listener));
+        let mut by_use: Vec<_> =
+            unprotected.map(|(id, entry)| (entry.last_used.load(Ordering::Relaxed), *id)).collect();
+        by_use.sort_unstable();
+        for (_, id) in by_use.into_iter().take(excess) {
+            if let Some(entry) = self.remove(id) {
+                entry.evicted.notify_one();
+            }
+        }
+    }
+
+    fn remove(&mut self, id: u64) -> Option<Arc<Entry>> {
+        let entry = self.open.remove(&id)?;
+        *self.by_listener.get_mut(&entry.listener)? -= 1;
+        Some(entry)
+    }
+}

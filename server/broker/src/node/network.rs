@@ -1,0 +1,241 @@
+//! Keeps a node's listeners and connection limits as the cluster's settings say (KIP-226).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_node::config::{Listener, NetworkSettings};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use super::PARTING;
+use crate::driver::Driver;
+use crate::driver::dispatcher::Dispatcher;
+use crate::listeners::kafka::{KafkaListener, Limits, Stops};
+use crate::logging::warn_once;
+use crate::security::warning::{self, Port};
+use crate::store::FileStore;
+
+/// The pause before a listener that could not be opened is tried again.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// The listeners of a broker, and the limits of all of Kafka's listeners.
+///
+/// Call [`Network::start`] once the node has the cluster's metadata, then [`Network::follow`].
+pub(super) struct Network {
+    driver: Arc<Driver<FileStore>>,
+    dispatcher: Dispatcher,
+    broker_limits: Limits,
+    controller_limits: Limits,
+    settings: NetworkSettings,
+    wanted: Vec<Listener>,
+    open: Vec<OpenListener>,
+}
+
+struct OpenListener {
+    listener: Listener,
+    /// `NAME://host:port`, with the port that was bound.
+    address: Option<String>,
+    accepting: JoinHandle<()>,
+    stop_accepting: watch::Sender<bool>,
+    close_connections: watch::Sender<bool>,
+}
+
+impl Network {
+    pub fn new(
+        driver: Arc<Driver<FileStore>>,
+        dispatcher: Dispatcher,
+        broker_limits: Limits,
+        controller_limits: Limits,
+    ) -> Self {
+        Self {
+            wanted: driver.config().listeners.clone(),
+            driver,
+            dispatcher,
+            broker_limits,
+            controller_limits,
+            settings: NetworkSettings::default(),
+            open: Vec::new(),
+        }
+    }
+
+    /// Begins to serve. `bound` are the broker listeners of the node's file; one that the cluster's
+    /// settings have removed never accepts a connection.
+    pub async fn start(&mut self, bound: Vec<KafkaListener>) {
+        self.read_settings().await;
+        let config = Arc::clone(self.driver.config());
+        let mut outdated = Vec::new();
+        for socket in bound {
+            let Some(listener) = config.listeners.iter().find(|listener| listener.name == socket.name())
+            else {
+                continue;
+            };
+            if self.wanted.contains(listener) {
+                self.serve(listener, socket);
+            } else {
+                outdated.push(listener.clone());
+            }
+        }
+        self.replace(outdated).await;
+        self.open_missing().await;
+    }
+
+    pub fn addresses(&self) -> impl Iterator<Item = String> {
+        self.open.iter().filter_map(|open| open.address.clone())
+    }
+
+    /// Applies changes until `stop` is true, and then closes the listeners and their connections.
+    pub async fn follow(mut self, mut stop: watch::Receiver<bool>) {
+        tokio::select! {
+            () = self.apply_changes() => {}
+            _ = stop.wait_for(|stop| *stop) => {}
+        }
+        close(self.open).await;
+    }
+
+    async fn apply_changes(&mut self) {
+        let node_id = self.driver.config().node_id;
+        loop {
+            let has_changed = tokio::select! {
+                () = self.driver.until(|published| published.image.network_settings(node_id) != self.settings) => true,
+                () = tokio::time::sleep(RETRY), if !self.missing().is_empty() => false,
+            };
+            if has_changed {
+                let never_opened = self.missing();
+                self.read_settings().await;
+                for listener in
+                    never_opened.iter().filter(|old| self.wanted.iter().all(|new| new.name != old.name))
+                {
+                    self.driver.security.remove_listener(&listener.name);
+                }
+                let closing: Vec<_> =
+                    self.open.extract_if(.., |open| !self.wanted.contains(&open.listener)).collect();
+                let outdated = closing.iter().map(|open| open.listener.clone()).collect();
+                close(closing).await;
+                self.replace(outdated).await;
+            }
+            self.open_missing().await;
+        }
+    }
+
+    /// Reads which listeners are wanted, and applies the connection limits.
+    async fn read_settings(&mut self) {
+        let at_start = self.driver.config();
+        let limits_before = self.settings.limits(at_start);
+        self.settings = self.driver.published().image.network_settings(at_start.node_id);
+        match self.settings.listeners(at_start) {
+            Ok(listeners) => self.wanted = listeners,
+            Err(error) => warn_once(&format!("the listeners of kafka-configs are without effect: {error}")),
+        }
+        let mut config = match self.settings.limits(at_start) {
+            Ok(config) => config,
+            Err(error) => {
+                return warn_once(&format!(
+                    "the connection limits of kafka-configs are without effect: {error}"
+                ));
+            }
+        };
+        let have_changed = limits_before.as_ref() != Ok(&config);
+        config.listeners.clone_from(&self.wanted);
+        self.broker_limits.reconfigure(&config).await;
+        if config.process_roles.broker {
+            // A limit for clients must not break the quorum, through which it is raised again.
+            config.max_connections = at_start.max_connections;
+        }
+        self.controller_limits.reconfigure(&config).await;
+        if have_changed {
+            tracing::info!(target: "kafka.server", "the connection limits have changed");
+        }
+    }
+
+    /// Opens the successors of closed listeners. A listener that cannot have its new address gets
+    /// its old one back, since it may be the only way to correct the setting.
+    async fn replace(&mut self, closed: Vec<Listener>) {
+        for old in closed {
+            tracing::info!(target: "kafka.server", "the listener {}://{}:{} is closed", old.name, old.host, old.port);
+            let is_moved =
+                |new: &&Listener| new.name == old.name && new.security_protocol == old.security_protocol;
+            let Some(new) = self.wanted.iter().find(is_moved).cloned() else {
+                self.driver.security.remove_listener(&old.name);
+                continue;
+            };
+            if !self.bind(&new).await {
+                self.bind(&old).await;
+            }
+        }
+    }
+
+    fn missing(&self) -> Vec<Listener> {
+        let is_missing = |wanted: &&Listener| {
+            !self.driver.config().is_controller_listener(&wanted.name)
+                && self.open.iter().all(|open| open.listener.name != wanted.name)
+        };
+        self.wanted.iter().filter(is_missing).cloned().collect()
+    }
+
+    async fn open_missing(&mut self) {
+        for listener in self.missing() {
+            match tokio::task::block_in_place(|| self.driver.security.add_listener(&listener)) {
+                Ok(()) => _ = self.bind(&listener).await,
+                Err(sentence) => {
+                    warn_once(&format!("the listener {} cannot be opened: {sentence}", listener.name))
+                }
+            }
+        }
+    }
+
+    /// Binds and serves a listener whose TLS and SASL are known. Returns false after a warning.
+    async fn bind(&mut self, listener: &Listener) -> bool {
+        let Listener { name, host, port, .. } = listener;
+        let socket = match KafkaListener::bind(listener, self.driver.config()).await {
+            Ok(socket) => socket,
+            Err(error) => {
+                warn_once(&format!("the listener {name} cannot be opened at {host}:{port}: {error}"));
+                return false;
+            }
+        };
+        if let Ok(address) = socket.address() {
+            tracing::info!(target: "kafka.server", "the listener {name}://{address} is open");
+            let security = &self.driver.security;
+            let port = Port { name: name.clone(), address, has_tls: socket.has_tls() };
+            if let Some(sentence) = warning::of(&security.listening(), &security.settings(), &[port]) {
+                warn_once(&sentence);
+            }
+        }
+        self.serve(listener, socket);
+        true
+    }
+
+    fn serve(&mut self, listener: &Listener, socket: KafkaListener) {
+        let address = socket.address().ok().map(|address| format!("{}://{address}", listener.name));
+        let stop_accepting = watch::Sender::new(false);
+        let close_connections = watch::Sender::new(false);
+        let stops =
+            Stops { listener: stop_accepting.subscribe(), connections: close_connections.subscribe() };
+        let service = Arc::clone(&self.driver) as _;
+        let accepting =
+            tokio::spawn(socket.serve(service, self.broker_limits.clone(), self.dispatcher.clone(), stops));
+        self.open.push(OpenListener {
+            listener: listener.clone(),
+            address,
+            accepting,
+            stop_accepting,
+            close_connections,
+        });
+    }
+}
+
+/// Closes the ports first and the connections after them: a client that reconnects to a port that
+/// still accepts would take a second to look elsewhere.
+async fn close(mut listeners: Vec<OpenListener>) {
+    for open in &mut listeners {
+        open.stop_accepting.send_replace(true);
+        _ = (&mut open.accepting).await;
+    }
+    for open in &listeners {
+        open.close_connections.send_replace(true);
+    }
+    let deadline = tokio::time::Instant::now() + PARTING;
+    for open in &listeners {
+        _ = tokio::time::timeout_at(deadline, open.close_connections.closed()).await;
+    }
+}
