@@ -3,7 +3,7 @@
 
 use ottla_base::time::{Instant, Timestamp};
 use ottla_base::tree::BTreeSet;
-use ottla_protocol::Str;
+use ottla_protocol::{Str, Uuid};
 
 use super::classic_group::{ClassicGroup, ClassicGroupState};
 use super::offsets::{OffsetAndMetadata, partitions};
@@ -11,7 +11,7 @@ use super::record::GroupRecord;
 use super::state::GroupState;
 use super::timers::Timer;
 use super::{Cx, Decided, GroupCoordinator, GroupKind, ModernGroup, Undo};
-use crate::metadata::MetadataImage;
+use crate::metadata::Published;
 
 /// Tombstones in one write; a sweep that needs more goes on with another.
 const TOMBSTONES_MAX: usize = 1_000;
@@ -23,20 +23,43 @@ const GROUPS_PER_TURN_MAX: usize = 1_000;
 pub(super) struct Sweep {
     /// The last group that was finished.
     after: Option<Str>,
-    /// Topics whose offsets go.
+    /// Offsets of deleted topics may be left.
+    is_needed: bool,
+    /// The names of deleted topics, for offsets that were stored without a topic id.
     deleted_topics: BTreeSet<Str>,
 }
 
 impl GroupCoordinator {
     /// Topics were deleted: their offsets follow at the next tick, which is due now.
     pub fn topics_deleted(&mut self, now: Instant, topics: impl IntoIterator<Item = Str>) {
-        let before = self.topic_sweep.deleted_topics.len();
-        self.topic_sweep.deleted_topics.extend(topics);
-        if self.topic_sweep.deleted_topics.len() > before {
-            // Groups already swept may hold offsets of the new ones.
-            self.topic_sweep.after = None;
-            self.timers.set(Timer::DeletedTopics, now);
+        for topic in topics {
+            self.topic_sweep.deleted_topics.insert(topic);
+            self.begin_topic_sweep(now);
         }
+    }
+
+    /// Looks for topics that were deleted while the partition had no active coordinator. A topic
+    /// that the log names cannot be newer than the metadata that has made this broker the leader.
+    pub(super) fn find_missed_deletions(&mut self, now: Instant, state: &GroupState) {
+        let published = &self.cluster.published;
+        let groups =
+            state.transactional_offsets().chain([state.offsets()]).flat_map(|offsets| offsets.iter());
+        let mut offsets = groups.flat_map(|(_, topics)| partitions(topics));
+        let mut shared = state.modern_groups().flat_map(|(_, group)| {
+            group.share_partitions.initialized.keys().chain(group.share_partitions.initializing.keys())
+        });
+        if offsets.any(|(.., offset)| offset.is_of_deleted_topic(published))
+            || shared.any(|id| published.offset >= 0 && published.image.topic_by_id(*id).is_none())
+        {
+            self.begin_topic_sweep(now);
+        }
+    }
+
+    /// Starts from the first group, also if a sweep is under way.
+    fn begin_topic_sweep(&mut self, now: Instant) {
+        self.topic_sweep.is_needed = true;
+        self.topic_sweep.after = None;
+        self.timers.set(Timer::DeletedTopics, now);
     }
 
     /// Looks for expired offsets and abandoned groups.
@@ -70,13 +93,13 @@ impl GroupCoordinator {
                 self.topic_sweep = Sweep::default();
                 return self.swept(records);
             };
-            let image = &self.cluster.published.image;
-            if !delete_topics(cx.tip, image, &id, &self.topic_sweep.deleted_topics, &mut records) {
+            let published = &self.cluster.published;
+            if !delete_topics(cx.tip, published, &id, &self.topic_sweep.deleted_topics, &mut records) {
                 break;
             }
             if let Some(group) = cx.tip.modern_group(&id).filter(|group| group.kind == GroupKind::Share) {
                 let mut draft = self.draft(cx.now, &id, group.clone());
-                draft.forget_share_topics(&self.topic_sweep.deleted_topics);
+                draft.forget_share_topics();
                 records.append(&mut draft.records);
             }
             self.topic_sweep.after = Some(id);
@@ -90,7 +113,7 @@ impl GroupCoordinator {
         self.expiry_sweep.after = None;
         self.topic_sweep.after = None;
         self.set_expiry(now);
-        if !self.topic_sweep.deleted_topics.is_empty() {
+        if self.topic_sweep.is_needed {
             let deadline = now.plus_ms(self.config.offsets_retention_check_interval_ms.max(1));
             self.timers.set(Timer::DeletedTopics, deadline);
         }
@@ -210,30 +233,39 @@ impl Base {
     }
 }
 
-/// Tombstones for a group's offsets of `topics`; false when the write is full before the group is
-/// finished.
+/// Adds tombstones for a group's offsets of deleted topics. An offset without a topic id counts as
+/// such if `topics` names it. Returns false when the write is full before the group is finished.
 fn delete_topics(
     state: &GroupState,
-    image: &MetadataImage,
+    published: &Published,
     group: &Str,
     topics: &BTreeSet<Str>,
     records: &mut Vec<GroupRecord>,
 ) -> bool {
     let committed = state.offsets().of_group(group);
     let pending = state.transactional_offsets().filter_map(|offsets| offsets.of_group(group));
-    let mut gone = BTreeSet::new();
-    for offsets in committed.into_iter().chain(pending) {
-        for (topic, partition, offset) in partitions(offsets).filter(|(topic, ..)| topics.contains(*topic)) {
-            // A sweep may be late, and the name may belong to a new topic by then.
-            let is_of_successor = image.topic(topic).is_some_and(|it| it.id == offset.topic_id);
-            if is_of_successor || !gone.insert((topic.clone(), partition)) {
-                continue;
-            }
-            if records.len() >= TOMBSTONES_MAX {
-                return false;
-            }
-            records.push(GroupRecord::offset_tombstone(group, topic, partition));
+    let all = committed.into_iter().chain(pending).flat_map(partitions);
+    let is_gone = |topic: &Str, offset: &OffsetAndMetadata| {
+        offset.is_of_deleted_topic(published) || offset.topic_id == Uuid::ZERO && topics.contains(topic)
+    };
+    let gone: BTreeSet<_> = all
+        .filter(|(topic, _, offset)| is_gone(topic, offset))
+        .map(|(topic, partition, _)| (topic, partition))
+        .collect();
+    for (topic, partition) in gone {
+        // A tombstone deletes the committed offset and the pending ones, and one of them may be for
+        // a new topic of this name.
+        let stores = state.transactional_offsets().chain([state.offsets()]);
+        if stores
+            .filter_map(|offsets| offsets.get(group, topic, partition))
+            .any(|offset| !is_gone(topic, offset))
+        {
+            continue;
         }
+        if records.len() >= TOMBSTONES_MAX {
+            return false;
+        }
+        records.push(GroupRecord::offset_tombstone(group, topic, partition));
     }
     true
 }

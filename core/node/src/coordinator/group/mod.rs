@@ -282,7 +282,7 @@ impl Coordinator for GroupCoordinator {
                 self.offset_commit(cx, token, (version, Some(producer)), &request)
             }
             GroupRequest::OffsetFetch { group, require_stable } => {
-                offset_fetch::offset_fetch(cx, token, &group, require_stable)
+                offset_fetch::offset_fetch(cx, &self.cluster.published, token, &group, require_stable)
             }
             GroupRequest::DescribeGroups { version, groups } => {
                 self.describe_groups(cx, token, version, &groups)
@@ -348,6 +348,7 @@ impl Coordinator for GroupCoordinator {
     fn loaded(&mut self, now: Now, state: &GroupState) {
         self.begin();
         self.set_expiry(now.monotonic);
+        self.find_missed_deletions(now.monotonic, state);
         self.load_modern_groups(now, state);
         let with_members =
             state.groups().filter(|(_, value)| value.is_some_and(|value| !value.members.is_empty()));

@@ -15,6 +15,7 @@ use super::request::GroupResponse;
 use super::state::GroupState;
 use super::{Cx, Decided};
 use crate::coordinator::Token;
+use crate::metadata::Published;
 
 /// From here on a request asks for several groups at once (KIP-709).
 const GROUPS_VERSION: i16 = 8;
@@ -85,8 +86,12 @@ pub fn response_of(
 
 /// Looks the offsets up in the committed state. With `require_stable` (KIP-447) it reads all
 /// appended records, and the answer waits for their commit.
+///
+/// Offsets of deleted topics are left out even before their tombstones are written: a consumer
+/// would skip the first records of a new topic with the same name.
 pub(super) fn offset_fetch(
     cx: &Cx<'_>,
+    published: &Published,
     token: Token,
     group: &OffsetFetchRequestGroup,
     require_stable: bool,
@@ -97,10 +102,11 @@ pub(super) fn offset_fetch(
     let unstable = if require_stable { state.pending_partitions(&group.group_id) } else { BTreeSet::new() };
     let topics = match &group.topics {
         _ if error.is_some() => Vec::new(),
-        Some(topics) => {
-            topics.iter().map(|topic| fetch_topic(state, &group.group_id, topic, &unstable)).collect()
-        }
-        None => fetch_all(state, &group.group_id, &unstable),
+        Some(topics) => topics
+            .iter()
+            .map(|topic| fetch_topic(state, published, &group.group_id, topic, &unstable))
+            .collect(),
+        None => fetch_all(state, published, &group.group_id, &unstable),
     };
     let response = OffsetFetchResponseGroup {
         group_id: group.group_id.clone(),
@@ -112,6 +118,7 @@ pub(super) fn offset_fetch(
 
 fn fetch_topic(
     state: &GroupState,
+    published: &Published,
     group: &Str,
     topic: &OffsetFetchRequestTopics,
     unstable: &BTreeSet<(&Str, i32)>,
@@ -120,6 +127,7 @@ fn fetch_topic(
     let partitions = topic.partition_indexes.iter().map(|partition| {
         let offset = state.offsets().get(group, &topic.name, *partition);
         let offset = offset.filter(|offset| exists && !offset.is_of_other_topic(&topic.topic_id));
+        let offset = offset.filter(|offset| !offset.is_of_deleted_topic(published));
         fetched(*partition, offset, unstable.contains(&(&topic.name, *partition)))
     });
     OffsetFetchResponseTopics {
@@ -131,6 +139,7 @@ fn fetch_topic(
 
 fn fetch_all(
     state: &GroupState,
+    published: &Published,
     group: &Str,
     unstable: &BTreeSet<(&Str, i32)>,
 ) -> Vec<OffsetFetchResponseTopics> {
@@ -144,12 +153,14 @@ fn fetch_all(
             name: topic.clone(),
             partitions: partitions
                 .iter()
+                .filter(|(_, offset)| !offset.is_of_deleted_topic(published))
                 .map(|(partition, offset)| {
                     fetched(*partition, Some(offset), unstable.contains(&(topic, *partition)))
                 })
                 .collect(),
             ..OffsetFetchResponseTopics::default()
         })
+        .filter(|topic| !topic.partitions.is_empty())
         .collect()
 }
 

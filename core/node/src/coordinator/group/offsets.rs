@@ -5,6 +5,8 @@ use ottla_base::tree::RedBlackTreeMapSync;
 use ottla_protocol::records::group::OffsetCommitValue;
 use ottla_protocol::{Str, Uuid};
 
+use crate::metadata::Published;
+
 /// A committed offset and what was said with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetAndMetadata {
@@ -36,6 +38,12 @@ impl OffsetAndMetadata {
             topic_id: value.topic_id,
             record_offset,
         }
+    }
+
+    /// Whether the topic that it was committed for is known to be deleted.
+    pub(super) fn is_of_deleted_topic(&self, published: &Published) -> bool {
+        let has_metadata = published.offset >= 0;
+        has_metadata && self.topic_id != Uuid::ZERO && published.image.topic_by_id(self.topic_id).is_none()
     }
 
     /// Whether it was committed for another topic of the same name. Ids that are not known match.

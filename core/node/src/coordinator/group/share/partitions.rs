@@ -156,13 +156,12 @@ impl Draft {
     }
 
     /// Forgets deleted topics. A new topic of the same name has another id, and stays.
-    pub(crate) fn forget_share_topics(&mut self, deleted: &BTreeSet<Str>) {
-        let stays =
-            |id: &Uuid, name: &Str| !deleted.contains(name) || self.image().topic_by_id(*id).is_some();
+    pub(crate) fn forget_share_topics(&mut self) {
+        let exists = |id: &Uuid| self.image().topic_by_id(*id).is_some();
         let mut state = (*self.group.share_partitions).clone();
-        state.initializing.retain(|id, topic| stays(id, &topic.name));
-        state.initialized.retain(|id, topic| stays(id, &topic.name));
-        state.deleting.retain(|id, name| stays(id, name));
+        state.initializing.retain(|id, _| exists(id));
+        state.initialized.retain(|id, _| exists(id));
+        state.deleting.retain(|id, _| exists(id));
         self.set_share_partitions(state);
     }
 

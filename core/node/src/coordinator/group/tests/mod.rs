@@ -11,4 +11,5 @@ mod offsets;
 mod random;
 mod rebalancing;
 mod records;
+mod recreated_topics;
 mod static_members;
