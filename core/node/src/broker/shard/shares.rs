@@ -96,6 +96,7 @@ struct SharePartition {
     leader_epoch: i32,
     /// The members that fetch here, with their connections.
     members: BTreeMap<Str, ConnectionId>,
+    fetched_at: Instant,
     /// The group has had a session on this broker ever since its last fetch here.
     has_sessions: bool,
     /// The request of each connection that waits for records.
@@ -162,6 +163,12 @@ impl SharePartition {
         !self.members.is_empty()
             || self.is_archiving()
             || (self.has_sessions && self.window.iter().flatten().any(InFlight::is_new))
+    }
+
+    /// Whether the share coordinator has all that the window knows.
+    fn is_stored(&self) -> bool {
+        let is_at_rest = |window: &InFlight| !window.is_new() && window.deadline().is_none();
+        self.asked.is_none() && !self.is_archiving() && self.window.iter().flatten().any(is_at_rest)
     }
 
     fn is_archiving(&self) -> bool {
@@ -246,6 +253,7 @@ impl<S: LogStore> Shard<S> {
             state_epoch: -1,
             leader_epoch: partition.leader_epoch(),
             members: BTreeMap::new(),
+            fetched_at: cx.now.monotonic,
             has_sessions: true,
             waiting: BTreeMap::new(),
             served: None,
@@ -254,7 +262,16 @@ impl<S: LogStore> Shard<S> {
             letters: None,
         });
         (share.config, share.has_sessions) = (config, true);
-        share.members.insert(member.clone(), token.connection);
+        let idle_ms = cx.now.monotonic.ms_since(std::mem::replace(&mut share.fetched_at, cx.now.monotonic));
+        if share.members.insert(member.clone(), token.connection).is_none() && share.is_stored() {
+            // A hung member keeps the window loaded after its group has removed it. The group may
+            // have been deleted and created again since, so a new member reads the state anew.
+            let settings =
+                GroupSettings { broker: &self.config, image: &self.published.image, group: &key.group };
+            if idle_ms > i64::from(settings.number("share", "session.timeout.ms")) / 2 {
+                share.window = None;
+            }
+        }
         let acquired = match &mut share.window {
             Some(Ok(window)) if appetite.records > 0 => partition
                 .acquire_tiered(
@@ -528,6 +545,7 @@ mod tests {
             state_epoch: 1,
             leader_epoch: 0,
             members: BTreeMap::new(),
+            fetched_at: Instant(0),
             has_sessions,
             waiting: BTreeMap::new(),
             served: None,
@@ -542,6 +560,21 @@ mod tests {
         assert!(without_members(-1, true).is_needed());
         assert!(!without_members(-1, false).is_needed());
         assert!(!without_members(7, true).is_needed(), "the coordinator has it");
+    }
+
+    #[test]
+    fn a_hung_member_does_not_pass_its_position_on_to_a_recreated_group() {
+        with_shard(&[1], |shard, cx| {
+            let mut of_old_group = without_members(7, true);
+            of_old_group.members.insert("hung".into(), ConnectionId(99));
+            let config = of_old_group.config;
+            shard.shares.partitions.insert(key(), of_old_group);
+            cx.now.monotonic = Instant(0).plus_ms(45_000);
+            fetch(shard, cx, config);
+            load(shard, cx);
+            fetch(shard, cx, config);
+            assert!(shard.shares.locks.is_set(&key()), "the record at offset 0 is acquired");
+        });
     }
 
     #[test]
