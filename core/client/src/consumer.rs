@@ -172,8 +172,10 @@ pub enum ConsumerEvent {
 /// Where a partition stands.
 #[derive(Clone, Debug)]
 struct Position {
-    /// Known only to a consumer that reports gaps.
+    /// The topic that the offsets belong to, once the metadata has named it.
     topic_id: Option<Uuid>,
+    /// The deleted topic of this name, which a broker with old metadata may still report.
+    previous_topic_id: Option<Uuid>,
     /// The offset that the leader did not have, until another is found.
     out_of_range: Option<i64>,
     /// The next offset to fetch, once known.
@@ -215,6 +217,7 @@ impl Position {
     fn new(look_up: Option<i64>) -> Self {
         Self {
             topic_id: None,
+            previous_topic_id: None,
             out_of_range: None,
             fetch: None,
             consumed: None,

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 
 use ottla_base::time::Timestamp;
 use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_protocol::Uuid;
 
 use crate::log::{Log, push_bounded};
 use crate::rules::{Case, is_backlog, never_committed};
@@ -27,6 +28,7 @@ pub(crate) type Partition = (String, i32);
 pub struct Tracker {
     rules: Rules,
     logs: BTreeMap<Partition, Log>,
+    topic_ids: BTreeMap<String, Uuid>,
     groups: BTreeMap<String, Group>,
 }
 
@@ -111,6 +113,13 @@ impl Tracker {
     /// Forgets the logs of the topics that are gone.
     pub fn retain_topics(&mut self, exists: impl Fn(&str) -> bool) {
         self.logs.retain(|(topic, _), _| exists(topic));
+    }
+
+    /// Takes the ids of all topics, and forgets the logs of those that are gone or created again.
+    pub(crate) fn set_topics(&mut self, ids: BTreeMap<String, Uuid>) {
+        let before = std::mem::take(&mut self.topic_ids);
+        self.retain_topics(|topic| ids.get(topic).is_some_and(|id| before.get(topic) == Some(id)));
+        self.topic_ids = ids;
     }
 
     /// Takes a commit, with the coordinator's timestamp.

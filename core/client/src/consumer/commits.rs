@@ -58,7 +58,11 @@ impl Consumer {
 
     /// The next offset to hand out of each partition that has one, as it is committed.
     pub fn positions(&self) -> Vec<(TopicPartition, CommittedOffset)> {
-        let known = self.positions.iter().filter_map(|(partition, position)| {
+        let current = self
+            .positions
+            .iter()
+            .filter(|(partition, position)| !self.is_of_deleted_topic(partition, position));
+        let known = current.filter_map(|(partition, position)| {
             let offset = CommittedOffset::new(position.consumed?).with_leader_epoch(position.consumed_epoch);
             Some((partition.clone(), offset))
         });

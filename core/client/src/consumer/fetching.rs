@@ -134,9 +134,8 @@ impl Consumer {
             return asked.keys().for_each(|partition| self.back_off(now, partition));
         };
         let mut shares = Shares::default();
-        let tracked = asked.keys().filter(|_| self.gaps.is_some());
         let names: BTreeMap<_, _> =
-            tracked.filter_map(|place| Some((self.topic_id(place)?, &place.0))).collect();
+            asked.keys().filter_map(|place| Some((self.topic_id(place)?, &place.0))).collect();
         for topic in &answer.responses {
             let name = names
                 .get(&topic.topic_id)
@@ -159,6 +158,13 @@ impl Consumer {
                     ErrorCode::OffsetOutOfRange if position.buffer.is_empty() => self.out_of_range(partition),
                     error @ ErrorCode::TopicAuthorizationFailed => {
                         self.events.push(ConsumerEvent::TopicError(partition.0.clone(), error));
+                        self.back_off(now, partition);
+                    }
+                    ErrorCode::UnknownTopicId => {
+                        // The id that was taken for the newer one may be the deleted topic's.
+                        self.positions
+                            .entry(partition.clone())
+                            .and_modify(|position| position.previous_topic_id = None);
                         self.back_off(now, partition);
                     }
                     _ => self.back_off(now, partition),

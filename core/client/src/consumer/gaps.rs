@@ -3,9 +3,10 @@
 use std::fmt;
 use std::ops::Range;
 
+use ottla_base::time::Instant;
 use ottla_protocol::Uuid;
 
-use super::{Consumer, Position, TopicPartition};
+use super::{AutoOffsetReset, Consumer, ConsumerEvent, Position, TopicPartition};
 
 /// The next records of a partition do not follow the last ones.
 #[doc(hidden)]
@@ -25,7 +26,7 @@ pub enum GapCause {
 }
 
 impl Consumer {
-    /// Binds positions to topic ids. The caller has to call [`take_gaps`](Self::take_gaps).
+    /// Turns the reports on. The caller has to call [`take_gaps`](Self::take_gaps).
     #[doc(hidden)]
     pub fn report_gaps(&mut self) {
         self.gaps.get_or_insert_default();
@@ -48,33 +49,61 @@ impl Consumer {
         self.positions.get(partition)?.topic_id
     }
 
+    /// Whether a position belongs to a deleted topic, whose successor would get its commit.
+    pub(super) fn is_of_deleted_topic(&self, partition: &TopicPartition, position: &Position) -> bool {
+        self.session.cluster().topics.get(&partition.0).is_some_and(|topic| position.is_replaced_by(topic.id))
+    }
+
+    /// Binds positions to topic ids, and moves those of a recreated topic to its start.
     pub(super) fn find_gaps(&mut self) {
-        let Some(gaps) = &mut self.gaps else { return };
+        let reports_gaps = self.gaps.is_some();
+        let caller_decides = !reports_gaps && self.config.auto_offset_reset == AutoOffsetReset::None;
         for (partition, position) in &mut self.positions {
-            let mut report = |cause| gaps.push(Gap { partition: partition.clone(), cause });
             let topic = self.session.cluster().topics.get(&partition.0);
             let Some(topic) = topic.filter(|topic| !topic.partitions.is_empty()) else { continue };
-            let known = *position.topic_id.get_or_insert(topic.id);
+            if position.topic_id.is_none() || position.consumed.is_none() && !reports_gaps {
+                position.topic_id = Some(topic.id);
+            }
             // Buffered records of the old topic are handed out first: there is no other copy.
-            if known != topic.id
-                && ![known, topic.id].contains(&Uuid::default())
-                && position.buffer.is_empty()
-            {
-                let Position { paused, is_held, is_revoking, .. } = *position;
-                *position = Position {
-                    paused,
-                    is_held,
-                    is_revoking,
-                    topic_id: Some(topic.id),
-                    ..Position::new(Some(-2))
-                };
-                report(GapCause::Recreated(topic.id));
+            let cause = if position.is_replaced_by(topic.id) && position.buffer.is_empty() {
+                let has_advanced = position.consumed > Some(0);
+                position.restart_in(topic.id);
+                if caller_decides && has_advanced {
+                    position.look_up = None;
+                    position.not_before = Instant(u64::MAX);
+                    self.events.push(ConsumerEvent::NoOffset(partition.clone()));
+                }
+                GapCause::Recreated(topic.id)
             } else if let Some(next) = position.fetch
                 && let Some(wanted) = position.out_of_range.take().filter(|wanted| *wanted < next)
             {
-                report(GapCause::Skipped(wanted..next));
+                GapCause::Skipped(wanted..next)
+            } else {
+                continue;
+            };
+            if let Some(gaps) = &mut self.gaps {
+                gaps.push(Gap { partition: partition.clone(), cause });
             }
         }
+    }
+}
+
+impl Position {
+    fn is_replaced_by(&self, topic_id: Uuid) -> bool {
+        self.topic_id.is_some_and(|known| known != topic_id && ![known, topic_id].contains(&Uuid::ZERO))
+            && self.previous_topic_id != Some(topic_id)
+    }
+
+    fn restart_in(&mut self, topic_id: Uuid) {
+        let Self { paused, is_held, is_revoking, topic_id: previous_topic_id, .. } = *self;
+        *self = Self {
+            paused,
+            is_held,
+            is_revoking,
+            topic_id: Some(topic_id),
+            previous_topic_id,
+            ..Self::new(Some(-2))
+        };
     }
 }
 

@@ -46,7 +46,7 @@ pub(super) struct Probes {
 impl Monitor {
     pub(super) fn ask_for_logs(&mut self, now: Now) -> Step {
         let topics = &self.session.cluster().topics;
-        self.tracker.retain_topics(|topic| topics.contains_key(topic));
+        self.tracker.set_topics(topics.iter().map(|(name, topic)| (name.to_string(), topic.id)).collect());
         let all = topics
             .iter()
             .flat_map(|(name, topic)| topic.partitions.keys().map(|index| (name.to_string(), *index)));

@@ -250,3 +250,13 @@ fn a_group_that_states_its_interval_is_late_only_after_it() {
     scene.tracker.read_metadata("g", "ottla.commit.interval.ms.v1=300000");
     assert_eq!([355, 370].map(|second| scene.until(second, act).status), [Status::Ok, Status::Stop]);
 }
+
+#[test]
+fn the_samples_of_a_deleted_topic_do_not_date_the_records_of_its_successor() {
+    let mut tracker = Tracker::default();
+    for (second, topic_id, end) in [(0, 1, 10), (600, 2, 20), (605, 2, 30)] {
+        tracker.set_topics([(partition().0, Uuid::from_u128(topic_id))].into_iter().collect());
+        tracker.sample(second * SECOND, partition(), Some(end));
+    }
+    assert_eq!(tracker.logs[&partition()].arrival_of(5), Some(crate::log::Arrival::Before(600 * SECOND)));
+}
