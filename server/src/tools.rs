@@ -119,6 +119,10 @@ fn try_run(
         None => return Ok(end(Exit::not_found(name))),
     };
     prepare(&mut tool)?;
+    let properties = (&security::client_keys(&arguments, &environment)).into();
+    for warning in ottla_tools::client_config::warnings(name, &properties) {
+        print(&Output { stdout: String::new(), stderr: format!("WARN {warning}\n") });
+    }
     let dialer = match (tool.zookeeper(), tls_file.as_deref()) {
         (Some(connect), file) => zookeeper::choose(connect, zookeeper::dialer(file)?, dialer),
         (None, file) if name == ZOOKEEPER_SHELL => zookeeper::dialer(file)?,

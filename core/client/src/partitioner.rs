@@ -5,6 +5,32 @@ use ottla_base::rng::Rng;
 
 use crate::producer::BorrowedRecord;
 
+/// The built-in ways to choose the partition of a record that names none.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Partitioning {
+    /// By the key's hash. Records without a key go to a sticky partition.
+    #[default]
+    ByKey,
+    /// All records go to a sticky partition (`partitioner.ignore.keys`).
+    Sticky,
+    /// Each record goes to the next partition that has a leader (`RoundRobinPartitioner`).
+    RoundRobin,
+}
+
+impl Partitioning {
+    /// Looks up a value of `partitioner.class`; `None` for a class that is not Kafka's own.
+    pub fn of_class(class: &str) -> Option<Self> {
+        match class.strip_prefix("org.apache.kafka.clients.producer.").unwrap_or(class) {
+            "internals.DefaultPartitioner" => Some(Self::ByKey),
+            "UniformStickyPartitioner" => Some(Self::Sticky),
+            "RoundRobinPartitioner" => Some(Self::RoundRobin),
+            _ => None,
+        }
+    }
+}
+
 /// An application's own choice of partitions. Closures of the same signature are partitioners.
 pub trait Partitioner: Send + Sync {
     /// The partition of a record that names none, below `partitions`. `None` leaves the choice to

@@ -29,7 +29,7 @@ use self::transactions::Transactions;
 pub use self::transactions::{GroupOffsets, TransactionConfig, TransactionOutcome, TransactionStatus};
 use crate::assignor::TopicPartition;
 use crate::network::{Failure, LinkEvent, Reply, RequestId};
-use crate::partitioner::Partitioner;
+use crate::partitioner::{Partitioner, Partitioning};
 use crate::session::{Destination, Session, SessionConfig};
 
 /// Settings of a producer, by Kafka's names.
@@ -93,6 +93,9 @@ pub struct ProducerOptions {
     pub sticky_bytes: Option<usize>,
     /// Is asked for each record that names no partition.
     pub partitioner: Option<Arc<dyn Partitioner>>,
+    /// Applies where `partitioner` makes no choice.
+    #[doc(hidden)]
+    pub partitioning: Partitioning,
 }
 
 /// A record to be sent.

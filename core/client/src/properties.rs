@@ -8,11 +8,43 @@ use ottla_base::small_map::SmallMap;
 use ottla_log::record::{Compression, CompressionType};
 
 use crate::assignor::Assignor;
+use crate::partitioner::Partitioning;
 use crate::share_consumer::ShareConsumerConfig;
 use crate::{
     AutoOffsetReset, ConsumerConfig, GroupProtocol, MembershipConfig, ProducerConfig, SessionConfig,
 };
 
+/// The keys of TLS and SASL that every client takes.
+#[doc(hidden)]
+pub const SECURITY_KEYS: &[&str] = &[
+    "sasl.client.callback.handler.class",
+    "sasl.jaas.config",
+    "sasl.login.callback.handler.class",
+    "sasl.login.class",
+    "sasl.mechanism",
+    "sasl.oauthbearer.client.credentials.client.id",
+    "sasl.oauthbearer.client.credentials.client.secret",
+    "sasl.oauthbearer.header.urlencode",
+    "sasl.oauthbearer.jwt.retriever.class",
+    "sasl.oauthbearer.scope",
+    "sasl.oauthbearer.token.endpoint.url",
+    "ssl.cipher.suites",
+    "ssl.enabled.protocols",
+    "ssl.endpoint.identification.algorithm",
+    "ssl.engine.factory.class",
+    "ssl.key.password",
+    "ssl.keystore.certificate.chain",
+    "ssl.keystore.key",
+    "ssl.keystore.location",
+    "ssl.keystore.password",
+    "ssl.keystore.type",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+    "ssl.truststore.password",
+    "ssl.truststore.type",
+];
+
+const PARTITIONER_CLASS: &str = "partitioner.class";
 const GROUP_PROTOCOL: &str = "group.protocol";
 const REMOTE_ASSIGNOR: &str = "group.remote.assignor";
 /// In the consumer protocol the coordinator decides these.
@@ -148,6 +180,9 @@ impl Properties {
                 self.invalid(text, "compression.type", names)
             })?,
         };
+        let level_key = format!("compression.{}.level", compression.name());
+        let mut compression = Compression::from(compression);
+        compression.level = self.get(&level_key).map(|_| self.number(&level_key, 0)).transpose()?;
         let retries = self.number("retries", default.retries)?;
         Ok(ProducerConfig {
             session: self.session(client_id)?,
@@ -155,7 +190,7 @@ impl Properties {
             retries,
             linger_ms: self.number("linger.ms", default.linger_ms)?,
             batch_size: self.number("batch.size", default.batch_size)?,
-            compression: Compression::from(compression),
+            compression,
             // Without retries there is nothing to be idempotent about, unless that is asked for.
             enable_idempotence: self.flag("enable.idempotence", retries > 0)?,
             delivery_timeout_ms: self.number("delivery.timeout.ms", default.delivery_timeout_ms)?,
@@ -163,6 +198,26 @@ impl Properties {
             max_block_ms: self.number("max.block.ms", default.max_block_ms)?,
             ..default
         })
+    }
+
+    /// Reads `partitioner.class`, or else `partitioner.ignore.keys`.
+    #[doc(hidden)]
+    pub fn partitioning(&self) -> Result<Partitioning, String> {
+        let ignores_keys = self.flag("partitioner.ignore.keys", false)?;
+        let of_class = self.setting(PARTITIONER_CLASS)?.and_then(Partitioning::of_class);
+        Ok(of_class.unwrap_or(if ignores_keys { Partitioning::Sticky } else { Partitioning::ByKey }))
+    }
+
+    /// Returns a warning if `partitioner.class` names a class that is not built in.
+    #[doc(hidden)]
+    pub fn partitioner_warning(&self) -> Option<String> {
+        let class = java_trim(self.get(PARTITIONER_CLASS)?);
+        let sentence = format!(
+            "{PARTITIONER_CLASS} is accepted without effect: Ottla cannot load the Java class {class}, \
+             and has only Kafka's own partitioners"
+        );
+        (!class.is_empty() && Partitioning::of_class(class).is_none())
+            .then(|| self.at(PARTITIONER_CLASS, sentence))
     }
 
     /// A consumer's settings; the addresses are the caller's to fill in.

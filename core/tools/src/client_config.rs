@@ -1,9 +1,14 @@
 //! Clients' properties, as files and `--command-property` give them.
 
+mod unused;
+
 use ottla_base::rng::Rng;
+use ottla_client::producer::ProducerOptions;
 use ottla_client::share_consumer::ShareConsumerConfig;
 use ottla_client::{ConsumerConfig, GroupProtocol, ProducerConfig, SessionConfig};
 
+#[doc(hidden)]
+pub use self::unused::warnings;
 use super::admin::{Admin, CLIENT_ID, Needs};
 use super::options::Options;
 use super::{Environment, Exit, addresses};
@@ -105,6 +110,17 @@ impl Properties {
     /// A producer's settings; the addresses are the caller's to fill in.
     pub fn producer(&self, client_id: &str) -> Result<ProducerConfig, String> {
         self.0.producer(client_id)
+    }
+
+    /// Reads the settings of a producer that [`ProducerConfig`] has no field for.
+    pub(crate) fn producer_options(&self) -> Result<ProducerOptions, String> {
+        const IN_FLIGHT: &str = "max.in.flight.requests.per.connection";
+        let mut options = ProducerOptions::default();
+        options.partitioning = self.0.partitioning()?;
+        if self.get(IN_FLIGHT).is_some() {
+            options.max_in_flight = Some(self.number(IN_FLIGHT, std::num::NonZeroUsize::MIN)?.get());
+        }
+        Ok(options)
     }
 
     /// A consumer's settings; the addresses are the caller's to fill in.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla_auth::Keys;
 use ottla_auth::spelling::nearest;
-use ottla_client::properties::Properties;
+use ottla_client::properties::{Properties, SECURITY_KEYS};
 use ottla_client::{Session, Target};
 use ottla_link::connections::Timing;
 use ottla_link::link::Dialer;
@@ -51,7 +51,7 @@ const NUMBERS: &[(&str, RangeInclusive<i64>)] = &[
     ("transaction.timeout.ms", 1..=INT_MAX),
 ];
 
-/// The other keys that a client reads.
+/// The other keys that a client reads, besides those of TLS and SASL.
 const OTHERS: &[&str] = &[
     "acks",
     "allow.auto.create.topics",
@@ -67,34 +67,11 @@ const OTHERS: &[&str] = &[
     "group.remote.assignor",
     "isolation.level",
     "partition.assignment.strategy",
-    "sasl.client.callback.handler.class",
-    "sasl.jaas.config",
-    "sasl.login.callback.handler.class",
-    "sasl.login.class",
-    "sasl.mechanism",
-    "sasl.oauthbearer.client.credentials.client.id",
-    "sasl.oauthbearer.client.credentials.client.secret",
-    "sasl.oauthbearer.header.urlencode",
-    "sasl.oauthbearer.jwt.retriever.class",
-    "sasl.oauthbearer.scope",
-    "sasl.oauthbearer.token.endpoint.url",
+    "partitioner.class",
+    "partitioner.ignore.keys",
     "security.protocol",
     "share.acknowledgement.mode",
     "share.acquire.mode",
-    "ssl.cipher.suites",
-    "ssl.enabled.protocols",
-    "ssl.endpoint.identification.algorithm",
-    "ssl.engine.factory.class",
-    "ssl.key.password",
-    "ssl.keystore.certificate.chain",
-    "ssl.keystore.key",
-    "ssl.keystore.location",
-    "ssl.keystore.password",
-    "ssl.keystore.type",
-    "ssl.truststore.certificates",
-    "ssl.truststore.location",
-    "ssl.truststore.password",
-    "ssl.truststore.type",
     "transactional.id",
 ];
 
@@ -185,7 +162,7 @@ impl Config {
             || self.get("transactional.id").is_some();
         let conflict = (is_idempotent && matches!(self.get("acks").map(str::trim), Some("0" | "1")))
             .then(|| self.properties.at("acks", "idempotence and transactions need acks=all".to_owned()));
-        unknown.chain(conflict).collect()
+        unknown.chain(conflict).chain(self.properties.partitioner_warning()).collect()
     }
 
     /// Refuses numbers out of their ranges, and gives the warnings.
@@ -255,7 +232,7 @@ impl fmt::Debug for Config {
 }
 
 fn known_keys() -> impl Iterator<Item = &'static str> {
-    NUMBERS.iter().map(|(key, _)| *key).chain(OTHERS.iter().copied())
+    NUMBERS.iter().map(|(key, _)| *key).chain(OTHERS.iter().chain(SECURITY_KEYS).copied())
 }
 
 #[cfg(test)]

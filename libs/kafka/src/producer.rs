@@ -79,14 +79,13 @@ impl Producer {
         // A batch in flight cannot be given up before its request is.
         settings.session.request_timeout_ms =
             settings.session.request_timeout_ms.min(settings.delivery_timeout_ms);
-        let level = format!("compression.{}.level", settings.compression.kind.name());
-        settings.compression.level = config.get(&level).map(|_| config.number(&level, 0)).transpose()?;
         let mut options = ProducerOptions::default();
         options.max_in_flight = Some(config.number("max.in.flight.requests.per.connection", 10)?);
         options.buffer_memory = Some(config.number("buffer.memory", 32 << 20)?);
         options.metadata_max_idle_ms = Some(config.number("metadata.max.idle.ms", 300_000)?);
         options.sticky_bytes = Some(settings.batch_size.min(STICKY_BYTES));
         options.partitioner = partitioner;
+        options.partitioning = properties.partitioning().map_err(Error::Invalid)?;
         let max_block_ms = settings.max_block_ms;
         let producer = match config.get("transactional.id") {
             None => producer::Producer::new(settings, rng()),

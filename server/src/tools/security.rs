@@ -12,6 +12,11 @@ const PAIR_OPTIONS: [&str; 4] =
 
 /// The error is a sentence.
 pub(super) fn dialer(arguments: &[String], environment: &Environment) -> Result<Dialer, String> {
+    Dialer::of_program(&client_keys(arguments, environment))
+}
+
+/// Returns the client properties that the arguments give, in files or as pairs.
+pub(super) fn client_keys(arguments: &[String], environment: &Environment) -> Keys {
     let (mut keys, mut pairs, mut option) = (Keys::default(), Vec::new(), "");
     for argument in arguments {
         let mut value = argument.as_str();
@@ -26,5 +31,5 @@ pub(super) fn dialer(arguments: &[String], environment: &Environment) -> Result<
         }
     }
     pairs.into_iter().for_each(|((key, value), option)| keys.set(key, value, option));
-    Dialer::of_program(&keys)
+    keys
 }

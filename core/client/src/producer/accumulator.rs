@@ -9,7 +9,7 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::queue::{Batch, PartitionQueue};
 use super::{BorrowedRecord, DeliveryError, Producer, ProducerRecord, RecordId};
-use crate::partitioner::{Sticky, partition_for_key};
+use crate::partitioner::{Partitioning, Sticky, partition_for_key};
 
 /// The memory of a record besides its key, value and headers.
 const RECORD_OVERHEAD: usize = 32;
@@ -53,6 +53,8 @@ impl Unassigned {
 #[derive(Clone, Debug)]
 pub(super) struct TopicUse {
     sticky: Option<Sticky>,
+    /// Where the round robin goes on.
+    next_partition: i32,
     used_at: Instant,
 }
 
@@ -85,7 +87,8 @@ impl Producer {
         if let Some(topic) = self.topics.get_mut(&record.topic) {
             topic.used_at = now;
         } else {
-            self.topics.insert(record.topic.clone(), TopicUse { sticky: None, used_at: now });
+            self.topics
+                .insert(record.topic.clone(), TopicUse { sticky: None, next_partition: 0, used_at: now });
             self.session.want_topic(now, &record.topic);
             if self.options.metadata_max_idle_ms.is_none() {
                 self.session.allow_auto_create(true);
@@ -186,11 +189,20 @@ impl Producer {
 
     fn choose_partition(&mut self, record: BorrowedRecord<'_>, partitions: i32) -> i32 {
         let own = || self.options.partitioner.as_ref()?.partition(record, partitions);
-        let by_key = || Some(partition_for_key(record.key?, partitions));
+        let key = record.key.filter(|_| self.options.partitioning == Partitioning::ByKey);
+        let by_key = || Some(partition_for_key(key?, partitions));
         if let Some(partition) = record.partition.or_else(own).or_else(by_key) {
             return partition;
         }
         let Some(topic) = self.topics.get_mut(record.topic) else { return 0 };
+        if self.options.partitioning == Partitioning::RoundRobin {
+            let next = topic.next_partition % partitions;
+            let has_leader =
+                |partition: &i32| self.session.cluster().leader(record.topic, *partition).is_some();
+            let partition = (next..partitions).chain(0..next).find(has_leader).unwrap_or(next);
+            topic.next_partition = partition + 1;
+            return partition;
+        }
         let sticky = topic.sticky.get_or_insert_with(|| Sticky::choose(partitions, &mut self.rng));
         let sticky_bytes = self.options.sticky_bytes.unwrap_or(self.config.batch_size);
         sticky.next(record.value.map_or(0, <[u8]>::len), sticky_bytes, partitions, &mut self.rng)

@@ -104,6 +104,8 @@ impl ConsoleProducer {
         let properties = properties(&options, environment).map_err(|error| Exit::error(&error))?;
         let mut config =
             properties.producer("console-producer").map_err(|error| Exit::error(&config_error(&error)))?;
+        let producer_options =
+            properties.producer_options().map_err(|error| Exit::error(&config_error(&error)))?;
         config.session.bootstrap = addresses(servers)?;
         if options.has("sync") {
             config.linger_ms = 0;
@@ -127,7 +129,7 @@ impl ConsoleProducer {
         }
         let (reader, reader_properties) = reader.map_err(|error| Exit::error(&error))?;
         Ok(Self {
-            producer: Producer::new(config, rng),
+            producer: Producer::new(config, rng).with_options(producer_options),
             reader,
             reader_properties,
             rewrite: None,

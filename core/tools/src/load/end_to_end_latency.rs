@@ -2,6 +2,7 @@
 
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
+use ottla_client::producer::ProducerOptions;
 use ottla_client::{
     Consumer, ConsumerConfig, ConsumerEvent, Destination, LinkEffect, Producer, ProducerConfig,
     ProducerRecord, RequestId, Session, Topics,
@@ -66,6 +67,7 @@ struct Plan {
     records: usize,
     sizes: Sizes,
     producer: ProducerConfig,
+    producer_options: ProducerOptions,
     consumer: ConsumerConfig,
 }
 
@@ -169,12 +171,20 @@ fn plan(options: &Options, environment: &Environment) -> Result<Plan, Exit> {
     ];
     set.into_iter().for_each(|(key, value)| properties.set(key, Some(value)));
     let mut producer = properties.producer("producer-1").map_err(config)?;
+    let producer_options = properties.producer_options().map_err(config)?;
     let mut consumer = properties.consumer("consumer-1").map_err(config)?;
     producer.max_block_ms = i64::MAX;
     producer.session.bootstrap = addresses(options.value("bootstrap-server").unwrap_or_default())?;
     consumer.session.bootstrap = producer.session.bootstrap.clone();
     let topic = options.value("topic").unwrap_or_default().into();
-    Ok(Plan { topic, records: usize::try_from(records).unwrap_or(0), sizes, producer, consumer })
+    Ok(Plan {
+        topic,
+        records: usize::try_from(records).unwrap_or(0),
+        sizes,
+        producer,
+        producer_options,
+        consumer,
+    })
 }
 
 impl EndToEndLatency {
@@ -208,7 +218,8 @@ impl EndToEndLatency {
                 known.partitions.keys().map(|index| ((topic.clone(), *index), Some(-1))).collect();
             let consumer =
                 Consumer::assign(self.plan.consumer.clone(), partitions).over(session.clone(), now);
-            let producer = Producer::new(self.plan.producer.clone(), self.rng.fork());
+            let producer = Producer::new(self.plan.producer.clone(), self.rng.fork())
+                .with_options(self.plan.producer_options.clone());
             self.phase = Phase::Measuring { clients: Box::new((consumer, producer)), flying: None };
             return Ok(true);
         }

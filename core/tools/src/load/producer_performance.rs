@@ -176,6 +176,7 @@ pub fn start(
         waiting_max: environment.waiting_max.unwrap_or(usize::MAX),
         prints_metrics: options.has("print-metrics"),
     };
+    let producer_options = properties.producer_options().map_err(config)?;
     let timeout_ms = properties.number("transaction.timeout.ms", 60_000).map_err(config)?;
     if plan.warmup_records > 0 {
         said.push_str(&format!(
@@ -192,7 +193,7 @@ pub fn start(
         ),
     };
     Ok(ProducerPerformance {
-        producer,
+        producer: producer.with_options(producer_options),
         committer: Committer::new(number("transaction-duration-ms").unwrap_or(3_000)),
         rng: rng.fork(),
         plan,

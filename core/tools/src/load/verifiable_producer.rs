@@ -138,7 +138,8 @@ pub fn start(
         waiting_max: environment.waiting_max.unwrap_or(WAITING_MAX),
     };
     Ok(VerifiableProducer {
-        producer: Producer::new(producer, rng.fork()),
+        producer: Producer::new(producer, rng.fork())
+            .with_options(properties.producer_options().map_err(config)?),
         plan,
         greeting: said,
         started: None,
