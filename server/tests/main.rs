@@ -10,6 +10,7 @@ mod mailbox_model;
 mod metrics;
 mod node;
 mod people;
+mod settings;
 mod stall;
 mod store_conformance;
 
