@@ -90,6 +90,10 @@ impl GroupCoordinator {
         let mut records = Vec::new();
         for _ in 0..GROUPS_PER_TURN_MAX {
             let Some(id) = cx.tip.next_group(self.topic_sweep.after.as_ref()).cloned() else {
+                if !records.is_empty() {
+                    // The sweep ends with the next turn, so that a failed write can start it again.
+                    break;
+                }
                 self.topic_sweep = Sweep::default();
                 return self.swept(records);
             };

@@ -14,6 +14,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 use super::harness::{House, Member, commit_request, error, replayed};
 use crate::coordinator::group::{GroupRecord, GroupRequest, GroupResponse, offset_fetch};
 use crate::coordinator::{Append, Coordinator, ReplayAt};
+use crate::metadata::Published;
 
 /// Offset, epoch and the client's own words come back as they were committed.
 #[test]
@@ -179,7 +180,13 @@ fn an_open_transaction_makes_offsets_unstable() {
         crate::coordinator::DecideCx { now, rng: &mut rng, next_offset: 2, tip: &state, committed: &state };
     let token = house.ask(GroupRequest::ListGroups(Default::default()));
     let fetch = |require_stable| {
-        let mut decided = offset_fetch::offset_fetch(&cx, token, &all, require_stable);
+        let mut decided = offset_fetch::offset_fetch(
+            &cx,
+            &Published::first(Default::default(), -1, 0, 0),
+            token,
+            &all,
+            require_stable,
+        );
         let Some((_, GroupResponse::OffsetFetch(mut response))) = decided.replies.pop() else { panic!() };
         let partition = response.topics[0].partitions.remove(0);
         (error(partition.error_code), partition.committed_offset)
