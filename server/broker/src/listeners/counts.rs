@@ -11,11 +11,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use ottla_node::config::BrokerConfig;
 use tokio::sync::Notify;
 
+use crate::driver::Clock;
+
 #[derive(Debug)]
 pub(super) struct ConnectionCounts {
     state: Mutex<State>,
-    /// The number of connections so far. It also dates activity, so a request reads no clock.
-    admitted: AtomicU64,
+    clock: Clock,
     /// Notified when a connection has closed or the limits have changed.
     changed: Notify,
 }
@@ -33,19 +34,22 @@ struct State {
     config: BrokerConfig,
     by_listener: HashMap<Arc<str>, usize>,
     open: HashMap<u64, Arc<Entry>>,
+    last_id: u64,
 }
 
 #[derive(Debug)]
 struct Entry {
     listener: Arc<str>,
+    /// When the client last sent anything, in µs.
     last_used: AtomicU64,
     evicted: Notify,
 }
 
 impl ConnectionCounts {
     pub fn new(config: &BrokerConfig) -> Arc<Self> {
-        let state = State { config: config.clone(), by_listener: HashMap::new(), open: HashMap::new() };
-        Arc::new(Self { state: Mutex::new(state), admitted: AtomicU64::new(0), changed: Notify::new() })
+        let state =
+            State { config: config.clone(), by_listener: HashMap::new(), open: HashMap::new(), last_id: 0 };
+        Arc::new(Self { state: Mutex::new(state), clock: Clock::start(), changed: Notify::new() })
     }
 
     pub fn reconfigure(&self, config: &BrokerConfig) {
@@ -74,9 +78,10 @@ impl ConnectionCounts {
         if !state.has_room(listener) {
             return None;
         }
-        let id = self.admitted.fetch_add(1, Ordering::Relaxed);
-        let entry =
-            Arc::new(Entry { listener: Arc::clone(listener), last_used: id.into(), evicted: Notify::new() });
+        state.last_id += 1;
+        let id = state.last_id;
+        let last_used = self.clock.monotonic().0.into();
+        let entry = Arc::new(Entry { listener: Arc::clone(listener), last_used, evicted: Notify::new() });
         state.open.insert(id, Arc::clone(&entry));
         *state.by_listener.entry(Arc::clone(listener)).or_default() += 1;
         state.evict_excess();
@@ -90,7 +95,7 @@ impl ConnectionCounts {
 
 impl CountedConnection {
     pub fn mark_used(&self) {
-        self.entry.last_used.store(self.counts.admitted.load(Ordering::Relaxed), Ordering::Relaxed);
+        self.entry.last_used.store(self.counts.clock.monotonic().0, Ordering::Relaxed);
     }
 
     /// Returns when the connection has to close because the node has too many.
