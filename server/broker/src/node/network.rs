@@ -177,7 +177,7 @@ impl Network {
             match tokio::task::block_in_place(|| self.driver.security.add_listener(&listener)) {
                 Ok(()) => _ = self.bind(&listener).await,
                 Err(sentence) => {
-                    warn_once(&format!("the listener {} cannot be opened: {sentence}", listener.name))
+                    warn_once(&format!("the listener {} cannot be opened: {sentence}", listener.name));
                 }
             }
         }
