@@ -17,7 +17,7 @@ const FETCH_BYTES: i64 = 128 << 10;
 const RESTORE_FETCH_BYTES: i64 = 512 << 10;
 
 /// Keys whose effect in Java is missing here: the one value that is taken, and advice.
-const UNSUPPORTED: [(&str, &str, &str); 5] = [
+pub(crate) const UNSUPPORTED: [(&str, &str, &str); 5] = [
     ("group.protocol", "streams", "only streams groups are spoken"),
     ("group.instance.id", "", "streams groups have no static members"),
     ("num.standby.replicas", "0", "set streams.num.standby.replicas of the group with kafka-configs"),

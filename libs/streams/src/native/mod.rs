@@ -4,6 +4,7 @@ mod disk;
 mod rows;
 mod space;
 mod table;
+mod unused_keys;
 mod worker;
 
 use std::collections::BTreeMap;
@@ -62,6 +63,9 @@ impl KafkaStreams {
         config: &StreamsConfig,
         listener: impl Fn(Event) + Shared,
     ) -> Result<Self> {
+        for warning in unused_keys::warnings(config) {
+            eprintln!("WARN ottla-streams: {warning}");
+        }
         Self::start_by(topology, config, listener, |index, work| {
             let thread = std::thread::Builder::new().name(format!("StreamThread-{}", index + 1));
             let thread = thread.spawn(|| wait(work));
