@@ -81,7 +81,7 @@ impl Scenario {
         match &operation {
             Operation::DeleteTopic(_, id) => _ = self.model.deleted_topics.insert(*id),
             Operation::DeleteRecords(name, offset) => {
-                self.model.unanswered_deletions.push((name.clone(), *offset))
+                self.model.unanswered_deletions.push((name.clone(), *offset));
             }
             _ => {}
         }

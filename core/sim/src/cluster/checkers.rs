@@ -67,7 +67,7 @@ impl Scenario {
         }
     }
 
-    fn learn_metadata(&mut self, node: i32) {
+    pub(super) fn learn_metadata(&mut self, node: i32) {
         let Some(published) = self.node(node).map(|node| node.published.clone()) else { return };
         if self.model.metadata.as_ref().is_some_and(|known| known.offset == published.offset) {
             return;
@@ -250,7 +250,7 @@ impl Scenario {
             Some(deleted) => self.promises.check(Promise::DeletionKept, start >= *deleted, || {
                 format!("{name} was deleted below {deleted}, and starts at {start} on {node}, which leads")
             }),
-            // As in Apache Kafka, a deletion does not wait for a fenced replica, which may lead later.
+            // As in Apache Kafka, a deletion skips a fenced replica, which may lead later.
             None => history.deleted_below.retain(|_, deleted| *deleted <= start),
         }
         if is_held {

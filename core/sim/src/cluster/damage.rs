@@ -34,13 +34,14 @@ struct Flip {
     place: Place,
     path: String,
     position: usize,
-    /// The file's bytes up to the end of the damaged batch.
-    content: Vec<u8>,
+    batch_position: usize,
+    damaged_batch: Vec<u8>,
 }
 
 impl Flip {
     fn is_on(&self, disk: &SimDisk) -> bool {
-        disk.readable().read(&self.path).is_ok_and(|content| content.starts_with(&self.content))
+        let content = disk.readable().read(&self.path).unwrap_or_default();
+        content.get(self.batch_position..).is_some_and(|rest| rest.starts_with(&self.damaged_batch))
     }
 
     fn toggle(&self, disk: &mut SimDisk) {
@@ -62,28 +63,24 @@ impl Scenario {
         let segment = if rng.chance(1, 2) { log.segments().last()? } else { pick(rng, log.segments())? };
         let file = file_names::with_offset(segment.base_offset, file_names::LOG_SUFFIX);
         let path = format!("{}/{file}", log.dir());
-        let mut content = self.host(node)?.store.readable().read(&path).ok()?;
+        let content = self.host(node)?.store.readable().read(&path).ok()?;
 
-        let all: Vec<_> = batches(&Bytes::from(content.clone())).map_while(Result::ok).collect();
+        let all: Vec<_> = batches(&Bytes::from(content)).map_while(Result::ok).collect();
         let index = rng.below(all.len() as u64) as usize;
         let batch = all.get(index).filter(|batch| batch.records_count > 0)?;
         let place = (id, batch.base_offset);
         if history.damaged.contains(&place.1) || !self.is_on_all_replicas(place) {
             return None;
         }
-        let start: usize = all[..index].iter().map(|batch| batch.bytes().len()).sum();
-        let position = start + BATCH_HEADER_SIZE + rng.below(batch.body().len() as u64) as usize;
-        content[position] ^= 1;
-        content.truncate(start + batch.bytes().len());
+        let batch_position: usize = all[..index].iter().map(|batch| batch.bytes().len()).sum();
+        let within = BATCH_HEADER_SIZE + rng.below(batch.body().len() as u64) as usize;
+        let mut damaged_batch = batch.bytes().to_vec();
+        damaged_batch[within] ^= 1;
 
         self.note(format_args!("offset {} is damaged in {path} of node {node}", place.1));
-        let flip = Flip { node, place, path, position, content };
+        let flip =
+            Flip { node, place, path, position: batch_position + within, batch_position, damaged_batch };
         flip.toggle(&mut self.world.host_mut(node)?.store);
-        for earlier in &mut self.damage.flips {
-            if earlier.node == node && earlier.path == flip.path && position < earlier.content.len() {
-                earlier.content[position] ^= 1;
-            }
-        }
         self.damage.flips.push(flip);
         self.model.histories.get_mut(&id)?.damaged.extend(batch.base_offset..batch.next_offset());
         Some(())
@@ -114,7 +111,7 @@ impl Scenario {
             return;
         }
         let remote = self.remote_records();
-        for flip in std::mem::take(&mut self.damage.flips).into_iter().rev() {
+        for flip in std::mem::take(&mut self.damage.flips) {
             let (id, offset) = flip.place;
             let is_uploaded = remote.range(flip.place..(id, i64::MAX)).next().is_some();
             let leader = self.replica(flip.node, id).filter(|replica| replica.is_leader());

@@ -34,7 +34,7 @@ impl Scenario {
             ))
         });
         self.with_workloads(|workloads, run| {
-            workloads.auditor.iter_mut().for_each(|auditor| auditor.restart(run))
+            workloads.auditor.iter_mut().for_each(|auditor| auditor.restart(run));
         });
         self.wait_for(Promise::WorkEnds, |run| run.workloads.auditor.as_ref()?.outstanding(run));
         self.inspect();

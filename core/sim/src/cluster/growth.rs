@@ -49,6 +49,9 @@ pub(super) enum Stage {
     Remove(i32),
 }
 
+/// The replicas of each partition.
+type Layout = BTreeMap<TopicIdPartition, Vec<i32>>;
+
 /// The default has no stages, for a cluster that does not grow.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Growth {
@@ -59,7 +62,7 @@ pub(super) struct Growth {
     pub has_dead_node: bool,
     removed: Option<i32>,
     balanced_since_us: Option<u64>,
-    layout: BTreeMap<TopicIdPartition, Vec<i32>>,
+    layout: Layout,
     /// The replicas that were added since the last node joined.
     copies: usize,
 }
@@ -232,8 +235,35 @@ impl Scenario {
                 });
             }
         }
-        if before != growth.layout {
-            growth.balanced_since_us = None;
+        if before == growth.layout {
+            return;
+        }
+        growth.balanced_since_us = None;
+        if growth.is_calm && sorted(&before) == sorted(&growth.layout) {
+            let has_fallen =
+                |by_topic| leader_imbalance(&growth.layout, by_topic) < leader_imbalance(&before, by_topic);
+            self.promises.check(Promise::BalancedRests, has_fallen(true) || has_fallen(false), || {
+                format!(
+                    "leaders were moved for nothing: {:?} became {:?}",
+                    before.values(),
+                    growth.layout.values()
+                )
+            });
         }
     }
+}
+
+fn sorted(layout: &Layout) -> Layout {
+    let mut sorted = layout.clone();
+    sorted.values_mut().for_each(|replicas| replicas.sort_unstable());
+    sorted
+}
+
+/// Sums the squares of the nodes' numbers of preferred leaderships. Levelling lowers that sum.
+fn leader_imbalance(layout: &Layout, by_topic: bool) -> usize {
+    let mut counts = BTreeMap::new();
+    for (id, replicas) in layout {
+        *counts.entry((by_topic.then_some(id.topic_id), replicas.first())).or_insert(0) += 1;
+    }
+    counts.values().map(|count| count * count).sum()
 }

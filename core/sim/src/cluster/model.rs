@@ -84,7 +84,7 @@ impl Model {
         self.partitions_of(name).map(History::end).sum()
     }
 
-    /// Tells whether a topic of this name was deleted. Clients know positions only by name.
+    /// Tells whether a topic of this name was deleted. Many requests have only the name.
     pub fn was_deleted(&self, name: &str) -> bool {
         let mut named = self.histories.values().filter(|history| history.name.topic == name);
         named.any(|history| self.deleted_topics.contains(&history.id.topic_id))

@@ -96,7 +96,7 @@ impl Scenario {
             Fault::Deafen => others.iter().for_each(|other| world.cut(*other, node)),
             Fault::Slow => world.set_network(slow(1_000, 200_000)),
             Fault::SlowLine => {
-                others.iter().for_each(|other| world.set_line(node, *other, slow(100_000, 1_500_000)))
+                others.iter().for_each(|other| world.set_line(node, *other, slow(100_000, 1_500_000)));
             }
             Fault::AddressLost => world.lead_astray(node, Astray::Nameless),
             Fault::ClosedAtOnce => world.lead_astray(node, Astray::ClosedAtOnce),
@@ -142,6 +142,8 @@ impl Scenario {
             self.down.remove(&id);
             self.note(format_args!("{id} starts"));
             let started = self.world.start_host(id);
+            // A lone node has registered as it opened, which it does not trace.
+            self.learn_metadata(id);
             self.promises
                 .check(Promise::NodesRun, started.is_ok(), || format!("a start of {id}: {started:?}"));
         }

@@ -140,7 +140,7 @@ impl Scenario {
                     );
                 }
                 Feature::Tiering => {
-                    changes.extend([("remote.storage.enable", "true"), ("local.retention.bytes", "1")])
+                    changes.extend([("remote.storage.enable", "true"), ("local.retention.bytes", "1")]);
                 }
                 Feature::Pipelining => changes.extend([LOW_MESSAGE_LIMIT, HIGH_MESSAGE_LIMIT].repeat(3)),
                 _ => {}

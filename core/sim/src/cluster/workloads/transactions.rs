@@ -48,10 +48,10 @@ impl Transactions {
             match (producer.status(run), producer.open) {
                 (TransactionStatus::Failed(_), _) => producer.restart(run, producer.id.clone()),
                 (TransactionStatus::Ready(outcome), Some(_)) => {
-                    _ = producer.conclude(&mut self.attempts, outcome)
+                    _ = producer.conclude(&mut self.attempts, outcome);
                 }
                 (TransactionStatus::Ready(_), None) if run.is_loaded => {
-                    producer.begin(run, &mut self.attempts)
+                    producer.begin(run, &mut self.attempts);
                 }
                 (TransactionStatus::Open, Some(index)) => {
                     let numbers = &mut self.attempts[index].numbers;
