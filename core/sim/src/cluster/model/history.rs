@@ -124,6 +124,10 @@ impl History {
         self.open.values().flatten().copied().filter(|offset| *offset >= self.removable_below).min()
     }
 
+    pub fn open_offsets(&self, producer_id: i64) -> &[i64] {
+        self.open.get(&producer_id).map_or(&[], Vec::as_slice)
+    }
+
     pub fn push(&mut self, entry: Entry) {
         match (entry.kind, entry.fate) {
             (Kind::Marker { is_commit }, _) => self.end_transaction(&entry, is_commit),
