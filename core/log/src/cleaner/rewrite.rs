@@ -28,7 +28,8 @@ pub(super) type Group = VecDeque<i64>;
 /// one segment, and whose offsets fit into one index. What comes together is at most as large as a
 /// full segment, so that cleaning does not make ever smaller ones.
 pub(super) fn groups<S: LogStore>(log: &Log<S>, end: i64, first_uncleanable_offset: i64) -> VecDeque<Group> {
-    let segments = log.segments_between(i64::MIN, end);
+    // DeleteRecords can move the first dirty offset, and with it `end`, into the active segment.
+    let segments = log.segments_between(i64::MIN, end.min(first_uncleanable_offset));
     let nexts = segments.iter().skip(1).map(|segment| segment.base_offset).chain([first_uncleanable_offset]);
     let config = log.config();
     let mut groups: VecDeque<Group> = VecDeque::new();
