@@ -43,6 +43,12 @@ impl ApiKey {
         }
     }
 
+    /// Returns Kafka's name for a number on the wire, for metrics and messages.
+    #[doc(hidden)]
+    pub fn name_on_wire(key: i16) -> &'static str {
+        Self::on_wire(key).map_or("unknown", |(_, name)| name)
+    }
+
     /// Every key that has a name, in order, with or without messages here.
     pub const fn all() -> &'static [Self] {
         generated::ALL

@@ -114,9 +114,9 @@ fn field_names(base: &Expr, scope: &Scope) -> Result<Vec<String>> {
         let ty = Aggregate::new(&scope, &call)?.ty().clone();
         scope.push(Column::new(None, "", ty).computed(call));
     }
-    match scope.compile(base)?.ty() {
-        Some(Type::Struct(fields)) => Ok(fields.iter().map(|(name, _)| name.clone()).collect()),
-        _ => Err(Error::invalid(format!("Only a STRUCT has fields, but {base} is none.")).at(base.span)),
+    match scope.compile(base)?.ty().and_then(Type::fields) {
+        Some(fields) => Ok(fields.iter().map(|(name, _)| name.clone()).collect()),
+        None => Err(Error::invalid(format!("Only a STRUCT has fields, but {base} is none.")).at(base.span)),
     }
 }
 

@@ -167,8 +167,9 @@ pub fn old_client(client: &OldClient) {
 
 /// Logs a request that was answered.
 pub fn answered(connection: u64, request: &Answered) {
-    let Answered { api, version, took_us, request_bytes } = request;
-    tracing::debug!(target: "kafka.request.logger", connection, api = api.name(), version, request_bytes, took_us, "answered");
+    let Answered { key, version, took_us, request_bytes, .. } = request;
+    let api = ottla_protocol::ApiKey::name_on_wire(*key);
+    tracing::debug!(target: "kafka.request.logger", connection, api, version, request_bytes, took_us, "answered");
 }
 
 /// A panic is a broken invariant of ours: it is logged and ends the process, whatever thread it

@@ -369,7 +369,7 @@ impl<S: LogStore> Connection<S> {
                 }
                 State::Silent => self.count(cx, &request, bytes, began),
                 State::Answered(frame) if frame.len == 0 => {
-                    let (api, version) = (request.api.name(), request.version);
+                    let (api, version) = (request.name(), request.version);
                     let or = if request.amendment.is_some() { ", or the ACLs" } else { "" };
                     return self
                         .close(cx, format!("the answer to {api} v{version} does not fit its version{or}"));
@@ -387,8 +387,8 @@ impl<S: LogStore> Connection<S> {
     /// A request is over.
     fn count(&self, cx: &mut Cx<'_, S>, request: &Request, request_bytes: usize, began: Instant) {
         let took_us = cx.now.monotonic.0.saturating_sub(began.0);
-        let (api, version) = (request.api, request.version);
-        cx.effects.push(Effect::Answered(Answered { api, version, took_us, request_bytes }));
+        let Request { api, key, version, .. } = *request;
+        cx.effects.push(Effect::Answered(Answered { api, key, version, took_us, request_bytes }));
     }
 }
 

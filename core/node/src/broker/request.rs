@@ -54,7 +54,7 @@ pub fn parse(frame: Bytes, id: u64, context: &RequestContext, apis: &'static [Su
     let RequestHeader { request_api_key: key, request_api_version: version, correlation_id, client_id } =
         header;
     let Some(Supported { min, max, .. }) = api::find(apis, api) else {
-        return Parsed::Refused(format!("{} is not enabled here", api.name()));
+        return Parsed::Refused(format!("{} is not enabled here", ApiKey::name_on_wire(key)));
     };
     let context = RequestContext { client_id: client_id.map(|id| id.detached()), ..context.clone() };
     let request = Request { id, api, key, version, correlation_id, context, amendment: None };
@@ -100,9 +100,14 @@ fn unpack(mut outer: Request, body: Bytes, apis: &'static [Supported]) -> Parsed
 }
 
 impl Request {
+    /// Returns Kafka's name of its API.
+    pub(crate) fn name(&self) -> &'static str {
+        ApiKey::name_on_wire(self.key)
+    }
+
     /// Why its version is not answered.
     pub fn refusal(&self) -> String {
-        format!("{} v{} is not enabled here", self.api.name(), self.version)
+        format!("{} v{} is not enabled here", self.name(), self.version)
     }
 
     /// The response that refuses an envelope without answering the request inside.
@@ -124,7 +129,7 @@ impl Request {
         M::decode(&mut Decoder::new(body).with_elements_max(ELEMENTS_MAX), self.version)
             .map_err(|error| error.to_string())
             .and_then(|asked| bounds::check_names(&asked).map(|()| asked))
-            .map_err(|error| format!("{} v{}: {error}", self.api.name(), self.version))
+            .map_err(|error| format!("{} v{}: {error}", self.name(), self.version))
     }
 
     /// The response as a frame; `slices` fill the holes that [`ottla_protocol::Records::Slice`]

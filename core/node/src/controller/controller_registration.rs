@@ -70,3 +70,23 @@ pub(super) fn unregister_controller(
     let error_message = Some(sentence);
     (Vec::new(), UnregisterControllerResponse { throttle_time_ms: 0, error_code, error_message })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::MetadataVersion;
+
+    #[test]
+    fn no_registration_is_taken_for_an_unregistration() {
+        let mut image = MetadataImage::default();
+        image.features.metadata_version = Some(MetadataVersion::LATEST);
+        let MetadataRecord::RegisterController(imitated) =
+            UnregisterControllerRecord { controller_id: 7 }.into()
+        else {
+            panic!("an unregistration is kept as a registration");
+        };
+        let request = super::super::introduction::request(imitated);
+        let (records, _) = controller_registration(&image, &request);
+        assert_eq!(records[0].type_name(), "REGISTER_CONTROLLER_RECORD");
+    }
+}

@@ -363,7 +363,7 @@ fn old_clients(text: &mut Text, clients: &OldClients) {
 }
 
 fn requests(text: &mut Text, meters: &RequestMeters) {
-    let api = |key: i16| ApiKey::from_key(key).map_or("unknown", ApiKey::name);
+    let api = ApiKey::name_on_wire;
     let name = "kafka_network_requestmetrics_requests_total";
     text.family(name, "counter", "Requests that were answered.");
     for ((key, version), count) in &meters.by_version {
@@ -435,6 +435,7 @@ mod tests {
         let mut requests = RequestMeters::default();
         requests.answered(&Answered {
             api: ApiKey::Produce,
+            key: 0,
             version: 12,
             took_us: 700,
             request_bytes: 1_000,

@@ -9,6 +9,9 @@ use super::count;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answered {
     pub api: ApiKey,
+    /// The number of the API on the wire. Two APIs may share a variant of [`ApiKey`].
+    #[doc(hidden)]
+    pub key: i16,
     pub version: i16,
     /// From when it was begun, which the ones before it may delay, to its answer, in µs.
     pub took_us: u64,
@@ -114,7 +117,7 @@ impl RequestMeters {
 
     /// Another one.
     pub fn answered(&mut self, answered: &Answered) {
-        let api = answered.api.key();
+        let api = answered.key;
         let meter = self.by_api.entry(api).or_default();
         meter.took(answered.took_us);
         count(&mut meter.request_bytes, answered.request_bytes as u64);
@@ -130,7 +133,13 @@ mod tests {
     fn durations_are_sorted_by_their_upper_bounds() {
         let mut meters = RequestMeters::default();
         for took_us in [0, 100, 101, 1_000_000, 1_000_001] {
-            meters.answered(&Answered { api: ApiKey::Produce, version: 9, took_us, request_bytes: 10 });
+            meters.answered(&Answered {
+                api: ApiKey::Produce,
+                key: 0,
+                version: 9,
+                took_us,
+                request_bytes: 10,
+            });
         }
         let meter = meters.by_api[&0];
         assert_eq!(meter.classes, [2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1]);

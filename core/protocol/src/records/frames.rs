@@ -10,12 +10,18 @@ use crate::{DecodeError, DecodeErrorKind, Decoder, EncodeError, Encoder, Message
 const METADATA_FRAME_VERSION: u32 = 1;
 
 /// The released enum cannot gain variants. So in memory, an UnregisterControllerRecord is a
-/// registration with this incarnation id. In the log it is Kafka's own record.
+/// registration with this incarnation id and `zk_migration_ready`. A request can choose the id, but
+/// no controller copies that flag from a request. In the log it is Kafka's own record.
 const UNREGISTERED: Uuid = Uuid(*b"ottla.unregister");
 
 impl From<UnregisterControllerRecord> for MetadataRecord {
     fn from(UnregisterControllerRecord { controller_id }: UnregisterControllerRecord) -> Self {
-        RegisterControllerRecord { controller_id, incarnation_id: UNREGISTERED, ..Default::default() }.into()
+        Self::RegisterController(RegisterControllerRecord {
+            controller_id,
+            incarnation_id: UNREGISTERED,
+            zk_migration_ready: true,
+            ..Default::default()
+        })
     }
 }
 
@@ -23,7 +29,7 @@ impl MetadataRecord {
     #[doc(hidden)]
     pub fn unregistration(&self) -> Option<UnregisterControllerRecord> {
         let Self::RegisterController(record) = self else { return None };
-        (record.incarnation_id == UNREGISTERED)
+        (record.incarnation_id == UNREGISTERED && record.zk_migration_ready)
             .then_some(UnregisterControllerRecord { controller_id: record.controller_id })
     }
 

@@ -146,7 +146,7 @@ impl<'a> Compiler<'a> {
 
     fn field(&mut self, base: &Expr, name: &Name) -> Result<Node> {
         let node = self.node(base)?;
-        let Some(Type::Struct(fields)) = node.ty.as_ref().filter(|ty| !ty.is_primitive()) else {
+        let Some(fields) = node.ty.as_ref().and_then(Type::fields) else {
             let hint = if matches!(node.ty, Some(Type::Map(..))) { " Write map['key']." } else { "" };
             return Err(Error::invalid(format!(
                 "Only a STRUCT has fields, but {base} is {}.{hint}",
@@ -168,7 +168,8 @@ impl<'a> Compiler<'a> {
             Some(Type::Array(element)) => (&Type::BigInt, element),
             Some(Type::Map(key, value)) => (&**key, value),
             ty => {
-                let hint = if matches!(ty, Some(Type::Struct(_))) { " Write struct->field." } else { "" };
+                let hint =
+                    if ty.as_ref().and_then(Type::fields).is_some() { " Write struct->field." } else { "" };
                 let found = container.type_text();
                 return Err(Error::invalid(format!(
                     "Only an ARRAY or a MAP takes [], but {base} is {found}.{hint}"
@@ -323,16 +324,12 @@ impl<'a> Compiler<'a> {
     fn member(&mut self, function: &str, base: &Expr, key: &Expr) -> Result<Node> {
         let (base, key) = (self.node(base)?, self.node(key)?);
         let found = match (&base.ty, key.as_text(), key.as_constant().and_then(Value::as_i64)) {
-            (Some(Type::Struct(fields)), Some(name), _) => {
+            (Some(ty), Some(name), _) if let Some(fields) = ty.fields() => {
                 let is_it = |(known, _): &(String, Type)| {
                     known == name
                         || (known.eq_ignore_ascii_case(name) && !fields.iter().any(|it| it.0 == name))
                 };
-                fields
-                    .iter()
-                    .position(is_it)
-                    .filter(|_| !base.is(Label::Json))
-                    .map(|index| (index, fields[index].1.clone()))
+                fields.iter().position(is_it).map(|index| (index, fields[index].1.clone()))
             }
             (Some(Type::Array(element)), _, Some(index)) => {
                 usize::try_from(index).ok().map(|index| (index, (**element).clone()))

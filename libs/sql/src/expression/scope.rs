@@ -120,10 +120,7 @@ impl Scope {
         let found = self.matching(&name.text, sources(), |source| source).first().copied();
         found
             .ok_or_else(|| {
-                if self
-                    .columns
-                    .iter()
-                    .any(|column| column.name == name.text && matches!(column.ty, Type::Struct(_)))
+                if self.columns.iter().any(|column| column.name == name.text && column.ty.fields().is_some())
                 {
                     return Error::invalid(format!(
                         "The fields of a STRUCT are reached by an arrow: {name}->FIELD."

@@ -1,7 +1,7 @@
 //! The types that expressions can have, and the columns of topics cannot.
 //!
-//! Programs match on all variants of [`Type`], so it can gain none. Such a type is a struct with
-//! its name twice, which no statement and no record can make.
+//! Programs match on all variants of [`Type`], so it can gain none. Such a type is a struct of its
+//! base and of [`MARK`], which no statement and no schema can make.
 
 use super::{MAX_PRECISION, Type};
 
@@ -22,6 +22,9 @@ pub enum Label {
     /// The same of a schema.
     Namespace,
 }
+
+/// A decimal that [`Type::decimal`] refuses. A name would not do, since users choose any names.
+const MARK: Type = Type::Decimal { precision: 0, scale: MAX_PRECISION + 1 };
 
 const LABELS: &[(Label, &str, Type)] = &[
     (Label::Interval, "INTERVAL", Type::String),
@@ -48,7 +51,8 @@ impl Label {
 
     /// The type with this label.
     pub fn ty(self) -> Type {
-        Type::Struct(vec![(self.name().to_owned(), LABELS[self as usize].2.clone()); 2])
+        let base = LABELS[self as usize].2.clone();
+        Type::Struct([base, MARK].map(|ty| (self.name().to_owned(), ty)).into())
     }
 }
 
@@ -62,11 +66,19 @@ impl Type {
     pub fn label(&self) -> Option<Label> {
         match self {
             Type::Struct(fields)
-                if let [first, second] = &fields[..]
-                    && first.0 == second.0 =>
+                if let [(name, _), (_, mark)] = &fields[..]
+                    && *mark == MARK =>
             {
-                Label::named(&first.0)
+                Label::named(name)
             }
+            _ => None,
+        }
+    }
+
+    /// Returns the fields of a struct. A type with a label has none.
+    pub(crate) fn fields(&self) -> Option<&[(String, Type)]> {
+        match self {
+            Type::Struct(fields) if self.label().is_none() => Some(fields),
             _ => None,
         }
     }

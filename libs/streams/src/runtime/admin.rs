@@ -167,7 +167,7 @@ fn response<T>(progress: Progress<T>) -> Result<Option<T>> {
         Progress::Answered(response) => Ok(Some(response)),
         Progress::Pending | Progress::Lost(_) => Ok(None),
         Progress::Unsupported(api) => Err(ErrorKind::Cluster.because(format!(
-            "the broker does not serve {api:?}: streams groups need Ottla or Apache Kafka 4.2"
+            "the broker does not serve {api}: streams groups need Ottla or Apache Kafka 4.2"
         ))),
     }
 }

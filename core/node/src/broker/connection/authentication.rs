@@ -194,7 +194,7 @@ fn api_of(frame: &[u8]) -> Option<ApiKey> {
 }
 
 fn unexpected<L>(frame: &[u8], stage: &str) -> Verdict<L> {
-    let api = api_of(frame).map_or("unknown", ApiKey::name);
+    let api = frame.first_chunk().map_or("unknown", |key| ApiKey::name_on_wire(i16::from_be_bytes(*key)));
     Verdict::Fail(None, format!("Unexpected Kafka request of type {api} during SASL {stage}."))
 }
 

@@ -57,7 +57,7 @@ pub fn resume<S: LogStore>(request: &Request, response: ControllerResponse) -> H
             request.refuse_envelope(error)
         }
         ControllerResponse::Failed(error) => return failed(request, error),
-        other => other.frame(request).ok_or_else(|| format!("{}: another answer", request.api.name()))?,
+        other => other.frame(request).ok_or_else(|| format!("{}: another answer", request.name()))?,
     };
     let throttle_ms = throttle_time(request, &frame);
     Ok(Outcome::Throttled(frame, throttle_ms))
@@ -75,6 +75,6 @@ fn failed<S: LogStore>(request: &Request, error: ErrorCode) -> Handled<S> {
         ApiKey::ElectLeaders if request.version >= 1 => {
             request.respond(&ElectLeadersResponse { error_code, ..ElectLeadersResponse::default() }, [])
         }
-        api => return Err(format!("{}: the metadata log failed with {error:?}", api.name())),
+        _ => return Err(format!("{}: the metadata log failed with {error:?}", request.name())),
     }))
 }
