@@ -146,8 +146,14 @@ impl<'a> Compiler<'a> {
 
     fn field(&mut self, base: &Expr, name: &Name) -> Result<Node> {
         let node = self.node(base)?;
+        if let Some(Type::Map(key, value)) = &node.ty
+            && **key == Type::String
+        {
+            let ty = (**value).clone();
+            return Ok(Node::new(Operation::Entry(Box::new(node), name.text.clone()), ty));
+        }
         let Some(fields) = node.ty.as_ref().and_then(Type::fields) else {
-            let hint = if matches!(node.ty, Some(Type::Map(..))) { " Write map['key']." } else { "" };
+            let hint = if matches!(node.ty, Some(Type::Map(..))) { " Write map[key]." } else { "" };
             return Err(Error::invalid(format!(
                 "Only a STRUCT has fields, but {base} is {}.{hint}",
                 node.type_text()

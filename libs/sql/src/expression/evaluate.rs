@@ -28,6 +28,8 @@ pub(crate) enum Operation {
     /// The position among the parameters of all enclosing lambdas.
     Variable(usize),
     Field(Box<Node>, usize),
+    /// `map->name`
+    Entry(Box<Node>, String),
     Subscript(Box<[Node; 2]>),
     Negate(Box<Node>, bool),
     Arithmetic(Box<Calculation>),
@@ -111,6 +113,7 @@ impl Node {
             Operation::Column(index) => return Ok(Cow::Borrowed(frame.row.get(*index).unwrap_or(&NULL))),
             Operation::Variable(index) => return Ok(Cow::Borrowed(frame.variables[*index])),
             Operation::Field(base, index) => return field(base, *index, frame, context),
+            Operation::Entry(map, name) => return entry(map, name, frame, context),
             Operation::Subscript(operands) => return subscript(operands, frame, context),
             Operation::Case { subject, conditions, results } => {
                 return case(subject, conditions, results, frame, context);
@@ -230,6 +233,19 @@ fn field<'a>(base: &'a Node, index: usize, frame: &Frame<'a>, context: &mut Cont
 }
 
 /// The first element of an array is 1, and the last -1.
+/// Finds a key as the field of a struct is found: by its exact name, or else in any case.
+fn entry<'a>(map: &'a Node, name: &str, frame: &Frame<'a>, context: &mut Context) -> Evaluated<'a> {
+    Ok(part(map.evaluate(frame, context)?, |map| {
+        let Value::Map(entries) = map else { return None };
+        let named = || entries.iter().filter_map(|(key, value)| Some((key.as_str()?, value)));
+        let in_any_case = || {
+            let folded = name.to_uppercase();
+            named().find(|(key, _)| key.to_uppercase() == folded)
+        };
+        named().find(|(key, _)| *key == name).or_else(in_any_case).map(|(_, value)| value)
+    }))
+}
+
 fn subscript<'a>([base, key]: &'a [Node; 2], frame: &Frame<'a>, context: &mut Context) -> Evaluated<'a> {
     let (base, key) = (base.evaluate(frame, context)?, key.evaluate(frame, context)?);
     Ok(part(base, |base| match base {
