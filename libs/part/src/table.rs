@@ -16,12 +16,13 @@ pub struct Table {
     pub not_built: &'static [&'static [NotBuilt]],
 }
 
-/// A key of the replaced product that would be dangerous to ignore.
+/// A key of the replaced product that must not be ignored in silence.
 #[derive(Debug)]
 pub struct NotBuilt {
     name: &'static str,
     advice: &'static str,
     replacement: Option<&'static str>,
+    is_refused: bool,
 }
 
 /// A key in words. A name that ends in a dot stands for all keys that begin with it.
@@ -63,6 +64,9 @@ impl Table {
                 .map(move |name| unread(name, Support::Ignored, format!("It has no effect: {reason}.")))
         });
         let not_built = self.not_built.iter().copied().flatten().map(move |key| {
+            if !key.is_refused {
+                return unread(key.name, Support::Ignored, format!("It has no effect: {}.", key.advice));
+            }
             let unless = key.replacement.map(|other| format!(" unless `{other}` is set")).unwrap_or_default();
             unread(key.name, Support::NotBuilt, format!("It is refused{unless}: {}.", key.advice))
         });
@@ -78,6 +82,11 @@ impl Table {
         is_passed_on: fn(&str) -> bool,
     ) -> Result<(), String> {
         NotBuilt::check(self.not_built, &given.keys)?;
+        for key in self.not_built.iter().copied().flatten() {
+            if !key.is_refused && given.keys.get(key.name).is_some() {
+                tracing::warn!("{}", given.keys.blame(key.name, format!("it has no effect: {}", key.advice)));
+            }
+        }
         let mut known: Vec<&str> = self.rows().map(|row| row.name).collect();
         known.extend(given.keys.iter().map(|(key, _)| key).filter(|key| is_passed_on(key)));
         given.check_keys(&known)
@@ -86,7 +95,12 @@ impl Table {
 
 impl NotBuilt {
     pub const fn new(name: &'static str, advice: &'static str) -> Self {
-        Self { name, advice, replacement: None }
+        Self { name, advice, replacement: None, is_refused: true }
+    }
+
+    /// Warns of the key instead of refusing it: ignoring it loses no data and admits no caller.
+    pub(crate) const fn with_warning(self) -> Self {
+        Self { is_refused: false, ..self }
     }
 
     /// Accepts the key beside another one, which does its work.
@@ -105,7 +119,7 @@ impl NotBuilt {
             .iter()
             .copied()
             .flatten()
-            .find(|key| is_on(key.name) && !key.replacement.is_some_and(is_on))
+            .find(|key| key.is_refused && is_on(key.name) && !key.replacement.is_some_and(is_on))
         {
             Some(key) => {
                 Err(keys

@@ -92,11 +92,19 @@ fn a_request_during_the_start_waits_for_it() {
 #[test]
 fn a_key_of_the_replaced_product_that_is_not_built_is_refused_by_its_line() {
     let folder = Folder::create();
-    for key in ["access.control.allow.origin", "response.http.headers.config"] {
-        let file = folder.write("file", &format!("listeners=nowhere\n{key}=http://shop.example"));
-        for command in ["schema-registry-start", "connect-distributed", "ksql-server-start"] {
-            let ended = run(own(&[command, &file]));
-            assert!(ended.code == Some(1) && ended.err.contains(&format!("{file}:2: {key}: ")), "{ended:?}");
-        }
+    for (command, key) in [
+        ("schema-registry-start", "resource.extension.class"),
+        ("connect-distributed", "rest.extension.classes"),
+        ("ksql-server-start", "ksql.security.extension.class"),
+    ] {
+        let file = folder.write(
+            "file",
+            &format!(
+                "listeners=nowhere
+{key}=shop.Guard"
+            ),
+        );
+        let ended = run(own(&[command, &file]));
+        assert!(ended.code == Some(1) && ended.err.contains(&format!("{file}:2: {key}: ")), "{ended:?}");
     }
 }

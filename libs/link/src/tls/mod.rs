@@ -73,7 +73,9 @@ impl Acceptor {
         let builder = ServerConfig::builder_with_provider(provider);
         let builder =
             builder.with_protocol_versions(&versions(keys)?).map_err(|error| keys.blame(SUITES, error))?;
-        let client_auth = keys.get(CLIENT_AUTH).filter(|wish| *wish != "none");
+        // Confluent's servers write this key as a flag.
+        let client_auth =
+            keys.get(CLIENT_AUTH).filter(|wish| *wish != "none" && !wish.eq_ignore_ascii_case("false"));
         let needs_certificate = client_auth.is_some_and(|wish| wish != "requested");
         let builder = match client_auth {
             None => builder.with_no_client_auth(),
