@@ -3,11 +3,10 @@
 use std::error::Error;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http::header::{AUTHORIZATION, HOST};
+use http::header::{AUTHORIZATION, HOST, HeaderValue, USER_AGENT};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};
 use hyper_util::client::legacy;
@@ -16,11 +15,10 @@ use object_store::client::{
     HttpService,
 };
 use object_store::{ClientConfigKey as Key, ClientOptions};
-use ottla_link::http_client::{Client, Proxies, io_error, redirect};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore};
+use ottla_link::http_client::{Client, io_error, redirect};
 use tokio::time::{Sleep, sleep};
+
+use crate::options::{InvalidOption, Options};
 
 const REDIRECTS_MAX: usize = 10;
 
@@ -32,12 +30,18 @@ struct Service {
     client: Client,
     /// From the start of a request to the end of its response's body.
     timeout: Duration,
+    /// The longest wait for the head of a response, or for the next piece of its body.
+    read_timeout: Duration,
+    user_agent: Option<HeaderValue>,
     allows_http: bool,
 }
 
 struct TimedBody {
     body: Incoming,
     deadline: Pin<Box<Sleep>>,
+    read_timeout: Duration,
+    /// It is set while a read waits.
+    read_deadline: Option<Pin<Box<Sleep>>>,
 }
 
 impl HttpConnector for Connector {
@@ -48,25 +52,15 @@ impl HttpConnector for Connector {
 }
 
 impl Service {
-    fn new(options: &ClientOptions) -> Result<Self, Box<dyn Error + Send + Sync>> {
-        let text = |key| options.get_config_value(&key).unwrap_or_default();
-        let duration = |key| text(key).parse().map(jiff::SignedDuration::unsigned_abs);
-        let proxies = match options.get_config_value(&Key::ProxyUrl) {
-            Some(url) => Proxies::named(&url, &text(Key::ProxyExcludes))
-                .ok_or("the proxy's address must be http://HOST:PORT or https://HOST:PORT")?,
-            None => Proxies::from_environment(),
-        };
-        // A trust store in Java's options is meant for Kafka, and would lack Amazon's authorities.
-        let (mut roots, of_proxy) = (RootCertStore::empty(), text(Key::ProxyCaCertificate));
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(of_proxy.as_bytes()).flatten());
-        #[allow(deprecated, reason = "ring is the only provider here")]
-        let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-        let tls = tls.with_safe_default_protocol_versions()?.with_root_certificates(roots);
+    fn new(options: &ClientOptions) -> Result<Self, InvalidOption> {
+        let options = Options(options);
+        let connect_timeout = options.duration(Key::ConnectTimeout)?.unwrap_or(Duration::MAX);
         Ok(Self {
-            client: Client::configured(tls.with_no_client_auth(), proxies, duration(Key::ConnectTimeout)?),
-            timeout: duration(Key::Timeout)?,
-            allows_http: ["1", "true", "on", "yes", "y"].contains(&&*text(Key::AllowHttp).to_lowercase()),
+            client: Client::with_pool(options.tls()?, options.proxies()?, connect_timeout, &options.pool()?),
+            timeout: options.duration(Key::Timeout)?.unwrap_or(Duration::MAX),
+            read_timeout: options.duration(Key::ReadTimeout)?.unwrap_or(Duration::MAX),
+            user_agent: options.parse(Key::UserAgent)?,
+            allows_http: options.is_on(Key::AllowHttp),
         })
     }
 }
@@ -77,16 +71,22 @@ impl HttpService for Service {
         if !self.allows_http && request.uri().scheme_str() != Some("https") {
             return Err(HttpError::new_boxed(Kind::InvalidRequest, "the address must be of HTTPS".into()));
         }
+        if let Some(user_agent) = &self.user_agent {
+            request.headers_mut().insert(USER_AGENT, user_agent.clone());
+        }
+        let read_timeout = self.read_timeout;
         let mut deadline = Box::pin(sleep(self.timeout));
         for _ in 0..=REDIRECTS_MAX {
             let sent = self.client.request(request.clone().map(|it| it.map_err(io::Error::other).boxed()));
             let response = tokio::select! {
                 response = sent => response.map_err(|error| HttpError::new(kind(&error), io_error(&error)))?,
                 () = &mut deadline => return Err(timed_out()),
+                () = sleep(read_timeout) => return Err(timed_out()),
             };
             let may_follow = request.method().is_safe() || matches!(response.status().as_u16(), 307 | 308);
             let Some(uri) = redirect(request.uri(), &response).filter(|_| may_follow) else {
-                return Ok(response.map(|body| HttpResponseBody::new(TimedBody { body, deadline })));
+                let timed = |body| TimedBody { body, deadline, read_timeout, read_deadline: None };
+                return Ok(response.map(timed).map(HttpResponseBody::new));
             };
             if uri.authority() != request.uri().authority() {
                 for name in [AUTHORIZATION.as_str(), HOST.as_str(), "x-amz-security-token"] {
@@ -123,7 +123,14 @@ impl Body for TimedBody {
         if self.deadline.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Some(Err(timed_out())));
         }
-        Pin::new(&mut self.body).poll_frame(cx).map_err(|error| HttpError::new(Kind::Interrupted, error))
+        let frame = Pin::new(&mut self.body).poll_frame(cx);
+        if frame.is_ready() {
+            self.read_deadline = None;
+            return frame.map_err(|error| HttpError::new(Kind::Interrupted, error));
+        }
+        let read_timeout = self.read_timeout;
+        let read_deadline = self.read_deadline.get_or_insert_with(|| Box::pin(sleep(read_timeout)));
+        read_deadline.as_mut().poll(cx).map(|()| Some(Err(timed_out())))
     }
 
     fn size_hint(&self) -> SizeHint {
@@ -173,14 +180,48 @@ mod tests {
         assert_eq!(crate::response_element(&io::Error::from(error), "Code"), Some("NoSuchBucket"));
     }
 
+    fn get(url: &str, settings: &[(Key, &str)]) -> Result<Bytes, HttpError> {
+        let mut options = ClientOptions::new().with_allow_http(true).with_timeout_disabled();
+        for (key, value) in settings {
+            options = options.with_config(*key, *value);
+        }
+        let request = http::Request::get(url).body(Bytes::new().into()).unwrap();
+        let service = Service::new(&options).unwrap();
+        wait(async { service.call(request).await?.into_body().bytes().await })
+    }
+
     #[test]
     fn a_head_or_a_body_that_stalls_times_out() {
-        let options = ClientOptions::new().with_allow_http(true).with_timeout(Duration::from_millis(200));
-        for response in [&["HTTP/1.1 2"], &["HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n1"]] {
-            let request = http::Request::get(server(response)).body(Bytes::new().into()).unwrap();
-            let service = Service::new(&options).unwrap();
-            let read = wait(async { service.call(request).await?.into_body().bytes().await });
-            assert_eq!(read.unwrap_err().kind(), Kind::Timeout);
+        for key in [Key::Timeout, Key::ReadTimeout] {
+            for response in [&["HTTP/1.1 2"], &["HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n1"]] {
+                assert_eq!(get(&server(response), &[(key, "200ms")]).unwrap_err().kind(), Kind::Timeout);
+            }
         }
+    }
+
+    /// Returns the head of the request that a server with a self-signed certificate receives.
+    fn head_received(settings: &[(Key, &str)]) -> String {
+        let identity = rcgen::generate_simple_self_signed(["elsewhere".to_owned()]).unwrap();
+        let key = identity.signing_key.serialize_der().try_into().unwrap();
+        let tls = rustls::ServerConfig::builder().with_no_client_auth();
+        let tls = tls.with_single_cert(vec![identity.cert.der().clone()], key).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("https://{}", listener.local_addr().unwrap());
+        let server = std::thread::spawn(move || {
+            let connection = rustls::ServerConnection::new(tls.into()).unwrap();
+            let stream = rustls::StreamOwned::new(connection, listener.accept().unwrap().0);
+            let lines = BufReader::new(stream).lines().map_while(Result::ok);
+            lines.take_while(|line| !line.is_empty()).collect()
+        });
+        get(&url, settings).unwrap_err();
+        server.join().unwrap()
+    }
+
+    #[test]
+    fn the_options_choose_the_trust_the_user_agent_and_the_protocol() {
+        let any_server = (Key::AllowInvalidCertificates, "true");
+        assert_eq!(head_received(&[]), "");
+        assert!(head_received(&[any_server, (Key::UserAgent, "shop")]).contains("User-Agent: shop"));
+        assert_eq!(head_received(&[any_server, (Key::Http2Only, "true")]), "PRI * HTTP/2.0");
     }
 }

@@ -48,15 +48,33 @@ impl Client {
 
     /// For a library that has its own settings.
     pub fn configured(tls: rustls::ClientConfig, proxies: Proxies, connect_timeout: Duration) -> Self {
-        let tls = Some(Connector(Arc::new(tls)));
-        Self::new(Dialer { tls, proxies, connect_timeout: Some(connect_timeout) })
+        Self::with_pool(tls, proxies, connect_timeout, &Self::pool())
     }
 
-    fn new(dialer: Dialer) -> Self {
+    /// Makes a [configured](Self::configured) client with its own [pool](Self::pool).
+    #[doc(hidden)]
+    pub fn with_pool(
+        tls: rustls::ClientConfig,
+        proxies: Proxies,
+        connect_timeout: Duration,
+        pool: &legacy::Builder,
+    ) -> Self {
+        let tls = Some(Connector(Arc::new(tls)));
+        let dialer = Dialer { tls, proxies: proxies.clone(), connect_timeout: Some(connect_timeout) };
+        Self { proxies, pool: Arc::new(pool.build(dialer)) }
+    }
+
+    /// Returns the default settings of a pool of connections.
+    #[doc(hidden)]
+    pub fn pool() -> legacy::Builder {
         let mut builder = legacy::Client::builder(TokioExecutor::new());
         builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX);
         builder.pool_max_idle_per_host(IDLE_CONNECTIONS_MAX).http1_title_case_headers(true);
-        Self { proxies: dialer.proxies.clone(), pool: Arc::new(builder.build(dialer)) }
+        builder
+    }
+
+    fn new(dialer: Dialer) -> Self {
+        Self { proxies: dialer.proxies.clone(), pool: Arc::new(Self::pool().build(dialer)) }
     }
 
     /// Sends a request and reads its whole response. A GET follows redirects within its scheme;
@@ -80,8 +98,9 @@ impl Client {
 
     /// Ends with the head of the response. Dropping a body before its end closes the connection.
     pub async fn open(&self, mut request: Request<Bytes>) -> io::Result<Response<Incoming>> {
-        // A request that is passed on still names the host that it came to.
+        // A request that is passed on still names the host that it came to, and its first sender.
         request.headers_mut().remove(HOST);
+        request.headers_mut().remove(USER_AGENT);
         loop {
             let boxed = request.clone().map(|body| Full::new(body).map_err(io::Error::other).boxed());
             match self.request(boxed).await {
@@ -99,7 +118,7 @@ impl Client {
 
     /// The same for a body in pieces, with hyper's own error.
     pub fn request(&self, mut request: Request<BoxBody<Bytes, io::Error>>) -> ResponseFuture {
-        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("ottla"));
+        request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static("ottla"));
         // Within a tunnel the proxy's login would reach the server.
         if request.uri().scheme_str() == Some("http")
             && let Some(login) = self.proxies.find(request.uri()).and_then(|it| it.basic_auth().cloned())

@@ -12,10 +12,8 @@ use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::WebPkiSupportedAlgorithms;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConnection, DigitallySignedStruct, SignatureScheme};
+use rustls::ClientConnection;
+use rustls::pki_types::ServerName;
 
 use super::socket::Socket;
 use super::{server_error, unexpected};
@@ -120,8 +118,7 @@ fn tls_connection(tls: &Tls, host: &str) -> io::Result<ClientConnection> {
     let mut config = ottla_link::tls::Connector::new(&keys).map_err(io::Error::other)?.config();
     // As in libpq, `require` checks the server's certificate if a root is named.
     if tls.mode == TlsMode::Prefer || tls.mode == TlsMode::Require && tls.root_certificate.is_none() {
-        let verifier = AnyServer(config.crypto_provider().signature_verification_algorithms);
-        Arc::make_mut(&mut config).dangerous().set_certificate_verifier(Arc::new(verifier));
+        ottla_link::tls::trust_any_server(Arc::make_mut(&mut config));
     }
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     ClientConnection::new(config, name).map_err(io::Error::other)
@@ -136,44 +133,4 @@ fn pem(path: &str, label: &str) -> io::Result<String> {
             BASE64_STANDARD.encode(der.as_bytes())
         )
     }))
-}
-
-/// `prefer` and `require` encrypt without asking who the server is. Without a trusted certificate
-/// its signature proves nothing either, and the old certificates of many servers cannot be parsed.
-#[derive(Debug)]
-struct AnyServer(WebPkiSupportedAlgorithms);
-
-impl ServerCertVerifier for AnyServer {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.verify_tls12_signature(message, certificate, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
-    }
 }

@@ -1,6 +1,7 @@
 //! TLS as the keys `ssl.*` ask for it, with rustls on ring. Errors of settings are sentences that
 //! name file, line and key.
 
+mod any_server;
 mod certificate;
 mod der;
 #[doc(hidden)]
@@ -31,6 +32,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection, SupportedProtocolVersion};
 use tokio::net::TcpStream;
 
+pub use self::any_server::trust_any_server;
 use self::certificate::Certificate;
 use self::identity::Identities;
 use self::principals::Rules;
