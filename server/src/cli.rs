@@ -14,6 +14,7 @@ use crate::{certs, container, demo, format, install, keys, lag, parts, scripts, 
 
 /// Does what the arguments (the program's name first) ask for.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    ottla_broker::set_version(crate::BUILD);
     #[cfg(feature = "s3")]
     ottla_broker::remote::OPEN_BUCKET.get_or_init(|| crate::s3::open);
     let mut arguments = arguments.into_iter().map(|argument| argument.to_string_lossy().into_owned());
@@ -47,7 +48,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             tools::run(tool, rest)
         }
         Some((option, [])) if option == "--version" || option == "-V" => {
-            say(&format!("ottla {}\n", crate::VERSION))
+            say(&format!("ottla {}\n", crate::BUILD))
         }
         Some((option, [])) if ["--help", "-h", "help"].contains(&option.as_str()) => say(HELP),
         Some((command, _)) if command == "tools" => {

@@ -31,3 +31,6 @@ pub use self::released::*;
 
 /// The version of this binary.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The version, with the commit where it is known.
+const BUILD: &str = env!("OTTLA_BUILD");

@@ -106,6 +106,36 @@ pub struct Node {
     pub voter: String,
 }
 
+/// The software version of each node that has registered one. Its lines follow a [`Report`]'s.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeVersions(Vec<(i32, String)>);
+
+impl NodeVersions {
+    pub fn add(&mut self, id: i32, version: &str) {
+        self.0.push((id, version.replace(char::is_control, " ")));
+    }
+
+    pub fn of(&self, id: i32) -> Option<&str> {
+        self.0.iter().find(|(node, _)| *node == id).map(|(_, version)| &**version)
+    }
+
+    pub fn parse(text: &str) -> Self {
+        let entry = |line: &str| {
+            let mut fields = line.strip_prefix("version\t")?.split('\t');
+            Some((fields.next()?.parse().ok()?, fields.next()?.to_owned()))
+        };
+        Self(text.lines().filter_map(entry).collect())
+    }
+}
+
+impl Display for NodeVersions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|(id, version)| writeln!(f, "version\t{id}\t{version}"))
+    }
+}
+
 impl Report {
     pub fn request() -> ListPartitionReassignmentsRequest {
         let topic = ListPartitionReassignmentsTopics { name: STATUS.into(), partition_indexes: Vec::new() };

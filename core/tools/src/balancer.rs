@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use ottla_base::time::Instant;
 use ottla_client::Reply;
-use ottla_client::balancer::{ABSENT, Node, Order, Report, State};
+use ottla_client::balancer::{ABSENT, Node, NodeVersions, Order, Report, State};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse};
 
@@ -123,7 +123,9 @@ impl Steps for Balancing {
                 })
             }
             (ErrorCode::None, text) => {
-                self.show(cx, &text.and_then(|it| Report::parse(&it)).ok_or(Refusal::terse(ABSENT))?)
+                let text = text.unwrap_or_default();
+                let report = Report::parse(&text).ok_or(Refusal::terse(ABSENT))?;
+                self.show(cx, &report, &NodeVersions::parse(&text))
             }
             (error, _) if error.is_retriable() => Ok(Next::Again),
             (error, message) => Err(refusal(error, message.as_deref())),
@@ -137,7 +139,12 @@ impl Steps for Balancing {
 }
 
 impl Balancing {
-    fn show(&mut self, cx: &mut ToolCx<'_>, report: &Report) -> Result<Next, Refusal> {
+    fn show(
+        &mut self,
+        cx: &mut ToolCx<'_>,
+        report: &Report,
+        versions: &NodeVersions,
+    ) -> Result<Next, Refusal> {
         let (now, out) = (cx.now.monotonic, &mut cx.output.stdout);
         let mut finish = |text: String| {
             *out += &text;
@@ -155,7 +162,7 @@ impl Balancing {
                 return finish(format!("The replication factor of {topic} is {count}.\n"));
             }
             None if !self.waits || report.state == State::Balanced => {
-                return finish(headline(report) + &reasons(report) + &table(&report.nodes));
+                return finish(headline(report) + &reasons(report) + &table(&report.nodes, versions));
             }
             _ => headline(report),
         };
@@ -184,12 +191,17 @@ fn reasons(report: &Report) -> String {
     report.reasons.iter().flat_map(|(_, sentence)| ["  ", sentence, "\n"]).collect()
 }
 
-fn table(nodes: &[Node]) -> String {
-    let mut text = "\nNODE  STATE       VOTER  REPLICAS  LEADERS  ADDRESS\n".to_owned();
-    for Node { id, state, replicas, leaders, broker, voter } in nodes {
-        let (votes, address) =
-            (if voter.is_empty() { "no" } else { "yes" }, if broker.is_empty() { voter } else { broker });
-        _ = writeln!(text, "{id:<5} {state:<11} {votes:<6} {replicas:>8} {leaders:>8}  {address}");
+fn table(nodes: &[Node], versions: &NodeVersions) -> String {
+    let width = nodes.iter().map(|node| address(node).len()).max().unwrap_or(0);
+    let mut text = format!("\nNODE  STATE       VOTER  REPLICAS  LEADERS  {:<width$}  VERSION\n", "ADDRESS");
+    for node @ Node { id, state, replicas, leaders, voter, .. } in nodes {
+        let votes = if voter.is_empty() { "no" } else { "yes" };
+        _ = write!(text, "{id:<5} {state:<11} {votes:<6} {replicas:>8} {leaders:>8}");
+        _ = writeln!(text, "  {:<width$}  {}", address(node), versions.of(*id).unwrap_or("unknown"));
     }
     text
+}
+
+fn address(node: &Node) -> &str {
+    if node.broker.is_empty() { &node.voter } else { &node.broker }
 }

@@ -113,7 +113,7 @@ fn announce(bootstrap: &str, urls: &[String]) {
     let (console, burrow) = (addresses("/console/"), addresses("/v3/kafka"));
     let block = format!(
         "Ottla {}\n  kafka     {bootstrap}\n  console   {console}{missing}\n  lag       {burrow}\n",
-        crate::VERSION
+        crate::version()
     );
     // A closed pipe is the reader's choice.
     _ = std::io::stdout().write_all(block.as_bytes());

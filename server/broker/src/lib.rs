@@ -23,8 +23,19 @@ pub mod store;
 #[doc(hidden)]
 pub mod system;
 
-/// The version of this binary.
-const VERSION: &str = env!("CARGO_PKG_VERSION");
+use std::sync::OnceLock;
+
+static VERSION: OnceLock<&str> = OnceLock::new();
+
+/// Sets the version that nodes and the console report. Only the binary knows its commit.
+#[doc(hidden)]
+pub fn set_version(version: &'static str) {
+    VERSION.get_or_init(|| version);
+}
+
+fn version() -> &'static str {
+    VERSION.get().unwrap_or(&env!("CARGO_PKG_VERSION"))
+}
 
 /// The primitives that `mailbox` is built from; its model test has others.
 mod sync {

@@ -78,6 +78,7 @@ pub fn run_with(config: BrokerConfig, started: Instant, start: Start<'_>) -> Res
 
 async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> Result<(), String> {
     let of_console = console::Settings::read(&config)?;
+    config.software_version = Some(crate::version());
     localize(&mut config);
     let _locks = DirectoryLocks::for_start(&config)?;
 
@@ -380,7 +381,7 @@ fn web(
 
 /// Prints the startup summary for the operator.
 fn announce(config: &BrokerConfig, kafka: &[String], pages: &[String], parts: &Parts, started: Instant) {
-    let mut block = format!("Ottla {}, node {}\n", crate::VERSION, config.node_id);
+    let mut block = format!("Ottla {}, node {}\n", crate::version(), config.node_id);
     let mut line = |name: &str, values: &[String]| {
         if !values.is_empty() {
             block.push_str(&format!("  {name:<10}{}\n", values.join("  ")));

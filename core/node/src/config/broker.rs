@@ -160,6 +160,9 @@ config_struct! {
     derived {
         /// `node.id`, or its old name `broker.id`.
         node_id: i32 = 1,
+        /// The version that the node registers. A simulated node has none.
+        #[doc(hidden)]
+        software_version: Option<&'static str> = None,
         /// `process.roles`
         process_roles: Roles = Roles::default(),
         /// `listeners`: where to listen, controller listeners too.
@@ -311,6 +314,7 @@ impl BrokerConfig {
             settings.broker.retain(|name, _| is_of_security(name));
             return Self { settings, ..self.clone() };
         };
+        config.software_version = self.software_version;
         // Simulations give topics defaults that no setting allows: they stay where the cluster has
         // set nothing else.
         if config.topic_defaults == TopicConfig::defaults(&self.settings) {

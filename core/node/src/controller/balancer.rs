@@ -138,7 +138,7 @@ impl<S: LogStore> MetadataReplica<S> {
                 let facts = self.facts(now, planted);
                 let report = report::if_off(&facts, self.step(now, facts.clone()).report);
                 let response = ListPartitionReassignmentsResponse {
-                    error_message: Some(report.to_string().into()),
+                    error_message: Some(format!("{report}{}", report::versions(facts.cluster.image)).into()),
                     ..Default::default()
                 };
                 Some((Vec::new(), ControllerResponse::ListPartitionReassignments(response)))

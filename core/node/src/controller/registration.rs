@@ -1,16 +1,16 @@
 //! A node's registration at startup: as requests, or as records in a single-node cluster.
 
 use ottla_base::rng::Rng;
-use ottla_protocol::Uuid;
 use ottla_protocol::messages::{BrokerRegistrationRequest, broker_registration_request};
 use ottla_protocol::records::MetadataRecord;
 use ottla_protocol::records::metadata::{
     BrokerRegistrationChangeRecord, PartitionChangeRecord, RegisterBrokerRecord, RegisterControllerRecord,
     register_broker_record, register_controller_record,
 };
+use ottla_protocol::{Str, Uuid};
 
 use crate::config::BrokerConfig;
-use crate::metadata::features::{METADATA_VERSION, OTTLA_VERSION, SUPPORTED};
+use crate::metadata::features::{METADATA_VERSION, OTTLA_VERSION, SOFTWARE_PREFIX, SUPPORTED};
 use crate::metadata::topics::NO_LEADER;
 use crate::metadata::{MetadataImage, MetadataVersion, PartitionRegistration};
 use crate::quorum::format::controller_endpoints;
@@ -114,9 +114,11 @@ fn lose_lead(
 }
 
 /// Every feature that this build supports, with its levels.
-fn features() -> impl Iterator<Item = (&'static str, i16, i16)> {
+fn features(config: &BrokerConfig) -> impl Iterator<Item = (Str, i16, i16)> {
     let metadata = (METADATA_VERSION, MetadataVersion::MINIMUM.level(), MetadataVersion::LATEST.level());
-    SUPPORTED.into_iter().chain([metadata])
+    let software =
+        config.software_version.map(|version| (format!("{SOFTWARE_PREFIX}{version}").into(), 0, 0));
+    SUPPORTED.into_iter().chain([metadata]).map(|(name, min, max)| (name.into(), min, max)).chain(software)
 }
 
 /// What a controller says of itself.
@@ -138,10 +140,10 @@ pub fn register_controller(config: &BrokerConfig, incarnation_id: Uuid) -> Regis
                 port,
             })
             .collect(),
-        features: features()
+        features: features(config)
             .map(|(name, min_supported_version, max_supported_version)| {
                 register_controller_record::ControllerFeature {
-                    name: name.into(),
+                    name,
                     min_supported_version,
                     max_supported_version,
                 }
@@ -207,13 +209,9 @@ fn register_broker(
             port: listener.port,
             security_protocol: listener.security_protocol.id(),
         });
-    let features = features().chain([(OTTLA_VERSION, 0, 0)]);
+    let features = features(config).chain([(OTTLA_VERSION.into(), 0, 0)]);
     let features = features.map(|(name, min_supported_version, max_supported_version)| {
-        register_broker_record::BrokerFeature {
-            name: name.into(),
-            min_supported_version,
-            max_supported_version,
-        }
+        register_broker_record::BrokerFeature { name, min_supported_version, max_supported_version }
     });
     RegisterBrokerRecord {
         broker_id: config.node_id,

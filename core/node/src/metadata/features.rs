@@ -25,6 +25,10 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// JVM may.
 pub const OTTLA_VERSION: &str = "ottla.version";
 
+/// A node registers a feature whose name is this prefix and its software's version. Its only level
+/// is 0, so Apache Kafka and earlier releases store it and pay it no attention.
+pub(crate) const SOFTWARE_PREFIX: &str = "ottla.software.";
+
 /// The features this build supports besides `metadata.version`: (name, lowest, highest), as
 /// registrations and ApiVersions state them. A finalized level outside of these stops the node.
 pub const SUPPORTED: [(&str, i16, i16); 6] = [

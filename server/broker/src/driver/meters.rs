@@ -145,7 +145,7 @@ impl<S: Durable> Metered for Driver<S> {
             resident_bytes: process.resident_bytes,
             open_files: process.open_files,
             started_at: process.started_at,
-            version: crate::VERSION,
+            version: crate::version(),
         };
         exposition(facts, shards) + &self.meters.changes().exposition()
     }

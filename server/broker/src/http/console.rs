@@ -81,7 +81,7 @@ async fn server(State(console): State<Arc<Console>>, rights: Rights) -> Result<R
     Ok(json(
         StatusCode::OK,
         &json!({
-            "version": crate::VERSION,
+            "version": crate::version(),
             "mode": if own.is_some() { "node" } else { "console" },
             "node": node,
             "bootstrap": console.bootstrap,

@@ -6,6 +6,7 @@ mod quorum;
 
 use std::cell::RefCell;
 
+use ottla_client::balancer::NodeVersions;
 use ottla_lag::Overview;
 
 use super::lag::{group_route, use_groups};
@@ -27,7 +28,8 @@ pub(super) fn ClusterPage() -> Html {
     let storage = use_storage();
     let quorum = use_load((), EVERY_MS, |()| quorum::describe());
     let balance = use_load((), EVERY_MS, |()| balance::describe()).value().unwrap_or_default();
-    let balance = Option::as_ref(&balance).filter(|it| it.nodes.len() > 1);
+    let (report, versions) = &*balance;
+    let balance = report.as_ref().filter(|report| report.nodes.len() > 1);
     let connectors = use_load((), EVERY_MS, |()| http::get(Part::Connect, "connectors?expand=status"));
     let lake = use_load((), EVERY_MS, |()| http::get(Part::Lake, "tables")).value().unwrap_or_default();
     let throughput = use_throughput("");
@@ -53,7 +55,7 @@ pub(super) fn ClusterPage() -> Html {
             numbers(cluster, overview.as_deref()),
             when(!is_empty, || el("div", "grid-2", [throughput, lag_plot(overview.as_deref())])),
             groups.problem().as_ref().map(problem).unwrap_or_default(),
-            section(t("브로커", "Brokers"), brokers(cluster)),
+            section(t("브로커", "Brokers"), brokers(cluster, versions)),
             balance.map(balance::view).unwrap_or_default(),
             el(
                 "div",
@@ -103,15 +105,17 @@ struct BrokerRow {
     id: i32,
     /// `None` while it is not in the cluster.
     broker: Option<Broker>,
+    version: String,
     leaders: i64,
     replicas: i64,
     out_of_sync: i64,
 }
 
-fn brokers(cluster: &Cluster) -> Html {
+fn brokers(cluster: &Cluster, versions: &NodeVersions) -> Html {
     let present = cluster.brokers.iter().map(|broker| (broker.id, Some(broker.clone())));
     let row = |(id, broker)| {
-        let mut row = BrokerRow { id, broker, leaders: 0, replicas: 0, out_of_sync: 0 };
+        let version = versions.of(id).unwrap_or_default().to_owned();
+        let mut row = BrokerRow { id, broker, version, leaders: 0, replicas: 0, out_of_sync: 0 };
         for partition in cluster.partitions().filter(|partition| partition.replicas.contains(&id)) {
             row.replicas += 1;
             row.leaders += i64::from(partition.leader == id);
@@ -140,6 +144,9 @@ fn brokers(cluster: &Cluster) -> Html {
         .number(t("복제본", "Replicas"), |row| Some(row.replicas))
         .minor()
         .number(t("ISR 밖", "Out of sync"), |row| Some(row.out_of_sync))
+        .minor()
+        .text(t("버전", "Version"), |row| row.version.clone())
+        .medium()
         .minor()
         .view()
 }

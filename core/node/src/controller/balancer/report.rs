@@ -1,10 +1,12 @@
 //! A plan in words: balanced, moving or blocked, and why.
 
-use ottla_client::balancer::{Node, Report, State};
+use ottla_client::balancer::{Node, NodeVersions, Report, State};
 use ottla_log::LogStore;
 
 use super::layout::{Broker, Facts, Plan, Standing};
 use super::planner;
+use crate::metadata::MetadataImage;
+use crate::metadata::features::SOFTWARE_PREFIX;
 use crate::metadata::goals::{ENABLE, Goals};
 use crate::quorum::raft::{Quorum, QuorumEvent};
 
@@ -128,6 +130,19 @@ pub(super) fn if_off(facts: &Facts<'_>, mut report: Report) -> Report {
         );
     }
     report
+}
+
+/// Reads the software version of each node from its last registration.
+pub(super) fn versions(image: &MetadataImage) -> NodeVersions {
+    let brokers = image.brokers().map(|broker| (broker.id, &broker.features));
+    let controllers = image.controllers().filter(|controller| image.broker(controller.id).is_none());
+    let mut versions = NodeVersions::default();
+    for (id, features) in brokers.chain(controllers.map(|controller| (controller.id, &controller.features))) {
+        if let Some(version) = features.keys().find_map(|name| name.strip_prefix(SOFTWARE_PREFIX)) {
+            versions.add(id, version);
+        }
+    }
+    versions
 }
 
 fn node<S: LogStore>(

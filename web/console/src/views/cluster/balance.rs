@@ -1,14 +1,15 @@
 //! The balancer's report: balanced, moving or blocked, and why.
 
-use ottla_client::balancer::{Report, State};
+use ottla_client::balancer::{NodeVersions, Report, State};
 
 use super::findings::Finding;
 use crate::prelude::*;
 
-/// `None` for a cluster without a balancer.
-pub(super) async fn describe() -> Outcome<Option<Report>> {
+/// Asks the active controller. A cluster without a balancer has no report.
+pub(super) async fn describe() -> Outcome<(Option<Report>, NodeVersions)> {
     let response = kafka::ask(To::Controller, (0, 0), Report::request()).await?;
-    Ok(response.error_message.and_then(|text| Report::parse(&text)))
+    let text = response.error_message.unwrap_or_default();
+    Ok((Report::parse(&text), NodeVersions::parse(&text)))
 }
 
 /// The other obstacles have findings of their own.
