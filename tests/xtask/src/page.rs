@@ -48,17 +48,18 @@ impl Quality {
         }
     }
 
-    fn profile(self) -> &'static str {
+    /// Returns the option that chooses the compiler's settings.
+    fn settings(self) -> &'static str {
         match self {
-            Self::Published => "page",
-            Self::Quick => "quick",
-            Self::Tested => "dev",
+            Self::Published => "--profile=page",
+            Self::Quick => up::QUICK,
+            Self::Tested => "--profile=dev",
         }
     }
 
     /// A program as the compiler leaves it.
     fn module(self, name: &str) -> PathBuf {
-        let folder = if self == Self::Tested { "debug" } else { self.profile() };
+        let folder = if self == Self::Published { "page" } else { "debug" };
         target().join(format!("wasm32-unknown-unknown/{folder}/{name}.wasm"))
     }
 
@@ -71,7 +72,7 @@ impl Quality {
 
     /// The same without packages.
     pub fn bare_cargo(self, words: &str) -> Command {
-        let words = format!("cargo {words} --target wasm32-unknown-unknown --profile {}", self.profile());
+        let words = format!("cargo {words} --target wasm32-unknown-unknown {}", self.settings());
         let mut cargo = command(words.split_whitespace());
         // The page's tests play too few worlds to be worth an optimised simulator.
         for name in ["base", "protocol", "sim"] {
@@ -84,16 +85,14 @@ impl Quality {
     /// Compiles `web/bindgen` as a part of the native build that is there anyway.
     pub fn build_bindgen(self) -> Command {
         match self {
-            // The example turns on the features that tests have.
-            Self::Tested => command(["cargo", "build", WHOLE, "--bin=bindgen", "--example=produce"]),
+            Self::Tested => command(["cargo", "build", WHOLE, "--bin=bindgen", "--example=test_features"]),
             _ => up::cargo("quick", "--bin bindgen"),
         }
     }
 
     /// Makes a program one that JavaScript loads. `None` if that has been done.
     pub fn bind(self, name: &str, folder: &Path) -> Option<Command> {
-        let profile = if self == Self::Tested { "debug" } else { "quick" };
-        let bindgen = command([&target().join(profile).join("bindgen"), &self.module(name), folder]);
+        let bindgen = command([&target().join("debug/bindgen"), &self.module(name), folder]);
         // The script is written last.
         (modified(&folder.join(format!("{name}.js"))) <= modified(&self.module(name))).then_some(bindgen)
     }

@@ -29,13 +29,20 @@ const STEPS: [(&str, fn(&mut Up) -> Outcome); 5] = [
     }),
 ];
 
+/// Cargo's option for the builds that a newcomer waits for.
+pub const QUICK: &str = "--config=.cargo/up.toml";
+
 /// A native build. Cargo unifies the features of all packages that are named, but compiles only
 /// the targets' dependencies. So the broker's crates already have the features that the parts need.
 pub fn cargo(profile: &str, words: &str) -> Command {
     let parts = "-p ottla-connect -p ottla-lake -p ottla-registry -p ottla-sql-server \
         --features native";
+    let settings = match profile {
+        "quick" => format!("{QUICK} -p xtask --example test_features"),
+        _ => format!("--profile {profile}"),
+    };
     let line = format!(
-        "cargo build --profile {profile} -p ottla-server -p ottla-bindgen {parts} --no-default-features {words}"
+        "cargo build {settings} -p ottla-server -p ottla-bindgen {parts} --no-default-features {words}"
     );
     let mut cargo = command(line.split(' '));
     // The pages are served from their folder: new ones need no new server.
@@ -85,9 +92,9 @@ impl Up {
     fn start(profile: &'static str, arguments: &[&str]) -> Outcome<Self> {
         let quality = if page::is_stale() { Quality::Quick } else { Quality::Published };
         let progress = Progress::new(&Quality::Quick.folder())?;
-        let [binary, parts] = binaries(profile);
+        let parts = with_parts(profile);
         _ = fs::remove_file(&parts);
-        let mut server = command([binary]);
+        let mut server = command([place_binary(profile)?]);
         server.arg("up").args(arguments).env("OTTLA_PAGE", quality.folder());
         let mut server = server.env("OTTLA_PARTS", parts).stdout(Stdio::piped()).spawn()?;
         let addresses = read_addresses(server.stdout.take().expect("it is piped"));
@@ -108,8 +115,7 @@ impl Up {
 
     fn parts(&mut self) -> Outcome {
         self.build([cargo(self.profile, "--bin ottla --features ottla-server/default")])?;
-        let [binary, parts] = binaries(self.profile);
-        Ok(fs::hard_link(binary, parts)?)
+        Ok(fs::hard_link(place_binary(self.profile)?, with_parts(self.profile))?)
     }
 
     fn build(&mut self, commands: impl IntoIterator<Item = Command>) -> Outcome {
@@ -149,9 +155,22 @@ To use `ottla` in another terminal:
     }
 }
 
-/// The binary, and its link from which the node starts the parts as soon as it is there.
-fn binaries(profile: &str) -> [PathBuf; 2] {
-    ["ottla", "ottla-with-parts"].map(|name| target().join(profile).join(name))
+/// Returns the path of the binary that was just built. A quick one is linked out of the folder
+/// `debug`, where the next `cargo test` replaces it.
+fn place_binary(profile: &str) -> Outcome<PathBuf> {
+    let folder = target().join(profile);
+    let binary = folder.join("ottla");
+    if profile == "quick" {
+        fs::create_dir_all(folder)?;
+        _ = fs::remove_file(&binary);
+        fs::hard_link(target().join("debug/ottla"), &binary)?;
+    }
+    Ok(binary)
+}
+
+/// Returns the link from which the node starts the parts as soon as it is there.
+fn with_parts(profile: &str) -> PathBuf {
+    target().join(profile).join("ottla-with-parts")
 }
 
 /// Shows the node's output. Returns once the node is ready, with the lines that list its addresses.
