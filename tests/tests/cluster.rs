@@ -69,11 +69,13 @@ fn consume(brokers: &str) -> BTreeMap<usize, Vec<u64>> {
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn a_cluster_loses_nothing_while_its_nodes_are_killed() {
     loses_nothing(&[Ottla, Ottla, Ottla], &[1, 2, 3, 1, 2, 3]);
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn a_cluster_with_apache_kafka_in_it_loses_nothing_while_its_nodes_are_killed() {
     loses_nothing(&[Ottla, Kafka, Ottla], &[1, 2, 3]);
 }
@@ -123,6 +125,7 @@ fn loses_nothing(kinds: &[Kind], killed: &[usize]) {
 /// A client asks an Apache Kafka broker, which passes the request on in an envelope, to an active
 /// controller of each kind.
 #[test]
+#[ignore = "needs Java"]
 fn what_apache_kafka_brokers_pass_on_is_decided() {
     let mut cluster = Cluster::start(&[Ottla, Kafka, Ottla], Roles::Both, REPLICATION);
     cluster.until_brokers_know_each_other();
@@ -209,6 +212,7 @@ impl Page {
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn a_page_reaches_every_broker_through_one() {
     let page =
         TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|port| port.local_addr()).expect("a port");

@@ -41,6 +41,7 @@ const FAMILIES: &[(&str, fn(&mut Pair))] = &[
 static MACHINE: Mutex<()> = Mutex::new(());
 
 #[test]
+#[ignore = "needs Java"]
 fn tools_say_the_same() {
     let _alone = MACHINE.lock();
     let only = std::env::var("OTTLA_TEST_FAMILY").ok();
@@ -82,6 +83,7 @@ fn assert_alike(pair: Pair, kind: Kind) {
 /// A quorum with `controller.quorum.voters` goes over to `kraft.version` 1, and has its voters in
 /// its log from then on.
 #[test]
+#[ignore = "needs Java"]
 fn a_static_quorum_is_upgraded() {
     let _alone = MACHINE.lock();
     for kind in chosen() {
@@ -95,6 +97,7 @@ fn a_static_quorum_is_upgraded() {
 /// Controllers of each kind, and a broker of Apache Kafka that passes on to them what its clients
 /// ask.
 #[test]
+#[ignore = "needs Java"]
 fn security_is_decided_alike() {
     let _alone = MACHINE.lock();
     for kind in chosen() {

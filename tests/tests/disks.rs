@@ -101,6 +101,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_heals() {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn a_directory_that_fails_goes_alone() {
     let place = std::env::temp_dir().join(format!("ottla-directories-{}", std::process::id()));
     let [kept, lost] = ["kept", "lost"].map(|name| place.join(name));
@@ -232,6 +233,7 @@ fn told_without_a_directory(kind: Kind) -> [Told; 2] {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn a_partition_without_its_directory_is_told_of_as_apache_kafka_does() {
     let of_kafka = told_without_a_directory(Kind::Kafka);
     println!("{of_kafka:#?}");

@@ -85,6 +85,7 @@ fn time_index(entries: &[(i64, u32)]) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn batches_of_every_kind() {
     let directory = Directory::new("kinds");
     let mut bytes = Vec::new();
@@ -135,6 +136,7 @@ fn batches_of_every_kind() {
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn damaged_logs() {
     let directory = Directory::new("damaged");
     let (whole, positions) = log(4);
@@ -177,6 +179,7 @@ fn damaged_logs() {
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn offset_indexes() {
     let (bytes, at) = log(4);
     let cases: [(&str, Vec<u8>); 8] = [
@@ -205,6 +208,7 @@ fn offset_indexes() {
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn time_indexes() {
     let (bytes, at) = log(4);
     let cases: [(&str, Vec<u8>); 7] = [
@@ -232,6 +236,7 @@ fn time_indexes() {
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn producers_and_aborted_transactions() {
     let directory = Directory::new("producers");
     let mut snapshot = [&[0, 0, 0, 2][..]].concat();
@@ -274,6 +279,7 @@ fn producers_and_aborted_transactions() {
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn keys_and_values_that_no_decoder_knows() {
     let directory = Directory::new("decoders");
     let file = |name: &str, records: &[(Option<&[u8]>, Option<&[u8]>)]| {
@@ -307,6 +313,7 @@ fn keys_and_values_that_no_decoder_knows() {
 
 /// Java and Rust disagree on the number of replacement characters for invalid UTF-8.
 #[test]
+#[ignore = "needs Java"]
 fn bytes_that_are_no_text() {
     let directory = Directory::new("bytes");
     let mut batch = BatchBuilder::new(at(0));
@@ -329,6 +336,7 @@ fn bytes_that_are_no_text() {
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn members_of_a_group() {
     let directory = Directory::new("members");
     let subscription = ConsumerProtocolSubscription {
@@ -376,6 +384,7 @@ fn members_of_a_group() {
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn metadata_of_remote_logs() {
     let directory = Directory::new("remote");
     let id = |last: u8| Uuid([0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, last]);
@@ -458,6 +467,7 @@ fn metadata_of_remote_logs() {
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn paths_are_spelt_as_java_spells_them() {
     let directory = Directory::new("paths");
     directory.file("00000000000000000000.log", log(1).0);

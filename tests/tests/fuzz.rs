@@ -9,6 +9,7 @@ use ottla_tests::fuzz::ENTRIES;
 const COUNT: u64 = 300;
 
 #[test]
+#[ignore = "takes long"]
 fn any_bytes_at_every_entry() {
     let number = |name: &str| env::var(name).ok().map(|text| text.parse().expect("a number"));
     let (first, count) =

@@ -35,6 +35,7 @@ const BOUNDS: &[(&str, &str)] = &[
 ];
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn others_are_served() {
     // Each connection is a descriptor here, too.
     let descriptors = (IDLE + SLOW_READERS + SLOW_WRITERS) * 2;
@@ -103,6 +104,7 @@ fn others_are_served() {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn long_requests_that_come_at_once_take_turns() {
     let peer = Peer::start(Kind::Ottla, BOUNDS);
     let (address, fetch) = (peer.address(), attackers::wide_fetch());

@@ -25,11 +25,13 @@ const COMPACTED_WITHIN: Duration = Duration::from_secs(30);
 const SHELL_READS_WITHIN: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "needs Java"]
 fn after_a_clean_stop() {
     there_and_back(|kafka| assert!(kafka.stop(), "Apache Kafka did not stop in time"));
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn after_a_kill() {
     there_and_back(Peer::kill);
 }

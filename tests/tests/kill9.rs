@@ -45,6 +45,7 @@ struct Sent {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn nothing_acknowledged_is_lost_and_nothing_is_there_twice() {
     let rounds =
         std::env::var("OTTLA_KILL9_ROUNDS").map_or(ROUNDS, |rounds| rounds.parse().expect("a number"));

@@ -99,6 +99,7 @@ fn copy(store: &mut MemoryStore, from: &str, to: &Path) {
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn kafkas_tool_reads_every_record() {
     let directory = write_directory();
     let metadata = directory.join("__cluster_metadata-0");
@@ -131,6 +132,7 @@ fn kafkas_tool_reads_every_record() {
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn kafkas_broker_opens_it() {
     let directory = write_directory();
     let [clients, quorum] = free_ports();

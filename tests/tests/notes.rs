@@ -43,28 +43,33 @@ fn replay(note: &Note) {
 }
 
 #[test]
+#[ignore = "needs Java and Python"]
 fn docker_tools_and_python() {
     on_a_machine(|| replay(&DOCKER));
 }
 
 #[test]
+#[ignore = "needs Java and Python"]
 fn streams_and_connect() {
     on_a_machine(|| replay(&CONNECT));
     assert!(THEORY.commands.is_empty());
 }
 
 #[test]
+#[ignore = "needs Java and Python"]
 fn under_spark_streaming() {
     on_a_machine(|| replay(&SPARK));
 }
 
 #[test]
+#[ignore = "needs Java and Python"]
 fn from_the_archive() {
     on_a_machine(|| replay(&ARCHIVE));
 }
 
 /// ZooKeeper's own way to try an ensemble, and one of the three is killed.
 #[test]
+#[ignore = "needs Java and Python"]
 fn three_zookeepers_on_one_machine() {
     on_a_machine(|| {
         let mut one = Terminal::open("one", "/tmp");
@@ -93,6 +98,7 @@ fn three_zookeepers_on_one_machine() {
 
 /// A second broker from an edited copy of the first one's file, both in the background.
 #[test]
+#[ignore = "needs Java and Python"]
 fn two_brokers_on_one_machine() {
     on_a_machine(|| {
         let mut one = Terminal::open("one", "/tmp");

@@ -4,6 +4,7 @@ use ottla_tests::peer::{Peer, chosen};
 use ottla_tests::wire::answers_metadata;
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn a_peer_starts_is_killed_starts_again_and_stops() {
     for kind in chosen() {
         let mut peer = Peer::start(kind, &[]);

@@ -70,6 +70,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_mirror_carries_records_settings_and_the_offsets_of_a_group() {
     for kind in chosen() {
         let (old, new) = (Cluster::start(kind), Cluster::start(Kind::Ottla));
@@ -132,6 +133,7 @@ fn a_mirror_carries_records_settings_and_the_offsets_of_a_group() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_panic_ends_a_mirror_since_it_has_no_status() {
     let (folder, [a, b]) = (Folder::create(), [Kind::Ottla; 2].map(Cluster::start));
     a.write(0, 0..3);

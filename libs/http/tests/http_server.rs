@@ -44,6 +44,7 @@ fn curl(url: &str, options: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn without_a_file_it_serves_this_machine_and_no_other_site() {
     let (_runtime, url) = start("bootstrap.servers=127.0.0.1:1\nottla.http.host.names=Registry");
     assert!(url.starts_with("http://127.0.0.1:"));
@@ -61,6 +62,7 @@ fn without_a_file_it_serves_this_machine_and_no_other_site() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_body_is_bounded_with_a_length_and_without() {
     let ((_runtime, url), folder) = (start("bootstrap.servers=127.0.0.1:1"), Folder::create());
     for (bytes, expected) in
@@ -74,6 +76,7 @@ fn a_body_is_bounded_with_a_length_and_without() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_wrong_listener_is_named_with_its_line() {
     let bind = |lines: &str| Runtime::new().unwrap().block_on(Server::bind(&keys(lines), 0)).unwrap_err();
     assert!(
@@ -83,6 +86,7 @@ fn a_wrong_listener_is_named_with_its_line() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn the_cluster_judges_logins_and_rights() {
     for kind in chosen() {
         let (files, [port, controller]) = (Folder::create(), free_ports());

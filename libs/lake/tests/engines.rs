@@ -26,6 +26,7 @@ fn spark(program: &str, folder: &Folder) -> Command {
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn spark_reads_tables_in_a_directory_and_on_s3() {
     let (s3, folder) = (S3::start(), Folder::create());
     let (mut sql, mut queries, mut running) = (spark("spark-sql", &folder), String::new(), Vec::new());
@@ -65,6 +66,7 @@ not JSON
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn the_spark_example_prints_its_topic() {
     let (broker, folder) = (Peer::start(Kind::Ottla, &[]), Folder::create());
     let config = Config::new(&broker.bootstrap());
@@ -78,6 +80,7 @@ fn the_spark_example_prints_its_topic() {
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn a_teams_own_catalog_takes_appends_merges_and_expiry() {
     let ([port], folder) = (free_ports(), Folder::create());
     let (url, jars) =

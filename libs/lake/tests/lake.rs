@@ -50,6 +50,7 @@ fn check_filled(lake: &Part) -> serde_json::Value {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn tables_in_a_directory_grow_and_a_key_opens_only_its_own() {
     for kind in chosen() {
         let broker = Peer::start(kind, &[]);
@@ -80,6 +81,7 @@ fn tables_in_a_directory_grow_and_a_key_opens_only_its_own() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn tables_on_s3_grow() {
     let (broker, s3) = (Peer::start(chosen()[0], &[]), S3::start());
     let registry = start_registry(&broker.bootstrap());
@@ -93,6 +95,7 @@ fn tables_on_s3_grow() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_table_outlives_its_topic_its_writer_and_a_store_that_is_away() {
     for kind in chosen() {
         let broker = Peer::start(kind, &[]);
@@ -140,6 +143,7 @@ fn a_table_outlives_its_topic_its_writer_and_a_store_that_is_away() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_lambda_and_the_kappa_example_print_the_same_counts() {
     for kind in chosen() {
         let broker = Peer::start(kind, &[]);

@@ -67,6 +67,7 @@ impl Servers {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn clients_read_each_others_records() {
     let installed = |path| tools().join(path).display().to_string();
     let programs = [
@@ -97,6 +98,7 @@ fn clients_read_each_others_records() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_tools_tell_which_line_record_or_change_is_wrong() {
     let servers = Servers::start(Peer::start(chosen()[0], &[]));
     let keyed =

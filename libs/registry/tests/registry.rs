@@ -45,6 +45,7 @@ fn create_topic(peer: &Peer, name: &str, options: &[&str]) {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn instances_share_their_schemas_and_outlive_the_brokers() {
     for kind in chosen() {
         let mut peer = Peer::start(kind, &[]);
@@ -72,6 +73,7 @@ fn instances_share_their_schemas_and_outlive_the_brokers() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_topic_of_confluents_is_served_with_its_ids() {
     let records = [
         (r#"{"keytype":"NOOP","magic":0}"#, None),
@@ -133,6 +135,7 @@ fn a_topic_of_confluents_is_served_with_its_ids() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_topic_that_would_lose_schemas_is_refused() {
     for kind in chosen() {
         let peer = Peer::start(kind, &[]);

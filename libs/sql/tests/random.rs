@@ -162,11 +162,13 @@ fn difference(topics: &Topics, query: &str, dialect: Dialect, answer: &Json) -> 
 }
 
 #[test]
+#[ignore = "needs PostgreSQL and Python"]
 fn random_queries_give_the_rows_of_duckdb() {
     compare(Dialect::Ksql, None);
 }
 
 #[test]
+#[ignore = "needs PostgreSQL and Python"]
 fn random_queries_give_the_rows_of_postgresql() {
     let postgres = Postgres::start();
     compare(

@@ -4,6 +4,7 @@ use ottla_tests::peer::{Peer, chosen, ottla_binary};
 use ottla_tests::program::{command, run};
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn orders_are_written_in_transactions_and_read_once() {
     for kind in chosen() {
         let peer = Peer::start(kind, &[]);

@@ -25,21 +25,25 @@ fn in_java(scenario: &str) {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn a_group_changes_its_protocol_with_living_members() {
     in_java("migration");
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn a_static_member_follows_a_regular_expression() {
     in_java("regex");
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn a_stream_application_fails_over_to_its_standby() {
     in_java("streams");
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn librdkafka_speaks_the_consumer_protocol() {
     let python = python().display().to_string();
     for peer in peers() {

@@ -67,6 +67,7 @@ fn expect(mut consumer: Node, records: &[(&str, usize)]) {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn a_group_goes_on_in_a_partition_that_was_idle() {
     play("idle", |it| {
         it.administer("kafka-topics", "--create --topic # --partitions 2");
@@ -86,6 +87,7 @@ fn a_group_goes_on_in_a_partition_that_was_idle() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn new_partitions_and_topics_are_noticed() {
     play("growing", |it| {
         it.write("--topic #", "first", 1);
@@ -99,6 +101,7 @@ fn new_partitions_and_topics_are_noticed() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn a_static_leader_that_has_returned_notices_new_partitions() {
     play("static", |it| {
         let member = format!("--topic # --group # --command-property group.instance.id=one {ALERT}");
@@ -114,6 +117,7 @@ fn a_static_leader_that_has_returned_notices_new_partitions() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn batches_that_are_too_large_are_split() {
     play("split", |it| {
         it.administer("kafka-topics", "--create --topic # --config max.message.bytes=1000");
@@ -124,6 +128,7 @@ fn batches_that_are_too_large_are_split() {
 
 /// The leader dies with five records that its follower lacks, which is then elected.
 #[test]
+#[ignore = "needs clients in other languages"]
 fn an_unclean_election_costs_no_attempt_and_skips_no_record() {
     for maker in [Kind::Kafka, Kind::Ottla] {
         let mut cluster =

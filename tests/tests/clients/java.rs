@@ -36,6 +36,7 @@ fn play(arguments: &[&str]) {
 
 /// Clients push metrics only to a broker with a receiver. Apache Kafka ships no such plugin.
 #[test]
+#[ignore = "needs clients in other languages"]
 fn pushed_metrics() {
     let peer = Peer::start(Kind::Ottla, &[("ottla.client.telemetry.enable", "true")]);
     play(&[&peer.bootstrap(), "pushed_metrics", &peer.page()]);

@@ -14,6 +14,7 @@ fn kcat(peer: &Peer, arguments: &[&str], input: &str) -> Ended {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn lists_brokers_topics_and_partitions() {
     on_each_peer(|peer| {
         create_topic(peer.address(), "kcat-list", 3);
@@ -28,6 +29,7 @@ fn lists_brokers_topics_and_partitions() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn creates_a_topic_by_producing_to_it() {
     on_each_peer(|peer| {
         kcat(peer, &["-P", "-t", "kcat-auto"], "first\nsecond\n").ok();
@@ -37,6 +39,7 @@ fn creates_a_topic_by_producing_to_it() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn keys_headers_and_each_compression_come_back() {
     on_each_peer(|peer| {
         for compression in ["none", "gzip", "snappy", "lz4", "zstd"] {
@@ -56,6 +59,7 @@ fn keys_headers_and_each_compression_come_back() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn null_keys_and_values_stay_null() {
     on_each_peer(|peer| {
         create_topic(peer.address(), "kcat-null", 1);
@@ -70,6 +74,7 @@ fn null_keys_and_values_stay_null() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn starts_at_offsets_relative_absolute_and_by_time() {
     on_each_peer(|peer| {
         create_topic(peer.address(), "kcat-seek", 1);
@@ -87,6 +92,7 @@ fn starts_at_offsets_relative_absolute_and_by_time() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn a_group_reads_everything_once_and_goes_on_where_it_committed() {
     on_each_peer(|peer| {
         create_topic(peer.address(), "kcat-group", 3);
@@ -109,6 +115,7 @@ fn a_group_reads_everything_once_and_goes_on_where_it_committed() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn two_members_of_a_group_share_the_partitions() {
     on_each_peer(|peer| {
         create_topic(peer.address(), "kcat-share", 2);

@@ -22,6 +22,7 @@ fn ours() -> &'static Peer {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn java_console_tools() {
     for release in ["0.9.0.1", "0.10.2.2", "0.11.0.3", "1.1.1", "2.0.1"] {
         let jars = format!("{}/old-clients-{release}/*", tools().display());
@@ -64,6 +65,7 @@ fn java_console_tools() {
 
 /// Before 0.11 Java administered through ZooKeeper.
 #[test]
+#[ignore = "needs clients in other languages"]
 fn java_admin_client() {
     for release in ["0.11.0.3", "1.1.1", "2.0.1"] {
         let jars = format!("{}/old-clients-{release}/*", tools().display());
@@ -76,6 +78,7 @@ fn java_admin_client() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn python() {
     for (client, shown) in
         [("kafka_python", "offset=4"), ("pykafka", "1 b'key' b'second'"), ("faust", "a 2\nend 1")]
@@ -88,6 +91,7 @@ fn python() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn sarama_and_the_kafka_crate() {
     for source in ["sarama.go", "kafka_crate.rs"] {
         let program = format!("{}/{source}/debug/client", tools().display());
@@ -97,6 +101,7 @@ fn sarama_and_the_kafka_crate() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn kafka_node() {
     let printed = alike(|broker| {
         let mut node = command(&["node", "tests/clients/old/kafka_node.js", broker]);
@@ -107,6 +112,7 @@ fn kafka_node() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn librdkafka_without_asking_for_versions_is_served_and_named() {
     let printed = alike(|broker| {
         let kcat = |words: &str, input| {

@@ -20,6 +20,7 @@ const RECORDS: &str = "12000";
 const RECORD_BYTES: f64 = 1_000.0;
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn a_quota_is_what_producers_and_consumers_get() {
     let [theirs, ours] = [Kind::Kafka, Kind::Ottla].map(|kind| thread::spawn(move || figures(kind)));
     let (theirs, ours) = (theirs.join().expect("Apache Kafka"), ours.join().expect("Ottla"));
@@ -102,6 +103,7 @@ fn is_answered(wire: &mut Wire) -> bool {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn an_address_that_connects_too_fast_is_sent_away() {
     for kind in [Kind::Kafka, Kind::Ottla] {
         let peer = Peer::start(kind, &SLOWLY);
@@ -116,6 +118,7 @@ fn an_address_that_connects_too_fast_is_sent_away() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn a_broker_accepts_connections_no_faster_than_it_may() {
     for kind in [Kind::Kafka, Kind::Ottla] {
         let rate = [("max.connection.creation.rate", "1")];

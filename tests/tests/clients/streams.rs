@@ -8,6 +8,7 @@ use crate::clients::on_each_peer;
 
 /// The demo counts, ends, and goes on counting in another life that has nothing but the changelog.
 #[test]
+#[ignore = "needs clients in other languages"]
 fn word_count() {
     on_each_peer(|peer| {
         for (life, before) in [("first", "0"), ("second", "300")] {
@@ -18,6 +19,7 @@ fn word_count() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn connect_distributed() {
     on_each_peer(|peer| {
         let directory = peer.directory().join("connect");

@@ -66,11 +66,13 @@ fn drive(protocol: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn streams_smoke_test_in_a_classic_group() {
     smoke_test("classic");
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn streams_smoke_test_in_a_streams_group() {
     smoke_test("streams");
 }
@@ -108,11 +110,13 @@ fn verifiable(class: &str, options: &str) {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn verifiable_consumer() {
     verifiable("VerifiableConsumer", "--group-protocol consumer");
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn verifiable_share_consumer() {
     verifiable("VerifiableShareConsumer", "--acknowledgement-mode sync");
 }

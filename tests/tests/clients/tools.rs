@@ -197,6 +197,7 @@ fn first_complaint(said: &Said) -> Said {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn topic_command() {
     compare(&[
         (
@@ -262,6 +263,7 @@ fn topic_command() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn console_producer_and_consumer_and_group_command() {
     let keyed = ["--property", "parse.key=true", "--property", "key.separator=:"];
     let produce = ["--topic", "t-console", keyed[0], keyed[1], keyed[2], keyed[3]];
@@ -338,6 +340,7 @@ fn console_producer_and_consumer_and_group_command() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn config_command() {
     let of_topic = ["--entity-type", "topics", "--entity-name", "t-configs"];
     let with = |more: &[&'static str]| of_topic.iter().chain(more).copied().collect::<Vec<_>>();
@@ -358,6 +361,7 @@ fn config_command() {
 
 /// The figures differ, so only the count of records is compared.
 #[test]
+#[ignore = "needs clients in other languages"]
 fn producer_and_consumer_performance() {
     for kind in chosen() {
         let peer = Peer::shared(kind);

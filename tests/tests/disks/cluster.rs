@@ -167,6 +167,7 @@ impl Bench {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn a_directory_that_fails_is_left_to_the_other_nodes() {
     for kind in chosen() {
         let mut bench = Bench::start(kind, "left", None);

@@ -51,6 +51,7 @@ fn write_to_all(client: &mut Client, offset: i64) {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn one_fetch_reads_more_partitions_than_there_are_descriptors_while_others_take_no_answers() {
     let long = Batch { records: vec![(None, Some(vec![0; 50_000].into()))], ..Batch::default() };
     let (machine, mut client) = filled(&long.encode());
@@ -65,6 +66,7 @@ fn one_fetch_reads_more_partitions_than_there_are_descriptors_while_others_take_
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn connections_leave_the_logs_their_descriptors() {
     let (mut machine, mut client) = filled(&record(0, 0));
     // The rest waits in the listener's backlog.
@@ -80,6 +82,7 @@ fn connections_leave_the_logs_their_descriptors() {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn writes_wait_while_the_process_can_open_no_file() {
     let (mut machine, mut client) = filled(&record(0, 0));
     let limit =

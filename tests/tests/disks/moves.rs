@@ -13,6 +13,7 @@ use crate::disks::writer::{TOPIC, Writer};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn a_replica_moves_while_it_is_written_to_and_after_a_kill() {
     chosen().into_iter().for_each(play);
 }

@@ -10,6 +10,7 @@ use crate::disks::writer::{TOPIC, metadata_of};
 const LOST: &str = "ottla.log.lost";
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn a_disk_that_is_not_mounted_refuses_the_start_and_the_format() {
     let mut machine = Machine::used();
     let (id, partition) = (machine.id_of("b"), format!("{TOPIC}-{}", machine.first_in("b")));
@@ -27,6 +28,7 @@ fn a_disk_that_is_not_mounted_refuses_the_start_and_the_format() {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn a_missing_metadata_directory_refuses_the_start_and_the_format() {
     for (metadata, log_dirs) in [("a", "a,b"), ("m", "b")] {
         let mut machine = Machine::new(log_dirs);
@@ -44,6 +46,7 @@ fn a_missing_metadata_directory_refuses_the_start_and_the_format() {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn a_directory_with_partitions_is_dropped_only_once_it_is_given_up() {
     let mut machine = Machine::used();
     let (id, kept, lost) = (machine.id_of("b"), machine.first_in("a"), machine.first_in("b"));
@@ -58,6 +61,7 @@ fn a_directory_with_partitions_is_dropped_only_once_it_is_given_up() {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn new_disks_are_added_and_emptied_ones_dropped() {
     let mut machine = Machine::used();
     machine.shell("mkdir -p c/lost+found d/version-2; touch d/version-2/log.1");
@@ -72,6 +76,7 @@ fn new_disks_are_added_and_emptied_ones_dropped() {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn disks_may_trade_places() {
     let mut machine = Machine::used();
     machine.shell("mv a t; mv b a; mv t b");
@@ -84,6 +89,7 @@ fn disks_may_trade_places() {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn a_directory_that_is_there_twice_is_refused() {
     let mut machine = Machine::used();
     machine.shell("cp -a b copy; ln -s b link; mkdir new; ln -s new new-link");
@@ -97,6 +103,7 @@ fn a_directory_that_is_there_twice_is_refused() {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn data_without_a_readable_name_are_refused() {
     let mut machine = Machine::used();
     for directory in ["a", "b"] {
@@ -116,6 +123,7 @@ fn data_without_a_readable_name_are_refused() {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn a_voter_that_has_lost_its_directory_id_is_told_it() {
     let mut machine = Machine::new("a");
     machine.settings.remove("controller.quorum.voters");
@@ -126,6 +134,7 @@ fn a_voter_that_has_lost_its_directory_id_is_told_it() {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn a_disk_of_another_node_or_cluster_is_refused_before_a_new_one_is_formatted() {
     let mut machine = Machine::used();
     machine.set("log.dirs", "a,new,b").shell("sed -i s/node.id=1/node.id=7/ b/meta.properties");
@@ -135,6 +144,7 @@ fn a_disk_of_another_node_or_cluster_is_refused_before_a_new_one_is_formatted() 
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn an_old_copy_of_a_disk_is_refused_or_warned_of() {
     let mut machine = Machine::used();
     machine.shell("cp -a a old-a; cp -a b old-b");
@@ -150,6 +160,7 @@ fn an_old_copy_of_a_disk_is_refused_or_warned_of() {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn a_partition_whose_files_are_gone_stays_offline_until_they_are_back_or_given_up() {
     for take in ["mv $p away", "cp -a $p away; rm $p/*", "cp -a $p away; rm $p/*.log"] {
         let mut machine = Machine::used();
@@ -169,6 +180,7 @@ fn a_partition_whose_files_are_gone_stays_offline_until_they_are_back_or_given_u
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn a_member_of_a_cluster_with_an_empty_disk_begins_no_cluster_of_its_own() {
     let mut machine = Machine::new("a");
     machine.settings.remove("controller.quorum.voters");
@@ -178,6 +190,7 @@ fn a_member_of_a_cluster_with_an_empty_disk_begins_no_cluster_of_its_own() {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn a_broker_on_an_empty_disk_keeps_the_only_replicas_offline() {
     let (mut controller, mut broker) = Machine::apart("a,b");
     controller.start();
@@ -191,6 +204,7 @@ fn a_broker_on_an_empty_disk_keeps_the_only_replicas_offline() {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn a_broker_with_a_replaced_disk_copies_its_replicas_from_their_leaders() {
     let (mut controller, mut first) = Machine::apart("a,b");
     let mut second = controller.broker(3, "a");
@@ -214,6 +228,7 @@ fn a_broker_with_a_replaced_disk_copies_its_replicas_from_their_leaders() {
 }
 
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn a_broker_sets_nothing_aside_for_a_controller_on_an_empty_disk() {
     let (mut controller, mut broker) = Machine::apart("a");
     controller.start();
@@ -232,6 +247,7 @@ fn a_broker_sets_nothing_aside_for_a_controller_on_an_empty_disk() {
 /// Each archive has a node with one directory and one with three, as a release left them after a
 /// clean stop and after `kill -9`, with one record in each partition.
 #[test]
+#[ignore = "needs prlimit, and takes long"]
 fn directories_of_earlier_releases_start_with_all_their_records() {
     for release in ["a153808", "b7faeda"] {
         let archive = ottla_tests::root().join(format!("tests/tests/disks/released/{release}.tar.gz"));

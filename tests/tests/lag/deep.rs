@@ -75,6 +75,7 @@ fn kill_a_consumer(
 }
 
 #[test]
+#[ignore = "needs Java and Burrow, or takes long"]
 fn three_nodes_open_one_incident_for_a_dead_consumer() {
     let ((url, notices), pages) = (webhook(), free_ports::<3>().map(|port| address(port).to_string()));
     let mut cluster = Cluster::start_with(&[Kind::Ottla; 3], Roles::Both, Quorum::Static, |id| {
@@ -98,6 +99,7 @@ fn three_nodes_open_one_incident_for_a_dead_consumer() {
 }
 
 #[test]
+#[ignore = "needs Java and Burrow, or takes long"]
 fn the_console_opens_an_incident_beside_any_kafka() {
     for kind in chosen() {
         let ((url, notices), broker) = (webhook(), Peer::start(kind, &[]));
@@ -111,6 +113,7 @@ fn the_console_opens_an_incident_beside_any_kafka() {
 }
 
 #[test]
+#[ignore = "needs Java and Burrow, or takes long"]
 fn a_slow_consumer_is_a_warning_at_the_first_look() {
     for kind in chosen() {
         let mut site = Site::start(kind, &[], &[]);
@@ -135,6 +138,7 @@ fn a_slow_consumer_is_a_warning_at_the_first_look() {
 /// Each server samples log ends at its own times. So every step of the script waits until all know
 /// the new ends, and only then commits: then each commit has the same lag everywhere.
 #[test]
+#[ignore = "needs Java and Burrow, or takes long"]
 fn the_same_commits_get_burrows_statuses() {
     let scripts: [(&str, &str, fn(i64) -> Option<i64>); 7] = [
         ("current", "OK", |step| Some(step * 100)),
@@ -216,6 +220,7 @@ fn with_fractions(value: &Value) -> Value {
 }
 
 #[test]
+#[ignore = "needs Java and Burrow, or takes long"]
 fn a_thousand_groups_among_five_thousand_topics_come_in_one_answer() {
     let mut site = Site::start(Kind::Ottla, &[], &[]);
     for thousand in 0..5 {

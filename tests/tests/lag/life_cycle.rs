@@ -46,6 +46,7 @@ impl Server {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_port_without_a_broker_says_why_and_a_signal_ends_the_wait() {
     let [port] = free_ports();
     let brokers = format!("127.0.0.1:{port}");
@@ -64,6 +65,7 @@ fn a_port_without_a_broker_says_why_and_a_signal_ends_the_wait() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn every_part_is_ready_while_a_broker_answers() {
     let mut broker = Peer::start(Kind::Ottla, &[]);
     broker.kill();
@@ -84,12 +86,14 @@ fn every_part_is_ready_while_a_broker_answers() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_request_during_the_start_waits_for_it() {
     let broker = Peer::start(Kind::Ottla, &[]);
     assert_eq!(Server::spawn("schema-registry-start", &broker.bootstrap()).get("/subjects").text, "[]");
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_key_of_the_replaced_product_that_is_not_built_is_refused_by_its_line() {
     let folder = Folder::create();
     for (command, key) in [

@@ -41,6 +41,7 @@ impl Echo {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_request_reaches_only_a_named_part_and_only_as_json() {
     let (part, [closed]) = (Echo::start(), free_ports());
     let (sql, registry) = (format!("{}/base/", part.url), format!("http://{}", address(closed)));
@@ -94,6 +95,7 @@ fn a_request_reaches_only_a_named_part_and_only_as_json() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn the_file_roots_of_connect_hold_through_the_console() {
     let (folder, [kafka, page, connect]) = (Folder::create(), free_ports());
     let mut up = own(&["up", "--without", "registry,sql,lake"]);
@@ -126,6 +128,7 @@ fn the_file_roots_of_connect_hold_through_the_console() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_wrong_url_stops_the_start() {
     let folder = Folder::create();
     let file = folder

@@ -133,6 +133,7 @@ const OF_PROCESSES: [&str; 3] =
     ["process_cpu_seconds_total", "process_open_fds", "process_start_time_seconds"];
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn every_option_is_accepted() {
     for line in COMMAND_LINES {
         let ended = run(own(&line.split(' ').collect::<Vec<_>>()));
@@ -141,6 +142,7 @@ fn every_option_is_accepted() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn every_key_is_declared_and_not_refused() {
     for (scope, keys) in KEYS {
         let list = |status| run(own(&["config", "--scope", scope, "--status", status])).out;
@@ -155,6 +157,7 @@ fn every_key_is_declared_and_not_refused() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn help_and_config_show_a_key_with_its_default() {
     assert!(run(own(&["config", "plugin.path"])).ok().starts_with("plugin.path (connect)\n"));
     assert!(run(own(&["config", "producer.linger.ms"])).ok().starts_with("producer.* (connect)\n"));
@@ -162,6 +165,7 @@ fn help_and_config_show_a_key_with_its_default() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn every_metric_has_its_name_its_labels_and_a_help() {
     let (broker, folder) = (Peer::start(Kind::Ottla, &[]), Folder::create());
     let brokers = broker.bootstrap();

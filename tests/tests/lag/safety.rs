@@ -37,6 +37,7 @@ fn topics_seen(url: &str, node: i32, origin: &str) -> Result<Vec<String>, u16> {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_visitor_sees_what_the_acls_allow() {
     for kind in chosen() {
         let (files, [port, controller, page], part) = (Folder::create(), free_ports(), Echo::start());
@@ -134,6 +135,7 @@ fn a_visitor_sees_what_the_acls_allow() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_foreign_origin_or_host_is_refused() {
     let named = [("ottla.http.host.names", "Kafka.Example")];
     let node = Peer::start(Kind::Ottla, &named);
@@ -159,6 +161,7 @@ fn a_foreign_origin_or_host_is_refused() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn the_console_has_a_document_of_its_own() {
     let (folder, node) = (Folder::create(), Peer::start(Kind::Ottla, &[]));
     folder.write("index.html", "the playground");

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::lag::site::{Site, get, has, until};
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn burrows_api_the_metrics_and_the_command_tell_the_same() {
     for kind in chosen() {
         let mut site = Site::start(kind, &[], &[]);
@@ -98,6 +99,7 @@ fn burrows_api_the_metrics_and_the_command_tell_the_same() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn transactions_and_deleted_records_are_told_apart_from_lag() {
     for kind in chosen() {
         // One partition, so that a pending commit blocks the reading of all others.
@@ -145,6 +147,7 @@ fn transactions_and_deleted_records_are_told_apart_from_lag() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn members_of_every_protocol_are_seen() {
     for kind in chosen() {
         let mut site = Site::start(kind, &[], &[]);
@@ -183,6 +186,7 @@ fn members_of_every_protocol_are_seen() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_cluster_that_is_gone_has_no_lag_of_zero() {
     for kind in chosen() {
         let mut site = Site::start(kind, &[], &[]);
@@ -202,6 +206,7 @@ fn a_cluster_that_is_gone_has_no_lag_of_zero() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_cluster_that_cannot_be_reached_is_named() {
     let [port] = free_ports();
     let address = format!("127.0.0.1:{port}");

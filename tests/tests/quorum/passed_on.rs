@@ -25,6 +25,7 @@ use ottla_tests::wire::Wire;
 use crate::quorum::Kind::{Kafka, Ottla};
 
 #[test]
+#[ignore = "needs Java"]
 fn every_version_that_is_passed_on_is_answered_alike() {
     let [theirs, ours] = [Kafka, Ottla].map(|kind| {
         let mut cluster = Cluster::start(&[kind, kind], Roles::Both, &[]);

@@ -18,6 +18,7 @@ use ottla_tests::wire::Wire;
 use crate::quorum::Kind::{Kafka, Ottla};
 
 #[test]
+#[ignore = "needs Java"]
 fn what_concerns_security_is_answered_alike() {
     let [theirs, ours] = [Kafka, Ottla].map(|kind| {
         let settings = [("delegation.token.secret.key", "house")];

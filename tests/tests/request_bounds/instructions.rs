@@ -17,6 +17,7 @@ const GROWTH_MAX: f64 = 5.6;
 const COUNTED: &str = "OTTLA_TEST_COUNTED";
 
 #[test]
+#[ignore = "needs Valgrind"]
 fn instructions_grow_with_the_size() {
     let api = std::env::var("OTTLA_TEST_FAMILY").ok();
     let mut cases = super::requests::cases();

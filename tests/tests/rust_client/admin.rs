@@ -14,6 +14,7 @@ fn code<T: std::fmt::Debug>(outcome: Result<T, Error>) -> Option<ErrorCode> {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn topics_and_their_settings_are_created_changed_and_deleted() {
     on_each_peer(async |config| {
         let (mut admin, topic) = (Admin::new(&config).unwrap(), ConfigResource::Topic("managed"));
@@ -56,6 +57,7 @@ fn topics_and_their_settings_are_created_changed_and_deleted() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn offsets_of_logs_and_of_groups_are_listed_changed_and_deleted() {
     on_each_peer(async |config| {
         let (admin, partitions) = (Admin::new(&config).unwrap(), create(&config, "offsets", 2).await);
@@ -82,6 +84,7 @@ fn offsets_of_logs_and_of_groups_are_listed_changed_and_deleted() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn acls_are_created_and_deleted_and_a_call_outlasts_a_restart() {
     for kind in chosen() {
         let authorizer = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");

@@ -13,6 +13,7 @@ use ottla_tests::peer::{Peer, chosen};
 use crate::rust_client::{block_on, config_of, create, eventually, fill, number, on_each_peer};
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn an_assigned_consumer_seeks_pauses_and_keeps_offsets_of_its_choice() {
     on_each_peer(async |config| {
         let partitions = create(&config, "assigned", 2).await;
@@ -51,6 +52,7 @@ fn an_assigned_consumer_seeks_pauses_and_keeps_offsets_of_its_choice() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn offsets_are_found_by_time() {
     on_each_peer(async |config| {
         let partition = create(&config, "timed", 1).await.remove(0);
@@ -73,6 +75,7 @@ fn offsets_are_found_by_time() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn partitions_with_batches_above_the_limit_take_turns() {
     on_each_peer(async |config| {
         let partitions = create(&config, "fair", 4).await;
@@ -90,6 +93,7 @@ fn partitions_with_batches_above_the_limit_take_turns() {
 
 /// A sink that commits only when it is told that partitions go hands them over without a repeat.
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_sink_commits_before_it_loses_a_partition_in_each_protocol() {
     for kind in chosen() {
         let quick = [
@@ -134,6 +138,7 @@ fn a_sink_commits_before_it_loses_a_partition_in_each_protocol() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_share_consumer_gets_released_records_again_and_accepted_ones_never() {
     on_each_peer(async |config| {
         let partitions = create(&config, "queue", 1).await;

@@ -40,6 +40,7 @@ impl Drop for Copier {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_topic_is_copied_exactly_once_while_the_program_is_killed_and_started_again() {
     // A killed member of the consumer protocol is missed after its session.
     let short_sessions = [

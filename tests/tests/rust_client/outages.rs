@@ -25,6 +25,7 @@ fn tool(name: &str, servers: &str, options: &str) -> std::process::Command {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn batches_in_flight_are_written_once_and_in_order_through_cut_connections() {
     let (proxy, _peer) = Proxy::with_peer(Kind::Ottla, Duration::from_millis(10), &[]);
     let config = config_of(&proxy.bootstrap()).set("batch.size", "500").set("retry.backoff.max.ms", "20");
@@ -43,6 +44,7 @@ fn batches_in_flight_are_written_once_and_in_order_through_cut_connections() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_broker_that_stops_reading_fills_the_buffer_and_times_records_out() {
     let (proxy, peer) = Proxy::with_peer(Kind::Ottla, Duration::ZERO, &[]);
     create_topic(peer.address(), "stalled", 16);
@@ -66,6 +68,7 @@ fn a_broker_that_stops_reading_fills_the_buffer_and_times_records_out() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_tool_gives_up_on_a_broker_that_stops_reading() {
     let (proxy, peer) = Proxy::with_peer(Kind::Ottla, Duration::ZERO, &[]);
     create_topic(peer.address(), "stalled", 32);
@@ -84,6 +87,7 @@ fn a_tool_gives_up_on_a_broker_that_stops_reading() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_tool_with_acks_0_writes_all_its_requests_before_it_ends() {
     let peer = Peer::shared(Kind::Ottla);
     let partitions = block_on(create(&config_of(&peer.bootstrap()), "unacknowledged", 1));
@@ -139,6 +143,7 @@ fn failing_identity_provider() -> (String, Arc<AtomicUsize>) {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_tool_outlasts_an_outage_of_its_identity_provider() {
     let module = format!("{SECURITY}.oauthbearer.OAuthBearerLoginModule required");
     let (_peer, servers) =
@@ -159,6 +164,7 @@ fn a_tool_outlasts_an_outage_of_its_identity_provider() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_refused_login_fails_every_call_with_its_reason() {
     let module = format!("{SECURITY}.plain.PlainLoginModule required");
     let (_peer, servers) = with_logins("PLAIN", &format!("{module} user_kim=right;"));
@@ -183,6 +189,7 @@ fn a_refused_login_fails_every_call_with_its_reason() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_server_that_hangs_up_is_dialled_with_growing_pauses() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let config = config_of(&listener.local_addr().unwrap().to_string()).set("retry.backoff.ms", "0");

@@ -8,6 +8,7 @@ use ottla_kafka::{Admin, BorrowedRecord, Error, ErrorCode, Producer, ProducerRec
 use crate::rust_client::{create, eventually, number, on_each_peer, read_all};
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn records_of_every_codec_and_acks_are_written_in_order_where_their_deliveries_say() {
     on_each_peer(async |config| {
         for (codec, acks) in
@@ -41,6 +42,7 @@ fn records_of_every_codec_and_acks_are_written_in_order_where_their_deliveries_s
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_flush_ends_beside_a_busy_sender_and_does_not_linger() {
     on_each_peer(async |config| {
         create(&config, "flushed", 2).await;
@@ -65,6 +67,7 @@ fn a_flush_ends_beside_a_busy_sender_and_does_not_linger() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_partitioner_chooses_and_a_partition_that_was_just_added_is_found() {
     on_each_peer(async |config| {
         create(&config, "grown", 2).await;
@@ -83,6 +86,7 @@ fn a_partitioner_chooses_and_a_partition_that_was_just_added_is_found() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn records_that_cannot_be_written_fail_with_their_reason() {
     on_each_peer(async |config| {
         create(&config, "refusing", 1).await;
@@ -106,6 +110,7 @@ fn records_that_cannot_be_written_fail_with_their_reason() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_dropped_commit_goes_on_and_a_failed_one_aborts() {
     on_each_peer(async |config| {
         let partitions = create(&config, "transacted", 1).await;

@@ -26,6 +26,7 @@ const ALGORITHMS: &str = "
     cert no-salt rsa $ANY -sha384 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:0";
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn every_sound_key_and_signature_is_taken() {
     let keys = ["p384", "p521", "ed25519", "ed448", "rsa", "pss", "odd"];
     let listeners = keys.map(|key| format!("{MUTUAL} keystore.location=own-{key}.pem"));
@@ -84,6 +85,7 @@ excluded;DNS:vault.shop.example,permitted;IP:10.0.0.0/255.0.0.0,permitted;email:
     cat weak.crt pinned.crt pinned-old.crt >>roots.crt"#;
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn extensions_are_judged_as_by_java_and_refusals_name_subject_and_cause() {
     let listeners = [MUTUAL, "keystore.location=common-name.pem", "keystore.location=for-clients.pem"];
     let served = Served::start(made(EXTENSIONS), listeners, "", "");

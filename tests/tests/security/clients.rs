@@ -107,18 +107,21 @@ fn program(it: &Secured, cases: &[Case], words: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn librdkafka() {
     let script = format!("{PROGRAMS}/logins.py");
     hold(|it, cases| program(it, cases, &[&python().display().to_string(), &script, "librdkafka"]));
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn kafka_python() {
     let script = format!("{PROGRAMS}/logins.py");
     hold(|it, cases| program(it, cases, &[&python().display().to_string(), &script, "kafka_python"]));
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn kafkajs() {
     hold(|it, cases| {
         // kafkajs ignores the server's complaint about a token, and only sees the connection close.
@@ -128,12 +131,14 @@ fn kafkajs() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn franz_go() {
     let built = format!("{}/franz.go/debug/client", ottla_tests::tools().display());
     hold(|it, cases| program(it, cases, &[&built]));
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn the_java_client() {
     hold(|it, cases| {
         let mut java = java(&format!("{PROGRAMS}/Logins.java"), &[]);
@@ -150,6 +155,7 @@ fn the_java_client() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn our_tools() {
     hold(|it, cases| {
         let attempt = |case: &Case| {
@@ -162,6 +168,7 @@ fn our_tools() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn kcat_gets_back_megabytes_over_tls_while_its_acls_allow() {
     for kind in chosen() {
         let it = Secured::start(kind, "socket.send.buffer.bytes=16384");
@@ -192,6 +199,7 @@ fn kcat_gets_back_megabytes_over_tls_while_its_acls_allow() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn a_delegation_token_acts_for_its_owner_until_it_expires() {
     for kind in chosen() {
         let it = Secured::start(kind, "");

@@ -11,6 +11,7 @@ use crate::security::support::*;
 const MECHANISM: &str = "SCRAM-SHA-512";
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn clients_work_through_kills_and_changes() {
     let third = if source() == Source::Live { Kind::Kafka } else { Kind::Ottla };
     let (files, brokers, controllers, pages) =

@@ -22,6 +22,7 @@ const CHAINS: &str = "
     cat leaf.pem cross.crt >crossed.pem";
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn a_key_is_sent_with_its_own_chain() {
     let stores = ["leaf.jks", "heap.pem", "mixed.p12", "crossed.pem"];
     let listeners = stores.map(|store| format!("{MUTUAL} {PASSWORDS} keystore.location={store}"));
@@ -59,6 +60,7 @@ const SEVERAL: &str = "
     import b two.p12 PKCS12 store-pw; import p two.p12 PKCS12 store-pw";
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn a_key_is_chosen_among_several() {
     let listeners = [
         "keystore.location=many.pem",
@@ -116,6 +118,7 @@ const FORMS: &str = r#"
     cat client.key broker.crt >mismatched"#;
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn a_store_is_read_or_refused_by_its_true_cause() {
     let served = Served::start(made(FORMS), [MUTUAL], "", "");
     let files = &served.files;
@@ -188,6 +191,7 @@ fn with_open_lengths(mut der: &[u8], depth: usize) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn javas_trust_store_counts_where_none_is_set_and_then_the_systems() {
     let files = made(
         "keytool -importcert -file root.crt -keystore trust.p12 -storepass trust-pw
@@ -229,6 +233,7 @@ fn javas_trust_store_counts_where_none_is_set_and_then_the_systems() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn javas_stores_count_at_zookeeper_and_at_an_identity_provider() {
     let (files, [provider, secure, port]) = (made("p12 client; echo '{\"keys\":[]}' >jwks"), free_ports());
     let start = |mut program: std::process::Command| {
@@ -259,6 +264,7 @@ fn javas_stores_count_at_zookeeper_and_at_an_identity_provider() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn a_node_without_a_usable_key_says_why() {
     let files = made(
         "key small RSA rsa_keygen_bits:1024; cert small root $HOST; p12 small

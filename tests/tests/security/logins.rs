@@ -17,6 +17,7 @@ fn is_served(wire: &mut Wire) -> bool {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn nothing_is_served_before_a_login_or_after_a_failed_one() {
     for kind in chosen() {
         let it = Secured::start(kind, "");
@@ -41,6 +42,7 @@ fn nothing_is_served_before_a_login_or_after_a_failed_one() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn only_a_signed_token_that_is_meant_and_current_logs_in() {
     for kind in chosen() {
         let it = Secured::start(kind, "");
@@ -68,6 +70,7 @@ fn only_a_signed_token_that_is_meant_and_current_logs_in() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn a_session_ends_unless_the_same_user_logs_in_again() {
     for kind in chosen() {
         let it = Secured::start(kind, "connections.max.reauth.ms=2000");
@@ -95,6 +98,7 @@ fn a_session_ends_unless_the_same_user_logs_in_again() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn keys_and_tokens_come_from_an_identity_provider() {
     let (provider, listener) = (files(), TcpListener::bind(address(0)).unwrap());
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -126,6 +130,7 @@ fn keys_and_tokens_come_from_an_identity_provider() {
 /// `OTTLA_TEST_STRANGERS=5000 OTTLA_TEST_WRONG_LOGINS=60000` is the full size; it needs as many
 /// descriptors as strangers.
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn strangers_are_bounded_and_users_are_served_meanwhile() {
     const STRANGERS_MAX: usize = 1_024;
     const AT_ONCE: usize = 200;

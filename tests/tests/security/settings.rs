@@ -10,6 +10,7 @@ use crate::security::support::*;
 const BROKER: i8 = 4;
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn alter_configs_alone_changes_no_login() {
     let node = Secured::start(Kind::Ottla, "");
     let grant = |operation: &str| {

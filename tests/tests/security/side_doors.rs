@@ -112,6 +112,7 @@ fn with_short_logins() -> (Node, [u16; 3]) {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn logins_at_websockets_and_zookeepers_port_end_with_their_password() {
     let (node, [port, zookeeper, http]) = with_short_logins();
     let is_answered = |socket: &mut WebSocket<TcpStream>| {
@@ -140,6 +141,7 @@ fn logins_at_websockets_and_zookeepers_port_end_with_their_password() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn a_client_of_zookeeper_gets_its_session_only_with_its_login() {
     let (_node, [_, port, _]) = with_short_logins();
     let mut known = ZooKeeperClient::new(port);
@@ -158,6 +160,7 @@ fn a_client_of_zookeeper_gets_its_session_only_with_its_login() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn no_answer_may_be_framed() {
     let (_node, [_, _, http]) = with_short_logins();
     let login = format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode("node:secret"));
@@ -180,6 +183,7 @@ fn no_answer_may_be_framed() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn the_page_asks_for_a_user_and_holds_it_to_the_acls() {
     let [http, https] = free_ports();
     let it = Secured::start(
@@ -217,6 +221,7 @@ fn the_page_asks_for_a_user_and_holds_it_to_the_acls() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn zookeepers_port_takes_super_users_only() {
     let [plain, secure, http] = free_ports();
     let it = Secured::start(
@@ -246,6 +251,7 @@ fn zookeepers_port_takes_super_users_only() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn a_broker_of_old_joins_by_the_secure_port_and_keeps_acls() {
     let (files, [secure, port]) = (files(), free_ports());
     let folder = files.path("");
@@ -274,6 +280,7 @@ fn a_broker_of_old_joins_by_the_secure_port_and_keeps_acls() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn only_nodes_may_vouch_for_others_vote_or_copy() {
     let [port, controller] = free_ports();
     let lines = format!(
@@ -300,6 +307,7 @@ fn only_nodes_may_vouch_for_others_vote_or_copy() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn a_fetch_session_neither_outlives_a_permission_nor_makes_a_follower() {
     use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
     let it = Secured::start(Kind::Ottla, "");
@@ -326,6 +334,7 @@ fn a_fetch_session_neither_outlives_a_permission_nor_makes_a_follower() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn a_share_session_does_not_outlive_a_permission() {
     use ottla_protocol::messages::ShareFetchRequest;
     use ottla_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};

@@ -28,6 +28,7 @@ const RECIPE: &str = r#"
     $keytool -importcert -file ca.pem -keystore self.p12 -storepass store-pw"#;
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn every_kind_of_store_is_read() {
     let (files, [port]) = (Folder::create(), free_ports());
     shell(&files, RECIPE);
@@ -77,6 +78,7 @@ fn every_kind_of_store_is_read() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn certificates_are_checked_and_replaced_without_a_restart() {
     let it = Secured::start(Kind::Ottla, "");
     let list = |port, own: &str, more: &str| {
@@ -107,6 +109,7 @@ fn certificates_are_checked_and_replaced_without_a_restart() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn the_lines_of_ottla_certs_close_a_server() {
     let (files, [port, controller]) = (Folder::create(), free_ports());
     let lines = shell(&files, "$OTTLA certs .");
@@ -134,6 +137,7 @@ fn the_lines_of_ottla_certs_close_a_server() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn a_file_that_cannot_protect_starts_nothing() {
     for (lines, words) in [
         ("", "sasl.enabled.mechanisms: Ottla does not have GSSAPI"),
@@ -165,6 +169,7 @@ fn a_file_that_cannot_protect_starts_nothing() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn a_container_takes_the_variables_of_the_usual_images() {
     let (files, [port, inner]) = (Folder::create(), free_ports());
     shell(

@@ -70,6 +70,7 @@ fn scram_client(name: &str, password: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn tools_work_before_the_first_broker_and_beside_one_with_logins() {
     let (it, [port]) = (Cluster::start(Folder::create(), ""), free_ports());
     let (configs, topics) = ("kafka-configs --zookeeper ZK", "kafka-topics --zookeeper ZK");
@@ -123,6 +124,7 @@ fn tools_work_before_the_first_broker_and_beside_one_with_logins() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn a_command_that_cannot_work_says_what_to_do() {
     let (it, [closed]) = (Cluster::start(Folder::create(), ""), free_ports());
     std::thread::scope(|scope| {
@@ -141,6 +143,7 @@ fn a_command_that_cannot_work_says_what_to_do() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn a_denial_in_a_znode_holds_also_if_it_was_written_below_the_chroot_before_the_first_broker() {
     let (it, [port]) = (Cluster::start(Folder::create(), ""), free_ports());
     it.zookeeper.until("it serves", || it.run("kafka-topics --zookeeper ZK --list").code == Some(0));
@@ -160,6 +163,7 @@ fn a_denial_in_a_znode_holds_also_if_it_was_written_below_the_chroot_before_the_
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn tools_reach_the_secure_port_by_their_tls_file() {
     let (files, [secure]) = (files(), free_ports());
     let folder = files.path("");
@@ -185,6 +189,7 @@ fn tools_reach_the_secure_port_by_their_tls_file() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Java and other clients"]
 fn a_port_with_logins_gives_a_tool_no_more_than_its_user_has() {
     let [zookeeper, port, controller] = free_ports();
     let lines = format!(

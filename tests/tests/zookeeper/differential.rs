@@ -199,6 +199,7 @@ whoami
 ";
 
 #[test]
+#[ignore = "needs Java and Python"]
 fn both_answer_the_same() {
     let servers = [Kind::Kafka, Kind::Ottla].map(ZooKeeper::start);
     let mut clients = servers.each_ref().map(|server| Client::new(server.address));

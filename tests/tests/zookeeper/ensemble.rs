@@ -12,6 +12,7 @@ use crate::zookeeper::client::Client;
 use crate::zookeeper::peer::{ZooKeeper, jars};
 
 #[test]
+#[ignore = "needs Java and Python"]
 fn curator_and_its_recipes() {
     for kind in chosen() {
         let address = ZooKeeper::shared(kind).to_string();
@@ -23,6 +24,7 @@ fn curator_and_its_recipes() {
 
 /// The same with ZooKeeper's Java client 3.4.
 #[test]
+#[ignore = "needs Java and Python"]
 fn an_old_curator_and_its_recipes() {
     let class_path = compiled_for_java_11(&jars("curator-4.3.0"), "tests/clients/java/Curator.java");
     for kind in chosen() {
@@ -32,6 +34,7 @@ fn an_old_curator_and_its_recipes() {
 }
 
 #[test]
+#[ignore = "needs Java and Python"]
 fn a_session_goes_on_when_its_server_is_killed() {
     let ports = [0; 3].map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port"));
     let addresses = ports.each_ref().map(|port| port.local_addr().expect("it is bound"));

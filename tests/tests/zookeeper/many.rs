@@ -14,6 +14,7 @@ const WATCHES: usize = 10;
 const RESIDENT_MAX: u64 = 150;
 
 #[test]
+#[ignore = "needs Java and Python"]
 fn thousands_of_sessions_with_watches_take_little_memory() {
     let server = ZooKeeper::start(Kind::Ottla);
     let greeted: Vec<_> = (0..SESSIONS).map(|_| Client::greet(server.address, 0, 0, &[0; 16])).collect();

@@ -10,6 +10,7 @@ use crate::zookeeper::client::Client;
 use crate::zookeeper::peer::{ZooKeeper, jars};
 
 #[test]
+#[ignore = "needs Java and Python"]
 fn it_reads_on_where_it_has_ended() {
     let server = ZooKeeper::start(Kind::Ottla);
     let (zookeeper, kafka) =

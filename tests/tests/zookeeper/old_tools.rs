@@ -144,6 +144,7 @@ impl Drop for Old {
 }
 
 #[test]
+#[ignore = "needs Java and Python"]
 fn tools_of_then_say_the_same_and_leave_the_same_znodes() {
     let plan = std::env::temp_dir().join(format!("ottla-test-plan-{}.json", std::process::id()));
     fs::write(&plan, PLAN).expect("the temporary folder can be written");
@@ -210,6 +211,7 @@ ls /shell
 ";
 
 #[test]
+#[ignore = "needs Java and Python"]
 fn the_shell_says_what_zookeepers_says() {
     let server = ZooKeeper::start(Kind::Ottla);
     let aimed = |line: &'static str| {

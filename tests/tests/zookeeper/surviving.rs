@@ -11,6 +11,7 @@ const ROUNDS: usize = 5;
 const WRITES: usize = 40;
 
 #[test]
+#[ignore = "needs Java and Python"]
 fn what_is_acknowledged_and_its_session_survive_a_kill() {
     let mut server = ZooKeeper::start(Kind::Ottla);
     let mut client = Client::new(server.address);
@@ -41,6 +42,7 @@ fn what_is_acknowledged_and_its_session_survive_a_kill() {
 
 /// Old commands name a ZooKeeper, and what stands behind them may be a Kafka client.
 #[test]
+#[ignore = "needs Java and Python"]
 fn a_kafka_client_is_served_by_the_same_port() {
     let server = ZooKeeper::start(Kind::Ottla);
     let peer: &Peer = server.ottla.as_ref().expect("it is Ottla");

@@ -24,6 +24,7 @@ fn with_examples() -> Worker {
 }
 
 #[test]
+#[ignore = "needs Python, procps or Java"]
 fn tasks_go_on_after_their_programs_are_killed_and_these_end_with_the_worker() {
     let worker = with_examples();
     assert!(!fs::exists(worker.folder.path("ran")).unwrap(), "a program that is no plugin was run");
@@ -53,6 +54,7 @@ fn tasks_go_on_after_their_programs_are_killed_and_these_end_with_the_worker() {
 }
 
 #[test]
+#[ignore = "needs Python, procps or Java"]
 fn a_reported_record_fails_its_task_or_goes_to_the_dead_letter_queue() {
     let worker = with_examples();
     produce("mixed", "1\n\"둘\"\n3\n");
@@ -73,6 +75,7 @@ fn a_reported_record_fails_its_task_or_goes_to_the_dead_letter_queue() {
 }
 
 #[test]
+#[ignore = "needs Python, procps or Java"]
 fn a_jar_without_java_is_answered_with_what_to_install() {
     let install = |plugins: &str| fs::write(format!("{plugins}/mongo.jar"), "").unwrap();
     let worker = Worker::start(&[("JAVA_HOME", "/nonexistent")], install);

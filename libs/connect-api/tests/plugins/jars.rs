@@ -49,6 +49,7 @@ fn tolerant(mut config: Value, queue: &str) -> Value {
 }
 
 #[test]
+#[ignore = "needs Python, procps or Java"]
 fn a_users_classes_run_as_a_whole_pipeline_and_beside_built_in_ones() {
     let worker = Worker::start(&[], install_probe);
     let mut sink = json!({ "connector.class": "Probe$Sink", "topics": "words", "token": "open sesame" });
@@ -103,6 +104,7 @@ fn a_users_classes_run_as_a_whole_pipeline_and_beside_built_in_ones() {
 }
 
 #[test]
+#[ignore = "needs Python, procps or Java"]
 fn records_cross_the_socket_unchanged() {
     let folder = Folder::create();
     install_probe(&folder.path(""));
@@ -129,6 +131,7 @@ fn records_cross_the_socket_unchanged() {
 }
 
 #[test]
+#[ignore = "needs Python, procps or Java"]
 fn debezium_for_mariadb_runs_from_its_jar_and_goes_on_after_its_jvm_is_killed() {
     let (database, bootstrap) = (MariaDb::start(), Peer::shared(Kind::Ottla).bootstrap());
     let registry = Part::start(&["schema-registry-start"], &[("kafkastore.bootstrap.servers", &bootstrap)]);

@@ -78,6 +78,7 @@ fn comparable(answer: &Value, floats: &JavaPattern) -> String {
 }
 
 #[test]
+#[ignore = "needs Python, procps or Java"]
 fn kafkas_transforms_give_javas_bytes() {
     let cases = cases(600, Cases::kafka);
     let used: BTreeSet<_> = cases
@@ -94,6 +95,7 @@ fn kafkas_transforms_give_javas_bytes() {
 }
 
 #[test]
+#[ignore = "needs Python, procps or Java"]
 fn debeziums_transforms_give_javas_bytes() {
     compare("connect-transforms-debezium", &cases(150, Cases::debezium));
 }

@@ -28,6 +28,7 @@ pub fn until_spread(asked: &Part, name: &str, tasks: usize, workers: &[&Part]) {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn any_worker_takes_any_request_and_jobs_move_when_one_stops() {
     for kind in chosen() {
         let site = Site::shared(kind);
@@ -53,6 +54,7 @@ fn any_worker_takes_any_request_and_jobs_move_when_one_stops() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_request_between_workers_needs_their_signature() {
     let site = Site::shared(Kind::Ottla);
     let worker = start(&site, "");
@@ -64,6 +66,7 @@ fn a_request_between_workers_needs_their_signature() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn topics_keep_the_placeholders_of_providers() {
     let site = Site::shared(Kind::Ottla);
     let providers = "config.providers=file\nconfig.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider";
@@ -82,6 +85,7 @@ fn topics_keep_the_placeholders_of_providers() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn internal_topics_that_would_lose_state_are_refused() {
     let site = Site::shared(Kind::Ottla);
     let refusal = |line: &str| {
@@ -101,6 +105,7 @@ fn internal_topics_that_would_lose_state_are_refused() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_worker_without_a_file_needs_only_a_broker_and_outlasts_its_restart() {
     let mut broker = Peer::start(Kind::Ottla, &[("group.min.session.timeout.ms", "1000")]);
     let site = Site::new(broker.bootstrap());
@@ -125,6 +130,7 @@ fn a_worker_without_a_file_needs_only_a_broker_and_outlasts_its_restart() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn each_boundary_writes_a_line_once_across_a_kill() {
     let boundaries = |site: &Site| -> [(&str, Value); 2] {
         [

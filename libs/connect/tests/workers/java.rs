@@ -10,16 +10,19 @@ use crate::workers::site::{Mode, Site, call, lines, put, until_offset, with};
 const SOURCE: &str = "%EC%86%8C%EC%8A%A4%F0%9F%93%84";
 
 #[test]
+#[ignore = "needs Java"]
 fn standalone_workers_go_on_from_each_others_offsets() {
     take_turns(Mode::Standalone, "");
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn distributed_workers_go_on_from_each_others_topics() {
     take_turns(Mode::Distributed, "");
 }
 
 #[test]
+#[ignore = "needs Java"]
 fn workers_that_write_exactly_once_go_on_from_each_others_topics() {
     take_turns(Mode::Distributed, EXACTLY_ONCE);
 }
@@ -42,6 +45,7 @@ fn take_turns(mode: Mode, more: &str) {
 
 /// Each kind leads once, and takes the other's signed and forwarded requests.
 #[test]
+#[ignore = "needs Java"]
 fn a_group_moves_from_java_to_ottla_and_back_one_worker_at_a_time() {
     let site = Site::shared(Kind::Ottla);
     let sinks = site.worker(Kind::Ottla, Mode::Standalone, "", &[]);

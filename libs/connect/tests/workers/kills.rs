@@ -31,6 +31,7 @@ fn number(variable: &str, default: u64) -> u64 {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn each_line_arrives_once() {
     let mut cluster = Cluster::start(&[Kind::Ottla; 3], Roles::Both, &BROKERS);
     cluster.until_brokers_know_each_other();

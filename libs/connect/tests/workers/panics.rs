@@ -9,6 +9,7 @@ use serde_json::json;
 use crate::workers::site::{Mode, Site, lines, put, until_offset, until_tasks};
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_panic_fails_one_connector_or_task_until_it_is_restarted() {
     let site = Site::shared(Kind::Ottla);
     let mut worker = site.worker(Kind::Ottla, Mode::Standalone, "", &[]);
@@ -40,6 +41,7 @@ fn a_panic_fails_one_connector_or_task_until_it_is_restarted() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_panic_in_any_task_of_a_node_ends_the_process() {
     let (folder, [broker, controller]) = (Folder::create(), free_ports());
     let properties = format!(

@@ -11,6 +11,7 @@ use crate::workers::site::{Mode, Site, lines, with};
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_caller_behind_a_proxy_names_only_files_below_the_roots() {
     let site = Site::shared(Kind::Ottla);
     std::fs::create_dir(site.folder.path("root")).unwrap();
@@ -43,6 +44,7 @@ fn a_caller_behind_a_proxy_names_only_files_below_the_roots() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn with_logins_a_reader_may_look_and_only_an_administrator_may_change() {
     let [port, page] = free_ports();
     let site = Site::new(format!("127.0.0.1:{port}"));

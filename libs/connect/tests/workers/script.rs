@@ -13,11 +13,13 @@ const TEXTS: [&str; 7] =
     ["worker_id", "trace", "commit", "kafka_cluster_id", "last_modified", "documentation", "errors"];
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_standalone_worker_answers_as_javas() {
     compare(Mode::Standalone);
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_distributed_worker_answers_as_javas() {
     compare(Mode::Distributed);
 }

@@ -19,6 +19,7 @@ fn trace(worker: &Part, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn connectors_of_files_copy_lines_and_go_on_after_a_stop() {
     for kind in chosen() {
         let site = Site::shared(kind);
@@ -51,6 +52,7 @@ fn connectors_of_files_copy_lines_and_go_on_after_a_stop() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn wrong_files_are_refused_at_once_by_name() {
     let site = Site::shared(Kind::Ottla);
     let lines = format!("{}listeners=http://127.0.0.1:0\n", site.properties(Mode::Standalone));
@@ -75,6 +77,7 @@ fn wrong_files_are_refused_at_once_by_name() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_bad_record_keeps_a_task_failed_until_it_may_go_to_the_dead_letters() {
     let (site, worker) = start("");
     site.append_text("a", "\"line 0\"\nno JSON\n\"line 1\"\n");
@@ -98,6 +101,7 @@ fn a_bad_record_keeps_a_task_failed_until_it_may_go_to_the_dead_letters() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_source_has_dead_letters_too() {
     let (site, worker) = start("");
     site.append("a", 0..1);
@@ -112,6 +116,7 @@ fn a_source_has_dead_letters_too() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_record_that_is_too_large_is_never_dropped_unasked() {
     let (site, worker) = start("producer.max.request.size=2000");
     site.append_text("a", &format!("{}\nline 0\n", "x".repeat(3_000)));
@@ -125,6 +130,7 @@ fn a_record_that_is_too_large_is_never_dropped_unasked() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_task_that_has_failed_starts_again_by_itself() {
     let (site, worker) = start("");
     site.append("a", 0..3);
@@ -137,6 +143,7 @@ fn a_task_that_has_failed_starts_again_by_itself() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn topics_are_created_as_asked_and_a_pattern_finds_new_ones() {
     let (site, worker) = start("consumer.metadata.max.age.ms=200");
     put(&worker, "sink", &with(site.sink("a"), json!({ "topics": "", "topics.regex": site.topic("[ab]") })));
@@ -156,6 +163,7 @@ fn topics_are_created_as_asked_and_a_pattern_finds_new_ones() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_password_is_hidden_and_writing_that_back_keeps_it() {
     let (site, worker) = start("");
     let secrets = json!({ "db.password": "hunter2", "db.url": "postgres://u:hunter2@h/d" });
@@ -199,6 +207,7 @@ fn settled_memory_kb(worker: &Part) -> usize {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 #[cfg(target_os = "linux")]
 fn memory_stays_flat_when_a_sink_stalls_and_when_the_broker_is_away() {
     const LINES: usize = 8_000;

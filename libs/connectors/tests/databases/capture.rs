@@ -37,6 +37,7 @@ fn confirmed_lsn(database: &Database) -> u64 {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn a_restart_inside_a_transaction_repeats_and_misses_nothing() {
     let database = items();
     let mut source = database.capture().with(&[("max.batch.size", "1")]).source().expect("it starts");
@@ -60,6 +61,7 @@ fn a_restart_inside_a_transaction_repeats_and_misses_nothing() {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn a_slot_advances_only_to_saved_offsets_and_also_while_idle() {
     let database = items();
     let mut source = database
@@ -93,6 +95,7 @@ fn a_slot_advances_only_to_saved_offsets_and_also_while_idle() {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn a_task_goes_on_after_a_crash_of_the_server() {
     let mut server = Postgres::start();
     server.sql("CREATE TABLE items (id int PRIMARY KEY); INSERT INTO items VALUES (1)");
@@ -107,6 +110,7 @@ fn a_task_goes_on_after_a_crash_of_the_server() {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn snapshot_modes_say_when_rows_are_read() {
     for (mode, expected) in [
         ("initial", "r1 c2 c3"),
@@ -131,6 +135,7 @@ fn snapshot_modes_say_when_rows_are_read() {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn a_lost_slot_is_an_error_unless_a_snapshot_may_be_taken() {
     for mode in ["initial", "when_needed"] {
         let database = items();
@@ -152,6 +157,7 @@ fn a_lost_slot_is_an_error_unless_a_snapshot_may_be_taken() {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn a_filtered_publication_has_only_the_captured_tables() {
     let database = items();
     database.sql("CREATE TABLE other (id int); INSERT INTO other VALUES (1)");
@@ -170,6 +176,7 @@ fn a_filtered_publication_has_only_the_captured_tables() {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn wrong_settings_are_refused_by_their_keys() {
     let database = items();
     for (key, value) in [
@@ -186,6 +193,7 @@ fn wrong_settings_are_refused_by_their_keys() {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn a_value_that_its_field_cannot_hold_may_fail_the_task() {
     let database = Database::postgres();
     database.sql(

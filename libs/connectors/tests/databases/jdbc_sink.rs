@@ -36,16 +36,19 @@ fn writes(database: &Database) {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn postgres_is_written() {
     writes(&Database::postgres());
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn mariadb_is_written() {
     writes(&Database::mariadb());
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn sqlite_is_written() {
     writes(&Database::sqlite());
 }
@@ -194,6 +197,7 @@ fn names_the_key_that_refuses_a_record(database: &Database) {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn a_write_is_repeated_after_a_restart_of_the_server() {
     fn survives(url: &str, restart: &mut dyn FnMut()) {
         let mut sink = servers::jdbc("Sink", url).with(&[("auto.create", "true")]).sink().expect("it starts");

@@ -25,6 +25,7 @@ fn reads(database: &Database) {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn postgres_is_read() {
     let database = Database::postgres();
     reads(&database);
@@ -40,16 +41,19 @@ fn postgres_is_read() {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn mariadb_is_read() {
     reads(&Database::mariadb());
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn sqlite_is_read() {
     reads(&Database::sqlite());
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn a_query_of_sqlite_reaches_no_other_file() {
     let (database, folder) = (Database::sqlite(), tempfile::TempDir::new().expect("a folder"));
     database.sql("CREATE TABLE items (id int)");

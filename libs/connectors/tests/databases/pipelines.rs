@@ -62,6 +62,7 @@ fn await_equal_copy(server: &Postgres) {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn a_copy_equals_its_original_after_kills_of_the_worker_and_the_database() {
     for kind in peer::chosen() {
         let (broker, mut server, offsets) =
@@ -88,6 +89,7 @@ fn a_copy_equals_its_original_after_kills_of_the_worker_and_the_database() {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn a_killed_s3_sink_leaves_each_offset_in_one_object() {
     const COUNT: usize = 700;
     for kind in peer::chosen() {
@@ -120,6 +122,7 @@ fn a_killed_s3_sink_leaves_each_offset_in_one_object() {
 
 /// Without Java, Ottla hands over to itself.
 #[test]
+#[ignore = "needs databases and Python"]
 fn debezium_and_ottla_go_on_from_each_others_offsets() {
     let other = if recorded::source() == Source::Live { Runtime::Java } else { Runtime::Ottla };
     let (broker, database, offsets) =

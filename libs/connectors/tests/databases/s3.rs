@@ -72,6 +72,7 @@ fn order(n: i64, city: &str) -> Record {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn objects_are_written() {
     let server = S3::start();
     commits_only_closed_objects_and_cuts_them_again(&server);

@@ -67,6 +67,7 @@ fn check(url: &str, folder: &Path, query: &str, cases: &[(&str, &str, Option<&st
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn postgres_is_trusted_as_far_as_sslmode_says() {
     let mut server = Postgres::start();
     let (url, folder) = (server.url(DATABASE), server.directory().to_owned());
@@ -101,6 +102,7 @@ fn postgres_is_trusted_as_far_as_sslmode_says() {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn mariadb_is_trusted_as_far_as_sslmode_says() {
     let mut server = MariaDb::start();
     let (url, folder) = (server.url(DATABASE), server.directory().to_owned());

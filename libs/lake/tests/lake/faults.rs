@@ -20,6 +20,7 @@ const PARTITIONS: i32 = 3;
 const LONG_PAUSE: Duration = Duration::from_secs(4);
 
 #[test]
+#[ignore = "needs Python"]
 fn table_and_errors_are_what_a_consumer_of_committed_records_reads() {
     let number = |name, default| env::var(name).map_or(default, |text| text.parse().expect("a number"));
     let (seconds, seed) = (number("OTTLA_LAKE_SECONDS", 6), number("OTTLA_JEPSEN_SEED", 1));

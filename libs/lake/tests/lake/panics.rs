@@ -6,6 +6,7 @@ use ottla_tests::peer::{Kind, Peer};
 use crate::scene::*;
 
 #[test]
+#[ignore = "needs Python"]
 fn a_panic_stops_one_table_until_it_is_added_again() {
     let broker = Peer::start(Kind::Ottla, &[]);
     let (config, mut lake) = (Config::new(&broker.bootstrap()), start_lake(&broker.bootstrap(), &[]));

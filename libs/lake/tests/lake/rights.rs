@@ -13,6 +13,7 @@ use crate::scene::*;
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
 #[test]
+#[ignore = "needs Python"]
 fn a_table_needs_read_on_its_topic_and_a_change_write() {
     for kind in chosen() {
         let (files, [port, controller]) = (Folder::create(), free_ports());

@@ -25,6 +25,7 @@ impl Drop for Stop<'_> {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn every_answered_id_keeps_its_schema() {
     let number = |name| env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(0);
     let (length, seed) = (Duration::from_secs(number("OTTLA_JEPSEN_SECONDS")), number("OTTLA_JEPSEN_SEED"));

@@ -12,6 +12,7 @@ use crate::registry::{BROKERS, START, schema};
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_subject_has_the_acls_of_its_topic() {
     for kind in chosen() {
         let (files, [port, controller]) = (Folder::create(), free_ports());

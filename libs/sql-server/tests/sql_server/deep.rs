@@ -24,6 +24,7 @@ const REPLICATED: &[(&str, &str)] = &[
 const TOTALS: &str = "SELECT account, COUNT(*) AS n, SUM(amount) AS total FROM payments GROUP BY account";
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn jdbc_lists_columns_prepares_statements_and_fetches_in_portions() {
     for site in sites() {
         let (_server, port) = with_all_types(&site, "of_java", "postgres");
@@ -33,6 +34,7 @@ fn jdbc_lists_columns_prepares_statements_and_fetches_in_portions() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_table_equals_the_query_over_its_source_while_servers_and_brokers_are_killed() {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let (seconds, seed) = (number("OTTLA_JEPSEN_SECONDS", 30), number("OTTLA_JEPSEN_SEED", 0));

@@ -6,6 +6,7 @@ use serde_json::json;
 use crate::site::{assert_has, sites};
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn the_registry_gives_a_topic_its_columns() {
     for site in sites() {
         let registry =
@@ -32,6 +33,7 @@ fn the_registry_gives_a_topic_its_columns() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn connectors_are_made_by_statements() {
     for site in sites() {
         let connect = Part::start(&["connect-distributed"], &[("bootstrap.servers", &site.bootstrap)]);

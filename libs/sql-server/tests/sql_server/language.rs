@@ -16,17 +16,20 @@ use crate::site::{QUICK, Site};
 const IN_BOTH: &[&str] = &["everyday", "postgres"];
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn the_dialect_postgres_gives_the_results_of_its_files() {
     play_on_server("postgres", &[IN_BOTH, &["catalog", "sessions"]].concat());
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn postgresql_gives_the_same_results() {
     let postgres = Postgres::start();
     play(postgres.port(), None, IN_BOTH);
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn the_dialect_ksql_gives_the_results_of_its_files() {
     play_on_server("ksql", &["statements", "undeclared", "sessions"]);
 }

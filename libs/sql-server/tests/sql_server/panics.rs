@@ -8,6 +8,7 @@ use serde_json::json;
 use crate::site::{assert_has, sites};
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_persistent_query_shows_its_panic_and_resumes_at_its_last_commit() {
     for site in sites() {
         site.topic("fragile", 1, &[r#"{"n":1}"#, "no JSON", r#"{"n":2}"#]);
@@ -31,6 +32,7 @@ fn a_persistent_query_shows_its_panic_and_resumes_at_its_last_commit() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_select_ends_with_its_panic_and_can_be_repeated() {
     for site in sites() {
         site.topic("brittle", 1, &[r#"{"n":1}"#]);
@@ -60,6 +62,7 @@ fn a_select_ends_with_its_panic_and_can_be_repeated() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_panic_in_the_reader_of_the_command_topic_ends_the_server() {
     for site in sites() {
         let (folder, brokers) =

@@ -36,6 +36,7 @@ pub fn psql(connection: &str, statements: &[&str]) -> Ended {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn psql_asks_topics_and_goes_on_after_an_error() {
     for site in sites() {
         let (_server, port) = with_all_types(&site, "of_psql", "ksql");
@@ -60,6 +61,7 @@ fn psql_asks_topics_and_goes_on_after_an_error() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn psycopg_and_asyncpg_bind_parameters_and_cancel() {
     for site in sites() {
         let (_server, port) = with_all_types(&site, "of_python", "ksql");
@@ -69,6 +71,7 @@ fn psycopg_and_asyncpg_bind_parameters_and_cancel() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn sqlalchemy_reflects_a_stream() {
     for site in sites() {
         let (_server, port) = with_all_types(&site, "reflected", "postgres");

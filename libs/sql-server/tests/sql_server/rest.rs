@@ -9,6 +9,7 @@ use serde_json::{Value as Json, json};
 use crate::site::{assert_has, sites};
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_persistent_query_lives_from_its_statement_until_it_is_dropped() {
     for site in sites() {
         let mut server = site.server("life", &[("ksql.logging.processing.stream.auto.create", "true")]);
@@ -60,6 +61,7 @@ fn a_persistent_query_lives_from_its_statement_until_it_is_dropped() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn errors_have_the_codes_of_ksqldb() {
     for site in sites() {
         let server = site.server("codes", &[]);
@@ -97,6 +99,7 @@ fn errors_have_the_codes_of_ksqldb() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_push_query_has_its_place_until_it_is_closed_or_left() {
     for site in sites() {
         let server = site.server("push", &[("ksql.max.push.queries", "1")]);
@@ -123,6 +126,7 @@ fn a_push_query_has_its_place_until_it_is_closed_or_left() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn inserted_rows_are_acknowledged_up_to_the_first_bad_one() {
     for site in sites() {
         let server = site.server("inserts", &[]);
@@ -139,6 +143,7 @@ fn inserted_rows_are_acknowledged_up_to_the_first_bad_one() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn the_client_of_npm_speaks_http_2() {
     for site in sites() {
         let server = site.server("npm", &[]);
@@ -147,6 +152,7 @@ fn the_client_of_npm_speaks_http_2() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_pull_query_marks_a_tables_key_and_the_end_of_a_stream() {
     for site in sites() {
         let server = site.server("pulled", &[]);

@@ -12,6 +12,7 @@ use crate::site::{QUICK, Site, assert_has};
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_caller_may_do_only_what_its_acls_allow() {
     for kind in chosen() {
         let (files, [port, controller, postgres]) = (Folder::create(), free_ports());

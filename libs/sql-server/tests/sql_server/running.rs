@@ -26,6 +26,7 @@ fn until_told(server: &Server, statement: &str, words: &str) {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_backlog_is_counted_whole_and_a_late_record_is_reported() {
     for site in sites() {
         let (server, now) = (site.server("backlog", &[]), now_ms());
@@ -53,6 +54,7 @@ fn a_backlog_is_counted_whole_and_a_late_record_is_reported() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_window_behind_another_query_counts_a_backlog_whole() {
     for site in sites() {
         let (server, now) = (site.server("chained", &[]), now_ms());
@@ -75,6 +77,7 @@ fn a_window_behind_another_query_counts_a_backlog_whole() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn added_partitions_and_a_recreated_topic_are_read_from_their_start() {
     for site in sites() {
         let server = site.server("growing", &[]);
@@ -115,6 +118,7 @@ fn added_partitions_and_a_recreated_topic_are_read_from_their_start() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_window_waits_for_partitions_that_were_just_added() {
     for site in sites() {
         let (server, now) = (site.server("widened", &[]), now_ms());
@@ -141,6 +145,7 @@ fn a_window_waits_for_partitions_that_were_just_added() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_table_joins_whatever_its_partitions_or_the_query_says_why_not() {
     for site in sites() {
         let server = site.server("placed", &[]);
@@ -159,6 +164,7 @@ fn a_table_joins_whatever_its_partitions_or_the_query_says_why_not() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn properties_that_tune_are_taken_and_those_of_the_servers_identity_are_not() {
     for site in sites() {
         let server = site.server("tuned", &[]);

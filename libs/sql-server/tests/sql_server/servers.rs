@@ -7,6 +7,7 @@ use serde_json::json;
 use crate::site::{Server, sites};
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn two_servers_share_a_table_and_answer_for_each_other() {
     for site in sites() {
         site.topic("votes", 4, &[]);

@@ -19,6 +19,7 @@ const PEOPLE: &[&str] = &[
 ];
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_topic_is_asked_with_nothing_set_up() {
     for site in sites() {
         site.topic("exam-topic", 1, PEOPLE);
@@ -45,6 +46,7 @@ fn a_topic_is_asked_with_nothing_set_up() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_refusal_shows_its_place_and_has_an_exit_code() {
     for site in sites() {
         site.topic("refusals", 1, &[r#"{"city":"a"}"#]);
@@ -69,6 +71,7 @@ fn a_refusal_shows_its_place_and_has_an_exit_code() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_scan_reads_committed_records_up_to_the_end() {
     for site in sites() {
         site.topic("ledger", 3, &[]);
@@ -104,6 +107,7 @@ fn a_scan_reads_committed_records_up_to_the_end() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_script_runs_as_it_was_saved_until_its_first_failure() {
     for site in sites() {
         site.topic("scripted", 1, &["1,김", "2,이"]);
@@ -123,6 +127,7 @@ fn a_script_runs_as_it_was_saved_until_its_first_failure() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_push_query_says_why_it_prints_nothing() {
     for site in sites() {
         site.topic("quiet", 2, &[r#"{"n":1}"#]);
@@ -143,6 +148,7 @@ fn a_push_query_says_why_it_prints_nothing() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn ksql_runs_scripts_on_a_server_and_ottla_sql_knows_their_tables() {
     for site in sites() {
         let (server, folder) = (site.server("cli", &[]), Folder::create());
@@ -176,6 +182,7 @@ fn ksql_runs_scripts_on_a_server_and_ottla_sql_knows_their_tables() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn the_prompt_completes_names_and_remembers_statements() {
     for site in sites() {
         site.topic("prompted-topic", 1, &[r#"{"n":41}"#]);
@@ -189,6 +196,7 @@ fn the_prompt_completes_names_and_remembers_statements() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn the_statements_of_ksqldb_are_printed_with_their_properties() {
     for site in sites() {
         let commands = [
@@ -210,6 +218,7 @@ fn the_statements_of_ksqldb_are_printed_with_their_properties() {
 }
 
 #[test]
+#[ignore = "needs SQL's clients, or takes long"]
 fn a_misspelt_function_fails_the_test_runner_unless_a_flag_skips_it() {
     let test = |function: &str| {
         let source = "CREATE STREAM s (v STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');";

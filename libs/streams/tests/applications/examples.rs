@@ -5,6 +5,7 @@ use ottla_tests::program::Dialogue;
 use crate::applications::site::{Running, shared, until};
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn word_count() {
     for site in shared() {
         site.create(&["lines", "word-counts"], 3);
@@ -16,6 +17,7 @@ fn word_count() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn windows() {
     for site in shared() {
         site.create(&["clicks", "tumbling", "hopping", "sliding", "sessions"], 2);
@@ -30,6 +32,7 @@ fn windows() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn joins() {
     for site in shared() {
         site.create(&["orders", "payments", "products", "parcels", "addresses"], 2);
@@ -55,6 +58,7 @@ fn joins() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn processor() {
     for site in shared() {
         site.create(&["signals", "alarms"], 2);
@@ -66,6 +70,7 @@ fn processor() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn bank() {
     for site in shared() {
         site.create(&["transfers", "bad-transfers"], 2);

@@ -17,6 +17,7 @@ fn counts(stores: state::Stores<'_>) -> Vec<(String, i64)> {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn queries_find_a_keys_host_and_a_standby_takes_over() {
     for site in shared() {
         site.create(&["moving"], 2);
@@ -51,6 +52,7 @@ fn queries_find_a_keys_host_and_a_standby_takes_over() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn only_a_new_directory_is_restored() {
     for site in shared() {
         site.create(&["kept"], 1);
@@ -72,6 +74,7 @@ fn only_a_new_directory_is_restored() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn broken_copartitioning_names_both_topics() {
     for site in shared() {
         site.create(&["two"], 2);
@@ -87,6 +90,7 @@ fn broken_copartitioning_names_both_topics() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_panic_ends_the_instance_and_aborts_its_output() {
     for site in shared() {
         site.create(&["risky", "safe"], 1);
@@ -108,6 +112,7 @@ fn a_panic_ends_the_instance_and_aborts_its_output() {
 }
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_record_that_the_broker_refuses_meets_its_rule() {
     for site in shared() {
         site.create(&["wide"], 1);

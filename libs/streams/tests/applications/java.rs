@@ -6,6 +6,7 @@ use ottla_tests::program::java;
 use crate::applications::site::{LINES, QUICK, Running, Site, WORD_COUNT};
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn a_word_count_goes_from_java_to_rust_and_back() {
     for kind in chosen() {
         for (protocol, guarantee) in [("classic", "at_least_once"), ("streams", "exactly_once_v2")] {

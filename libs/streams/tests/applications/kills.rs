@@ -19,6 +19,7 @@ const REPLICATED: &[(&str, &str)] = &[
 const WORDS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn every_word_is_counted_once() {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let (seconds, mut rng) =

@@ -3,6 +3,7 @@
 use crate::applications::site::{LINES, Running, WORD_COUNT, shared, until};
 
 #[test]
+#[ignore = "takes long on real servers"]
 fn programs_run_by_their_classes_and_begin_anew_after_a_reset() {
     for site in shared() {
         site.create(

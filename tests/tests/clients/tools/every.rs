@@ -272,6 +272,7 @@ fn documented(family: &Family) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn every_tool_and_option() {
     let only = std::env::var("OTTLA_TEST_FAMILY").ok();
     let all = || FAMILIES.iter().chain(&MOVE_FAMILIES).chain(&LOAD_FAMILIES).chain([&REFUSED]);
@@ -350,6 +351,7 @@ fn every_tool_and_option() {
 
 /// Only Apache Kafka has an authorizer to keep entries with.
 #[test]
+#[ignore = "needs clients in other languages"]
 fn entries_are_kept_as_by_apache_kafkas_tool() {
     let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let overrides = [("authorizer.class.name", authorizer), ("super.users", "User:ANONYMOUS")];

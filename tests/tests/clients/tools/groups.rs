@@ -149,6 +149,7 @@ const DELETIONS: Family = Family {
 };
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn groups_look_the_same_and_their_directories_go_both_ways() {
     let [mut first, mut second] = [Kind::Kafka; 2].map(|kind| Peer::start(kind, PATIENT));
     assert!(second.stop());

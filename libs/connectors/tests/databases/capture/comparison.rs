@@ -240,11 +240,13 @@ fn all_changes(database: &Database, capture: &mut dyn Capture) {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn debezium_gives_the_same_events_by_default() {
     assert_same(play("defaults", BEFORE, &[], all_changes));
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn debezium_gives_the_same_events_with_strings_masks_and_transactions() {
     let settings = [
         ("decimal.handling.mode", "string"),
@@ -267,6 +269,7 @@ fn debezium_gives_the_same_events_with_strings_masks_and_transactions() {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn debezium_gives_the_same_events_with_doubles_and_filters() {
     let settings = [
         ("decimal.handling.mode", "double"),
@@ -288,6 +291,7 @@ fn debezium_gives_the_same_events_with_doubles_and_filters() {
 }
 
 #[test]
+#[ignore = "needs databases and Python"]
 fn debezium_repeats_a_killed_snapshot_in_the_same_way() {
     let before = "
         CREATE TABLE early (id int PRIMARY KEY, name text); INSERT INTO early VALUES (1, 'a'), (2, 'b'), (3, 'c');
