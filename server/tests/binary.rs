@@ -28,8 +28,13 @@ fn start(directory: &Path) -> (Child, String) {
 }
 
 fn signal(child: &Child, name: &str) {
-    let pid = child.id().to_string();
-    assert!(Command::new("kill").args([name, &pid]).status().expect("kill runs").success());
+    kill(name, &child.id().to_string());
+}
+
+/// Uses the shell's own `kill`, since a small system lacks the program.
+fn kill(signal: &str, pid: &str) {
+    let sent = Command::new("sh").args(["-c", &format!("kill {signal} {pid}")]).status();
+    assert!(sent.expect("a shell runs").success());
 }
 
 /// Its exit code, and what it said on standard error.
@@ -81,7 +86,12 @@ fn the_parts_of_up_come_back_and_end_with_it() {
         assert!(lines.any(|line| line.starts_with("The part sql is skipped: ")));
         assert!(lines.any(|line| line.contains("the schema registry is ready")));
         let parent = child.id().to_string();
-        assert!(Command::new("pkill").args(["-KILL", "-P", &parent]).status().expect("pkill runs").success());
+        for process in std::fs::read_dir("/proc").expect("Linux lists its processes").flatten() {
+            let status = std::fs::read_to_string(process.path().join("status")).unwrap_or_default();
+            if status.contains(&format!("\nPPid:\t{parent}\n")) {
+                kill("-KILL", &process.file_name().to_string_lossy());
+            }
+        }
         assert!(lines.any(|line| line.starts_with("The part registry has ended")));
         assert!(lines.any(|line| line.contains("the schema registry is ready")));
         signal(&child, name);

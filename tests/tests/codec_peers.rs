@@ -7,3 +7,10 @@
 mod hex;
 mod java;
 mod kafka_protocol;
+
+use ottla_tests::recorded::{self, Source};
+
+/// Returns the number of messages for each version. Two keep the recordings small.
+fn count() -> usize {
+    if recorded::source() == Source::Live { crate::messages::count() } else { 2 }
+}

@@ -198,9 +198,9 @@ fn no_library_depends_on_a_broker() {
     report(&lines_with(&manifests.map(without_tests).collect::<Vec<_>>(), &brokers));
 }
 
-/// A plain `cargo test` leaves these programs out, so only a phase runs their suites.
+/// A plain `cargo test` leaves ignored tests out, so only a phase runs them.
 #[test]
-fn every_suite_is_in_a_phase() {
+fn every_suite_with_ignored_tests_is_in_a_phase() {
     let files = rust_files();
     let has = |start: &str, words: &str| {
         files.iter().any(|(name, text)| name.starts_with(start) && text.contains(words))
@@ -210,8 +210,9 @@ fn every_suite_is_in_a_phase() {
         let Some(package) = name.strip_suffix("/tests/main.rs") else { continue };
         let program = package.replace("libs/", "").replace('-', "_").replace("tests", "broker");
         for suite in text.lines().filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';')) {
-            let is_run = program == "server" || has("tests/xtask/", &format!("\"{program}::{suite}\""));
-            if has(&format!("{package}/tests/{suite}"), "#[test]") && !is_run {
+            let is_run = has("tests/xtask/", &format!("\"{program}::{suite}\""));
+            let has_ignored = |end| has(&format!("{package}/tests/{suite}{end}"), "\n#[ignore");
+            if (has_ignored(".rs") || has_ignored("/")) && !is_run {
                 faults.push(format!("{program}::{suite}"));
             }
         }

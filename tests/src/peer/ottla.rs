@@ -6,16 +6,15 @@ use std::{env, fs, thread};
 
 use super::Peer;
 
-/// `OTTLA_BIN`, else the newest of the built binaries.
+/// Returns `OTTLA_BIN`, or else the binary that Cargo has built with this test.
 pub fn binary() -> PathBuf {
     if let Some(path) = env::var_os("OTTLA_BIN") {
         return path.into();
     }
-    let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| crate::root().join("target"), PathBuf::from);
-    let built = ["release/ottla", "debug/ottla"].map(|name| target.join(name));
-    let newest =
-        built.into_iter().filter_map(|path| Some((path.metadata().ok()?.modified().ok()?, path))).max();
-    newest.expect("no binary: run `cargo build -p ottla-server`").1
+    let test = env::current_exe().expect("a program has a path");
+    let binary = test.parent().expect("a program is in a folder").with_file_name("ottla");
+    assert!(binary.is_file(), "{} is missing: `cargo test --no-run` builds it", binary.display());
+    binary
 }
 
 /// Fails a test whose server closed a connection as an answer had more to say than its version has

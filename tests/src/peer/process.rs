@@ -102,5 +102,6 @@ impl Drop for Supervised {
 }
 
 fn signal(name: &str, pid: u32) {
-    let _ = Command::new("kill").args([name, &pid.to_string()]).status();
+    // The shell has `kill` built in, and a small system lacks the program.
+    let _ = Command::new("bash").args(["-c", r#"kill "$0" "$1""#, name, &pid.to_string()]).status();
 }

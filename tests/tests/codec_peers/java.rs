@@ -16,8 +16,9 @@ use ottla_protocol::{
 };
 use ottla_tests::recorded;
 
+use super::count;
 use crate::codec_peers::hex::{hex, unhex};
-use crate::messages::{again, count, encode, random, seed};
+use crate::messages::{again, encode, random, seed};
 
 /// The release that decides, then those asked only for what it no longer speaks.
 const RELEASES: [&str; 2] = ["4.4.0", "3.9.1"];

@@ -7,8 +7,9 @@ use kafka_protocol::{
 };
 use ottla_protocol::registry;
 
+use super::count;
 use crate::codec_peers::hex::hex;
-use crate::messages::{count, encode, random, seed};
+use crate::messages::{encode, random, seed};
 
 #[test]
 fn every_request_and_response_as_the_crate_writes_it() {

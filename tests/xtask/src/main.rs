@@ -33,7 +33,7 @@ cargo xtask <command>
                         and lists their addresses; --release takes longer to build and is for loads
   install [--root FOLDER]
                         installs an optimised `ottla`, with the pages inside, into ~/.cargo/bin or FOLDER/bin
-  test [--only PHASE]… [--from PHASE] [--list] [--no-skip]
+  test [--only PHASE]… [--except PHASE]… [--from PHASE] [--list] [--no-skip]
                         what every change must pass: lists and installs what is missing, runs each phase and
                         prints a table; a phase whose programs cannot be installed is skipped, unless --no-skip
   test --full [--only PHASE] [--seed N]

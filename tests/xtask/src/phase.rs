@@ -3,9 +3,10 @@
 use std::env;
 use std::fs::{self, File};
 use std::sync::Mutex;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{iter, thread};
 
+use crate::phases::UNIT;
 use crate::repository::target;
 use crate::shell::{Failure, Outcome, command};
 use crate::system::Need;
@@ -35,6 +36,8 @@ pub struct Given {
     pub record: bool,
     /// The first seed for randomised tests.
     pub seed: u64,
+    /// `cargo test` runs the tests that are not ignored, so suites leave those out.
+    pub follows_unit: bool,
 }
 
 /// How much a phase tries.
@@ -124,43 +127,52 @@ impl Run {
     /// Runs all of them, whatever the ones before have shown.
     pub fn in_order(&mut self, phases: &[&Phase]) {
         for phase in phases {
-            println!("\n=== {}: {} ===", phase.name, phase.about);
-            let started = Instant::now();
-            let limit = phase.limit(self.given.depth).min(self.all.saturating_sub(self.begun.elapsed()));
-            let ended = match limit.is_zero() {
-                true => Err(Failure::new("no time was left for it")),
-                false => (phase.run)(&Given { limit, started, ..self.given }),
-            };
-            let failure = ended.err().map(|failure| failure.advise(phase.advice).to_string());
-            if let Some(failure) = &failure {
-                println!("--- {} failed: {failure}", phase.name);
-            }
-            let seconds = started.elapsed().as_secs_f64();
-            self.rows.push(Row { name: phase.name, seconds, budget_s: phase.budget_s, failure });
+            self.rows.push(self.here(phase, self.given));
         }
     }
 
-    /// Runs `aside` in a second process meanwhile, and then shows its output and its table.
-    pub fn side_by_side(&mut self, here: &[&Phase], aside: &[&Phase]) -> Outcome {
+    /// Runs the phases that follow `cargo test` from one queue, two at a time. One worker shows its
+    /// output at once. The other begins with the `compiling` phases, and is shown at the end.
+    pub fn queued(&mut self, compiling: &[&Phase], others: &[&Phase]) -> Outcome {
+        let given = Given { follows_unit: true, ..self.given };
         let path = target().join("aside.log");
         let log = File::create(&path)?;
-        let names: Vec<&str> = aside.iter().map(|phase| phase.name).collect();
-        println!("{} run meanwhile, and write to {}", names.join(", "), path.display());
-        let mut second = command([env::current_exe()?]);
-        second.arg("test").args(names.iter().flat_map(|name| ["--only", name]));
-        let mut second = second.stdout(log.try_clone()?).stderr(log).spawn()?;
-        let started = Instant::now();
-        let second = thread::spawn(move || second.wait().map(|status| (status, started.elapsed())));
-        self.in_order(here);
-        let (status, took) = second.join().expect("it does not panic")?;
-        print!("{}", String::from_utf8_lossy(&fs::read(path)?));
-        self.rows.push(Row {
-            name: "those beside",
-            seconds: took.as_secs_f64(),
-            budget_s: aside.iter().map(|phase| phase.budget_s).sum(),
-            failure: (!status.success()).then(|| "the table above says which".to_owned()),
+        println!("a second phase runs meanwhile, and writes to {}", path.display());
+        let queue = Mutex::new(others.iter());
+        let queued = || iter::from_fn(|| queue.lock().expect("no holder panics").next());
+        let rows = thread::scope(|scope| {
+            let second = scope.spawn(|| {
+                let phases = compiling.iter().chain(queued());
+                Vec::from_iter(
+                    phases.map(|phase| self.timed(phase, given, |given| aside(phase, given, &log))),
+                )
+            });
+            let mut rows = Vec::from_iter(queued().map(|phase| self.here(phase, given)));
+            rows.extend(second.join().expect("it does not panic"));
+            rows
         });
+        self.rows.extend(rows);
+        print!("{}", String::from_utf8_lossy(&fs::read(path)?));
         Ok(())
+    }
+
+    fn here(&self, phase: &Phase, given: Given) -> Row {
+        println!("\n=== {}: {} ===", phase.name, phase.about);
+        self.timed(phase, given, phase.run)
+    }
+
+    fn timed(&self, phase: &Phase, given: Given, run: impl FnOnce(&Given) -> Outcome) -> Row {
+        let started = Instant::now();
+        let limit = phase.limit(given.depth).min(self.all.saturating_sub(self.begun.elapsed()));
+        let ended = match limit.is_zero() {
+            true => Err(Failure::new("no time was left for it")),
+            false => run(&Given { limit, started, ..given }),
+        };
+        let failure = ended.err().map(|failure| failure.advise(phase.advice).to_string());
+        if let Some(failure) = &failure {
+            println!("--- {} failed: {failure}", phase.name);
+        }
+        Row { name: phase.name, seconds: started.elapsed().as_secs_f64(), budget_s: phase.budget_s, failure }
     }
 
     /// Prints the table. True if every phase has passed.
@@ -168,6 +180,14 @@ impl Run {
         print_table(&self.rows, self.begun.elapsed());
         self.rows.iter().all(|row| row.failure.is_none())
     }
+}
+
+/// Runs a phase in a process of its own, so that all of its output goes to the log.
+fn aside(phase: &Phase, given: &Given, log: &File) -> Outcome {
+    let mut xtask = command(["cargo", "xtask", "test", "--no-skip", "--only", phase.name, "--except", UNIT]);
+    xtask.env("OTTLA_TEST_MINUTES", given.limit.as_secs().div_ceil(60).to_string());
+    let status = xtask.stdout(log.try_clone()?).stderr(log.try_clone()?).status()?;
+    if status.success() { Ok(()) } else { Err(Failure::new("its output precedes the table")) }
 }
 
 fn print_table(rows: &[Row], took: Duration) {
@@ -197,7 +217,14 @@ mod tests {
     fn parts_share_the_time_that_compiling_has_left() {
         let after = |minutes: u64| {
             let started = Instant::now().checked_sub(Duration::from_secs(60 * minutes))?;
-            Some(Given { limit: LIMIT_MIN, started, depth: Depth::Full, record: false, seed: 0 })
+            Some(Given {
+                limit: LIMIT_MIN,
+                started,
+                depth: Depth::Full,
+                record: false,
+                seed: 0,
+                follows_unit: false,
+            })
         };
         assert!(after(0).is_some_and(|given| given.share(10) * 10 <= FULL_MAX - FULL_RESERVE));
         assert!(after(20).is_none_or(|given| given.share(10) == SHARE_MIN));

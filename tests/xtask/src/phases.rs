@@ -5,27 +5,9 @@ use crate::page::Quality;
 use crate::phase::{Depth, Given, Phase};
 use crate::repository::target;
 use crate::shell::{Outcome, command, run};
-use crate::suites::{WHOLE, build_server, suites, unit_tests};
+use crate::suites::{WHOLE, build_server, suites};
 use crate::system::*;
 use crate::{fuzz, lint, notices, page, pure, released, sim, tools};
-
-/// Suites that need nothing but Rust.
-const SELF_CONTAINED: &[&str] = &[
-    "broker::codec",
-    "broker::codec_bounds",
-    "broker::config_described",
-    "broker::request_bounds",
-    "broker::tidy",
-    "connect::simulated",
-    "playground",
-    "registry::simulated",
-    "server",
-    "sql::statements",
-    "sql::table_faults",
-    "sql::watermarks",
-    "streams::faults",
-    "streams::topology_test",
-];
 
 /// Suites that need no Java: what Apache Kafka answers them is recorded.
 const RECORDED: &[&str] = &[
@@ -41,9 +23,15 @@ const RECORDED: &[&str] = &[
     "broker::security::acls",
 ];
 
-/// The phases of [`GATE`] that compile something of their own. They run beside the others, which
-/// mostly wait for servers.
-pub const ASIDE: [&str; 8] = ["fmt", "lint", "doc", "sim", "clippy", "visit", "pure", "parts-console"];
+/// The phase that is `cargo test`.
+pub const UNIT: &str = "unit";
+
+/// The phases that are parts of [`UNIT`], and do not run beside it.
+pub const WITHIN_UNIT: [&str; 2] = ["doc", "recorded"];
+
+/// The phases of the gate that compile something of their own. Cargo's lock lets only one of them
+/// work at a time.
+pub const COMPILING: [&str; 5] = ["sim", "clippy", "visit", "pure", "parts-console"];
 
 /// The same tests, seeds and cases for every state of the sources.
 pub const GATE: &[Phase] = &[
@@ -64,12 +52,12 @@ pub const GATE: &[Phase] = &[
         run: lint::phase,
     },
     Phase {
-        name: "unit",
-        budget_s: 320,
-        about: "compiles all native tests; unit tests, and the suites that need only Rust",
-        advice: "run `cargo test --workspace --lib NAME`, or the `cargo test` above the test that failed",
-        needs: &[PROCPS],
-        run: |given| unit_tests(given).and(suites(SELF_CONTAINED).without(&["::instructions::"]).run(given)),
+        name: UNIT,
+        budget_s: 470,
+        about: "`cargo test`: every test that needs only Rust, with the phases doc and recorded",
+        advice: "run `cargo test NAME` for the test that failed",
+        needs: &[],
+        run: |given| cargo("test --no-fail-fast", given),
     },
     Phase {
         name: "doc",
@@ -124,7 +112,7 @@ pub const GATE: &[Phase] = &[
         budget_s: 90,
         about: "what Apache Kafka was recorded to answer: requests at every version, codec, keys, decisions, quotas, cleaner, groups",
         advice: "run the test that failed with OTTLA_TEST_KAFKA=live, which asks Apache Kafka itself; `cargo xtask test --record` records it again",
-        needs: &[PROCPS],
+        needs: &[],
         run: |given| {
             if given.record {
                 tools::kafka()?;
@@ -133,15 +121,14 @@ pub const GATE: &[Phase] = &[
                 crate::parts::worker::record(given)?;
             }
             let kafka = if given.record { "record" } else { "recorded" };
-            // Two messages of each version keep the recordings small.
-            suites(RECORDED).env("OTTLA_TEST_KAFKA", kafka).env("OTTLA_CODEC_COUNT", 2).run(given)
+            suites(RECORDED).env("OTTLA_TEST_KAFKA", kafka).run(given)
         },
     },
     Phase {
         name: "server",
         budget_s: 300,
         about: "real servers with ottla-kafka, kcat, the Java client and kafka-python; key stores, logins and disks; `kill -9` in the middle of a load, a restart, `ottla check`",
-        advice: "run `cargo test --workspace --test broker NAME`; OTTLA_TEST_KEEP=1 keeps the data",
+        advice: "run `cargo test --test broker NAME -- --include-ignored`; OTTLA_TEST_KEEP=1 keeps the data",
         needs: &[CURL, JAVA, KCAT, OPENSSL, PROCPS, PYTHON, UTIL_LINUX],
         run: |given| {
             tools::kafka()?;
@@ -172,7 +159,7 @@ pub const DEEP: &[Phase] = &[
         name: "codec",
         budget_s: 180,
         about: "every message at every version against Apache Kafka's codecs (Maven, JDK 17)",
-        advice: "run `OTTLA_CODEC_COUNT=60 cargo test --workspace --test broker codec_peers::`; tests/tests/codec_peers.rs says how it works",
+        advice: "run `OTTLA_TEST_KAFKA=live OTTLA_CODEC_COUNT=60 cargo test --test broker codec_peers:: -- --include-ignored`; tests/tests/codec_peers.rs says how it works",
         needs: &[JAVA],
         run: |given| suites(&["broker::codec_peers"]).run_live(given),
     },
@@ -180,7 +167,7 @@ pub const DEEP: &[Phase] = &[
         name: "config",
         budget_s: 60,
         about: "configuration keys, a metadata directory, decisions of the controller and quotas in the hands of Apache Kafka",
-        advice: "run `cargo test --workspace --test broker config_table::`",
+        advice: "run `cargo test --test broker config_table:: -- --include-ignored`",
         needs: &[JAVA],
         run: |given| {
             tools::kafka()?;
@@ -198,7 +185,7 @@ pub const DEEP: &[Phase] = &[
         name: "cleaner",
         budget_s: 120,
         about: "the same segments to Apache Kafka's log cleaner and to ours, and the same interrupted swaps",
-        advice: "run `cargo test --workspace --test broker cleaner:: -- --nocapture`",
+        advice: "run `cargo test --test broker cleaner:: -- --include-ignored --nocapture`",
         needs: &[JAVA],
         run: |given| {
             tools::kafka()?;
@@ -209,7 +196,7 @@ pub const DEEP: &[Phase] = &[
         name: "groups",
         budget_s: 240,
         about: "random group requests to Apache Kafka and to our coordinator",
-        advice: "run `OTTLA_GROUP_SEEDS=12..13 cargo test --workspace --test broker group_seeds::` for the seed that failed",
+        advice: "run `OTTLA_GROUP_SEEDS=12..13 cargo test --test broker group_seeds:: -- --include-ignored` for the seed that failed",
         needs: &[JAVA],
         run: |given| {
             tools::kafka()?;
@@ -220,7 +207,7 @@ pub const DEEP: &[Phase] = &[
         name: "clients",
         budget_s: 600,
         about: "kcat, kafka-python, confluent-kafka, kafkajs, the Java client, Streams and Connect against a server; what clients with quotas get",
-        advice: "run `cargo test --workspace --test broker NAME`; with OTTLA_TEST_PEERS=kafka it asks Apache Kafka",
+        advice: "run `cargo test --test broker NAME -- --include-ignored`; with OTTLA_TEST_PEERS=kafka it asks Apache Kafka",
         needs: &[JAVA, KCAT, NODE, PYTHON],
         run: |given| {
             tools::kafka()?;
@@ -235,7 +222,7 @@ pub const DEEP: &[Phase] = &[
         name: "old-clients",
         budget_s: 300,
         about: "clients that Apache Kafka 4 has left behind",
-        advice: "run `cargo test --workspace --test broker clients::old::`",
+        advice: "run `cargo test --test broker clients::old:: -- --include-ignored`",
         needs: &[CURL, GO, JAVA, NODE, PYTHON],
         run: |given| {
             tools::kafka()?;
@@ -247,7 +234,7 @@ pub const DEEP: &[Phase] = &[
         name: "system",
         budget_s: 400,
         about: "programs of Apache Kafka's own system tests",
-        advice: "run `cargo test --workspace --test broker clients::system::`",
+        advice: "run `cargo test --test broker clients::system:: -- --include-ignored`",
         needs: &[JAVA],
         run: |given| {
             tools::kafka()?;
@@ -259,7 +246,7 @@ pub const DEEP: &[Phase] = &[
         name: "tools",
         budget_s: 800,
         about: "every option of Kafka's tools, theirs and ours against both brokers",
-        advice: "run `OTTLA_TEST_FAMILY=kafka-configs cargo test --workspace --test broker clients::tools::` for the tool that failed",
+        advice: "run `OTTLA_TEST_FAMILY=kafka-configs cargo test --test broker clients::tools:: -- --include-ignored` for the tool that failed",
         needs: &[JAVA],
         run: |given| {
             tools::kafka()?;
@@ -271,7 +258,7 @@ pub const DEEP: &[Phase] = &[
         name: "streams",
         budget_s: 800,
         about: "Streams: random topologies beside Java's, applications on both brokers, kills",
-        advice: "run `cargo test --workspace --test streams NAME`; the head of its suite says how to play one seed",
+        advice: "run `cargo test --test streams NAME -- --include-ignored`; the head of its suite says how to play one seed",
         needs: &[JAVA],
         run: |given| {
             tools::kafka()?;
@@ -291,7 +278,7 @@ pub const DEEP: &[Phase] = &[
         name: "security",
         budget_s: 600,
         about: "TLS and every login with real clients, random ACLs beside Apache Kafka, a secured cluster through kills",
-        advice: "run `cargo test --workspace --test broker NAME`; with OTTLA_TEST_PEERS=kafka the clients ask Apache Kafka",
+        advice: "run `cargo test --test broker NAME -- --include-ignored`; with OTTLA_TEST_PEERS=kafka the clients ask Apache Kafka",
         needs: &[CURL, GO, JAVA, KCAT, NODE, OPENSSL, PYTHON],
         run: |given| {
             tools::kafka()?;
@@ -313,7 +300,7 @@ pub const DEEP: &[Phase] = &[
         name: "zookeeper",
         budget_s: 180,
         about: "kazoo, Curator with old and new clients, Apache ZooKeeper and Ottla asked the same, Apache Kafka's old tools and consumer, three nodes and kill -9",
-        advice: "run `cargo test --workspace --test broker NAME`; with OTTLA_TEST_PEERS=kafka kazoo asks Apache ZooKeeper",
+        advice: "run `cargo test --test broker NAME -- --include-ignored`; with OTTLA_TEST_PEERS=kafka kazoo asks Apache ZooKeeper",
         needs: &[JAVA, PYTHON],
         run: |given| {
             tools::zookeeper()?;
@@ -330,7 +317,7 @@ pub const DEEP: &[Phase] = &[
         name: "notes",
         budget_s: 60,
         about: "every command of the notes that students begin with, typed as it is printed, each note on a machine of its own",
-        advice: "run `cargo test --workspace --test broker NAME -- --nocapture`; it needs user namespaces",
+        advice: "run `cargo test --test broker NAME -- --include-ignored --nocapture`; it needs user namespaces",
         needs: &[IP, JAVA, PYTHON, UTIL_LINUX],
         run: |given| {
             tools::python()?;
@@ -343,7 +330,7 @@ pub const DEEP: &[Phase] = &[
         name: "differential",
         budget_s: 180,
         about: "the same requests to Apache Kafka and to Ottla, at every version, valid and not",
-        advice: "run `cargo test --workspace --test broker NAME`; what differs is told as Kafka's | ours",
+        advice: "run `cargo test --test broker NAME -- --include-ignored`; what differs is told as Kafka's | ours",
         needs: &[JAVA],
         run: |given| {
             tools::kafka()?;
@@ -355,7 +342,7 @@ pub const DEEP: &[Phase] = &[
         name: "interchange",
         budget_s: 240,
         about: "a directory that Apache Kafka wrote, opened by Ottla, changed, and opened by Apache Kafka again; dumps of both",
-        advice: "run `cargo test --workspace --test broker interchange::`; OTTLA_TEST_KEEP=1 keeps the directory",
+        advice: "run `cargo test --test broker interchange:: -- --include-ignored`; OTTLA_TEST_KEEP=1 keeps the directory",
         needs: &[JAVA],
         run: |given| {
             tools::kafka()?;
@@ -366,7 +353,7 @@ pub const DEEP: &[Phase] = &[
         name: "kill9",
         budget_s: 120,
         about: "kill -9 in the middle of a mixed load; full disks and directories that fail, alone and among three nodes; thousands of hostile clients",
-        advice: "run `cargo test --workspace --test broker NAME -- --nocapture`; OTTLA_TEST_KEEP=1 keeps the data",
+        advice: "run `cargo test --test broker NAME -- --include-ignored --nocapture`; OTTLA_TEST_KEEP=1 keeps the data",
         needs: &[JAVA, UTIL_LINUX],
         run: |given| {
             tools::kafka()?;
@@ -377,7 +364,7 @@ pub const DEEP: &[Phase] = &[
         name: "cluster",
         budget_s: 480,
         about: "three nodes killed in turn under load; containers on machines of their own; metadata quorums with Apache Kafka's among them; its tools against clusters of both",
-        advice: "run `cargo test --workspace --test broker NAME -- --nocapture`; OTTLA_TEST_KEEP=1 keeps the data",
+        advice: "run `cargo test --test broker NAME -- --include-ignored --nocapture`; OTTLA_TEST_KEEP=1 keeps the data",
         needs: &[IP, JAVA, KCAT],
         run: |given| {
             tools::kafka()?;
@@ -389,7 +376,7 @@ pub const DEEP: &[Phase] = &[
         name: "jepsen",
         budget_s: 600,
         about: "three nodes killed, hung, restarted and cut off under load, and the whole history checked; the same with transactions",
-        advice: "run `OTTLA_JEPSEN_SEED=N cargo test --workspace --test broker jepsen:: -- --nocapture` with the seed that it printed; OTTLA_TEST_KEEP=1 keeps the data",
+        advice: "run `OTTLA_JEPSEN_SEED=N cargo test --test broker jepsen:: -- --include-ignored --nocapture` with the seed that it printed; OTTLA_TEST_KEEP=1 keeps the data",
         needs: &[IP, JAVA],
         run: |given| {
             tools::kafka()?;
@@ -504,13 +491,10 @@ pub const DEEP: &[Phase] = &[
 ];
 
 fn clippy(given: &Given) -> Outcome {
-    // `--tests` leaves out the programs with `test = false`, and overrides `--test`.
-    ["--lib --bins --tests --examples", "--test *"].into_iter().try_for_each(|targets| {
-        let mut clippy = command(format!("cargo clippy {WHOLE} {targets} -- --deny warnings").split(' '));
-        // Lints are not cached, so the gigabytes of an incremental build would save little.
-        clippy.env("CARGO_INCREMENTAL", "0");
-        run(clippy, given.limit)
-    })
+    let mut clippy = command("cargo clippy --lib --bins --tests --examples -- --deny warnings".split(' '));
+    // Lints are not cached, so the gigabytes of an incremental build would save little.
+    clippy.env("CARGO_INCREMENTAL", "0");
+    run(clippy, given.limit)
 }
 
 /// The tests of `core` and of the page's components: wasm-bindgen's runner opens Chromium.

@@ -30,7 +30,7 @@ const SIZES: [(&str, &str, &str); 7] = [
     ("OTTLA_JEPSEN_SECONDS", "150", "600"),
 ];
 
-/// The ignored tests: a piece of the name, the reason, and a line of the shell that
+/// The tests that may be skipped: a piece of the name, the reason, and a line of the shell that
 /// succeeds where they can run.
 const CONDITIONS: [(&str, &str, &str); 3] = [
     ("::a_full_disk_", "only root may mount a file system", "unshare --mount true"),
@@ -102,6 +102,10 @@ impl<'a> Suites<'a> {
         if tests.is_empty() {
             return Err(Failure::new(format!("no test of {name} is selected")));
         }
+        if given.follows_unit {
+            let ignored = quiet(program.command(["--list", "--format=terse", "--ignored"]))?;
+            tests = self.select(&ignored, module);
+        }
         for (piece, reason, probe) in CONDITIONS {
             let impossible = tests.extract_if(.., |test| test.contains(piece) && !system::succeeds(probe));
             impossible.for_each(|test| phase::skip(test, reason));
@@ -111,7 +115,8 @@ impl<'a> Suites<'a> {
         }
         let mut test = program.command(["--include-ignored", "--exact"]);
         test.args(&self.options).args(tests).envs(self.variables.iter().cloned());
-        run_as(format!("cargo test {WHOLE} --test {} {module}", program.name).trim_end(), test, given.limit)
+        let shown = format!("cargo test --test {} -- --include-ignored {module}", program.name);
+        run_as(shown.trim_end(), test, given.limit)
     }
 
     fn select<'b>(&self, listing: &'b str, module: &str) -> Vec<&'b str> {
@@ -124,25 +129,15 @@ impl<'a> Suites<'a> {
     }
 }
 
-/// Builds the programs of every native phase, and runs the unit tests among them.
-pub fn unit_tests(given: &Given) -> Outcome {
-    let mut programs = build(&["--tests", "--example", "sim"])?;
-    // `--tests` leaves out the programs with `test = false`, and overrides `--test`.
-    build(&["--test", "*"])?;
-    programs.retain(|program| program.is_unit);
-    programs.sort_by(|a, b| a.name.cmp(&b.name));
-    if programs.is_empty() {
-        return Err(Failure::new("Cargo has named no program of unit tests"));
-    }
-    let run = |program: &Program| {
-        run_as(&format!("unit tests of {}", program.name), program.command(["--quiet"]), given.limit)
-    };
-    programs.iter().map(run).fold(Ok(()), Result::and)
+/// Builds the programs of every native phase.
+pub fn build_all() -> Outcome {
+    build(&["--test", "*"]).map(drop)
 }
 
-/// Builds the binary under test.
+/// Builds the binary under test, unless it was built with a test program.
 pub fn build_server() -> Outcome {
-    build(&[]).map(drop)
+    let is_built = !BUILT.lock().expect("no holder panics").is_empty();
+    if is_built { Ok(()) } else { build(&[]).map(drop) }
 }
 
 /// Builds these targets, the binary, and the manual's examples, which suites run.
@@ -163,14 +158,13 @@ fn build(targets: &[&str]) -> Outcome<Vec<Program>> {
 #[derive(Clone)]
 struct Program {
     name: String,
-    is_unit: bool,
     executable: PathBuf,
     package: PathBuf,
 }
 
 impl Program {
     fn named(name: &str) -> Outcome<Self> {
-        let is_it = |program: &Self| program.name == name && !program.is_unit;
+        let is_it = |program: &Self| program.name == name;
         let mut programs = BUILT.lock().expect("no holder panics").clone();
         if !programs.iter().any(is_it) {
             programs = build(&["--test", name])?;
@@ -184,7 +178,6 @@ impl Program {
         after(r#""profile":{"#, '}').filter(|profile| profile.contains(r#""test":true"#))?;
         Some(Self {
             name: after(r#""name":""#, '"')?.to_owned(),
-            is_unit: after(r#""kind":[""#, '"')? != "test",
             executable: after(r#""executable":""#, '"')?.into(),
             package: Path::new(after(r#""manifest_path":""#, '"')?).parent()?.to_owned(),
         })

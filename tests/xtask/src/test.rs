@@ -3,15 +3,16 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::phase::{self, Depth, Given, Phase, Run};
-use crate::phases::{ASIDE, DEEP, GATE};
+use crate::phases::{COMPILING, DEEP, GATE, UNIT, WITHIN_UNIT};
 use crate::shell::{Failure, Outcome};
-use crate::{parts, system};
+use crate::{parts, suites, system};
 
 /// `cargo xtask test [--full | --long] [--seed N] …`, as `cargo xtask --help` has it.
 pub fn test(arguments: &[&str]) -> Outcome {
     let (mut only, mut from, mut may_skip) = (Vec::new(), None, true);
     let since = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     let (mut depth, mut record, mut seed) = (Depth::Default, false, since);
+    let mut except = Vec::new();
     let mut rest = arguments.iter();
     while let Some(&argument) = rest.next() {
         match argument {
@@ -21,6 +22,7 @@ pub fn test(arguments: &[&str]) -> Outcome {
             "--no-skip" => may_skip = false,
             "--record" => record = true,
             "--only" => only.push(named(rest.next().copied())?),
+            "--except" => except.push(named(rest.next().copied())?.name),
             "--from" => from = Some(named(rest.next().copied())?),
             "--seed" => {
                 let number = rest.next().and_then(|number| number.parse().ok());
@@ -53,8 +55,16 @@ pub fn test(arguments: &[&str]) -> Outcome {
     if full {
         println!("what is drawn is drawn from seed {seed}: `--seed {seed}` draws it again");
     }
-    let mut run = Run::new(Given { limit: Duration::ZERO, started: Instant::now(), depth, record, seed });
-    let is_whole_gate = gate().all(|phase| chosen.iter().any(|it| it.name == phase.name));
+    // Deep phases run the tests of `cargo test` again, with live peers and other seeds.
+    let is_deep = deep().any(|phase| chosen.iter().any(|other| other.name == phase.name));
+    let follows_unit = except.contains(&UNIT) && !is_deep && !record;
+    let mut run =
+        Run::new(Given { limit: Duration::ZERO, started: Instant::now(), depth, record, seed, follows_unit });
+    let is_whole_gate = gate().all(|phase| chosen.iter().any(|other| other.name == phase.name));
+    if !record && (except.contains(&UNIT) || chosen.iter().any(|phase| phase.name == UNIT)) {
+        except.extend(WITHIN_UNIT);
+    }
+    chosen.retain(|phase| !except.contains(&phase.name));
     let missing = system::provide(&Vec::from_iter(chosen.iter().flat_map(|phase| phase.needs).copied()));
     chosen.retain(|phase| {
         let lacking = Vec::from_iter(phase.needs.iter().copied().filter(|need| missing.contains(need)));
@@ -67,9 +77,12 @@ pub fn test(arguments: &[&str]) -> Outcome {
         return Err(Failure::new("a phase that was asked for cannot run").advise(system::advice(&missing)));
     }
     if is_whole_gate {
-        let of_gate = chosen.extract_if(.., |phase| gate().any(|it| it.name == phase.name));
-        let (aside, here): (Vec<_>, Vec<_>) = of_gate.partition(|phase| ASIDE.contains(&phase.name));
-        run.side_by_side(&here, &aside)?;
+        run.in_order(&Vec::from_iter(chosen.extract_if(.., |phase| phase.name == UNIT)));
+        suites::build_all()?;
+        let of_gate = chosen.extract_if(.., |phase| gate().any(|other| other.name == phase.name));
+        let (compiling, others): (Vec<_>, Vec<_>) =
+            of_gate.partition(|phase| COMPILING.contains(&phase.name));
+        run.queued(&compiling, &others)?;
     }
     run.in_order(&chosen);
     let has_passed = run.finish();
