@@ -220,6 +220,49 @@ fn every_suite_with_ignored_tests_is_in_a_phase() {
     report(&faults);
 }
 
+/// Programs may match on all variants of an exhaustive enum, so once released it can never grow.
+#[test]
+fn a_new_public_enum_can_grow_or_says_why_not() {
+    const MAY_GROW: [&str; 4] = ["core/node/", "core/sim/", "server/broker/", "tests/"];
+    let released = include_str!("../released/enums.txt");
+    let mut faults = Vec::new();
+    for (file, text) in rust_files() {
+        let Some((package, _)) = file.split_once("/src/") else { continue };
+        if MAY_GROW.iter().any(|folder| file.starts_with(folder)) {
+            continue;
+        }
+        let listed = released.lines().find_map(|line| line.strip_prefix(package)?.strip_prefix(": "));
+        let is_new = |name: &&str| listed.unwrap_or_default().split(' ').all(|known| known != *name);
+        let advice = "make it private or #[non_exhaustive], or write `// Exhaustive: REASON` above it";
+        let names = exhaustive_enums(&text).into_iter().filter(is_new);
+        faults.extend(names.map(|name| format!("{file}: {name}: {advice}")));
+    }
+    report(&faults);
+}
+
+/// Returns the names of the public enums that are exhaustive without a stated reason.
+fn exhaustive_enums(source: &str) -> Vec<&str> {
+    let mut names = Vec::new();
+    let mut is_excused = false;
+    for line in source.lines().map(str::trim) {
+        if line.starts_with("#[") || line.starts_with("//") {
+            is_excused |= line == "#[non_exhaustive]" || line.contains("// Exhaustive: ");
+        } else if !std::mem::take(&mut is_excused)
+            && let Some(rest) = line.strip_prefix("pub enum ")
+        {
+            names.extend(rest.split([' ', '<']).next());
+        }
+    }
+    names
+}
+
+#[test]
+fn an_attribute_or_a_reason_excuses_only_the_next_enum() {
+    let source = "#[non_exhaustive]\n#[derive(Debug)]\npub enum A {}\npub enum B<T> {}\n\
+        // Exhaustive: a bit has two values.\npub enum C {}\npub(crate) enum D {}";
+    assert_eq!(exhaustive_enums(source), ["B"]);
+}
+
 fn without_comment(line: &str) -> &str {
     line.split("//").next().unwrap_or(line)
 }

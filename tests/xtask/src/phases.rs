@@ -445,7 +445,7 @@ pub const DEEP: &[Phase] = &[
     Phase {
         name: "released",
         budget_s: 800,
-        about: "every public item of the last release keeps its path and its signature",
+        about: "every public item of every release keeps its path and its signature",
         advice: "leave a #[doc(hidden)] re-export or wrapper for each item above",
         needs: &[PYTHON],
         run: released::phase,

@@ -1,4 +1,4 @@
-//! The last release: its binary, and its libraries' public items.
+//! Earlier releases: a binary, and the libraries' public items.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,21 +8,28 @@ use crate::repository::{root, target};
 use crate::shell::{Outcome, command, run};
 use crate::tools;
 
+/// The oldest release, from which the tests upgrade clusters.
 pub const RELEASE: &str = "c7873ddf";
+const RELEASES: [&str; 2] = [RELEASE, "5d525e60"];
 
-/// Compares those items with today's, by rustdoc's JSON.
+/// Compares the items of each release with today's, by rustdoc's JSON.
 pub fn phase(given: &Given) -> Outcome {
-    tools::installed("released", RELEASE, |place| {
-        let sources = unpack(place, given)?;
+    // The description of a crate that is gone must not stay.
+    _ = fs::remove_dir_all(target().join("doc"));
+    describe(&root(), &target(), given)?;
+    RELEASES.iter().map(|release| compare(release, given)).fold(Ok(()), Result::and)
+}
+
+fn compare(release: &str, given: &Given) -> Outcome {
+    let name = format!("released-{release}");
+    tools::installed(&name, release, |place| {
+        let sources = unpack(release, place, given)?;
         describe(&sources, &sources.join("target"), given)?;
         fs::rename(sources.join("target/doc"), place.join("doc"))?;
         Ok(fs::remove_dir_all(sources)?)
     })?;
-    // The description of a crate that is gone must not stay.
-    _ = fs::remove_dir_all(target().join("doc"));
-    describe(&root(), &target(), given)?;
     let mut compare = command(["python3", "tests/released/compare.py"]);
-    compare.arg(tools::folder().join("released/doc")).arg(target().join("doc"));
+    compare.arg(tools::folder().join(name).join("doc")).arg(target().join("doc"));
     run(compare, given.limit)
 }
 
@@ -39,7 +46,7 @@ pub fn binary(given: &Given) -> Outcome<PathBuf> {
         return Ok(binary.into());
     }
     tools::installed("released-binary", &format!("{RELEASE} with parts"), |place| {
-        let sources = unpack(place, given)?;
+        let sources = unpack(RELEASE, place, given)?;
         let mut build =
             command("cargo build --locked --package ottla-server --no-default-features".split(' '));
         build.args(["--features", "connect,lake,registry,sql"]);
@@ -51,11 +58,11 @@ pub fn binary(given: &Given) -> Outcome<PathBuf> {
     Ok(tools::folder().join("released-binary/ottla"))
 }
 
-fn unpack(place: &Path, given: &Given) -> Outcome<PathBuf> {
+fn unpack(release: &str, place: &Path, given: &Given) -> Outcome<PathBuf> {
     let sources = place.join("sources");
     fs::create_dir(&sources)?;
     let mut unpack =
-        command(["sh", "-c", r#"git -C "${OTTLA_HISTORY:-.}" archive "$0" | tar -x -C "$1""#, RELEASE]);
+        command(["sh", "-c", r#"git -C "${OTTLA_HISTORY:-.}" archive "$0" | tar -x -C "$1""#, release]);
     unpack.arg(&sources);
     run(unpack, given.limit).map_err(|failure| failure.advise("run `git fetch --unshallow`"))?;
     Ok(sources)
