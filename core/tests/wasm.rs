@@ -1,8 +1,7 @@
 //! The simulator in WebAssembly: the same seeds do the same things as natively.
 //!
-//! `cargo xtask test --only browser` runs the seeds natively first and hands their hashes over in
-//! `OTTLA_SIM_HASHES`, words of `seed:hash`. Without that variable a few seeds still have to keep
-//! every promise, and to repeat themselves.
+//! `OTTLA_SIM_HASHES` holds the hashes of a native run, as words of `seed:hash`. The phases set it,
+//! and the README shows how to set it for `wasm-pack`.
 
 #![cfg(target_arch = "wasm32")]
 
@@ -13,14 +12,13 @@ wasm_bindgen_test_configure!(run_in_browser);
 
 /// `seed:hash` words, from when this was compiled.
 const NATIVE: Option<&str> = option_env!("OTTLA_SIM_HASHES");
-/// Seeds that are run when nothing is known of what they do natively.
+/// Seeds whose worlds are cloned.
 const SEEDS: u64 = 2;
 
 #[wasm_bindgen_test]
 fn seeds_do_what_they_do_natively() {
     let Some(native) = NATIVE else {
-        console_log!("nothing to compare with: OTTLA_SIM_HASHES was not set");
-        return;
+        panic!("no hashes: export OTTLA_SIM_HASHES=\"$(cargo run --example sim -- --hashes --seeds 4)\"");
     };
     let mut compared = 0;
     for word in native.split_whitespace() {

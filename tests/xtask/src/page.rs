@@ -151,8 +151,11 @@ impl Document {
     }
 }
 
-/// `cargo xtask page [--tested] [playground|console]`
+/// `cargo xtask page [--tested] [playground|console]`, or `page --python FOLDER`
 pub fn page(arguments: &[&str]) -> Outcome {
+    if let ["--python", folder] = arguments {
+        return copy_python(Path::new(folder));
+    }
     let (mut quality, mut documents) = (Quality::Published, &Document::ALL[..]);
     for argument in arguments {
         match *argument {

@@ -7,7 +7,7 @@ use crate::repository::target;
 use crate::shell::{Outcome, command, run};
 use crate::suites::{WHOLE, build_server, suites};
 use crate::system::*;
-use crate::{fuzz, lint, notices, page, pure, released, sim, tools};
+use crate::{fuzz, lint, notices, page, pure, released, sim, tools, usual};
 
 /// Suites that need no Java: what Apache Kafka answers them is recorded.
 const RECORDED: &[&str] = &[
@@ -441,6 +441,38 @@ pub const DEEP: &[Phase] = &[
             };
             ["seed", "firefox"].into_iter().try_for_each(visit)
         },
+    },
+    Phase {
+        name: "cargo-run",
+        budget_s: 900,
+        about: "`cargo run -- up` starts a node",
+        advice: "run `cargo run -- up`",
+        needs: &[CURL],
+        run: usual::cargo_run,
+    },
+    Phase {
+        name: "cargo-release",
+        budget_s: 900,
+        about: "`cargo build --release` gives a binary without the planted bugs",
+        advice: "`cargo tree --edges features,no-dev --invert ottla-base` says what turns `mutations` on",
+        needs: &[],
+        run: usual::cargo_release,
+    },
+    Phase {
+        name: "trunk",
+        budget_s: 900,
+        about: "`trunk serve` gives the playground, with Python",
+        advice: "run `trunk serve`; Trunk.toml has its hook",
+        needs: &[CHROMIUM, CURL, NODE, PYTHON, WASM],
+        run: usual::trunk,
+    },
+    Phase {
+        name: "wasm-pack",
+        budget_s: 900,
+        about: "`wasm-pack test` for core and web",
+        advice: "run the README's lines for `wasm-pack`",
+        needs: &[CHROMEDRIVER, CHROMIUM, WASM],
+        run: usual::wasm_pack,
     },
     Phase {
         name: "released",

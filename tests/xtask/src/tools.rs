@@ -61,13 +61,30 @@ pub fn zig() -> Outcome<PathBuf> {
     Ok(folder().join("zig/bin"))
 }
 
-/// Runs WebAssembly tests in a browser. Its version has to be that of the lock file's wasm-bindgen.
+/// Finds or compiles the program that runs WebAssembly tests in a browser.
 pub fn wasm_test_runner() -> Outcome<PathBuf> {
+    of_wasm_bindgen("wasm-bindgen-test-runner")
+}
+
+pub fn trunk() -> Outcome<PathBuf> {
+    of_wasm_bindgen("wasm-bindgen")?;
+    npm()?;
+    rust_program("trunk", "trunk --locked", "0.21.14")
+}
+
+pub fn wasm_pack() -> Outcome<PathBuf> {
+    of_wasm_bindgen("wasm-bindgen")?;
+    wasm_test_runner()?;
+    rust_program("wasm-pack", "wasm-pack --locked", "0.13.1")
+}
+
+/// Finds or compiles a program of wasm-bindgen, whose version has to be the lock file's.
+fn of_wasm_bindgen(program: &str) -> Outcome<PathBuf> {
     let lock = fs::read_to_string(root().join("Cargo.lock"))?;
     let version =
         locked(&lock, "wasm-bindgen").ok_or_else(|| Failure::new("Cargo.lock names no wasm-bindgen"))?;
     let package = "wasm-bindgen-cli --no-default-features --config profile.dev.package.walrus.opt-level=1";
-    rust_program("wasm-bindgen-test-runner", package, version)
+    rust_program(program, package, version)
 }
 
 pub fn cargo_deny() -> Outcome<PathBuf> {
