@@ -185,6 +185,7 @@ class Scaling(unittest.TestCase):
         produce({"bootstrap.servers": a.broker, "sticky.partitioning.linger.ms": 0}, "t", ["x" * 999] * 99)
         until("node 3 is cordoned", lambda: "cordoned" in status())
         has(status(), "the balancer is off")
+        self.assertEqual(status().count(f"  {self.place.run(OTTLA, '--version').split()[1]}"), 3)
         has(self.place.run(OTTLA, "server", "--join", a.broker, code=1), "kraft.version=1")
         self.assertEqual([it.replicas for it in a.partitions("t").values()], [[1], [1]])
 

@@ -20,7 +20,7 @@ fn any_bytes_at_every_entry() {
                 for seed in first..first + count {
                     let input = input(&mut Rng::from_seed(seed));
                     if thread::Builder::new().spawn_scoped(scope, move || run(&input)).expect("a thread").join().is_err() {
-                        panic!("{name} fails: OTTLA_FUZZ_SEED={seed} OTTLA_FUZZ_COUNT=1 cargo test -p ottla-tests --test broker fuzz::");
+                        panic!("{name} fails: OTTLA_FUZZ_SEED={seed} OTTLA_FUZZ_COUNT=1 cargo test --test broker -- --ignored fuzz::");
                     }
                 }
             });

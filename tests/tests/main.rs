@@ -15,6 +15,7 @@ mod controller_decisions;
 mod differential;
 mod disks;
 mod dump_log;
+mod first_steps;
 mod fuzz;
 mod group_seeds;
 mod heap;

@@ -75,7 +75,7 @@ pub fn trunk() -> Outcome<PathBuf> {
 pub fn wasm_pack() -> Outcome<PathBuf> {
     of_wasm_bindgen("wasm-bindgen")?;
     wasm_test_runner()?;
-    rust_program("wasm-pack", "wasm-pack --locked", "0.13.1")
+    rust_program("wasm-pack", "wasm-pack --locked", "0.15.1")
 }
 
 /// Finds or compiles a program of wasm-bindgen, whose version has to be the lock file's.
