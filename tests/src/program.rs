@@ -6,6 +6,8 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
 /// How long a client program may take. A busy machine needs minutes for the longest.
 const PROGRAM_MAX: Duration = Duration::from_secs(600);
 
@@ -171,23 +173,7 @@ pub fn compiled_for_java_11(class_path: &str, program: &str) -> String {
 
 /// What the Java programs of the tests print of other programs' output.
 pub fn from_base64(text: &str) -> String {
-    let digit = |letter: u8| match letter {
-        b'A'..=b'Z' => letter - b'A',
-        b'a'..=b'z' => letter - b'a' + 26,
-        b'0'..=b'9' => letter - b'0' + 52,
-        b'+' => 62,
-        _ => 63,
-    };
-    let mut bytes = Vec::new();
-    let (mut bits, mut count) = (0_u32, 0);
-    for letter in text.bytes().filter(|letter| *letter != b'=') {
-        bits = bits << 6 | u32::from(digit(letter));
-        count += 6;
-        if count >= 8 {
-            count -= 8;
-            bytes.push((bits >> count) as u8);
-        }
-    }
+    let bytes = BASE64_STANDARD.decode(text).expect("base64");
     String::from_utf8_lossy(&bytes).into_owned()
 }
 

@@ -4,7 +4,6 @@
 //! The Java side needs Maven (which caches what it fetches) and a JDK 17. `OTTLA_CODEC_SEED` and
 //! `OTTLA_CODEC_COUNT` (messages per version) repeat or deepen a run.
 
-mod hex;
 mod java;
 mod kafka_protocol;
 

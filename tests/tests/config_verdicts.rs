@@ -189,7 +189,7 @@ fn properties_are_read_as_java_reads_them() {
     };
     let texts: Vec<String> =
         (0..20_000).map(|_| (0..draw(14)).map(|_| PIECES[draw(PIECES.len())]).collect::<String>()).collect();
-    let input: String = texts.iter().map(|text| hex(text) + "\n").collect();
+    let input: String = texts.iter().map(|text| hex::encode(text) + "\n").collect();
     let printed = recorded::text("properties", &[&input], || {
         run_with(command(&["java", "tests/config/PropertiesPeer.java"]), &input).ok()
     });
@@ -200,7 +200,7 @@ fn properties_are_read_as_java_reads_them() {
                 let last: BTreeMap<String, String> =
                     properties.into_iter().map(|property| (property.key, property.value)).collect();
                 let mut pairs: Vec<String> =
-                    last.iter().map(|(k, v)| format!("{}={}", hex(k), hex(v))).collect();
+                    last.iter().map(|(k, v)| format!("{}={}", hex::encode(k), hex::encode(v))).collect();
                 pairs.sort_unstable();
                 pairs.join(" ")
             }
@@ -214,11 +214,4 @@ fn properties_are_read_as_java_reads_them() {
 /// ends.
 fn without_empty_key(pairs: &str) -> Vec<&str> {
     pairs.split(' ').filter(|pair| !pair.is_empty() && !pair.starts_with('=')).collect()
-}
-
-fn hex(text: &str) -> String {
-    text.bytes().fold(String::new(), |mut out, byte| {
-        let _ = write!(out, "{byte:02x}");
-        out
-    })
 }

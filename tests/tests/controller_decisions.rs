@@ -124,22 +124,14 @@ fn canonical(records: &[MetadataRecord]) -> Vec<String> {
     texts
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut out, byte| {
-        let _ = write!(out, "{byte:02x}");
-        out
-    })
-}
-
 fn unhex(text: &str) -> Bytes {
-    let digit = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).expect("hexadecimal");
-    (0..text.len()).step_by(2).map(digit).collect::<Vec<u8>>().into()
+    hex::decode(text).expect("hexadecimal").into()
 }
 
 fn encoded(message: &impl Message, version: i16) -> String {
     let mut encoder = Encoder::new();
     message.encode(&mut encoder, version).expect("it encodes");
-    hex(&encoder.into_bytes().expect("it is whole"))
+    hex::encode(encoder.into_bytes().expect("it is whole"))
 }
 
 #[derive(Default)]
@@ -261,8 +253,10 @@ impl World {
             state.replay(one).expect("it follows");
         }
         let version = state.image().features.metadata_version();
-        let texts: Vec<String> =
-            records.iter().map(|one| hex(&record::encode(one, version).expect("it encodes"))).collect();
+        let texts: Vec<String> = records
+            .iter()
+            .map(|one| hex::encode(&record::encode(one, version).expect("it encodes")))
+            .collect();
         let _ = writeln!(self.script, "write {offset} {}", texts.join(","));
         self.log.append(self.now(), records).expect("it is written");
         self.runtime.appended_elsewhere(self.log.next_offset() - 1, |tip| *tip = state);

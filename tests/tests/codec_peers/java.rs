@@ -17,7 +17,6 @@ use ottla_protocol::{
 use ottla_tests::recorded;
 
 use super::count;
-use crate::codec_peers::hex::{hex, unhex};
 use crate::messages::{again, encode, random, seed};
 
 /// The release that decides, then those asked only for what it no longer speaks.
@@ -95,7 +94,7 @@ impl Tally {
             ["default", name, version, theirs] if self.counts(entries, name, version, reference) => {
                 let entry = &entries[name];
                 let ours = encode(entry, number(version), &*(entry.make)());
-                let ours = ours.map_or_else(|_| "error".to_owned(), |bytes| hex(&bytes));
+                let ours = ours.map_or_else(|_| "error".to_owned(), hex::encode);
                 if ours != theirs {
                     self.faults
                         .push(format!("{name} v{version} by default: {ours} is not {theirs} of {release}"));
@@ -103,9 +102,10 @@ impl Tally {
             }
             ["theirs", name, version, frame] if self.counts(entries, name, version, reference) => {
                 self.frames += 1;
-                let written = again(&entries[name], number(version), unhex(frame).into());
-                if written.as_ref().map(|bytes| hex(bytes)) != Ok(frame.to_owned()) {
-                    let written = written.map(|bytes| hex(&bytes));
+                let written =
+                    again(&entries[name], number(version), hex::decode(frame).expect("hexadecimal").into());
+                if written.as_ref().map(hex::encode) != Ok(frame.to_owned()) {
+                    let written = written.map(hex::encode);
                     self.faults
                         .push(format!("{name} v{version} of {release}: {frame}\n    became {written:?}"));
                 }
@@ -114,7 +114,7 @@ impl Tally {
                 self.printed += 1;
                 let entry = &entries[name];
                 let mut message = (entry.make)();
-                let frame = Bytes::from(unhex(frame));
+                let frame = Bytes::from(hex::decode(frame).expect("hexadecimal"));
                 let read = entry.spec.decode(&mut Decoder::new(frame), number(version), Some(&mut *message));
                 let mut ours = String::new();
                 json::write(&mut ours, &*message, number(version));
@@ -235,7 +235,7 @@ fn our_messages(entries: &BTreeMap<&str, Entry>) -> String {
                 random::fill(&mut *message, version, &mut random);
                 let frame = encode(entry, version, &*message)
                     .unwrap_or_else(|error| panic!("{name} v{version}: {error} in {message:?}"));
-                let _ = writeln!(lines, "bytes {name} {version} {}", hex(&frame));
+                let _ = writeln!(lines, "bytes {name} {version} {}", hex::encode(&frame));
             }
         }
     }

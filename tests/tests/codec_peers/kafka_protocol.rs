@@ -8,7 +8,6 @@ use kafka_protocol::{
 use ottla_protocol::registry;
 
 use super::count;
-use crate::codec_peers::hex::hex;
 use crate::messages::{encode, random, seed};
 
 #[test]
@@ -37,11 +36,15 @@ fn every_request_and_response_as_the_crate_writes_it() {
                     Ok(theirs) => faults.push(format!(
                         "{} v{version}\n    ours   {}\n    theirs {}",
                         entry.spec.name,
-                        hex(&frame),
-                        hex(&theirs)
+                        hex::encode(&frame),
+                        hex::encode(&theirs)
                     )),
                     Err(error) => {
-                        faults.push(format!("{} v{version}: {error}\n    {}", entry.spec.name, hex(&frame)));
+                        faults.push(format!(
+                            "{} v{version}: {error}\n    {}",
+                            entry.spec.name,
+                            hex::encode(&frame)
+                        ));
                     }
                 }
             }

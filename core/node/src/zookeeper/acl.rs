@@ -1,5 +1,7 @@
 //! Znode permissions and client identities: the schemes `world`, `auth`, `digest` and `ip`.
 
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use core::net::IpAddr;
 use std::sync::Arc;
 
@@ -206,40 +208,14 @@ fn is_in_network(address: &str, text: &str) -> bool {
 
 /// Bytes as text (RFC 4648).
 pub fn base64(bytes: &[u8]) -> String {
-    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::new();
-    for group in bytes.chunks(3) {
-        let at = |index: usize| u32::from(group.get(index).copied().unwrap_or(0));
-        let bits = at(0) << 16 | at(1) << 8 | at(2);
-        for (index, shift) in [18, 12, 6, 0].into_iter().enumerate() {
-            let letter = LETTERS.get(((bits >> shift) & 63) as usize).copied().unwrap_or(b'=');
-            text.push(if index > group.len() { '=' } else { letter.into() });
-        }
-    }
-    text
+    BASE64_STANDARD.encode(bytes)
 }
 
 /// The bytes of such a text; `None` if it is none.
 pub fn from_base64(text: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let (mut bits, mut count) = (0_u32, 0_u32);
-    for letter in text.trim_end_matches('=').bytes() {
-        let digit = match letter {
-            b'A'..=b'Z' => letter.wrapping_sub(b'A'),
-            b'a'..=b'z' => letter.wrapping_sub(b'a').wrapping_add(26),
-            b'0'..=b'9' => letter.wrapping_sub(b'0').wrapping_add(52),
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        };
-        bits = bits << 6 | u32::from(digit);
-        count = count.wrapping_add(6);
-        if let Some(left) = count.checked_sub(8) {
-            bytes.push((bits >> left) as u8);
-            count = left;
-        }
-    }
-    Some(bytes)
+    let lenient =
+        GeneralPurpose::new(&base64::alphabet::STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
+    lenient.decode(text.trim_end_matches('=')).ok()
 }
 
 #[cfg(test)]
