@@ -15,14 +15,14 @@ import tempfile
 import textwrap
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from harness import DEPLOY, OTTLA, PATIENCE_S
 
 ROOT = DEPLOY.parents[1]
 PIECE = re.compile(
-    r"^ *<!-- (?P<mark>run|not run|input|keeps running):?(?P<argument>.*?)-->$"
+    r"^ *<!-- (?P<mark>run|not run|input|keeps running|waits):?(?P<argument>.*?)-->$"
     r"|^ *```(?P<language>\w*)\n(?P<text>.*?)^ *```$",
     re.MULTILINE | re.DOTALL,
 )
@@ -47,6 +47,7 @@ class Step:
     command: str
     expected: str = ""
     keeps_running: bool = False
+    waits: bool = False
 
     def is_shown_in(self, output: str) -> bool:
         pieces = [r"\s+".join(map(re.escape, it.split())) for it in self.expected.split("…")]
@@ -74,15 +75,18 @@ def steps(page: str) -> Iterator[Step]:
     marks: dict[str, str] = {}
     for piece in PIECE.finditer(page):
         if piece["mark"] == "run":
-            yield from commands(piece["argument"].strip() + "\n", "")
+            found = commands(piece["argument"].strip() + "\n", "")
+            waits = marks.pop("waits", None) is not None
         elif piece["mark"]:
             marks[piece["mark"]] = piece["argument"].strip()
+            continue
         else:
             found = of_block(piece["language"], textwrap.dedent(piece["text"]), marks)
             if "keeps running" in marks:
                 found[-1].keeps_running = True
+            waits = "waits" in marks
             marks = {}
-            yield from found
+        yield from (replace(step, waits=waits) for step in found)
 
 
 def of_block(language: str, text: str, marks: dict[str, str]) -> list[Step]:
@@ -122,7 +126,7 @@ class Terminal:
         return run
 
     def play(self, step: Step) -> Path:
-        """Repeats a command that comes too early for the servers, as a reader would."""
+        """Runs a command once, or until it passes if the page marks it as waiting."""
         end, run, output = time.monotonic() + PATIENCE_S, self.enter(step), ""
         while time.monotonic() < end:
             time.sleep(1 if step.keeps_running else 0.05)
@@ -130,6 +134,8 @@ class Terminal:
             output = latest or output
             if (code == "0" or (step.keeps_running and not code)) and step.is_shown_in(latest):
                 return run
+            if code and not step.waits:
+                break
             if code:
                 print(f"  again, after code {code}: {output[-200:]!r}", flush=True)
                 time.sleep(1)
