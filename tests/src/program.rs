@@ -173,7 +173,7 @@ pub fn compiled_for_java_11(class_path: &str, program: &str) -> String {
 
 /// What the Java programs of the tests print of other programs' output.
 pub fn from_base64(text: &str) -> String {
-    let bytes = BASE64_STANDARD.decode(text).expect("base64");
+    let bytes = BASE64_STANDARD.decode(text.trim()).expect("base64");
     String::from_utf8_lossy(&bytes).into_owned()
 }
 

@@ -35,9 +35,8 @@ fn a_produced_record_reaches_a_query_and_a_table() {
     let sums = sql(&broker, "ksql", "SELECT item, SUM(cups) AS cups FROM cafe GROUP BY item").ok();
     assert_eq!(sums.lines().nth(1), Some("커피,5"));
 
-    let lake =
-        Part::start(&["lake", "serve"], &[("bootstrap.servers", &broker.bootstrap()), ("commit.ms", "100")]);
-    run(own(&["lake", "add", "cafe", "--server", &lake.url])).ok();
+    let lake = Part::start(&["lake"], &[("bootstrap.servers", &broker.bootstrap()), ("commit.ms", "100")]);
+    run(own(&["lake", "add", "cafe", "--url", &lake.url])).ok();
     eventually("the table has both records", || {
         let table = lake.call("GET", "/v1/namespaces/kafka/tables/cafe", "").json();
         let snapshots = table["metadata"]["snapshots"].as_array()?;
