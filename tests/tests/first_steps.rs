@@ -38,7 +38,7 @@ fn a_produced_record_reaches_a_query_and_a_table() {
     let lake = Part::start(&["lake"], &[("bootstrap.servers", &broker.bootstrap()), ("commit.ms", "100")]);
     run(own(&["lake", "add", "cafe", "--url", &lake.url])).ok();
     eventually("the table has both records", || {
-        let table = lake.call("GET", "/v1/namespaces/kafka/tables/cafe", "").json();
+        let table = lake.call("GET", "/iceberg/v1/namespaces/kafka/tables/cafe", "").json();
         let snapshots = table["metadata"]["snapshots"].as_array()?;
         snapshots.iter().any(|snapshot| snapshot["summary"]["total-records"] == "2").then_some(())
     });

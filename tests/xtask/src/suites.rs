@@ -104,7 +104,8 @@ impl<'a> Suites<'a> {
         }
         if given.follows_unit {
             let ignored = quiet(program.command(["--list", "--format=terse", "--ignored"]))?;
-            tests = self.select(&ignored, module);
+            let ignored = self.select(&ignored, module);
+            tests.retain(|test| ignored.contains(test));
         }
         for (piece, reason, probe) in CONDITIONS {
             let impossible = tests.extract_if(.., |test| test.contains(piece) && !system::succeeds(probe));
