@@ -42,6 +42,7 @@ impl<S: LogStore> Log<S> {
             self.restore(store, now, source.epochs.clone(), producers)?;
         }
         let read = source.read(store, self.log_end_offset, bytes_max, FetchIsolation::LogEnd, true, None)?;
+        source.check_read(store, self.log_end_offset, &read)?;
         let Some(slice) = read.records else { return Ok(0) };
         let records = store.read_slice(&slice)?;
         Ok(self.append_as_follower(store, now, i32::MAX, &records)?.size)
@@ -54,6 +55,8 @@ impl<S: LogStore> Log<S> {
         copy.config = self.config.clone();
         copy.directory_changed = true;
         copy.is_new = true;
+        // No checkpoint of its log directory names the copy yet.
+        copy.saved_start = 0;
         copy.set_tiered(self.is_tiered);
         copy.log_start_offset = copy.log_start_offset.max(self.log_start_offset);
         // Reigns without records, which a copy knows nothing of.

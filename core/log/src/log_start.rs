@@ -1,0 +1,90 @@
+//! The log start offset of a replica, stored in the replica's own directory.
+//!
+//! `log-start-offset-checkpoint` is written once a minute, and names partitions by their topic's
+//! name. So it lags behind an acknowledged DeleteRecords, and a line of it may describe a deleted
+//! topic. A log therefore writes its start into a file beside its segments whenever the start moves.
+//!
+//! Apache Kafka and earlier releases know only the checkpoint, so either file may be the newer one.
+//! All of them trim the leader epochs as soon as the start moves. A start above the first epoch is
+//! therefore not this log's, and is lowered to that epoch.
+
+use super::file_names::{self, LEADER_EPOCH_CHECKPOINT, LOG_START_FILE, LOG_SUFFIX};
+use super::{LeaderEpochs, Log, LogError, LogStore, StoreError, checkpoint};
+
+/// Returns the offset at which the log in `dir` starts, given its line in the checkpoint.
+pub fn read<S: LogStore>(store: &mut S, dir: &str, checkpointed: i64) -> Result<i64, LogError> {
+    let saved = checkpoint::read_offset(store, &format!("{dir}/{LOG_START_FILE}"))?;
+    let claimed = checkpointed.max(saved.unwrap_or(0));
+    if claimed == 0 {
+        return Ok(0);
+    }
+    let highest = highest_possible_start(store, dir)?;
+    Ok(highest.map_or(claimed, |highest| claimed.min(highest)))
+}
+
+/// Returns the bound that the other files set on the log's start, if they set one.
+fn highest_possible_start<S: LogStore>(store: &mut S, dir: &str) -> Result<Option<i64>, StoreError> {
+    let epochs = match store.read(&format!("{dir}/{LEADER_EPOCH_CHECKPOINT}")) {
+        Ok(bytes) => LeaderEpochs::parse(&bytes).unwrap_or_default(),
+        Err(StoreError::NotFound) => LeaderEpochs::default(),
+        Err(error) => return Err(error),
+    };
+    if let Some(first) = epochs.earliest() {
+        return Ok(Some(first.start_offset));
+    }
+    let mut segments = store.list(dir)?;
+    segments.retain(|file| file.name.ends_with(LOG_SUFFIX));
+    Ok(match segments.as_slice() {
+        [only] if only.len == 0 => file_names::offset_of(&only.name, LOG_SUFFIX),
+        _ => None,
+    })
+}
+
+impl<S: LogStore> Log<S> {
+    /// Stores the log start offset, so that it survives a kill. A flush is due afterwards.
+    #[doc(hidden)]
+    pub fn save_start(&mut self, store: &mut S) -> Result<(), LogError> {
+        let start = self.log_start_offset;
+        if self.saved_start == start {
+            return Ok(());
+        }
+        if self.epochs.truncate_from_start(start) || self.epochs_unwritten.is_some() {
+            self.write_epochs(store)?;
+        }
+        if self.epochs_unwritten.is_some() {
+            return Err(StoreError::NoSpace.into());
+        }
+        checkpoint::write_offset(store, &self.path(LOG_START_FILE), start)?;
+        self.saved_start = start;
+        self.start_changed = true;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::read;
+    use crate::tests::{DIR, append, batch, fresh, small};
+
+    #[test]
+    fn the_line_of_a_deleted_topic_is_refuted_by_the_logs_own_files() {
+        let (mut store, mut log) = fresh(small());
+        assert_eq!(read(&mut store, DIR, 500), Ok(0));
+        append(&mut log, &mut store, &batch(10, 1, 0), 0);
+        assert_eq!([5, 500].map(|line| read(&mut store, DIR, line)), [Ok(0), Ok(0)]);
+    }
+
+    #[test]
+    fn the_newer_of_the_saved_start_and_the_checkpoint_counts() {
+        let (mut store, mut log) = fresh(small());
+        append(&mut log, &mut store, &batch(10, 1, 0), 0);
+        log.set_high_watermark(10);
+        log.increment_log_start_offset(&mut store, 3).unwrap();
+        log.save_start(&mut store).unwrap();
+        assert_eq!(read(&mut store, DIR, 0), Ok(3));
+        // Apache Kafka moves the start, and writes only its checkpoint.
+        log.increment_log_start_offset(&mut store, 7).unwrap();
+        assert_eq!(read(&mut store, DIR, 7), Ok(7));
+    }
+}
