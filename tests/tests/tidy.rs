@@ -87,6 +87,13 @@ fn the_files_that_documents_name_exist() {
 }
 
 #[test]
+fn every_page_has_a_title() {
+    let pages = tracked().into_iter().filter(|(name, _)| name.starts_with("docs/") && name.ends_with(".md"));
+    let untitled = pages.filter(|(_, text)| !text.starts_with("# "));
+    report(&Vec::from_iter(untitled.map(|(name, _)| name)));
+}
+
+#[test]
 fn the_links_of_documents_lead_to_a_file_and_a_heading() {
     let anchor_of = |line: &str| {
         let title = line.strip_prefix('#')?.trim_start_matches(['#', ' ']).to_lowercase().replace(' ', "-");

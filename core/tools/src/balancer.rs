@@ -159,12 +159,7 @@ impl Steps for Balancing {
 }
 
 impl Balancing {
-    fn show(
-        &mut self,
-        cx: &mut ToolCx<'_>,
-        report: &Report,
-        versions: &NodeVersions,
-    ) -> Result<Next, Refusal> {
+    fn show(&mut self, cx: &mut ToolCx<'_>, report: &Report) -> Result<Next, Refusal> {
         let (now, out) = (cx.now.monotonic, &mut cx.output.stdout);
         let mut finish = |text: String| {
             *out += &text;
