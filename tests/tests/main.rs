@@ -34,4 +34,5 @@ mod request_bounds;
 mod rust_client;
 mod security;
 mod tidy;
+mod worlds;
 mod zookeeper;
