@@ -203,6 +203,7 @@ mod tests {
     fn head_received(settings: &[(Key, &str)]) -> String {
         let identity = rcgen::generate_simple_self_signed(["elsewhere".to_owned()]).unwrap();
         let key = identity.signing_key.serialize_der().try_into().unwrap();
+        #[allow(deprecated, reason = "ring is the only provider here")]
         let tls = rustls::ServerConfig::builder().with_no_client_auth();
         let tls = tls.with_single_cert(vec![identity.cert.der().clone()], key).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
