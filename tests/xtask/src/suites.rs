@@ -144,7 +144,7 @@ pub fn build_server() -> Outcome {
 /// Builds these targets, the binary, and the manual's examples, which suites run.
 fn build(targets: &[&str]) -> Outcome<Vec<Program>> {
     let mut cargo = command(["cargo", "build", WHOLE, "--message-format=json-render-diagnostics"]);
-    cargo.args(["--bin", "ottla"]).args(targets).stderr(Stdio::inherit());
+    cargo.args(["--bin=ottla", "--example=test_features"]).args(targets).stderr(Stdio::inherit());
     for library in fs::read_dir(root().join("libs"))? {
         for example in fs::read_dir(library?.path().join("examples")).into_iter().flatten() {
             let file = example?.file_name();
