@@ -17,7 +17,7 @@ pub use self::portable::*;
 mod tests {
     /// The same expectations of each way.
     macro_rules! tests_of {
-        ($way:ident) => {
+        ($way:ident $(, #[$of_processes:meta])?) => {
             mod $way {
                 use std::io::{IoSlice, Read as _, Write as _};
                 use std::net::{TcpListener, TcpStream};
@@ -47,6 +47,7 @@ mod tests {
                 }
 
                 #[test]
+                $(#[$of_processes])?
                 fn a_process_is_found_with_its_command_line() {
                     let mut cat = Command::new("cat");
                     let mut child =
@@ -64,6 +65,7 @@ mod tests {
                 }
 
                 #[test]
+                $(#[$of_processes])?
                 fn the_process_knows_itself() {
                     keep_few_heaps();
                     assert!(resident_bytes() > 1 << 20 && resident_bytes() < memory_bytes());
@@ -80,5 +82,5 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     tests_of!(linux);
-    tests_of!(portable);
+    tests_of!(portable, #[ignore = "needs ps"]);
 }

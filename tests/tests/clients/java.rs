@@ -45,6 +45,7 @@ fn pushed_metrics() {
 macro_rules! scenarios {
     ($($name:ident),* $(,)?) => {
         $(#[test]
+        #[ignore = "needs clients in other languages"]
         fn $name() {
             on_each_peer(|peer| scenario(peer, stringify!($name)));
         })*

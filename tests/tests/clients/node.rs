@@ -15,6 +15,7 @@ fn scenario(peer: &Peer, name: &str) {
 macro_rules! scenarios {
     ($($name:ident),* $(,)?) => {
         $(#[test]
+        #[ignore = "needs clients in other languages"]
         fn $name() {
             on_each_peer(|peer| scenario(peer, stringify!($name)));
         })*

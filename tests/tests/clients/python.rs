@@ -14,6 +14,7 @@ macro_rules! scenarios {
     ($program:ident: $($name:ident),* $(,)?) => {
         mod $program {
             $(#[test]
+            #[ignore = "needs clients in other languages"]
             fn $name() {
                 super::on_each_peer(|peer| super::scenario(peer, stringify!($program), stringify!($name)));
             })*

@@ -16,6 +16,7 @@ fn scenario(name: &str) {
 macro_rules! scenarios {
     ($($name:ident),* $(,)?) => {
         $(#[test]
+        #[ignore = "needs clients in other languages"]
         fn $name() {
             scenario(stringify!($name));
         })*

@@ -29,9 +29,9 @@ pub const UNIT: &str = "unit";
 /// The phases that are parts of [`UNIT`], and do not run beside it.
 pub const WITHIN_UNIT: [&str; 2] = ["doc", "recorded"];
 
-/// The phases of the gate that compile something of their own. Cargo's lock lets only one of them
+/// The phases of the gate that call Cargo for their own builds. Cargo's lock lets only one of them
 /// work at a time.
-pub const COMPILING: [&str; 5] = ["sim", "clippy", "visit", "pure", "parts-console"];
+pub const COMPILING: [&str; 6] = ["ignored-unit", "sim", "clippy", "visit", "pure", "parts-console"];
 
 /// The same tests, seeds and cases for every state of the sources.
 pub const GATE: &[Phase] = &[
@@ -58,6 +58,14 @@ pub const GATE: &[Phase] = &[
         advice: "run `cargo test NAME` for the test that failed",
         needs: &[],
         run: |given| cargo("test --no-fail-fast", given),
+    },
+    Phase {
+        name: "ignored-unit",
+        budget_s: 10,
+        about: "the unit tests that need other programs",
+        advice: "run `cargo test --lib NAME -- --ignored`",
+        needs: &[PROCPS],
+        run: |given| cargo("test --lib --no-fail-fast --quiet -- --ignored", given),
     },
     Phase {
         name: "doc",
