@@ -255,7 +255,7 @@ impl World {
         let version = state.image().features.metadata_version();
         let texts: Vec<String> = records
             .iter()
-            .map(|one| hex::encode(&record::encode(one, version).expect("it encodes")))
+            .map(|one| hex::encode(record::encode(one, version).expect("it encodes")))
             .collect();
         let _ = writeln!(self.script, "write {offset} {}", texts.join(","));
         self.log.append(self.now(), records).expect("it is written");
