@@ -37,6 +37,31 @@ class Replicas(unittest.TestCase):
         until("all replicas are in sync", lambda: len(self.nodes[0].partitions("t")[0].isrs) == 3)
         has(self.place.log(), "are no longer damaged")
 
+    def test_short_and_missing_segments_and_wrong_indexes_do_not_reach_the_store(self) -> None:
+        topic = Topic(self.nodes, "1:2:3", "local.retention.bytes=-2")
+        topic.alter("remote.storage.enable=false,remote.log.delete.on.disable=true")
+        topic.write(900)
+        topic.check()
+        node = self.nodes[0].stop()
+        segments = topic.files(node)
+        segments[0].unlink()
+        segments[2].write_bytes(b"")
+        segments[4].unlink()
+        times = segments[1].with_suffix(".timeindex")
+        flip(times, times.stat().st_size - 10)
+        node.start().ready()
+        topic.move(1, 2, 3)
+        topic.check()
+        node.stop()
+        for index in segments[0].parent.glob("*.txnindex"):
+            index.unlink()
+        node.start().ready()
+        topic.move(1, 2, 3)
+        topic.alter("remote.storage.enable=true,local.retention.bytes=1")
+        topic.wait_until_tiered()
+        topic.move(2, 3)
+        topic.check()
+
     def test_an_operator_has_a_partition_checked(self) -> None:
         topic = Topic(self.nodes, "1:2:3")
         topic.write(20)

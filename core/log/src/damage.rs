@@ -10,6 +10,7 @@
 //! was rebuilt across a range does a file tell the next opening, since the snapshots are then wrong.
 
 mod check;
+mod gap;
 mod repair;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::arithmetic_side_effects)]
@@ -22,8 +23,8 @@ use bytes::Bytes;
 
 pub use self::check::BatchCheck;
 pub use self::repair::{Repair, RepairStep};
-use crate::file_names::{self, DAMAGED_FILE, LOG_SUFFIX};
-use crate::{FetchDataInfo, Log, LogError, LogStore, Segment, StoreError, checkpoint};
+use crate::file_names::{self, DAMAGED_FILE, LOG_SUFFIX, TXN_INDEX_SUFFIX};
+use crate::{FetchDataInfo, Log, LogError, LogStore, ProducerState, Segment, StoreError, checkpoint};
 
 /// The bytes of a local file that a check reads at once.
 const WINDOW_BYTES: u64 = 256 << 10;
@@ -53,7 +54,7 @@ impl<S: LogStore> Log<S> {
     }
 
     /// Has the next repair check the segment that `error` names. Returns false if the error is not
-    /// about the batches of a segment.
+    /// about a segment.
     pub fn suspect(&mut self, error: &LogError) -> bool {
         let LogError::Corrupt { position, .. } = error else { return false };
         let Some(segment) = self.segment_named_by(error).and_then(|index| self.segments.get_mut(index))
@@ -70,6 +71,20 @@ impl<S: LogStore> Log<S> {
         for segment in self.segments.iter_mut().skip(first) {
             segment.is_suspect |= segment.base_offset < offsets.end;
         }
+    }
+
+    /// Returns the producers at a segment's base offset, from which a check can derive its aborted
+    /// transactions. Returns `None` if a repair has derived them already, or if damage prevents it.
+    pub fn producers_to_check_with(
+        &mut self,
+        store: &mut S,
+        base_offset: i64,
+    ) -> Result<Option<ProducerState>, LogError> {
+        let segment = self.segment_index(base_offset).and_then(|index| self.segments.get(index));
+        let is_checked = segment.is_some_and(|segment| !segment.is_rewritten && segment.damage.is_empty());
+        // The snapshots at and below the log's start are deleted.
+        let has_snapshot = base_offset > self.log_start_offset || base_offset == 0;
+        (is_checked && has_snapshot).then(|| self.producers_at(store, base_offset)).transpose()
     }
 
     /// Checks the batches of a read at `offset`. Their neighbours are checked too, because only
@@ -104,10 +119,13 @@ impl<S: LogStore> Log<S> {
 }
 
 impl<S: LogStore> Log<S> {
-    /// Returns the index of the segment whose `.log` file an error names.
+    /// Returns the index of the segment whose file an error names.
     pub(crate) fn segment_named_by(&self, error: &LogError) -> Option<usize> {
         let LogError::Corrupt { path, .. } = error else { return None };
-        self.segment_index(file_names::offset_of(path.rsplit('/').next()?, LOG_SUFFIX)?)
+        let name = path.rsplit('/').next()?;
+        self.segment_index(
+            file_names::offset_of(name, LOG_SUFFIX).or(file_names::offset_of(name, TXN_INDEX_SUFFIX))?,
+        )
     }
 
     /// Returns the offset that the batches of the segment at `index` stay below.
@@ -119,7 +137,14 @@ impl<S: LogStore> Log<S> {
         let (base_offset, size) =
             self.segments.get(index).map_or((0, 0), |segment| (segment.base_offset, segment.size));
 
-        BatchCheck::new(base_offset..self.segment_end(index), size, WINDOW_BYTES)
+        let end = self.segment_end(index);
+        BatchCheck::new(base_offset..end, size, WINDOW_BYTES).followed_by(self.written_epoch_at(end))
+    }
+
+    /// Returns the leader epoch at an offset, or the largest epoch while recovery is rebuilding them.
+    pub(crate) fn written_epoch_at(&self, offset: i64) -> i32 {
+        let is_rebuilding = self.epochs_unwritten.is_some_and(|from| from < self.log_end_offset);
+        self.epochs.epoch_for_offset(offset).filter(|_| !is_rebuilding).unwrap_or(i32::MAX)
     }
 
     /// Reads the whole segment at `index`, and notes the damage that ends at or below `end`. Returns

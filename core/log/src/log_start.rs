@@ -8,7 +8,7 @@
 //! All of them trim the leader epochs as soon as the start moves. A start above the first epoch is
 //! therefore not this log's, and is lowered to that epoch.
 
-use super::file_names::{self, LEADER_EPOCH_CHECKPOINT, LOG_START_FILE, LOG_SUFFIX};
+use super::file_names::{self, DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT, LOG_START_FILE, LOG_SUFFIX};
 use super::{LeaderEpochs, Log, LogError, LogStore, StoreError, checkpoint};
 
 /// Returns the offset at which the log in `dir` starts, given its line in the checkpoint.
@@ -20,6 +20,22 @@ pub fn read<S: LogStore>(store: &mut S, dir: &str, checkpointed: i64) -> Result<
     }
     let highest = highest_possible_start(store, dir)?;
     Ok(highest.map_or(claimed, |highest| claimed.min(highest)))
+}
+
+/// Creates an empty first segment if the file with the log's start is missing. A repair fills it.
+/// Otherwise the start would move up, and the followers would delete their copies of those records.
+pub fn keep<S: LogStore>(store: &mut S, dir: &str, start: i64) -> Result<(), LogError> {
+    let path = format!("{dir}/{}", file_names::with_offset(start, LOG_SUFFIX));
+    if store.modified_ms(&path).is_some() {
+        return Ok(());
+    }
+    let files = store.list(dir)?;
+    let first = files.iter().find_map(|file| file_names::offset_of(&file.name, LOG_SUFFIX));
+    let is_being_deleted = files.iter().any(|file| file.name.ends_with(DELETED_SUFFIX));
+    if first > Some(start) && !is_being_deleted && highest_possible_start(store, dir)? == Some(start) {
+        store.create(&path)?;
+    }
+    Ok(())
 }
 
 /// Returns the bound that the other files set on the log's start, if they set one.

@@ -257,8 +257,8 @@ pub struct ProducerState {
     pub(super) skipped: Option<Skipped>,
 }
 
-/// Batches that could not be read. Their markers are unknown, so the transactions that were open
-/// before them stay undecided.
+/// Batches that could not be read. They may hide the markers of the transactions from
+/// `undecided_from` on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Skipped {
     pub first_offset: i64,
@@ -362,15 +362,32 @@ impl ProducerState {
     }
 
     /// Notes that the batches at these offsets are damaged, and are not accounted for.
-    pub(super) fn skip(&mut self, offsets: &Range<i64>) {
+    pub(super) fn skip(&mut self, offsets: &Range<i64>, undecided_from: Option<i64>) {
         if offsets.end > self.map_end_offset {
             let earlier = self.skipped.and_then(|skipped| skipped.undecided_from);
             self.skipped = Some(Skipped {
                 first_offset: self.skipped_offset().unwrap_or(offsets.start),
                 end_offset: offsets.end,
-                undecided_from: earlier.or(self.first_undecided_offset()),
+                undecided_from: earlier.or(undecided_from),
             });
         }
+    }
+
+    /// Replaces the open transactions. Each is given by its first offset and its producer id.
+    pub(super) fn set_open_transactions(&mut self, open: impl Iterator<Item = (i64, i64)>) {
+        self.ongoing = open.into_map();
+        self.producers.values_mut().for_each(|entry| entry.current_txn_first_offset = None);
+        for (first_offset, producer_id) in &self.ongoing {
+            self.producers.entry(*producer_id).or_default().current_txn_first_offset = Some(*first_offset);
+        }
+    }
+
+    /// Takes account of a stored batch. Returns the index entry of the transaction that it aborts.
+    pub(super) fn replay(&mut self, header: &BatchHeader, marker: Option<&Marker>) -> Option<AbortedTxn> {
+        let completed = self.append(header, marker)?;
+        let aborted = completed.is_aborted.then(|| self.index_entry(&completed));
+        self.complete(&completed);
+        aborted
     }
 
     /// Returns the first offset that is not accounted for because of damage.

@@ -16,6 +16,7 @@
 use ottla_base::planted::Mutation;
 use ottla_base::time::Now;
 
+use self::outcomes::Outcomes;
 use super::error::LogError;
 use super::file_names::{
     self, DAMAGED_FILE, DIRTY_FILE, LEADER_EPOCH_CHECKPOINT, LOG_SUFFIX, SNAPSHOT_SUFFIX,
@@ -31,6 +32,7 @@ use super::{LogConfig, checkpoint};
 
 mod believed;
 mod leftovers;
+mod outcomes;
 mod returned;
 
 /// What a log is opened with.
@@ -103,6 +105,7 @@ pub struct Recovery<S: LogStore> {
     repairable_below: i64,
     /// The index of the first segment that is checked for such damage before it is walked.
     checked_from: Option<usize>,
+    outcomes: Outcomes,
     started: Now,
 }
 
@@ -243,6 +246,10 @@ impl<S: LogStore> Recovery<S> {
             log.unsettle(store, options.recovery_point)?;
         }
         let next_offset = log.local_log_start_offset();
+        let outcomes = match repairable_below > 0 && whole.contains(&true) {
+            true => Outcomes::read(store, &log, options.recovery_point)?,
+            false => Outcomes::default(),
+        };
         let producers = load_producers(store, &mut log, &whole)?;
         if is_unknown && producers.map_end_offset() < first_base_offset {
             // The producers of its remote segments are lost. A follower restores them.
@@ -263,6 +270,7 @@ impl<S: LogStore> Recovery<S> {
             unconfirmed_from: None,
             repairable_below,
             checked_from,
+            outcomes,
             started: now,
         })
     }
@@ -277,7 +285,9 @@ impl<S: LogStore> Recovery<S> {
                 let base_offset =
                     self.log.segments.get(self.current).map_or(0, |segment| segment.base_offset);
                 self.log.mark_damaged(store, base_offset)?;
-                *self = Self::start_tiered(store, self.started, self.options.clone(), self.log.is_tiered)?;
+                let restarted =
+                    Self::start_tiered(store, self.started, self.options.clone(), self.log.is_tiered)?;
+                *self = Self { outcomes: std::mem::take(&mut self.outcomes), ..restarted };
                 Ok(false)
             }
             stepped => stepped,
@@ -415,6 +425,12 @@ impl<S: LogStore> Recovery<S> {
             if !self.options.config.planted.is(Mutation::IndexNotRebuilt) {
                 segment.reset_indexes(store)?;
             }
+            // After a new beginning, the entries that the first attempt has cut are already here.
+            let kept = &mut self.outcomes.aborted;
+            kept.retain(|aborted| aborted.last_offset >= base_offset);
+            if kept.is_empty() && self.repairable_below > 0 {
+                *kept = segment.aborted(store).unwrap_or_default();
+            }
             if !self.options.config.planted.is(Mutation::TxnIndexNotCut) {
                 segment.truncate_txn_index(store, i64::MIN)?;
             }
@@ -444,13 +460,15 @@ impl<S: LogStore> Recovery<S> {
         let is_last = self.current.saturating_add(1) == self.log.segments.len();
         let end_offset = self.log.segment_end(self.current);
         let is_repairable = self.may_have_repairable_damage();
+        let epoch_max = self.log.written_epoch_at(end_offset);
         let (Some(scan), Some(segment)) = (&mut self.scan, self.log.segments.get_mut(self.current)) else {
             return Ok(0);
         };
-        if let Some(damage) = segment.damage_at(scan.position) {
-            self.producers.skip(&damage.offsets);
+        if let Some(damage) = segment.damage_at(scan.position).cloned() {
             self.next_offset = damage.offsets.end;
             scan.position = damage.positions.end;
+            self.outcomes.skip(store, &mut self.log, self.current, &damage.offsets, &mut self.producers)?;
+            return Ok(0);
         }
         let position = scan.position;
         let check = whole && !self.options.config.planted.is(Mutation::RecoveryIgnoresChecksum);
@@ -461,6 +479,9 @@ impl<S: LogStore> Recovery<S> {
             }
             Some(next) if is_repairable && next.batch.header.last_offset() >= end_offset => {
                 Err(ScanError::Torn("the batch reaches into the next segment".to_owned()))
+            }
+            Some(next) if is_repairable && next.batch.header.partition_leader_epoch > epoch_max => {
+                Err(ScanError::Torn("the batch has an unknown leader epoch".to_owned()))
             }
             next => Ok(next),
         });
@@ -484,6 +505,13 @@ impl<S: LogStore> Recovery<S> {
             Ok(None) => {
                 if whole && !is_last {
                     segment.write_out_indexes(store, true)?;
+                }
+                let has_gap = self.next_offset.max(self.producers.map_end_offset()) < end_offset
+                    && end_offset <= self.repairable_below;
+                if has_gap && self.options.has_others && !self.options.config.compact {
+                    segment.is_suspect = true;
+                    self.producers
+                        .skip(&(self.next_offset..end_offset), self.producers.first_undecided_offset());
                 }
                 self.scan = None;
                 self.current = self.current.saturating_add(1);
@@ -559,15 +587,13 @@ impl<S: LogStore> Recovery<S> {
         if forgets || header.base_offset < self.producers.map_end_offset() {
             return Ok(());
         }
-        let Some(completed) = self.producers.append(header, scanned.marker.as_ref()) else { return Ok(()) };
-        if whole
-            && completed.is_aborted
+        if let Some(aborted) = self.producers.replay(header, scanned.marker.as_ref())
+            && whole
             && !self.options.config.planted.is(Mutation::TxnIndexNotRebuilt)
             && let Some(segment) = self.log.segments.get_mut(self.current)
         {
-            segment.append_aborted(store, &self.log.dir, "", self.producers.index_entry(&completed))?;
+            segment.append_aborted(store, &self.log.dir, "", aborted)?;
         }
-        self.producers.complete(&completed);
         Ok(())
     }
 
@@ -612,7 +638,7 @@ pub(super) fn replay_producers<S: LogStore>(
     let mut aborted = Vec::new();
     loop {
         if let Some(damage) = segment.damage_at(scan.position) {
-            producers.skip(&damage.offsets);
+            producers.skip(&damage.offsets, producers.first_undecided_offset());
         }
         let Some(scanned) =
             scan.next(store, segment, true).map_err(|error| error.at(segment, scan.position))?
@@ -620,11 +646,8 @@ pub(super) fn replay_producers<S: LogStore>(
             return Ok(aborted);
         };
         let header = &scanned.batch.header;
-        if header.last_offset() >= from
-            && let Some(completed) = producers.append(header, scanned.marker.as_ref())
-        {
-            aborted.extend(completed.is_aborted.then(|| producers.index_entry(&completed)));
-            producers.complete(&completed);
+        if header.last_offset() >= from {
+            aborted.extend(producers.replay(header, scanned.marker.as_ref()));
         }
     }
 }

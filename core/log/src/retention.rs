@@ -59,7 +59,8 @@ impl<S: LogStore> Log<S> {
         if self.config.retention_ms >= 0 {
             let retention_ms = self.config.retention_ms;
             let by_time = self.deletable(|segment, _, _| {
-                now.wall.saturating_sub(segment.largest_timestamp()) > retention_ms
+                let is_only_a_gap = segment.size == 0 && segment.is_gap_accepted;
+                is_only_a_gap || now.wall.saturating_sub(segment.largest_timestamp()) > retention_ms
             });
             deleted = deleted.saturating_add(self.delete_first(store, now, by_time)?);
         }

@@ -46,6 +46,8 @@ pub struct Segment<F> {
     pub(super) is_suspect: bool,
     /// A repair has written it, so its indexes are known to be right.
     pub(super) is_rewritten: bool,
+    /// No other replica has records between this segment's last batch and the next segment.
+    pub(super) is_gap_accepted: bool,
 }
 
 /// A batch and where it begins.
@@ -184,6 +186,7 @@ impl<F: Clone> Segment<F> {
             damage: Vec::new(),
             is_suspect: false,
             is_rewritten: false,
+            is_gap_accepted: false,
         })
     }
 

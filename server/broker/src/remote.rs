@@ -152,7 +152,7 @@ impl Segments {
             read_part(&records, positions)
                 .map_err(|error| StoreFailure::Damaged(format!("{name} cannot be read: {error}")))
         };
-        segment.check_records(&name, read)?;
+        segment.check_files(&name, &indexes, read)?;
         let mut parts = (0..records.len()).step_by(PART_BYTES as usize).map(|start| {
             let end = records.len().min(start + PART_BYTES);
             std::thread::sleep(self.copies.pause(end - start, rate));

@@ -8,6 +8,7 @@ use super::reader::BatchReader;
 use super::transactions::Transactions;
 use super::{Work, in_batch};
 use crate::error::LogError;
+use crate::file_names::{LOG_SUFFIX, with_offset};
 use crate::log::Log;
 use crate::record::{Batch, Compressors, RecordError, record_views};
 use crate::segment::Segment;
@@ -61,6 +62,19 @@ impl Indexing {
                 self.ahead.pop_front();
                 continue;
             };
+            if batch.last_offset() < self.from {
+                continue;
+            }
+            let marker = batch.is_control().then(|| read_marker(&batch)).flatten();
+            if !segment.is_rewritten
+                && marker.is_some_and(|marker| self.transactions.contradicts(&batch, &marker))
+            {
+                return Err(LogError::Corrupt {
+                    path: with_offset(base_offset, LOG_SUFFIX),
+                    position,
+                    reason: "the marker contradicts the index of aborted transactions".to_owned(),
+                });
+            }
             let added = self.add(&batch, map, work.compressors);
             if !added.map_err(|error| in_batch(segment, position, &error))? {
                 return Ok(true);
@@ -91,9 +105,7 @@ impl Indexing {
                 map.put(key, offset);
             }
         }
-        if header.last_offset() >= self.from {
-            map.set_latest_offset(header.last_offset());
-        }
+        map.set_latest_offset(header.last_offset());
         Ok(true)
     }
 }

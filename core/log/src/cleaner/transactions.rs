@@ -54,6 +54,14 @@ impl Transactions {
         }
     }
 
+    /// Tells whether a marker ends its transaction otherwise than the index of aborted ones says.
+    pub fn contradicts(&self, header: &BatchHeader, marker: &Marker) -> bool {
+        match marker.marker.is_commit {
+            true => self.aborted.get(&header.producer_id).is_some_and(|(_, had_batches)| *had_batches),
+            false => self.committed.contains(&header.producer_id),
+        }
+    }
+
     /// Walks over a control batch. `marker` is `None` if it is empty, or something else than the
     /// end of a transaction.
     pub fn saw_control(&mut self, header: &BatchHeader, marker: Option<&Marker>) -> Ended {

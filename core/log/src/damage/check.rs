@@ -13,8 +13,10 @@ use bytes::Bytes;
 
 use super::Damage;
 use crate::crc::Digest;
+use crate::producer_state::Marker;
 use crate::record::{BATCH_HEADER_SIZE, BatchHeader};
 use crate::scan::checksummed_part;
+use crate::{AbortedTxn, ProducerState};
 
 /// Returns the bytes at a range of positions, or fewer if the segment was cut short.
 type Read<'a, E> = &'a mut dyn FnMut(Range<u64>) -> Result<Bytes, E>;
@@ -31,6 +33,10 @@ pub struct BatchCheck {
     /// The start of the damage whose end is being searched for.
     damaged_from: Option<Cursor>,
     found: Vec<Damage>,
+    /// The leader epoch at the start of the next segment.
+    following_epoch: i32,
+    producers: Option<ProducerState>,
+    aborted: Vec<AbortedTxn>,
     window: Bytes,
     window_position: u64,
     window_bytes: u64,
@@ -54,6 +60,9 @@ impl BatchCheck {
             previous: None,
             damaged_from: None,
             found: Vec::new(),
+            following_epoch: i32::MAX,
+            producers: None,
+            aborted: Vec::new(),
             window: Bytes::new(),
             window_position: 0,
             window_bytes,
@@ -66,6 +75,22 @@ impl BatchCheck {
         self
     }
 
+    pub(super) fn followed_by(mut self, epoch: i32) -> Self {
+        self.following_epoch = epoch;
+        self
+    }
+
+    /// Derives [`BatchCheck::aborted`] too, given the producers at the segment's start.
+    pub fn replaying(mut self, producers: Option<ProducerState>) -> Self {
+        self.producers = producers;
+        self
+    }
+
+    /// Lists the transactions that the batches so far have aborted.
+    pub fn aborted(&self) -> &[AbortedTxn] {
+        &self.aborted
+    }
+
     pub(super) fn position(&self) -> u64 {
         self.next.position
     }
@@ -74,7 +99,10 @@ impl BatchCheck {
     pub fn advance<E>(&mut self, until: u64, read: Read<'_, E>) -> Result<bool, E> {
         while self.next.position < until.min(self.size) {
             match self.valid_batch_at(self.next.position, read)? {
-                Some(header) => self.accept(header),
+                Some(header) => {
+                    self.replay(&header, read)?;
+                    self.accept(header);
+                }
                 None if self.damaged_from.is_none() => self.begin_damage(read)?,
                 None if self.window.is_empty() => self.next.position = self.size,
                 None => self.next.position = self.next.position.saturating_add(1),
@@ -85,17 +113,40 @@ impl BatchCheck {
 
     /// Returns the damage found so far, in the order of the file.
     pub fn finish(mut self) -> Vec<Damage> {
+        if self.next.position >= self.size {
+            self.check_previous_epoch(self.following_epoch);
+        }
         self.end_damage(self.offsets.end);
         self.found
     }
 
-    fn accept(&mut self, header: BatchHeader) {
+    fn replay<E>(&mut self, header: &BatchHeader, read: Read<'_, E>) -> Result<(), E> {
+        let Some(mut producers) = self.producers.take_if(|_| header.is_transactional()) else {
+            return Ok(());
+        };
+        let mut marker = None;
+        if header.is_control() {
+            let size = header.size_in_bytes();
+            let body = self.bytes_at(self.next.position, size as u64, read)?.get(BATCH_HEADER_SIZE..size);
+            marker = body.and_then(|body| Marker::read(header, body));
+        }
+        self.aborted.extend(producers.replay(header, marker.as_ref()));
+        producers.high_watermark_advanced(header.next_offset());
+        self.producers = Some(producers);
+        Ok(())
+    }
+
+    /// Takes the previous batch for damaged if the leader epoch rose with it and falls again.
+    fn check_previous_epoch(&mut self, next_epoch: i32) {
         if let Some((previous, before)) = self.previous
-            && (before.epoch.max(0)..previous.partition_leader_epoch).contains(&header.partition_leader_epoch)
+            && (before.epoch.max(0)..previous.partition_leader_epoch).contains(&next_epoch)
         {
-            // The epoch rose for one batch and fell again.
             self.damaged_from = Some(before);
         }
+    }
+
+    fn accept(&mut self, header: BatchHeader) {
+        self.check_previous_epoch(header.partition_leader_epoch);
         self.end_damage(header.base_offset);
         self.previous = Some((header, self.next));
         self.next = Cursor {

@@ -16,7 +16,7 @@ use super::{BatchCheck, Damage};
 use crate::file_names::{DAMAGED_FILE, DIRTY_FILE};
 use crate::record::{Batch, batches};
 use crate::scan::Scan;
-use crate::{Log, LogError, LogStore, Segment, recovery};
+use crate::{Log, LogError, LogStore, ProducerState, Segment, recovery};
 
 /// The bytes that one step checks or copies.
 const STEP_BYTES: u64 = 1 << 20;
@@ -30,7 +30,7 @@ const NEW_SUFFIX: &str = ".tmp";
 pub struct Repair<S: LogStore> {
     base_offset: i64,
     generation: u32,
-    /// One for each damaged range, in the order of the file.
+    /// One for each damaged range, in the order of the file, and one for a gap behind the segment.
     patches: VecDeque<Patch>,
     patch_bytes: usize,
     stage: Stage<S::File>,
@@ -119,11 +119,21 @@ impl<S: LogStore> Repair<S> {
                 if check.advance(until, &mut |range| segment.read_range(store, range))? {
                     log.set_damage(index, check.clone().finish());
                     self.patches = empty_patches(log, index);
+                    self.patches.extend(gap_patch(store, log, index)?);
                     self.stage = Stage::Gathering(0);
                 }
             }
             Stage::Gathering(current) => {
                 match self.patches.get(*current).filter(|_| self.patch_bytes < PATCH_BYTES_MAX) {
+                    Some(patch) if patch.is_for_gap() && segment.size > 0 && !patch.batches.is_empty() => {
+                        // A gap may be as large as many segments, so it gets files of its own.
+                        let base_offset = patch.batches.first().map_or(0, |batch| batch.base_offset);
+                        let mut empty = Segment::create(store, &log.dir, base_offset, now.wall)?;
+                        empty.is_suspect = true;
+                        log.segments.insert(index.saturating_add(1), empty);
+                        log.forget_positions();
+                        return Ok(RepairStep::Done);
+                    }
                     Some(patch) if patch.rest.offsets.is_empty() => *current = current.saturating_add(1),
                     Some(patch) => return Ok(RepairStep::Needs(patch.rest.offsets.start)),
                     None if self.would_improve(segment) => {
@@ -144,14 +154,17 @@ impl<S: LogStore> Repair<S> {
                     };
             }
             Stage::Writing(new, _) => {
+                if let Some(gap) = self.patches.back_mut().filter(|patch| patch.is_for_gap()) {
+                    gap.write_batches(store, new, log.config.index_interval_bytes)?;
+                    new.is_suspect = !gap.rest.offsets.is_empty() && !gap.rest.has_no_copy;
+                }
                 new.write_out_indexes(store, true)?;
                 let files = new.files().collect();
                 self.stage = Stage::Written(new.clone());
                 return Ok(RepairStep::Sync(files));
             }
             Stage::Written(new) => {
-                let swapped =
-                    log.swap_repaired(store, index, new.clone()).and_then(|()| log.replay_repaired(store));
+                let swapped = log.swap_and_replay(store, index, new.clone());
                 self.stage = Stage::Swapped;
                 return swapped.map(RepairStep::Sync).map_err(|error| match error {
                     LogError::Store(error) => LogError::HalfDone(error),
@@ -190,7 +203,8 @@ impl<S: LogStore> Repair<S> {
         // Its batches would come back as committed ones.
         let indexed = log.aborted_between(store, index, start, end)?;
         let was_cleaned = |batch: &Batch| {
-            log.producers.skipped_offset().is_none()
+            log.may_be_compacted_at(batch.base_offset)
+                && log.producers.skipped_offset().is_none()
                 && batch.base_offset < log.last_stable_offset()
                 && !indexed.iter().any(|known| {
                     known.producer_id == batch.producer_id
@@ -202,7 +216,9 @@ impl<S: LogStore> Repair<S> {
             let epoch = log.epochs.epoch_for_offset(batch.last_offset());
             let is_ours = batch.next_offset() <= committed
                 || epoch.is_none_or(|epoch| epoch == batch.partition_leader_epoch);
-            if !is_ours || batch.check_crc().is_err() {
+            let needed = patch.rest.offsets.start;
+            let leaves_gap = batch.base_offset > needed && !log.may_be_compacted_at(needed);
+            if !is_ours || leaves_gap || batch.check_crc().is_err() {
                 break;
             }
             if batch.base_offset >= end {
@@ -210,7 +226,6 @@ impl<S: LogStore> Repair<S> {
                 break;
             }
             // DeleteRecords may have put the log's start inside the first batch.
-            let needed = patch.rest.offsets.start;
             let follows = batch.base_offset >= needed
                 || (needed == log.log_start_offset && batch.base_offset >= self.base_offset);
             if !follows || !patch.rest.offsets.contains(&batch.last_offset()) {
@@ -236,10 +251,14 @@ impl<S: LogStore> Repair<S> {
     pub fn skip(&mut self, log: &mut Log<S>, has_no_copy: bool) {
         let index = self.segment(log).map(|(index, _)| index);
         let Stage::Gathering(current) = &mut self.stage else { return };
-        let known = index.and_then(|index| log.segments.get_mut(index)?.damage.get_mut(*current));
-        if let Some((known, patch)) = known.zip(self.patches.get_mut(*current)) {
+        let segment = index.and_then(|index| log.segments.get_mut(index));
+        if let Some((segment, patch)) = segment.zip(self.patches.get_mut(*current)) {
             patch.rest.has_no_copy |= has_no_copy;
-            known.has_no_copy = patch.rest.has_no_copy && patch.batches.is_empty();
+            match segment.damage.get_mut(*current) {
+                Some(known) => known.has_no_copy = patch.rest.has_no_copy && patch.batches.is_empty(),
+                None if has_no_copy => segment.is_gap_accepted = true,
+                None => segment.is_suspect = true,
+            }
         }
         *current = current.saturating_add(1);
     }
@@ -261,7 +280,7 @@ impl<S: LogStore> Repair<S> {
 
     fn would_improve(&self, segment: &Segment<S::File>) -> bool {
         // If all batches are valid, an index has misled the read that failed. A rewrite rebuilds it.
-        let has_bad_index = self.patches.is_empty() && !segment.is_rewritten;
+        let has_bad_index = !segment.needs_repair() && !segment.is_rewritten;
         has_bad_index
             || self.patches.iter().any(|patch| !patch.batches.is_empty() || patch.rest.offsets.is_empty())
     }
@@ -277,7 +296,37 @@ fn empty_patches<S: LogStore>(log: &Log<S>, index: usize) -> VecDeque<Patch> {
     damage.map(patch).collect()
 }
 
+fn gap_patch<S: LogStore>(store: &mut S, log: &Log<S>, index: usize) -> Result<Option<Patch>, LogError> {
+    let Some(segment) = log.segments.get(index) else { return Ok(None) };
+    let gap = match log.unexplained_gap(store, segment.base_offset) {
+        // The offset index is wrong, and is rebuilt first.
+        Err(LogError::Corrupt { .. }) => None,
+        gap => gap?,
+    };
+    let positions = segment.size..segment.size;
+    Ok(gap.map(|offsets| Patch {
+        batches: Vec::new(),
+        rest: Damage { positions, offsets, has_no_copy: false },
+    }))
+}
+
 impl Patch {
+    fn is_for_gap(&self) -> bool {
+        self.rest.positions.is_empty()
+    }
+
+    fn write_batches<S: LogStore>(
+        &mut self,
+        store: &mut S,
+        new: &mut Segment<S::File>,
+        index_interval_bytes: u64,
+    ) -> Result<(), LogError> {
+        for batch in std::mem::take(&mut self.batches) {
+            new.append(store, &[IoSlice::new(batch.bytes())], &[*batch.header()], index_interval_bytes, 0)?;
+        }
+        Ok(())
+    }
+
     /// Appends the batches to `new`, and the damaged bytes too if offsets are still missing. Returns
     /// the position in `old` at which the copy continues.
     fn write<S: LogStore>(
@@ -288,9 +337,7 @@ impl Patch {
         new: &mut Segment<S::File>,
         index_interval_bytes: u64,
     ) -> Result<u64, LogError> {
-        for batch in self.batches.drain(..) {
-            new.append(store, &[IoSlice::new(batch.bytes())], &[*batch.header()], index_interval_bytes, 0)?;
-        }
+        self.write_batches(store, new, index_interval_bytes)?;
         let Range { start, end } = self.rest.positions;
         if self.rest.offsets.is_empty() {
             return Ok(end);
@@ -329,6 +376,38 @@ fn copy_batches<S: LogStore>(
 }
 
 impl<S: LogStore> Log<S> {
+    /// Completes a repair. Returns the files that have changed besides the new segment's.
+    fn swap_and_replay(
+        &mut self,
+        store: &mut S,
+        index: usize,
+        new: Segment<S::File>,
+    ) -> Result<Vec<S::File>, LogError> {
+        // Without bad batches, the fault was a gap or an index, maybe that of aborted transactions.
+        let rebuilds_index = self.segments.get(index).is_some_and(|old| old.damage.is_empty());
+        let skipped = self.producers.skipped_offset();
+        if rebuilds_index {
+            self.mark_damaged(store, skipped.unwrap_or(i64::MAX).min(new.base_offset))?;
+        }
+        self.swap_repaired(store, index, new)?;
+        let mut files = Vec::new();
+        if rebuilds_index {
+            self.replay_segments(store, index..index.saturating_add(1), &mut files)?;
+        }
+        // The producers were built across damage. They are built again once all of it is repaired.
+        if let Some(first) = skipped.map(|offset| self.segment_index(offset).unwrap_or(0))
+            && !self.segments.iter().skip(first).any(Segment::needs_repair)
+        {
+            let base_offset = self.segments.get(first).map_or(0, |segment| segment.base_offset);
+            self.remove_snapshots(store, |offset| offset > base_offset)?;
+            self.last_snapshot_offset = base_offset;
+            self.producers = self.replay_segments(store, first..self.segments.len(), &mut files)?;
+            self.producers.set_map_end_offset(self.log_end_offset);
+            self.producers.high_watermark_advanced(self.high_watermark);
+        }
+        Ok(files)
+    }
+
     /// Puts a synced segment in place of the one at `index`. The old indexes go first and the new
     /// ones come last, so a crash leaves either file of records whole, at worst without indexes.
     fn swap_repaired(
@@ -340,7 +419,8 @@ impl<S: LogStore> Log<S> {
         let Some(old) = self.segments.get(index) else { return Ok(()) };
         new.as_old_as(old);
         new.txn_index.clone_from(&old.txn_index);
-        new.is_suspect = old.is_suspect;
+        new.is_suspect |= old.is_suspect;
+        new.is_gap_accepted = old.is_gap_accepted;
         new.is_rewritten = true;
         if self.cleaned_up_to > Some(new.base_offset) {
             // A replica that has compacted less may have supplied records that were superseded.
@@ -360,17 +440,17 @@ impl<S: LogStore> Log<S> {
         Ok(())
     }
 
-    /// Rebuilds the producers and the aborted transactions, if they were last built across damage.
-    /// Returns the files that have changed.
-    fn replay_repaired(&mut self, store: &mut S) -> Result<Vec<S::File>, LogError> {
-        let Some(skipped) = self.producers.skipped_offset() else { return Ok(Vec::new()) };
-        let first = self.segment_index(skipped).unwrap_or(0);
-        let base_offset = self.segments.get(first).map_or(skipped, |segment| segment.base_offset);
-        self.remove_snapshots(store, |offset| offset > base_offset)?;
-        self.last_snapshot_offset = base_offset;
+    /// Rebuilds the aborted transactions of the segments at `indexes`, and adds their files to
+    /// `files`. Returns the producers after the last segment.
+    fn replay_segments(
+        &mut self,
+        store: &mut S,
+        indexes: Range<usize>,
+        files: &mut Vec<S::File>,
+    ) -> Result<ProducerState, LogError> {
+        let base_offset = self.segments.get(indexes.start).map_or(0, |segment| segment.base_offset);
         let mut producers = self.producers_at(store, base_offset)?;
-        let mut files = Vec::new();
-        for segment in self.segments.iter_mut().skip(first) {
+        for segment in self.segments.get_mut(indexes).unwrap_or_default() {
             let aborted = recovery::replay_producers(store, segment, &mut producers)?;
             segment.truncate_txn_index(store, i64::MIN)?;
             for transaction in aborted {
@@ -378,9 +458,6 @@ impl<S: LogStore> Log<S> {
             }
             files.extend(segment.txn_index.clone());
         }
-        producers.set_map_end_offset(self.log_end_offset);
-        producers.high_watermark_advanced(self.high_watermark);
-        self.producers = producers;
-        Ok(files)
+        Ok(producers)
     }
 }

@@ -165,7 +165,7 @@ fn a_truncation_inside_damage_leaves_no_gap() {
 }
 
 #[test]
-fn a_damaged_abort_marker_keeps_its_transaction_undecided_until_the_repair() {
+fn a_damaged_abort_marker_is_replaced_by_the_old_index_or_waits_for_the_repair() {
     let data = |base_sequence| {
         let options = BatchOptions {
             producer_id: 7,
@@ -179,6 +179,13 @@ fn a_damaged_abort_marker_keeps_its_transaction_undecided_until_the_repair() {
     let marker =
         |is_commit| Batch::read(&EndTxnMarker { is_commit, coordinator_epoch: 0 }.batch(7, 0, 0, 0)).unwrap();
     let mut sound = Replica::of(&[data(0), marker(false), data(2), marker(true), batch(1, 1, 0)]);
+    let mut with_snapshot = sound.clone();
+    with_snapshot.log.rest(&mut with_snapshot.store, now(0)).unwrap();
+    append(&mut with_snapshot.log, &mut with_snapshot.store, &batch(1, 1, 0), 0);
+    let mut decided = with_snapshot.flipped(batch_bytes() + 70, 1).reopened();
+    assert_eq!(decided.log.last_stable_offset(), 7);
+    assert_eq!(decided.log.aborted_between(&mut decided.store, 0, 0, 7).unwrap().len(), 1);
+
     let mut replica = sound.flipped(batch_bytes() + 70, 1).reopened().reopened();
     assert_eq!((replica.log.log_end_offset(), replica.log.last_stable_offset()), (7, 0));
 

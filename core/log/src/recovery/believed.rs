@@ -80,9 +80,17 @@ pub(super) fn index_is_possible<S: LogStore>(
     if segment.time_index.entries() > 0 && (newest.timestamp < 0 || !segment.fits(newest.offset)) {
         return Ok(false);
     }
-    let Some(last) = segment.offset_index.last(store)? else { return Ok(true) };
-    match segment.batch_at(store, last.position) {
-        Ok(Some(batch)) => Ok(batch.header.last_offset() == last.offset),
+    let last = segment.offset_index.last(store)?;
+    let has_times = segment.time_index.entries() > 0;
+    if last.is_none() && !has_times {
+        return Ok(true);
+    }
+    match segment.batch_at(store, last.map_or(0, |last| last.position)) {
+        Ok(Some(batch)) => {
+            // Retention would delete a segment whose time index is too old.
+            let is_newer = has_times && batch.header.max_timestamp > newest.timestamp;
+            Ok(!is_newer && last.is_none_or(|last| batch.header.last_offset() == last.offset))
+        }
         Ok(None) | Err(LogError::Corrupt { .. }) => Ok(false),
         Err(error) => Err(error),
     }

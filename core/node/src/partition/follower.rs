@@ -61,6 +61,13 @@ impl<S: LogStore> Partition<S> {
             }
             self.trace(cx);
         }
+        if let [.., before, last] = self.log.leader_epochs().entries()
+            && (before.epoch..last.epoch).contains(&self.leader_epoch)
+            && is_new_epoch
+        {
+            // No leader has had that epoch: recovery has read it from a damaged header.
+            self.doubtful_from = self.doubtful_from.or(Some(last.start_offset));
+        }
         if registration.leader >= 0
             && let Some(offset) = self.doubtful_from.take()
         {

@@ -52,6 +52,10 @@ impl<S: LogStore> Opening<S> {
             false => log_start::read(cx.store, &dir, place.log_start_offset),
         };
         let log_start_offset = log_start_offset.map_err(|error| refused(cx, log_dir, &name, &error))?;
+        if has_others && !config.remote_storage_enable {
+            log_start::keep(cx.store, &dir, log_start_offset)
+                .map_err(|error| refused(cx, log_dir, &name, &error))?;
+        }
         // A checkpoint with a start that is not this log's may have a foreign high watermark too.
         let high_watermark = if log_start_offset < place.log_start_offset { 0 } else { place.high_watermark };
         let options = OpenLog {

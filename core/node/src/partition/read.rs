@@ -129,6 +129,10 @@ impl<S: LogStore> Partition<S> {
             self.hint.as_ref(),
         );
         let mut read = read.map_err(|error| self.log_error(cx, &error))?;
+        let has_passed_gap = read.fetch_offset.at.segment_base_offset > part.fetch_offset;
+        if has_passed_gap && !reader.is_peer {
+            self.check_gap(cx, part.fetch_offset)?;
+        }
         if self.needs_check(reader, part.fetch_offset, read.size) {
             let checked = self.log.check_read(cx.store, part.fetch_offset, &read);
             checked.map_err(|error| self.log_error(cx, &error))?;

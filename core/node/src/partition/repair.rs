@@ -73,6 +73,26 @@ impl<S: LogStore> Partition<S> {
         self.maybe_begin_repair(now);
     }
 
+    /// Refuses to pass a gap behind the segment that holds `offset`, until the other replicas have
+    /// been asked for its records.
+    pub(super) fn check_gap(&mut self, cx: &mut Cx<'_, S, impl Told>, offset: i64) -> Result<(), ErrorCode> {
+        let gap = self.log.unexplained_gap(cx.store, offset).map_err(|error| self.log_error(cx, &error))?;
+        let Some(gap) = gap else { return Ok(()) };
+        cx.effects.push(Effect::Warn(format!(
+            "{}: the offsets {} to {} are missing",
+            self.log.dir(),
+            gap.start,
+            gap.end.saturating_sub(1)
+        )));
+        if self.peers.is_empty() {
+            return Ok(());
+        }
+        if self.repairing.as_ref().is_none_or(|repairing| repairing.segment.is_none()) {
+            self.suspect(cx.now.monotonic, gap);
+        }
+        Err(ErrorCode::KafkaStorageError)
+    }
+
     pub(super) fn maybe_begin_repair(&mut self, now: Instant) {
         if self.repairing.is_none() && self.log.needs_repair() {
             self.repairing = Some(Box::new(Repairing {

@@ -372,6 +372,12 @@ impl<S: LogStore> Partition<S> {
             return None;
         }
         let (size, max_timestamp) = (local.size(), local.largest_timestamp());
+        self.check_gap(cx, offsets.start).ok()?;
+        let producers = self
+            .log
+            .producers_to_check_with(cx.store, offsets.start)
+            .inspect_err(|error| self.failed(cx, error))
+            .ok()?;
         let files = self
             .log
             .segment_files(cx.store, offsets.clone())
@@ -396,6 +402,7 @@ impl<S: LogStore> Partition<S> {
             custom_metadata: None,
             has_aborts: !files.indexes[Index::Aborts as usize].is_empty(),
             state: State::CopyStarted,
+            producers_at_start: producers.map(Box::new),
             lost_offsets,
             tiered_at: Some(metadata_offset),
             checksums: Some(files.indexes.each_ref().map(|it| index_checksum(it))),

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ottla_base::ids::TopicIdPartition;
 use ottla_client::partitioner::murmur2;
 use ottla_log::record::{BatchBuilder, Record};
-use ottla_log::{EpochEntry, LeaderEpochs};
+use ottla_log::{EpochEntry, LeaderEpochs, ProducerState};
 use ottla_protocol::records::remote::remote_log_segment_metadata_record::SegmentLeaderEpochEntry;
 use ottla_protocol::records::remote::{RemoteLogSegmentMetadataRecord, RemoteLogSegmentMetadataUpdateRecord};
 use ottla_protocol::{Decoder, Encoder, Message, Str, Uuid};
@@ -35,6 +35,8 @@ pub struct RemoteSegment {
     pub(crate) state: State,
     /// The offsets that are deleted, or damaged on all replicas. A check tolerates damage there.
     pub(crate) lost_offsets: Vec<Range<i64>>,
+    /// Lets an upload check the index of aborted transactions. It is not part of the metadata.
+    pub(crate) producers_at_start: Option<Box<ProducerState>>,
     /// An offset of the cluster's metadata at which the topic was tiered. A broker whose metadata
     /// is older must not conclude that the topic is deleted.
     pub(crate) tiered_at: Option<i64>,
@@ -116,6 +118,7 @@ fn added(mut record: RemoteLogSegmentMetadataRecord, mut header: Decoder) -> Opt
         has_aborts: !record.txn_index_empty,
         state: State::CopyStarted,
         lost_offsets: Vec::new(),
+        producers_at_start: None,
         tiered_at: header.i64().ok(),
         checksums: Vec::from_iter(std::iter::from_fn(|| header.u32().ok())).try_into().ok(),
     })

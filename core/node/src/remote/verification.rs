@@ -11,6 +11,7 @@ use bytes::Bytes;
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
 use ottla_log::damage::BatchCheck;
+use ottla_log::{AbortedTxn, txn_index};
 use ottla_protocol::Uuid;
 
 use super::content::CHUNK_BYTES_MAX;
@@ -57,15 +58,45 @@ impl Findings {
 
 #[doc(hidden)]
 impl RemoteSegment {
+    /// Checks a local segment before its upload: the batches, and that the indexes fit them.
+    pub fn check_files(
+        &self,
+        name: &str,
+        indexes: &[Bytes; 5],
+        read: impl FnMut(Range<u64>) -> Result<Bytes, StoreFailure>,
+    ) -> Result<(), StoreFailure> {
+        let aborted = self.check_batches(name, read)?;
+        if self.producers_at_start.is_none() {
+            return Ok(());
+        }
+        let [_, times, _, _, aborts] = indexes;
+        let load = Load { segment: self.clone(), piece: Piece::Index(Index::Times) };
+        if txn_index::entries(aborts) != Some(aborted) || load.run(name, |_| Ok(times.clone())).is_err() {
+            return Err(StoreFailure::Damaged(format!("{name} has an index that does not fit its batches")));
+        }
+        Ok(())
+    }
+
     /// Checks the segment's batches, which `read` returns by their positions. The error calls them
     /// `name`.
     pub fn check_records(
         &self,
         name: &str,
-        mut read: impl FnMut(Range<u64>) -> Result<Bytes, StoreFailure>,
+        read: impl FnMut(Range<u64>) -> Result<Bytes, StoreFailure>,
     ) -> Result<(), StoreFailure> {
-        let mut check = BatchCheck::new(self.offsets.clone(), self.size, CHUNK_BYTES_MAX);
+        self.check_batches(name, read).map(drop)
+    }
+
+    fn check_batches(
+        &self,
+        name: &str,
+        mut read: impl FnMut(Range<u64>) -> Result<Bytes, StoreFailure>,
+    ) -> Result<Vec<AbortedTxn>, StoreFailure> {
+        let producers = self.producers_at_start.as_deref().cloned();
+        let mut check =
+            BatchCheck::new(self.offsets.clone(), self.size, CHUNK_BYTES_MAX).replaying(producers);
         check.advance(u64::MAX, &mut read)?;
+        let aborted = check.aborted().to_vec();
         let is_lost_anyway = |offsets: &Range<i64>| {
             self.lost_offsets.iter().any(|lost| lost.start <= offsets.start && offsets.end <= lost.end)
         };
@@ -73,7 +104,7 @@ impl RemoteSegment {
             Some(damage) => {
                 Err(StoreFailure::Damaged(format!("{name} is damaged at byte {}", damage.positions.start)))
             }
-            None => Ok(()),
+            None => Ok(aborted),
         }
     }
 

@@ -92,8 +92,9 @@ impl<S: Disk, P: Program> World<S, P> {
         let (has_effect, stored) = (!fails || self.rng.chance(1, 2), &mut self.remote.segments);
         let response = match request {
             StoreRequest::Copy { job, segment, files } => {
-                let checked =
-                    segment.check_records(&name(&segment), |positions| Ok(slice(&files.records, positions)));
+                let checked = segment.check_files(&name(&segment), &files.indexes, |positions| {
+                    Ok(slice(&files.records, positions))
+                });
                 stored.extend((has_effect && checked.is_ok()).then_some((segment.id, Some(files))));
                 StoreResponse::Done { job, outcome: checked.and(outcome) }
             }

@@ -78,11 +78,11 @@ pub struct Stops {
 #[derive(Debug)]
 struct PerIp {
     counts: Mutex<HashMap<IpAddr, usize>>,
-    limits: Arc<Mutex<IpLimits>>,
+    limits: Mutex<IpLimits>,
 }
 
 /// `max.connections.per.ip` and its overrides.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct IpLimits {
     max: usize,
     overrides: HashMap<IpAddr, usize>,
@@ -495,7 +495,7 @@ impl Limits {
     /// Returns limits for other listeners, whose connections are counted and paced separately.
     #[must_use]
     pub fn apart(&self, config: &BrokerConfig) -> Self {
-        let per_ip = PerIp { counts: Mutex::default(), limits: Arc::clone(&self.per_ip.limits) };
+        let per_ip = PerIp::new(self.per_ip.limits.lock().unwrap_or_else(PoisonError::into_inner).clone());
         Self {
             counts: ConnectionCounts::new(config),
             per_ip: Arc::new(per_ip),
@@ -569,7 +569,7 @@ impl Limits {
 
 impl PerIp {
     fn new(limits: IpLimits) -> Self {
-        Self { counts: Mutex::default(), limits: Arc::new(Mutex::new(limits)) }
+        Self { counts: Mutex::default(), limits: Mutex::new(limits) }
     }
 
     fn max(&self, host: IpAddr) -> usize {

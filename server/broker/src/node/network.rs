@@ -140,6 +140,8 @@ impl Network {
         if config.process_roles.broker {
             // A limit for clients must not break the quorum, through which it is raised again.
             config.max_connections = at_start.max_connections;
+            config.max_connections_per_ip = at_start.max_connections_per_ip;
+            config.max_connections_per_ip_overrides.clone_from(&at_start.max_connections_per_ip_overrides);
         }
         self.controller_limits.reconfigure(&config).await;
         if have_changed {

@@ -97,7 +97,10 @@ impl<S: LogStore> Shard<S> {
         ] {
             while let Some(id) = self.tiering.jobs.next(kind, (threads as usize).div_ceil(self.shards.into()))
             {
-                let Some((job, step)) = self.plan_job(cx, kind, id) else { continue };
+                let Some((job, step)) = self.plan_job(cx, kind, id) else {
+                    self.notice_damage(id);
+                    continue;
+                };
                 self.tiering.jobs.last += 1;
                 self.tiering.jobs.running.insert(self.tiering.jobs.last, job);
                 self.take_step(cx, self.tiering.jobs.last, step);

@@ -1,0 +1,31 @@
+//! Offsets that are missing between two segments, because a file was cut short or removed.
+//!
+//! Such a gap holds no bad bytes, and compaction leaves gaps too. So it counts only in a log that is
+//! not known to be compacted, and only until all other replicas have responded that they lack it.
+
+use std::ops::Range;
+
+use crate::{Log, LogError, LogStore};
+
+impl<S: LogStore> Log<S> {
+    /// Returns the gap behind the segment that holds `offset`, unless it is known to be harmless.
+    #[doc(hidden)]
+    pub fn unexplained_gap(&self, store: &mut S, offset: i64) -> Result<Option<Range<i64>>, LogError> {
+        let index = self.segment_index(offset).unwrap_or(0);
+        let Some([segment, next, ..]) = self.segments.get(index..) else { return Ok(None) };
+        if segment.is_gap_accepted || self.may_be_compacted_at(segment.base_offset) {
+            return Ok(None);
+        }
+        let mut end = segment.damage.last().map_or(segment.base_offset, |damage| damage.offsets.end);
+        let mut position = segment.offset_index.last(store)?.map_or(0, |entry| entry.position);
+        while let Some(batch) = segment.batch_at(store, position)? {
+            end = end.max(batch.header.next_offset());
+            position = batch.end();
+        }
+        Ok(Some(end.max(self.log_start_offset)..next.base_offset).filter(|gap| !gap.is_empty()))
+    }
+
+    pub(crate) fn may_be_compacted_at(&self, offset: i64) -> bool {
+        self.config.compact || self.cleaned_up_to > Some(offset)
+    }
+}

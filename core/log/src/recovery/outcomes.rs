@@ -1,0 +1,67 @@
+//! Decides the transactions whose markers may lie in a damaged range.
+//!
+//! Recovery rebuilds the index of aborted transactions and the producers from the batches. Where it
+//! cannot read those, the index and the snapshot that it found still tell what became of a
+//! transaction: the index names it if it was aborted, and the snapshot if it was still open.
+
+use std::ops::Range;
+
+use crate::{AbortedTxn, Log, LogError, LogStore, ProducerState, producer_snapshot};
+
+/// The files as recovery has found them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Outcomes {
+    /// The newest snapshot of synced records.
+    snapshot: Option<ProducerState>,
+    /// The index entries of the segment that is being walked.
+    pub aborted: Vec<AbortedTxn>,
+}
+
+impl Outcomes {
+    /// Reads the newest snapshot up to `synced`, before recovery removes it.
+    pub fn read<S: LogStore>(store: &mut S, log: &Log<S>, synced: i64) -> Result<Self, LogError> {
+        let Some(&offset) = log.snapshots.iter().rfind(|offset| **offset <= synced) else {
+            return Ok(Self::default());
+        };
+        let snapshot = producer_snapshot::decode(&store.read(&log.snapshot_path(offset))?, offset);
+        Ok(Self { snapshot, aborted: Vec::new() })
+    }
+
+    /// Takes `producers` across the damaged offsets of the segment at `index`.
+    pub fn skip<S: LogStore>(
+        &self,
+        store: &mut S,
+        log: &mut Log<S>,
+        index: usize,
+        offsets: &Range<i64>,
+        producers: &mut ProducerState,
+    ) -> Result<(), LogError> {
+        let Some(snapshot) =
+            self.snapshot.as_ref().filter(|snapshot| snapshot.map_end_offset() >= offsets.end)
+        else {
+            producers.skip(offsets, producers.first_undecided_offset());
+            return Ok(());
+        };
+        let later = match log.aborted_between(store, index.saturating_add(1), offsets.start, offsets.end) {
+            // The index of an unsynced segment may be torn.
+            Err(LogError::Corrupt { .. }) => {
+                return Self::default().skip(store, log, index, offsets, producers);
+            }
+            later => later?,
+        };
+        // A transaction that is committed later may as well end here: its records are visible anyway.
+        let still_open =
+            snapshot.producers().filter_map(|(id, entry)| Some((entry.current_txn_first_offset?, id)));
+        let aborted_later =
+            self.aborted.iter().chain(&later).filter(|aborted| aborted.last_offset >= offsets.end);
+        let continuing =
+            still_open.chain(aborted_later.map(|aborted| (aborted.first_offset, aborted.producer_id)));
+        producers.set_open_transactions(continuing.filter(|(first_offset, _)| *first_offset < offsets.end));
+        producers.skip(offsets, None);
+        let Some(segment) = log.segments.get_mut(index) else { return Ok(()) };
+        for aborted in self.aborted.iter().filter(|aborted| offsets.contains(&aborted.last_offset)) {
+            segment.append_aborted(store, &log.dir, "", *aborted)?;
+        }
+        Ok(())
+    }
+}
