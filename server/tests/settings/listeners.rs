@@ -90,6 +90,8 @@ fn an_address_without_connections_is_refused_also_after_a_restart() {
     let is_refused = || !Client::connect_from([127, 0, 0, 2].into(), port).expect("a connection").is_served();
     cluster.set(Broker(1), "max.connections.per.ip.overrides", "127.0.0.2:0");
     cluster.until(|_| is_refused());
+    let controller = Client::connect_from([127, 0, 0, 2].into(), cluster.controller_port);
+    assert!(controller.expect("a connection").is_served());
     cluster.kill(1);
     cluster.start(1);
     assert!(is_refused() && is_served(port));

@@ -137,13 +137,10 @@ impl Network {
         let have_changed = limits_before.as_ref() != Ok(&config);
         config.listeners.clone_from(&self.wanted);
         self.broker_limits.reconfigure(&config).await;
-        if config.process_roles.broker {
-            // A limit for clients must not break the quorum, through which it is raised again.
-            config.max_connections = at_start.max_connections;
-            config.max_connections_per_ip = at_start.max_connections_per_ip;
-            config.max_connections_per_ip_overrides.clone_from(&at_start.max_connections_per_ip_overrides);
+        // A limit for a broker's clients must not break the quorum, through which it is raised again.
+        if !config.process_roles.broker {
+            self.controller_limits.reconfigure(&config).await;
         }
-        self.controller_limits.reconfigure(&config).await;
         if have_changed {
             tracing::info!(target: "kafka.server", "the connection limits have changed");
         }
