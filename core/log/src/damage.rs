@@ -205,7 +205,7 @@ impl<F: Clone> Segment<F> {
     }
 
     /// Reads a range of the file. If the file was cut short, the missing bytes read as zeros.
-    fn read_range<S: LogStore<File = F>>(
+    pub(crate) fn read_range<S: LogStore<File = F>>(
         &self,
         store: &mut S,
         range: Range<u64>,

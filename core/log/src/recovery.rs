@@ -31,6 +31,7 @@ use super::txn_index::AbortedTxn;
 use super::{LogConfig, checkpoint};
 
 mod believed;
+mod last_batch;
 mod leftovers;
 mod outcomes;
 mod returned;
@@ -485,6 +486,20 @@ impl<S: LogStore> Recovery<S> {
             }
             next => Ok(next),
         });
+        let synced = self.next_offset..self.options.recovery_point;
+        let is_odd = match &next {
+            Ok(scanned) => scanned.is_some_and(|scanned| scanned.batch.header.next_offset() > synced.end),
+            Err(error) => matches!(error, ScanError::Torn(_)),
+        };
+        if is_odd
+            && whole
+            && is_last
+            && synced.start < self.repairable_below
+            && last_batch::restore(store, segment, position, synced)?
+        {
+            self.scan = Some(Scan::starting_at(position));
+            return Ok(0);
+        }
         match next {
             Ok(Some(scanned)) => {
                 if self.options.config.planted.is(Mutation::RecoveryDropsLastBatch)
@@ -524,7 +539,7 @@ impl<S: LogStore> Recovery<S> {
                     match segment.damage.last_mut().filter(|last| last.positions.end == position) {
                         Some(last) => {
                             (last.positions.end, last.offsets.end) =
-                                (damage.positions.end, damage.offsets.end)
+                                (damage.positions.end, damage.offsets.end);
                         }
                         None => segment.damage.push(damage),
                     }

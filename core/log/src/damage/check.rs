@@ -2,7 +2,8 @@
 //!
 //! A batch is valid if its checksum matches and its offsets lie between those of its neighbours.
 //! After a bad batch the check tries the position that the batch's length names, and else every
-//! following byte, until a valid batch begins.
+//! following byte, until a valid batch begins. That search may find a batch inside a record's value.
+//! The real batches contradict such a one soon after, so further damage nearby extends the range.
 //!
 //! No checksum covers a batch's base offset and leader epoch. A value that is too high shows only
 //! in the next batch, so the damage may begin one batch before the place where it is noticed.
@@ -18,6 +19,9 @@ use crate::record::{BATCH_HEADER_SIZE, BatchHeader};
 use crate::scan::checksummed_part;
 use crate::{AbortedTxn, ProducerState};
 
+/// Exceeds the size of a batch with Kafka's default limits several times.
+const NEARBY_BYTES: u64 = 4 << 20;
+
 /// Returns the bytes at a range of positions, or fewer if the segment was cut short.
 type Read<'a, E> = &'a mut dyn FnMut(Range<u64>) -> Result<Bytes, E>;
 
@@ -32,6 +36,8 @@ pub struct BatchCheck {
     previous: Option<(BatchHeader, Cursor)>,
     /// The start of the damage whose end is being searched for.
     damaged_from: Option<Cursor>,
+    /// The start of the last damage whose end no length has named.
+    searched_from: Option<Cursor>,
     found: Vec<Damage>,
     /// The leader epoch at the start of the next segment.
     following_epoch: i32,
@@ -59,6 +65,7 @@ impl BatchCheck {
             size,
             previous: None,
             damaged_from: None,
+            searched_from: None,
             found: Vec::new(),
             following_epoch: i32::MAX,
             producers: None,
@@ -167,14 +174,27 @@ impl BatchCheck {
             // A gap lies before the previous batch, so either of the two may have the wrong offset.
             self.next = before;
         }
-        self.damaged_from = Some(self.next);
-        self.next.position = position.saturating_add(1);
+        if let Some(earlier) = self.searched_from
+            && position.saturating_sub(earlier.position) < NEARBY_BYTES
+        {
+            self.found.retain(|damage| damage.positions.start < earlier.position);
+            self.next = earlier;
+        }
+        let from = self.next;
+        self.damaged_from = Some(from);
+        self.next.offset = from.offset.saturating_add(1);
         if let Some(header) = header {
             let end = position.saturating_add(header.size_in_bytes() as u64);
             if end == self.size || self.valid_batch_at(end, read)?.is_some() {
                 self.next.position = end;
+                return Ok(());
+            }
+            if header.base_offset == from.offset && header.next_offset() < self.offsets.end {
+                self.next.offset = self.next.offset.max(header.next_offset());
             }
         }
+        self.searched_from = Some(from);
+        self.next.position = position.saturating_add(1);
         Ok(())
     }
 
@@ -185,7 +205,7 @@ impl BatchCheck {
             offsets: from.offset..end_offset,
             has_no_copy: false,
         };
-        if let Some(adjacent) = self.found.pop_if(|last| last.positions.end == from.position) {
+        if let Some(adjacent) = self.found.pop_if(|last| last.positions.end >= from.position) {
             damage.positions.start = adjacent.positions.start;
             damage.offsets.start = adjacent.offsets.start;
         }

@@ -3,7 +3,7 @@
 use std::io::IoSlice;
 
 use super::*;
-use crate::record::{Batch, BatchOptions, EndTxnMarker};
+use crate::record::{Batch, BatchBuilder, BatchOptions, Compressors, EndTxnMarker};
 use crate::tests::{DIR, append, batch, batch_of, fresh, now, options, read_bases, small};
 use crate::{FetchIsolation, MemoryStore, OpenLog};
 
@@ -154,6 +154,34 @@ fn among_unsynced_records_a_flipped_bit_is_kept_and_a_lost_sector_ends_the_log()
     assert_eq!(recovered(ones.flipped(500, 0xff)), (3, vec![(0, 2)]));
     let torn = (480..512).fold(ones, |replica, position| replica.flipped(position, 1));
     assert_eq!(recovered(torn), (0, Vec::new()));
+}
+
+#[test]
+fn a_batch_inside_a_value_is_not_taken_for_the_logs_own() {
+    for base_offset in 1..5 {
+        let holding = |options, value: &[u8]| {
+            let mut builder = BatchBuilder::new(options);
+            builder.append(0, None, Some(value), &[]);
+            builder.build(&Compressors::default())
+        };
+        let inner = holding(BatchOptions { base_offset, ..BatchOptions::default() }, b"forged");
+        let outer = Batch::read(&holding(BatchOptions::default(), &inner)).unwrap();
+        let mut sound = Replica::of(&[batch(2, 30, 0), outer, batch(2, 30, 0)]);
+        let mut replica = sound.flipped(batch_bytes() + 9, 1);
+        replica.repair(Some(&mut sound));
+        assert!(replica.bytes() == sound.bytes(), "{base_offset}");
+    }
+}
+
+#[test]
+fn the_header_of_the_last_synced_batch_is_restored() {
+    for position in [0, 6, 7, 9, 11, 16] {
+        let mut replica = plain().flipped(4 * batch_bytes() + position, 1);
+        let options =
+            OpenLog { recovery_point: 10, high_watermark: 10, clean_shutdown: true, ..options(small()) };
+        let (log, _) = Log::open(&mut replica.store, now(0), options).unwrap();
+        assert!(log.log_end_offset() == 10 && replica.bytes() == plain().bytes(), "byte {position}");
+    }
 }
 
 #[test]

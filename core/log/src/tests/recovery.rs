@@ -80,8 +80,13 @@ fn a_flipped_bit_ends_the_log_or_refuses_it() {
             // Others have it, too.
             let options = OpenLog { recovery_point: second + 1, has_others: true, ..options(small()) };
             let (log, report) = Log::open(&mut store.clone(), now(0), options).unwrap();
-            assert_eq!((log.log_end_offset(), log.recovery_point()), (second, second));
-            assert_eq!(report.truncation.map(|cut| cut.position), Some(0));
+            if log.damage().next().is_some() {
+                assert!(report.truncation.is_none() && log.log_end_offset() > second, "byte {at}");
+            } else {
+                assert!(at < 70, "a flipped bit in the records is kept for a repair");
+                assert_eq!((log.log_end_offset(), log.recovery_point()), (second, second));
+                assert_eq!(report.truncation.map(|cut| cut.position), Some(0));
+            }
         }
         // The recovery point is that of another log: nothing valid follows.
         overwrite(&mut store, &path, |bytes| bytes.truncate(bytes.len() / 2));

@@ -121,7 +121,8 @@ impl Place {
             (".part", "it was being written"),
         ];
         let found = leftovers.into_iter().find(|(suffix, _)| name.ends_with(suffix));
-        Some(found.map_or("not a file of a log", |(_, what)| what))
+        let unknown = (!name.starts_with(".ottla_")).then_some("not a file of a log");
+        found.map(|(_, what)| what).or(unknown)
     }
 
     fn epochs<S: LogStore>(&self, run: &mut Run<'_, S>) -> Option<Vec<(i32, i64)>> {

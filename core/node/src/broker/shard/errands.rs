@@ -236,7 +236,7 @@ impl<S: LogStore> Shard<S> {
             (Errand::RemoteJob(job), Answer::Produced(error)) => self.job_written(cx, job, error),
             (Errand::RemoteMetadataTopic, answer) => self.metadata_topic_answered(cx, &answer),
             (Errand::Repair(id, broker), Answer::Peer(response)) => {
-                self.repair_fetched(cx, id, broker, response)
+                self.repair_fetched(cx, id, broker, response);
             }
             (Errand::CleanedOffset(id, broker), Answer::Peer(response)) => {
                 if let Some(partition) = self.partitions.get_mut(&id) {
