@@ -2,7 +2,8 @@
 //!
 //! A batch is valid if its checksum matches and its offsets lie between those of its neighbours.
 //! After a bad batch the check tries the position that the batch's length names, and else every
-//! following byte, until a valid batch begins.
+//! following byte, until a valid batch begins. That search may find a batch inside a record's value.
+//! The real batches contradict such a one soon after, so further damage nearby extends the range.
 //!
 //! No checksum covers a batch's base offset and leader epoch. A value that is too high shows only
 //! in the next batch, so the damage may begin one batch before the place where it is noticed.
@@ -13,8 +14,13 @@ use bytes::Bytes;
 
 use super::Damage;
 use crate::crc::Digest;
+use crate::producer_state::Marker;
 use crate::record::{BATCH_HEADER_SIZE, BatchHeader};
 use crate::scan::checksummed_part;
+use crate::{AbortedTxn, ProducerState};
+
+/// Exceeds the size of a batch with Kafka's default limits several times.
+const NEARBY_BYTES: u64 = 4 << 20;
 
 /// Returns the bytes at a range of positions, or fewer if the segment was cut short.
 type Read<'a, E> = &'a mut dyn FnMut(Range<u64>) -> Result<Bytes, E>;
@@ -30,7 +36,13 @@ pub struct BatchCheck {
     previous: Option<(BatchHeader, Cursor)>,
     /// The start of the damage whose end is being searched for.
     damaged_from: Option<Cursor>,
+    /// The start of the last damage whose end no length has named.
+    searched_from: Option<Cursor>,
     found: Vec<Damage>,
+    /// The leader epoch at the start of the next segment.
+    following_epoch: i32,
+    producers: Option<ProducerState>,
+    aborted: Vec<AbortedTxn>,
     window: Bytes,
     window_position: u64,
     window_bytes: u64,
@@ -53,7 +65,11 @@ impl BatchCheck {
             size,
             previous: None,
             damaged_from: None,
+            searched_from: None,
             found: Vec::new(),
+            following_epoch: i32::MAX,
+            producers: None,
+            aborted: Vec::new(),
             window: Bytes::new(),
             window_position: 0,
             window_bytes,
@@ -66,6 +82,22 @@ impl BatchCheck {
         self
     }
 
+    pub(super) fn followed_by(mut self, epoch: i32) -> Self {
+        self.following_epoch = epoch;
+        self
+    }
+
+    /// Derives [`BatchCheck::aborted`] too, given the producers at the segment's start.
+    pub fn replaying(mut self, producers: Option<ProducerState>) -> Self {
+        self.producers = producers;
+        self
+    }
+
+    /// Lists the transactions that the batches so far have aborted.
+    pub fn aborted(&self) -> &[AbortedTxn] {
+        &self.aborted
+    }
+
     pub(super) fn position(&self) -> u64 {
         self.next.position
     }
@@ -74,7 +106,10 @@ impl BatchCheck {
     pub fn advance<E>(&mut self, until: u64, read: Read<'_, E>) -> Result<bool, E> {
         while self.next.position < until.min(self.size) {
             match self.valid_batch_at(self.next.position, read)? {
-                Some(header) => self.accept(header),
+                Some(header) => {
+                    self.replay(&header, read)?;
+                    self.accept(header);
+                }
                 None if self.damaged_from.is_none() => self.begin_damage(read)?,
                 None if self.window.is_empty() => self.next.position = self.size,
                 None => self.next.position = self.next.position.saturating_add(1),
@@ -85,17 +120,40 @@ impl BatchCheck {
 
     /// Returns the damage found so far, in the order of the file.
     pub fn finish(mut self) -> Vec<Damage> {
+        if self.next.position >= self.size {
+            self.check_previous_epoch(self.following_epoch);
+        }
         self.end_damage(self.offsets.end);
         self.found
     }
 
-    fn accept(&mut self, header: BatchHeader) {
+    fn replay<E>(&mut self, header: &BatchHeader, read: Read<'_, E>) -> Result<(), E> {
+        let Some(mut producers) = self.producers.take_if(|_| header.is_transactional()) else {
+            return Ok(());
+        };
+        let mut marker = None;
+        if header.is_control() {
+            let size = header.size_in_bytes();
+            let body = self.bytes_at(self.next.position, size as u64, read)?.get(BATCH_HEADER_SIZE..size);
+            marker = body.and_then(|body| Marker::read(header, body));
+        }
+        self.aborted.extend(producers.replay(header, marker.as_ref()));
+        producers.high_watermark_advanced(header.next_offset());
+        self.producers = Some(producers);
+        Ok(())
+    }
+
+    /// Takes the previous batch for damaged if the leader epoch rose with it and falls again.
+    fn check_previous_epoch(&mut self, next_epoch: i32) {
         if let Some((previous, before)) = self.previous
-            && (before.epoch.max(0)..previous.partition_leader_epoch).contains(&header.partition_leader_epoch)
+            && (before.epoch.max(0)..previous.partition_leader_epoch).contains(&next_epoch)
         {
-            // The epoch rose for one batch and fell again.
             self.damaged_from = Some(before);
         }
+    }
+
+    fn accept(&mut self, header: BatchHeader) {
+        self.check_previous_epoch(header.partition_leader_epoch);
         self.end_damage(header.base_offset);
         self.previous = Some((header, self.next));
         self.next = Cursor {
@@ -116,14 +174,27 @@ impl BatchCheck {
             // A gap lies before the previous batch, so either of the two may have the wrong offset.
             self.next = before;
         }
-        self.damaged_from = Some(self.next);
-        self.next.position = position.saturating_add(1);
+        if let Some(earlier) = self.searched_from
+            && position.saturating_sub(earlier.position) < NEARBY_BYTES
+        {
+            self.found.retain(|damage| damage.positions.start < earlier.position);
+            self.next = earlier;
+        }
+        let from = self.next;
+        self.damaged_from = Some(from);
+        self.next.offset = from.offset.saturating_add(1);
         if let Some(header) = header {
             let end = position.saturating_add(header.size_in_bytes() as u64);
             if end == self.size || self.valid_batch_at(end, read)?.is_some() {
                 self.next.position = end;
+                return Ok(());
+            }
+            if header.base_offset == from.offset && header.next_offset() < self.offsets.end {
+                self.next.offset = self.next.offset.max(header.next_offset());
             }
         }
+        self.searched_from = Some(from);
+        self.next.position = position.saturating_add(1);
         Ok(())
     }
 
@@ -134,7 +205,7 @@ impl BatchCheck {
             offsets: from.offset..end_offset,
             has_no_copy: false,
         };
-        if let Some(adjacent) = self.found.pop_if(|last| last.positions.end == from.position) {
+        if let Some(adjacent) = self.found.pop_if(|last| last.positions.end >= from.position) {
             damage.positions.start = adjacent.positions.start;
             damage.offsets.start = adjacent.offsets.start;
         }

@@ -3,7 +3,7 @@
 use std::io::IoSlice;
 
 use super::*;
-use crate::record::{Batch, BatchOptions, EndTxnMarker};
+use crate::record::{Batch, BatchBuilder, BatchOptions, Compressors, EndTxnMarker};
 use crate::tests::{DIR, append, batch, batch_of, fresh, now, options, read_bases, small};
 use crate::{FetchIsolation, MemoryStore, OpenLog};
 
@@ -157,6 +157,34 @@ fn among_unsynced_records_a_flipped_bit_is_kept_and_a_lost_sector_ends_the_log()
 }
 
 #[test]
+fn a_batch_inside_a_value_is_not_taken_for_the_logs_own() {
+    for base_offset in 1..5 {
+        let holding = |options, value: &[u8]| {
+            let mut builder = BatchBuilder::new(options);
+            builder.append(0, None, Some(value), &[]);
+            builder.build(&Compressors::default())
+        };
+        let inner = holding(BatchOptions { base_offset, ..BatchOptions::default() }, b"forged");
+        let outer = Batch::read(&holding(BatchOptions::default(), &inner)).unwrap();
+        let mut sound = Replica::of(&[batch(2, 30, 0), outer, batch(2, 30, 0)]);
+        let mut replica = sound.flipped(batch_bytes() + 9, 1);
+        replica.repair(Some(&mut sound));
+        assert!(replica.bytes() == sound.bytes(), "{base_offset}");
+    }
+}
+
+#[test]
+fn the_header_of_the_last_synced_batch_is_restored() {
+    for position in [0, 6, 7, 9, 11, 16] {
+        let mut replica = plain().flipped(4 * batch_bytes() + position, 1);
+        let options =
+            OpenLog { recovery_point: 10, high_watermark: 10, clean_shutdown: true, ..options(small()) };
+        let (log, _) = Log::open(&mut replica.store, now(0), options).unwrap();
+        assert!(log.log_end_offset() == 10 && replica.bytes() == plain().bytes(), "byte {position}");
+    }
+}
+
+#[test]
 fn a_truncation_inside_damage_leaves_no_gap() {
     let mut replica = plain().flipped(batch_bytes() + 9, 1).flipped(2 * batch_bytes() + 9, 1);
     replica.log.truncate_to(&mut replica.store, now(0), 4).unwrap();
@@ -165,7 +193,7 @@ fn a_truncation_inside_damage_leaves_no_gap() {
 }
 
 #[test]
-fn a_damaged_abort_marker_keeps_its_transaction_undecided_until_the_repair() {
+fn a_damaged_abort_marker_is_replaced_by_the_old_index_or_waits_for_the_repair() {
     let data = |base_sequence| {
         let options = BatchOptions {
             producer_id: 7,
@@ -179,6 +207,13 @@ fn a_damaged_abort_marker_keeps_its_transaction_undecided_until_the_repair() {
     let marker =
         |is_commit| Batch::read(&EndTxnMarker { is_commit, coordinator_epoch: 0 }.batch(7, 0, 0, 0)).unwrap();
     let mut sound = Replica::of(&[data(0), marker(false), data(2), marker(true), batch(1, 1, 0)]);
+    let mut with_snapshot = sound.clone();
+    with_snapshot.log.rest(&mut with_snapshot.store, now(0)).unwrap();
+    append(&mut with_snapshot.log, &mut with_snapshot.store, &batch(1, 1, 0), 0);
+    let mut decided = with_snapshot.flipped(batch_bytes() + 70, 1).reopened();
+    assert_eq!(decided.log.last_stable_offset(), 7);
+    assert_eq!(decided.log.aborted_between(&mut decided.store, 0, 0, 7).unwrap().len(), 1);
+
     let mut replica = sound.flipped(batch_bytes() + 70, 1).reopened().reopened();
     assert_eq!((replica.log.log_end_offset(), replica.log.last_stable_offset()), (7, 0));
 
