@@ -217,7 +217,8 @@ fn every_suite_with_ignored_tests_is_in_a_phase() {
         let Some(package) = name.strip_suffix("/tests/main.rs") else { continue };
         let program = package.replace("libs/", "").replace('-', "_").replace("tests", "broker");
         for suite in text.lines().filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';')) {
-            let is_run = has("tests/xtask/", &format!("\"{program}::{suite}\""));
+            let is_named = |end| has("tests/xtask/", &format!("\"{program}::{suite}{end}"));
+            let is_run = is_named("\"") || is_named("::");
             let has_ignored = |end| has(&format!("{package}/tests/{suite}{end}"), "\n#[ignore");
             if (has_ignored(".rs") || has_ignored("/")) && !is_run {
                 faults.push(format!("{program}::{suite}"));

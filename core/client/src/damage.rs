@@ -1,7 +1,7 @@
 //! A broker's report of its damaged replicas, for `ottla status`.
 //!
-//! It travels in DescribeConfigs, as a key of the broker that is requested by name and alone. Apache
-//! Kafka and earlier releases respond that they have no such key.
+//! It travels in DescribeConfigs, as a key of the broker that is requested by name and alone.
+//! Apache Kafka and earlier releases respond that they have no such key.
 
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::{

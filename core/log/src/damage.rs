@@ -1,13 +1,14 @@
 //! Damaged bytes in the middle of a log.
 //!
 //! An operation that meets a bad batch fails with [`LogError::Corrupt`], and the log's owner passes
-//! that error to [`Log::suspect`]. A [`Repair`] then reads the whole segment, and notes each damaged
-//! range in it. From then on, walks over the segment step over those ranges and reads stop before
-//! them, so all other records stay available. The file is left as it is until another replica has
-//! supplied the missing batches.
+//! that error to [`Log::suspect`]. A [`Repair`] then reads the whole segment, and notes each
+//! damaged range in it. From then on, walks over the segment step over those ranges and reads stop
+//! before them, so all other records stay available. The file is left as it is until another
+//! replica has supplied the missing batches.
 //!
 //! The ranges are kept in memory, and are found again after a restart. Only if the producers' state
-//! was rebuilt across a range does a file tell the next opening, since the snapshots are then wrong.
+//! was rebuilt across a range does a file tell the next opening, since the snapshots are then
+//! wrong.
 
 mod check;
 mod gap;
@@ -141,14 +142,15 @@ impl<S: LogStore> Log<S> {
         BatchCheck::new(base_offset..end, size, WINDOW_BYTES).followed_by(self.written_epoch_at(end))
     }
 
-    /// Returns the leader epoch at an offset, or the largest epoch while recovery is rebuilding them.
+    /// Returns the leader epoch at an offset, or the largest epoch while recovery is rebuilding
+    /// them.
     pub(crate) fn written_epoch_at(&self, offset: i64) -> i32 {
         let is_rebuilding = self.epochs_unwritten.is_some_and(|from| from < self.log_end_offset);
         self.epochs.epoch_for_offset(offset).filter(|_| !is_rebuilding).unwrap_or(i32::MAX)
     }
 
-    /// Reads the whole segment at `index`, and notes the damage that ends at or below `end`. Returns
-    /// true if that differs from the damage known before.
+    /// Reads the whole segment at `index`, and notes the damage that ends at or below `end`.
+    /// Returns true if that differs from the damage known before.
     pub(crate) fn check_segment(&mut self, store: &mut S, index: usize, end: i64) -> Result<bool, LogError> {
         let mut check = self.begin_check(index);
         let Some(segment) = self.segments.get(index) else { return Ok(false) };

@@ -2,7 +2,8 @@
 //!
 //! `log-start-offset-checkpoint` is written once a minute, and names partitions by their topic's
 //! name. So it lags behind an acknowledged DeleteRecords, and a line of it may describe a deleted
-//! topic. A log therefore writes its start into a file beside its segments whenever the start moves.
+//! topic. A log therefore writes its start into a file beside its segments whenever the start
+//! moves.
 //!
 //! Apache Kafka and earlier releases know only the checkpoint, so either file may be the newer one.
 //! All of them trim the leader epochs as soon as the start moves. A start above the first epoch is

@@ -307,8 +307,8 @@ impl<F: Clone> Segment<F> {
         Ok(self.time_index.write_out(store)? || offsets)
     }
 
-    /// Reads the header of the batch at `position`, or behind the known damage there. Returns `None`
-    /// at the end of the segment.
+    /// Reads the header of the batch at `position`, or behind the known damage there. Returns
+    /// `None` at the end of the segment.
     pub fn batch_at<S: LogStore<File = F>>(
         &self,
         store: &mut S,

@@ -63,8 +63,8 @@ impl<S: LogStore> Log<S> {
         Ok(offset)
     }
 
-    /// Runs an operation that cannot wait for a repair. If it meets damage, the segment is checked at
-    /// once, and the next attempt steps over the damage.
+    /// Runs an operation that cannot wait for a repair. If it meets damage, the segment is checked
+    /// at once, and the next attempt steps over the damage.
     fn around_damage<T>(
         &mut self,
         store: &mut S,

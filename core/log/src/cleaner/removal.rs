@@ -2,8 +2,9 @@
 //!
 //! A tombstone is needed for as long as any replica has a value that it deletes. Such a replica
 //! would keep the value if it never fetched the tombstone, and could pass it on to a new replica.
-//! So a tombstone goes only once every replica has compacted its own log past it. A replica compacts
-//! only below its high watermark and its recovery point, so not even a power loss undoes that.
+//! So a tombstone goes only once every replica has compacted its own log past it. A replica
+//! compacts only below its high watermark and its recovery point, so not even a power loss undoes
+//! that.
 //!
 //! A marker is needed for as long as any replica has a batch of its transaction. Committed batches
 //! are removed by later records, so a marker also waits until those are compacted everywhere.

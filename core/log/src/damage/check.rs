@@ -2,8 +2,9 @@
 //!
 //! A batch is valid if its checksum matches and its offsets lie between those of its neighbours.
 //! After a bad batch the check tries the position that the batch's length names, and else every
-//! following byte, until a valid batch begins. That search may find a batch inside a record's value.
-//! The real batches contradict such a one soon after, so further damage nearby extends the range.
+//! following byte, until a valid batch begins. That search may find a batch inside a record's
+//! value. The real batches contradict such a one soon after, so further damage nearby extends the
+//! range.
 //!
 //! No checksum covers a batch's base offset and leader epoch. A value that is too high shows only
 //! in the next batch, so the damage may begin one batch before the place where it is noticed.

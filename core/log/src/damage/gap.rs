@@ -1,7 +1,8 @@
 //! Offsets that are missing between two segments, because a file was cut short or removed.
 //!
-//! Such a gap holds no bad bytes, and compaction leaves gaps too. So it counts only in a log that is
-//! not known to be compacted, and only until all other replicas have responded that they lack it.
+//! Such a gap holds no bad bytes, and compaction leaves gaps too. So it counts only in a log that
+//! is not known to be compacted, and only until all other replicas have responded that they lack
+//! it.
 
 use std::ops::Range;
 

@@ -279,7 +279,8 @@ impl<S: LogStore> Repair<S> {
     }
 
     fn would_improve(&self, segment: &Segment<S::File>) -> bool {
-        // If all batches are valid, an index has misled the read that failed. A rewrite rebuilds it.
+        // If all batches are valid, an index has misled the read that failed. A rewrite rebuilds
+        // it.
         let has_bad_index = !segment.needs_repair() && !segment.is_rewritten;
         has_bad_index
             || self.patches.iter().any(|patch| !patch.batches.is_empty() || patch.rest.offsets.is_empty())
@@ -327,8 +328,8 @@ impl Patch {
         Ok(())
     }
 
-    /// Appends the batches to `new`, and the damaged bytes too if offsets are still missing. Returns
-    /// the position in `old` at which the copy continues.
+    /// Appends the batches to `new`, and the damaged bytes too if offsets are still missing.
+    /// Returns the position in `old` at which the copy continues.
     fn write<S: LogStore>(
         &mut self,
         store: &mut S,

@@ -92,7 +92,8 @@ impl Replica {
 #[test]
 fn any_flipped_bit_is_found_and_repaired_while_running_or_at_a_start() {
     let mut sound = plain();
-    // The epoch's sign bit only makes it unknown, and recovery cuts damage that reaches the log's end.
+    // The epoch's sign bit only makes it unknown, and recovery cuts damage that reaches the log's
+    // end.
     for position in (0..3 * batch_bytes()).filter(|position| position % batch_bytes() != 12) {
         for mask in [1, 2, 128] {
             let mut running = sound.flipped(position, mask);

@@ -14,8 +14,9 @@ const TORN_ZEROS_MIN: usize = 8;
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
 impl<F: Clone> Segment<F> {
-    /// Describes the bad batch at `position`, if no power loss explains it. It must begin at `offset`,
-    /// and the same leader's next batch must follow it, so that both belong to one history.
+    /// Describes the bad batch at `position`, if no power loss explains it. It must begin at
+    /// `offset`, and the same leader's next batch must follow it, so that both belong to one
+    /// history.
     pub(crate) fn untorn_damage_at<S: LogStore<File = F>>(
         &self,
         store: &mut S,

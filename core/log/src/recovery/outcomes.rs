@@ -49,7 +49,8 @@ impl Outcomes {
             }
             later => later?,
         };
-        // A transaction that is committed later may as well end here: its records are visible anyway.
+        // A transaction that is committed later may as well end here: its records are visible
+        // anyway.
         let still_open =
             snapshot.producers().filter_map(|(id, entry)| Some((entry.current_txn_first_offset?, id)));
         let aborted_later =

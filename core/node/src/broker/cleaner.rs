@@ -25,7 +25,8 @@ pub struct Cleaner<S: LogStore> {
     bytes_per_second: f64,
     /// The partitions that are to be compacted; no others are ever looked at.
     compacted: BTreeSet<TopicIdPartition>,
-    /// The partitions whose cleaning has failed, each with [`Partition::cleaning_key`] at that time.
+    /// The partitions whose cleaning has failed, each with [`Partition::cleaning_key`] at that
+    /// time.
     uncleanable: BTreeMap<TopicIdPartition, (i64, u32)>,
     current: Option<(TopicIdPartition, Cleaning<S>)>,
     /// Partitions whose logs the cleaner has changed since the last `take_touched`.

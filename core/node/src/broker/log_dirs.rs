@@ -5,9 +5,9 @@
 //! news), and ends a clean stop with `.kafka_cleanshutdown`. A checkpoint is written beside the old
 //! one, synced, and renamed over it; a directory that refuses a sync is left alone from then on.
 //!
-//! Kafka's checkpoints name a partition by its topic's name. A further file gives the topic's id for
-//! each name, and a start ignores the lines of another id. That file is only written together with
-//! all the others, and is renamed last, so it never vouches for a deleted topic's line.
+//! Kafka's checkpoints name a partition by its topic's name. A further file gives the topic's id
+//! for each name, and a start ignores the lines of another id. That file is only written together
+//! with all the others, and is renamed last, so it never vouches for a deleted topic's line.
 
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::arithmetic_side_effects, clippy::unwrap_used))]
 
@@ -891,8 +891,8 @@ fn keep_further<S: LogStore>(
     Ok(is_further)
 }
 
-/// Reads the topic ids that a directory's checkpoints describe. A directory of Apache Kafka or of an
-/// earlier release has none.
+/// Reads the topic ids that a directory's checkpoints describe. A directory of Apache Kafka or of
+/// an earlier release has none.
 fn read_topic_ids<S: LogStore>(cx: &mut Cx<'_, S>, path: &str) -> BTreeMap<(String, i32), Uuid> {
     if cx.traces.planted().is(Mutation::CheckpointOfDeletedTopicKept) {
         return BTreeMap::new();

@@ -235,8 +235,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Handles a failed log operation. A full disk is waited for, damaged batches are repaired, and a
-    /// broken disk takes its directory offline.
+    /// Handles a failed log operation. A full disk is waited for, damaged batches are repaired, and
+    /// a broken disk takes its directory offline.
     fn failed(&mut self, cx: &mut Cx<'_, S, impl Told>, error: &LogError) {
         if let LogError::Store(error) = error {
             log_dir::refused(cx, self.log_dir, error);

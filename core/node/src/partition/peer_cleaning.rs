@@ -1,8 +1,8 @@
 //! Tracks how far the other replicas have compacted, which limits the removal of tombstones.
 //!
 //! Each replica asks the others directly, since a follower's view of the ISR may be stale. It asks
-//! only while one of them is known to be behind its own cleaner. The answers are kept in memory: after
-//! a start, nothing is removed until all replicas have responded again.
+//! only while one of them is known to be behind its own cleaner. The answers are kept in memory:
+//! after a start, nothing is removed until all replicas have responded again.
 
 use ottla_base::planted::Mutation;
 use ottla_base::small_map::SmallMap;

@@ -62,7 +62,8 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Tells whether another replica would be a better leader. That is not so if all of them lack
-    /// the same committed records. Damage that is not committed ends with a new leader's truncation.
+    /// the same committed records. Damage that is not committed ends with a new leader's
+    /// truncation.
     pub(crate) fn is_unfit_to_lead(&self) -> bool {
         self.damage().any(|damage| !damage.has_no_copy || damage.offsets.end > self.log.high_watermark())
     }
@@ -175,7 +176,8 @@ impl<S: LogStore> Partition<S> {
         let Some(repairing) = &mut self.repairing else { return };
         let Some(repair) = &mut repairing.segment else { return };
         let lacks_it = match response {
-            // Committed records that are not in the response may be on their way from a remote store.
+            // Committed records that are not in the response may be on their way from a remote
+            // store.
             Ok(peer) if peer.records.is_empty() => peer.high_watermark <= peer.offset,
             Ok(peer) => {
                 let committed = if is_in_sync { peer.high_watermark } else { 0 };

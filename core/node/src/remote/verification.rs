@@ -1,9 +1,10 @@
 //! The checks that keep a damaged copy from taking the place of a sound one.
 //!
 //! A segment's batches are checked before they are uploaded. Before a replica deletes a local file,
-//! it reads the remote copy back, and checks its batches and indexes. A copy that fails is rejected:
-//! it no longer counts on this replica, which uploads the segment again. The rejected objects stay
-//! until retention reaches them, since the fault may be this broker's access to the store.
+//! it reads the remote copy back, and checks its batches and indexes. A copy that fails is
+//! rejected: it no longer counts on this replica, which uploads the segment again. The rejected
+//! objects stay until retention reaches them, since the fault may be this broker's access to the
+//! store.
 
 use std::ops::Range;
 

@@ -137,7 +137,8 @@ impl Network {
         let have_changed = limits_before.as_ref() != Ok(&config);
         config.listeners.clone_from(&self.wanted);
         self.broker_limits.reconfigure(&config).await;
-        // A limit for a broker's clients must not break the quorum, through which it is raised again.
+        // A limit for a broker's clients must not break the quorum, through which it is raised
+        // again.
         if !config.process_roles.broker {
             self.controller_limits.reconfigure(&config).await;
         }

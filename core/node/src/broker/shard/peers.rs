@@ -73,7 +73,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Asks the other replicas of a compacted partition how far they have compacted, if that is due.
+    /// Asks the other replicas of a compacted partition how far they have compacted, if that is
+    /// due.
     pub(super) fn maybe_ask_cleaners(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let Some(partition) = self.partitions.get_mut(&id) else { return };
         for (broker, offset) in partition.peers_to_ask(cx.now.monotonic, self.in_force.log_cleaner_backoff_ms)

@@ -154,7 +154,8 @@ impl<S: LogStore> Shard<S> {
                     Err(StoreFailure::Unavailable(sentence)) => {
                         cx.effects.push(Effect::Warn(sentence.clone()));
                     }
-                    // A reader reports a damaged object when it gets there, unless it has another copy.
+                    // A reader reports a damaged object when it gets there, unless it has another
+                    // copy.
                     Err(_) | Ok(Content::Damaged(..)) => {
                         log.findings.unreadable.insert(load.segment.id, cx.now.monotonic);
                     }

@@ -144,7 +144,8 @@ pub fn flattened<'a>(batches: impl Iterator<Item = &'a StateBatch>, start_offset
     }
     // Each batch has two edges, and the second closes it.
     debug_assert!(open.is_empty());
-    // The edges are visited in order, and each range begins where the one before has ended, or later.
+    // The edges are visited in order, and each range begins where the one before has ended, or
+    // later.
     debug_assert!(flat.is_sorted_by(|batch, next| batch.last_offset < next.first_offset), "{flat:?}");
     flat
 }
