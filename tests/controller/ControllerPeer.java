@@ -135,6 +135,15 @@ public class ControllerPeer {
         replication.handleBrokerShutdown(broker, isClean, records);
     }
 
+    /** Apache Kafka leaves a removed replica eligible to lead, though it deletes its log. Ottla does not. */
+    private void dropRemovedFromElr(PartitionChangeRecord change) {
+        List<Integer> before = Replicas.toList(replication.getPartition(change.topicId(), change.partitionId()).elr);
+        List<Integer> elr = new ArrayList<>(Objects.requireNonNullElse(change.eligibleLeaderReplicas(), before));
+        if (elr.retainAll(change.replicas())) {
+            change.setEligibleLeaderReplicas(Set.copyOf(elr).equals(Set.copyOf(before)) ? null : elr);
+        }
+    }
+
     private void write(long offset, String records) {
         for (String record : records.split(",")) {
             ByteBuffer bytes = ByteBuffer.wrap(HEX.parseHex(record));
@@ -169,6 +178,9 @@ public class ControllerPeer {
         if (hasFailed) return " failed";
         StringJoiner records = new StringJoiner(",");
         for (ApiMessageAndVersion record : result.records()) {
+            if (record.message() instanceof PartitionChangeRecord change && change.replicas() != null) {
+                dropRemovedFromElr(change);
+            }
             ObjectSerializationCache cache = new ObjectSerializationCache();
             ByteBuffer bytes = ByteBuffer.allocate(MetadataRecordSerde.INSTANCE.recordSize(record, cache));
             MetadataRecordSerde.INSTANCE.write(record, cache, new ByteBufferAccessor(bytes));
