@@ -4,6 +4,12 @@
 //! The Java side needs Maven (which caches what it fetches) and a JDK 17. `OTTLA_CODEC_SEED` and
 //! `OTTLA_CODEC_COUNT` (messages per version) repeat or deepen a run.
 
-mod hex;
 mod java;
 mod kafka_protocol;
+
+use ottla_tests::recorded::{self, Source};
+
+/// Returns the number of messages for each version. Two keep the recordings small.
+fn count() -> usize {
+    if recorded::source() == Source::Live { crate::messages::count() } else { 2 }
+}

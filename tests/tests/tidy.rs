@@ -87,6 +87,13 @@ fn the_files_that_documents_name_exist() {
 }
 
 #[test]
+fn every_page_has_a_title() {
+    let pages = tracked().into_iter().filter(|(name, _)| name.starts_with("docs/") && name.ends_with(".md"));
+    let untitled = pages.filter(|(_, text)| !text.starts_with("# "));
+    report(&Vec::from_iter(untitled.map(|(name, _)| name)));
+}
+
+#[test]
 fn the_links_of_documents_lead_to_a_file_and_a_heading() {
     let anchor_of = |line: &str| {
         let title = line.strip_prefix('#')?.trim_start_matches(['#', ' ']).to_lowercase().replace(' ', "-");
@@ -198,9 +205,9 @@ fn no_library_depends_on_a_broker() {
     report(&lines_with(&manifests.map(without_tests).collect::<Vec<_>>(), &brokers));
 }
 
-/// A plain `cargo test` leaves these programs out, so only a phase runs their suites.
+/// A plain `cargo test` leaves ignored tests out, so only a phase runs them.
 #[test]
-fn every_suite_is_in_a_phase() {
+fn every_suite_with_ignored_tests_is_in_a_phase() {
     let files = rust_files();
     let has = |start: &str, words: &str| {
         files.iter().any(|(name, text)| name.starts_with(start) && text.contains(words))
@@ -210,13 +217,58 @@ fn every_suite_is_in_a_phase() {
         let Some(package) = name.strip_suffix("/tests/main.rs") else { continue };
         let program = package.replace("libs/", "").replace('-', "_").replace("tests", "broker");
         for suite in text.lines().filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';')) {
-            let is_run = program == "server" || has("tests/xtask/", &format!("\"{program}::{suite}\""));
-            if has(&format!("{package}/tests/{suite}"), "#[test]") && !is_run {
+            let is_named = |end| has("tests/xtask/", &format!("\"{program}::{suite}{end}"));
+            let is_run = is_named("\"") || is_named("::");
+            let has_ignored = |end| has(&format!("{package}/tests/{suite}{end}"), "\n#[ignore");
+            if (has_ignored(".rs") || has_ignored("/")) && !is_run {
                 faults.push(format!("{program}::{suite}"));
             }
         }
     }
     report(&faults);
+}
+
+/// Programs may match on all variants of an exhaustive enum, so once released it can never grow.
+#[test]
+fn a_new_public_enum_can_grow_or_says_why_not() {
+    const MAY_GROW: [&str; 4] = ["core/node/", "core/sim/", "server/broker/", "tests/"];
+    let released = include_str!("../released/enums.txt");
+    let mut faults = Vec::new();
+    for (file, text) in rust_files() {
+        let Some((package, _)) = file.split_once("/src/") else { continue };
+        if MAY_GROW.iter().any(|folder| file.starts_with(folder)) {
+            continue;
+        }
+        let listed = released.lines().find_map(|line| line.strip_prefix(package)?.strip_prefix(": "));
+        let is_new = |name: &&str| listed.unwrap_or_default().split(' ').all(|known| known != *name);
+        let advice = "make it private or #[non_exhaustive], or write `// Exhaustive: REASON` above it";
+        let names = exhaustive_enums(&text).into_iter().filter(is_new);
+        faults.extend(names.map(|name| format!("{file}: {name}: {advice}")));
+    }
+    report(&faults);
+}
+
+/// Returns the names of the public enums that are exhaustive without a stated reason.
+fn exhaustive_enums(source: &str) -> Vec<&str> {
+    let mut names = Vec::new();
+    let mut is_excused = false;
+    for line in source.lines().map(str::trim) {
+        if line.starts_with("#[") || line.starts_with("//") {
+            is_excused |= line == "#[non_exhaustive]" || line.contains("// Exhaustive: ");
+        } else if !std::mem::take(&mut is_excused)
+            && let Some(rest) = line.strip_prefix("pub enum ")
+        {
+            names.extend(rest.split([' ', '<']).next());
+        }
+    }
+    names
+}
+
+#[test]
+fn an_attribute_or_a_reason_excuses_only_the_next_enum() {
+    let source = "#[non_exhaustive]\n#[derive(Debug)]\npub enum A {}\npub enum B<T> {}\n\
+        // Exhaustive: a bit has two values.\npub enum C {}\npub(crate) enum D {}";
+    assert_eq!(exhaustive_enums(source), ["B"]);
 }
 
 fn without_comment(line: &str) -> &str {

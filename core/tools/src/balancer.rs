@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use ottla_base::time::Instant;
-use ottla_client::balancer::{ABSENT, Node, Order, Report, State};
+use ottla_client::balancer::{ABSENT, Node, NodeVersions, Order, Report, State};
 use ottla_client::damage::DamageReport;
 use ottla_client::{Destination, Reply};
 use ottla_protocol::ErrorCode;
@@ -47,6 +47,7 @@ struct Balancing {
     blocked_since: Option<Instant>,
     /// The report to print, once the brokers have told of their damaged replicas.
     report: Option<Report>,
+    versions: NodeVersions,
 }
 
 pub fn start(name: &str, arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
@@ -116,7 +117,8 @@ impl Steps for Balancing {
     fn answered(&mut self, cx: &mut ToolCx<'_>, _: &Admin, replies: &[Reply]) -> Result<Next, Refusal> {
         if let Some(mut report) = self.report.take() {
             add_damage(&mut report, replies);
-            cx.output.stdout += &(headline(&report) + &reasons(&report) + &table(&report.nodes));
+            cx.output.stdout +=
+                &(headline(&report) + &reasons(&report) + &table(&report.nodes, &self.versions));
             return Ok(Next::Exit(0));
         }
         let is_of_order = self.order.is_some() && !self.is_accepted;
@@ -140,7 +142,10 @@ impl Steps for Balancing {
                 })
             }
             (ErrorCode::None, text) => {
-                self.show(cx, &text.and_then(|it| Report::parse(&it)).ok_or(Refusal::terse(ABSENT))?)
+                let text = text.unwrap_or_default();
+                let report = Report::parse(&text).ok_or(Refusal::terse(ABSENT))?;
+                self.versions = NodeVersions::parse(&text);
+                self.show(cx, &report)
             }
             (error, _) if error.is_retriable() => Ok(Next::Again),
             (error, message) => Err(refusal(error, message.as_deref())),
@@ -212,12 +217,17 @@ fn reasons(report: &Report) -> String {
     report.reasons.iter().flat_map(|(_, sentence)| ["  ", sentence, "\n"]).collect()
 }
 
-fn table(nodes: &[Node]) -> String {
-    let mut text = "\nNODE  STATE       VOTER  REPLICAS  LEADERS  ADDRESS\n".to_owned();
-    for Node { id, state, replicas, leaders, broker, voter } in nodes {
-        let (votes, address) =
-            (if voter.is_empty() { "no" } else { "yes" }, if broker.is_empty() { voter } else { broker });
-        _ = writeln!(text, "{id:<5} {state:<11} {votes:<6} {replicas:>8} {leaders:>8}  {address}");
+fn table(nodes: &[Node], versions: &NodeVersions) -> String {
+    let width = nodes.iter().map(|node| address(node).len()).max().unwrap_or(0);
+    let mut text = format!("\nNODE  STATE       VOTER  REPLICAS  LEADERS  {:<width$}  VERSION\n", "ADDRESS");
+    for node @ Node { id, state, replicas, leaders, voter, .. } in nodes {
+        let votes = if voter.is_empty() { "no" } else { "yes" };
+        _ = write!(text, "{id:<5} {state:<11} {votes:<6} {replicas:>8} {leaders:>8}");
+        _ = writeln!(text, "  {:<width$}  {}", address(node), versions.of(*id).unwrap_or("unknown"));
     }
     text
+}
+
+fn address(node: &Node) -> &str {
+    if node.broker.is_empty() { &node.voter } else { &node.broker }
 }

@@ -36,6 +36,7 @@ fn play(arguments: &[&str]) {
 
 /// Clients push metrics only to a broker with a receiver. Apache Kafka ships no such plugin.
 #[test]
+#[ignore = "needs clients in other languages"]
 fn pushed_metrics() {
     let peer = Peer::start(Kind::Ottla, &[("ottla.client.telemetry.enable", "true")]);
     play(&[&peer.bootstrap(), "pushed_metrics", &peer.page()]);
@@ -44,6 +45,7 @@ fn pushed_metrics() {
 macro_rules! scenarios {
     ($($name:ident),* $(,)?) => {
         $(#[test]
+        #[ignore = "needs clients in other languages"]
         fn $name() {
             on_each_peer(|peer| scenario(peer, stringify!($name)));
         })*

@@ -19,6 +19,7 @@ mod system;
 mod test;
 mod tools;
 mod up;
+mod usual;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -33,7 +34,7 @@ cargo xtask <command>
                         and lists their addresses; --release takes longer to build and is for loads
   install [--root FOLDER]
                         installs an optimised `ottla`, with the pages inside, into ~/.cargo/bin or FOLDER/bin
-  test [--only PHASE]… [--from PHASE] [--list] [--no-skip]
+  test [--only PHASE]… [--except PHASE]… [--from PHASE] [--list] [--no-skip]
                         what every change must pass: lists and installs what is missing, runs each phase and
                         prints a table; a phase whose programs cannot be installed is skipped, unless --no-skip
   test --full [--only PHASE] [--seed N]
@@ -83,6 +84,7 @@ cargo xtask <command>
   page [--tested] [playground|console]
                         builds both, or one, into dist and prints what each part weighs; --tested builds
                         unoptimised and in a fraction of the time, into target/dist-tested
+  page --python FOLDER  adds Pyodide and kafka-python to a playground; Trunk calls it
   page-numbers          measures the page in Chromium: its first load, first command, frames, records, seeks and memory
   clean-tools           removes what was installed for this checkout (.tools) and the built page (dist)
   help, --help          this text

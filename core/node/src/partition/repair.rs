@@ -62,7 +62,8 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Tells whether another replica would be a better leader. That is not so if all of them lack
-    /// the same committed records. Damage that is not committed ends with a new leader's truncation.
+    /// the same committed records. Damage that is not committed ends with a new leader's
+    /// truncation.
     pub(crate) fn is_unfit_to_lead(&self) -> bool {
         self.damage().any(|damage| !damage.has_no_copy || damage.offsets.end > self.log.high_watermark())
     }
@@ -71,6 +72,26 @@ impl<S: LogStore> Partition<S> {
     pub(crate) fn suspect(&mut self, now: Instant, offsets: Range<i64>) {
         self.log.suspect_offsets(offsets);
         self.maybe_begin_repair(now);
+    }
+
+    /// Refuses to pass a gap behind the segment that holds `offset`, until the other replicas have
+    /// been asked for its records.
+    pub(super) fn check_gap(&mut self, cx: &mut Cx<'_, S, impl Told>, offset: i64) -> Result<(), ErrorCode> {
+        let gap = self.log.unexplained_gap(cx.store, offset).map_err(|error| self.log_error(cx, &error))?;
+        let Some(gap) = gap else { return Ok(()) };
+        cx.effects.push(Effect::Warn(format!(
+            "{}: the offsets {} to {} are missing",
+            self.log.dir(),
+            gap.start,
+            gap.end.saturating_sub(1)
+        )));
+        if self.peers.is_empty() {
+            return Ok(());
+        }
+        if self.repairing.as_ref().is_none_or(|repairing| repairing.segment.is_none()) {
+            self.suspect(cx.now.monotonic, gap);
+        }
+        Err(ErrorCode::KafkaStorageError)
     }
 
     pub(super) fn maybe_begin_repair(&mut self, now: Instant) {
@@ -155,7 +176,8 @@ impl<S: LogStore> Partition<S> {
         let Some(repairing) = &mut self.repairing else { return };
         let Some(repair) = &mut repairing.segment else { return };
         let lacks_it = match response {
-            // Committed records that are not in the response may be on their way from a remote store.
+            // Committed records that are not in the response may be on their way from a remote
+            // store.
             Ok(peer) if peer.records.is_empty() => peer.high_watermark <= peer.offset,
             Ok(peer) => {
                 let committed = if is_in_sync { peer.high_watermark } else { 0 };

@@ -1,6 +1,7 @@
 //! TLS as the keys `ssl.*` ask for it, with rustls on ring. Errors of settings are sentences that
 //! name file, line and key.
 
+mod any_server;
 mod certificate;
 mod der;
 #[doc(hidden)]
@@ -31,6 +32,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection, SupportedProtocolVersion};
 use tokio::net::TcpStream;
 
+pub use self::any_server::trust_any_server;
 use self::certificate::Certificate;
 use self::identity::Identities;
 use self::principals::Rules;
@@ -73,7 +75,9 @@ impl Acceptor {
         let builder = ServerConfig::builder_with_provider(provider);
         let builder =
             builder.with_protocol_versions(&versions(keys)?).map_err(|error| keys.blame(SUITES, error))?;
-        let client_auth = keys.get(CLIENT_AUTH).filter(|wish| *wish != "none");
+        // Confluent's servers write this key as a flag.
+        let client_auth =
+            keys.get(CLIENT_AUTH).filter(|wish| *wish != "none" && !wish.eq_ignore_ascii_case("false"));
         let needs_certificate = client_auth.is_some_and(|wish| wish != "requested");
         let builder = match client_auth {
             None => builder.with_no_client_auth(),
