@@ -19,7 +19,6 @@ use super::LogConfig;
 use super::error::LogError;
 use super::file_names::{DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT, UNSETTLED_FILE};
 use super::leader_epochs::LeaderEpochs;
-use super::producer_snapshot;
 use super::producer_state::ProducerState;
 use super::read::Readers;
 use super::segment::Segment;
@@ -371,7 +370,7 @@ impl<S: LogStore> Log<S> {
         if offset <= self.last_snapshot_offset {
             return Ok(());
         }
-        let bytes = producer_snapshot::encode(&self.producers);
+        let bytes = self.encode_snapshot(&self.producers);
         store.write_replacing(&self.snapshot_path(offset), &bytes)?;
         self.directory_changed = true;
         self.last_snapshot_offset = offset;

@@ -2,32 +2,57 @@
 //!
 //! Version 1: `version i16, crc u32 (CRC-32C of what follows), count i32`, then 46 bytes for each
 //! producer: id, epoch, last sequence, last offset, offset delta, timestamp, coordinator epoch,
-//! first offset of the open transaction (−1: none). Of the batches only the last one is kept.
+//! first offset of the open transaction (−1: none). Apache Kafka keeps only the last batch.
+//!
+//! Earlier batches may precede it, as further entries of the same producer. A reader that does not
+//! expect them loads each entry over the one before, and so is left with the last.
 
 use std::fmt;
 
 use super::producer_state::{BatchMetadata, ProducerEntry, ProducerState};
 use crate::crc::{CrcAlgorithm, checksum};
 use crate::record::NO_SEQUENCE;
+use crate::{Log, LogStore};
 
 const VERSION: i16 = 1;
 const ENTRY_SIZE: usize = 46;
 
-/// The file's bytes.
+/// The file's bytes, as Apache Kafka writes them.
 pub fn encode(state: &ProducerState) -> Vec<u8> {
+    encode_entries(state, false)
+}
+
+impl<S: LogStore> Log<S> {
+    /// Compaction and tiering can take a batch out of the local segments before its retry arrives,
+    /// so the snapshots of such logs have all the batches that may be in flight.
+    pub(crate) fn encode_snapshot(&self, state: &ProducerState) -> Vec<u8> {
+        encode_entries(state, self.config.compact || self.is_tiered)
+    }
+}
+
+fn encode_entries(state: &ProducerState, with_earlier_batches: bool) -> Vec<u8> {
     let mut entries = Vec::new();
     let mut count = 0_i32;
     for (producer_id, entry) in state.producers() {
-        let last = entry.batches.back();
-        entries.extend_from_slice(&producer_id.to_be_bytes());
-        entries.extend_from_slice(&entry.producer_epoch.to_be_bytes());
-        entries.extend_from_slice(&entry.last_sequence().to_be_bytes());
-        entries.extend_from_slice(&entry.last_offset().to_be_bytes());
-        entries.extend_from_slice(&last.map_or(0, |batch| batch.offset_delta).to_be_bytes());
-        entries.extend_from_slice(&entry.last_timestamp.to_be_bytes());
-        entries.extend_from_slice(&entry.coordinator_epoch.to_be_bytes());
-        entries.extend_from_slice(&entry.current_txn_first_offset.unwrap_or(-1).to_be_bytes());
-        count = count.saturating_add(1);
+        let last = BatchMetadata {
+            last_sequence: entry.last_sequence(),
+            last_offset: entry.last_offset(),
+            offset_delta: entry.batches.back().map_or(0, |batch| batch.offset_delta),
+            timestamp: entry.last_timestamp,
+        };
+        let earlier = if with_earlier_batches { entry.batches.len().saturating_sub(1) } else { 0 };
+        for batch in entry.batches.iter().take(earlier).chain([&last]) {
+            entries.extend_from_slice(&producer_id.to_be_bytes());
+            entries.extend_from_slice(&entry.producer_epoch.to_be_bytes());
+            entries.extend_from_slice(&batch.last_sequence.to_be_bytes());
+            entries.extend_from_slice(&batch.last_offset.to_be_bytes());
+            entries.extend_from_slice(&batch.offset_delta.to_be_bytes());
+            // Apache Kafka skips expired entries, so none may outlive the last.
+            entries.extend_from_slice(&batch.timestamp.min(last.timestamp).to_be_bytes());
+            entries.extend_from_slice(&entry.coordinator_epoch.to_be_bytes());
+            entries.extend_from_slice(&entry.current_txn_first_offset.unwrap_or(-1).to_be_bytes());
+            count = count.saturating_add(1);
+        }
     }
     let mut checked = count.to_be_bytes().to_vec();
     checked.append(&mut entries);

@@ -444,8 +444,17 @@ impl ProducerState {
         self.producers.is_empty() && self.unreplicated.is_empty()
     }
 
-    /// Adds a producer from a snapshot.
-    pub fn load(&mut self, producer_id: i64, entry: ProducerEntry) {
+    /// Adds a producer from a snapshot. It keeps the batches of its earlier entries.
+    pub fn load(&mut self, producer_id: i64, mut entry: ProducerEntry) {
+        if let Some(earlier) = self.producers.get(&producer_id)
+            && earlier.producer_epoch == entry.producer_epoch
+            && entry.batches.front().is_some_and(|next| earlier.last_offset() < next.last_offset)
+        {
+            let room = BATCHES_MAX.saturating_sub(entry.batches.len());
+            for batch in earlier.batches.iter().rev().take(room) {
+                entry.batches.push_front(*batch);
+            }
+        }
         if let Some(first_offset) = entry.current_txn_first_offset {
             self.ongoing.insert(first_offset, producer_id);
         }

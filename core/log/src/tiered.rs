@@ -6,9 +6,7 @@ use bytes::Bytes;
 use ottla_base::time::{Now, Timestamp};
 
 use super::file_names::{SNAPSHOT_SUFFIX, with_offset};
-use super::{
-    LeaderEpochs, Log, LogError, LogStore, ProducerState, Segment, StoreError, producer_snapshot, recovery,
-};
+use super::{LeaderEpochs, Log, LogError, LogStore, ProducerState, Segment, StoreError, recovery};
 
 /// A closed segment, as a remote store takes it.
 #[derive(Clone, Debug)]
@@ -78,7 +76,8 @@ impl<S: LogStore> Log<S> {
         store: &mut S,
         offsets: Range<i64>,
     ) -> Result<SegmentFiles<S::Slice>, LogError> {
-        let producers = producer_snapshot::encode(&self.producers_at(store, offsets.end)?);
+        let producers = self.producers_at(store, offsets.end)?;
+        let producers = self.encode_snapshot(&producers);
         let mut epochs = self.epochs.clone();
         epochs.truncate_from_end(offsets.end);
         let segment =
@@ -180,7 +179,8 @@ impl<S: LogStore> Log<S> {
                     .map_err(|error| error.in_dir(&self.dir))?;
             }
             producers.set_map_end_offset(offset);
-            store.write_replacing(&self.snapshot_path(offset), &producer_snapshot::encode(&producers))?;
+            let snapshot = self.encode_snapshot(&producers);
+            store.write_replacing(&self.snapshot_path(offset), &snapshot)?;
             self.snapshots.insert(self.snapshots.partition_point(|it| *it < offset), offset);
             self.directory_changed = true;
         }

@@ -175,6 +175,21 @@ fn every_batch_in_flight_is_recognised_after_a_truncation() {
 }
 
 #[test]
+fn compacted_and_tiered_logs_remember_all_batches_in_flight_after_a_restart() {
+    for compact in [true, false] {
+        let config = || LogConfig { compact, ..LogConfig::default() };
+        let (mut store, mut log) = fresh(config());
+        log.set_tiered(!compact);
+        for n in 0..7 {
+            append(&mut log, &mut store, &sequenced(9, 0, n * 2, 2), 0);
+        }
+        let before = log.producers().producer(9).unwrap().clone();
+        let log = restarted(&mut store, log, config());
+        assert_eq!((before.batches.len(), log.producers().producer(9)), (5, Some(&before)));
+    }
+}
+
+#[test]
 fn a_batch_that_is_not_in_the_log_stays_out_of_order() {
     let (mut store, mut log) = fresh(LogConfig::default());
     append(&mut log, &mut store, &sequenced(7, 0, 0, 2), 0);

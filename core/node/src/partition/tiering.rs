@@ -47,7 +47,7 @@ impl RemoteDamage {
     fn note_read(&mut self, offset: i64, read: &Poll<Result<Option<RemoteRecords>, ErrorCode>>) {
         match read {
             Poll::Ready(Err(_)) if !self.uploaded.iter().any(|known| known.contains(&offset)) => {
-                self.unreadable = Some(offset)
+                self.unreadable = Some(offset);
             }
             Poll::Ready(Ok(Some(read))) => {
                 let holds = |offset: &mut i64| {

@@ -184,7 +184,7 @@ impl Place {
                     format_args!("producer {producer_id} has written offset {newest}, which comes later");
                 run.report.fault(&path, At::Byte(position), what);
             }
-            if seen.insert(producer_id, ()).is_some() {
+            if seen.insert(producer_id, last).is_some_and(|earlier| earlier >= last) {
                 let what = format_args!("producer {producer_id} is in it twice");
                 run.report.fault(&path, At::Byte(position), what);
             }
