@@ -87,6 +87,8 @@ pub(super) struct Open {
     failure: Option<DeliveryError>,
     /// A batch was given up that may still arrive.
     has_strays: bool,
+    /// When a coordinator first refused offsets because it does not know their partition.
+    unknown_since: Option<Instant>,
 }
 
 impl Open {

@@ -170,7 +170,7 @@ impl Producer {
             Err(ErrorCode::ConcurrentTransactions) => it.retry_at = Some(now.plus_ms(CONCURRENT_BACKOFF_MS)),
             Err(error) => {
                 it.retry_at = Some(now.plus_ms(self.config.session.retry_backoff_ms));
-                it.refused(&asked, error);
+                it.refused(now, &asked, error);
                 self.session.refresh_after_backoff(now);
             }
         }
@@ -233,12 +233,21 @@ impl Transactions {
         Ok(None)
     }
 
-    fn refused(&mut self, asked: &Asked, error: ErrorCode) {
+    fn refused(&mut self, now: Instant, asked: &Asked, error: ErrorCode) {
         let is_lost = error == ErrorCode::NetworkException;
         if is_lost || matches!(error, ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) {
             (self.coordinator, self.group_coordinator) = (None, None);
         }
         match &mut self.open {
+            // Unlike records, offsets have no delivery time-out, and a deleted topic never returns.
+            Some(open)
+                if error == ErrorCode::UnknownTopicOrPartition && matches!(asked, Asked::Offsets(_)) =>
+            {
+                let deadline = open.unknown_since.get_or_insert(now).plus_ms(self.config.timeout_ms.into());
+                if deadline <= now {
+                    open.fail(&DeliveryError::Refused(error));
+                }
+            }
             // Offsets have no sequence: a late copy would be committed with the next transaction.
             Some(open) if error.is_retriable() => {
                 open.has_strays |= is_lost && matches!(asked, Asked::Offsets(_));
