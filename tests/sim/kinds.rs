@@ -7,6 +7,9 @@ use ottla_core::sim::{Tally, checkers, cluster, ensemble, one_log, quorum, scena
 
 use super::runner::{Coverage, Kind, Shown, named};
 
+/// Bugs that show sooner in a cluster than in a lone broker, whose groups seldom rebalance.
+const OF_REBALANCES: [Mutation; 2] = [Mutation::GenerationNotRaised, Mutation::GenerationNotPersisted];
+
 /// A broker and its clients.
 pub fn broker() -> Kind {
     Kind {
@@ -14,7 +17,7 @@ pub fn broker() -> Kind {
         option: "",
         faults: names(scenario::Fault::all()),
         checkers: names(checkers::Checker::ALL),
-        mutations: &Mutation::BROKER,
+        mutations: Mutation::BROKER.into_iter().filter(|bug| !OF_REBALANCES.contains(bug)).collect(),
         seeds_per_mutation: 300,
         is_trimmed: false,
         coverage: Coverage::Each,
@@ -70,7 +73,7 @@ pub fn world() -> Kind {
         faults: [names(Feature::ALL), names(cluster::Fault::every())].concat(),
         checkers: [names(cluster::Promise::ALL), names(cluster::Promise::OF_WORKLOADS), names(of_logs)]
             .concat(),
-        mutations: &[
+        mutations: vec![
             Mutation::CheckpointOfDeletedTopicKept,
             Mutation::CompactionIgnoresAbsentReplica,
             Mutation::UploadNotVerified,
@@ -87,7 +90,7 @@ pub fn cluster() -> Kind {
     Kind {
         name: "clusters",
         option: "--cluster ",
-        mutations: &Mutation::CLUSTER,
+        mutations: Mutation::CLUSTER.into_iter().chain(OF_REBALANCES).collect(),
         coverage: Coverage::Partial,
         run: |seed, mutation, trim| {
             of_cluster(cluster::play(Preset::Cluster(Protocols::Classic), seed, mutation, trim))
@@ -101,7 +104,7 @@ pub fn groups() -> Kind {
     Kind {
         name: "clusters with consumer groups",
         option: "--groups ",
-        mutations: &Mutation::GROUPS,
+        mutations: Mutation::GROUPS.to_vec(),
         coverage: Coverage::Partial,
         run: |seed, mutation, trim| {
             let protocols = if seed % 2 == 0 { Protocols::Consumer } else { Protocols::Mixed };
@@ -116,7 +119,7 @@ pub fn transactions() -> Kind {
     Kind {
         name: "pipelines",
         option: "--transactions ",
-        mutations: &Mutation::TRANSACTIONS,
+        mutations: Mutation::TRANSACTIONS.to_vec(),
         coverage: Coverage::Partial,
         run: |seed, mutation, trim| of_cluster(cluster::play(Preset::Transactions, seed, mutation, trim)),
         ..world()
@@ -128,7 +131,7 @@ pub fn shares() -> Kind {
     Kind {
         name: "queues",
         option: "--shares ",
-        mutations: &[
+        mutations: vec![
             Mutation::AcknowledgedBeforeSaved,
             Mutation::LockNeverEnds,
             Mutation::DeadLetterNotRetried,
@@ -144,7 +147,7 @@ pub fn appends() -> Kind {
     Kind {
         name: "producers",
         option: "--appends ",
-        mutations: &[],
+        mutations: Vec::new(),
         coverage: Coverage::Partial,
         run: |seed, mutation, trim| of_cluster(cluster::play(Preset::Appends, seed, mutation, trim)),
         ..world()
@@ -156,7 +159,7 @@ pub fn growth() -> Kind {
     Kind {
         name: "growing clusters",
         option: "--growth ",
-        mutations: Mutation::BALANCER,
+        mutations: Mutation::BALANCER.to_vec(),
         coverage: Coverage::Partial,
         run: |seed, mutation, trim| of_cluster(cluster::play(Preset::Growth, seed, mutation, trim)),
         ..world()
@@ -168,7 +171,7 @@ pub fn tiering() -> Kind {
     Kind {
         name: "tiered topics",
         option: "--tiering ",
-        mutations: Mutation::TIERING,
+        mutations: Mutation::TIERING.to_vec(),
         coverage: Coverage::Partial,
         run: |seed, mutation, trim| of_cluster(cluster::play(Preset::Tiering, seed, mutation, trim)),
         ..world()
@@ -208,7 +211,7 @@ pub fn log() -> Kind {
         option: "--log ",
         faults: names(one_log::LogFault::all()),
         checkers: names(one_log::LogChecker::ALL),
-        mutations: &Mutation::LOG,
+        mutations: Mutation::LOG.to_vec(),
         seeds_per_mutation: 1_000,
         is_trimmed: false,
         coverage: Coverage::Each,
@@ -232,7 +235,7 @@ pub fn quorum() -> Kind {
         option: "--quorum ",
         faults: names(quorum::Fault::all()),
         checkers: names(quorum::Checker::ALL),
-        mutations: &Mutation::QUORUM,
+        mutations: Mutation::QUORUM.to_vec(),
         seeds_per_mutation: 1_000,
         is_trimmed: false,
         coverage: Coverage::Each,
@@ -272,7 +275,7 @@ pub fn zookeeper() -> Kind {
         option: "--zookeeper ",
         faults: names(ensemble::Fault::ALL),
         checkers: names(ensemble::Promise::ALL),
-        mutations: &Mutation::ENSEMBLE,
+        mutations: Mutation::ENSEMBLE.to_vec(),
         seeds_per_mutation: 300,
         is_trimmed: false,
         coverage: Coverage::Each,
@@ -314,7 +317,7 @@ pub fn careless() -> Kind {
         option: "--careless ",
         faults: names(visitor::Harm::ALL),
         checkers: names(visitor::Promise::ALL),
-        mutations: &[],
+        mutations: Vec::new(),
         seeds_per_mutation: 0,
         is_trimmed: false,
         coverage: Coverage::Each,

@@ -32,7 +32,7 @@ pub struct Kind {
     /// The names of the guarantees checked in them.
     pub checkers: Vec<String>,
     /// The bugs that show in them.
-    pub mutations: &'static [Mutation],
+    pub mutations: Vec<Mutation>,
     /// Seeds that a planted bug has to show itself in.
     pub seeds_per_mutation: u64,
     /// Runs a seed.
