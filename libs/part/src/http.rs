@@ -73,7 +73,7 @@ impl Http {
         self.serve_with_health(routes, get(async || "ok\n"), metrics, work).await
     }
 
-    /// The same for a part whose API has its own `/health`.
+    /// Serves as [`Self::serve`] does, for a part whose API has its own `/health`.
     pub async fn serve_with_health<T>(
         &self,
         routes: Router,

@@ -52,7 +52,8 @@ fn a_port_without_a_broker_says_why_and_a_signal_ends_the_wait() {
     let brokers = format!("127.0.0.1:{port}");
     for (command, path) in SERVERS {
         let mut server = Server::spawn(command, &brokers);
-        assert_eq!(server.get("/health").status, if command == "console" { 200 } else { 503 }, "{command}");
+        // The console needs no broker to start, but its port opens a moment before it serves.
+        server.until("/health", if command == "console" { 200 } else { 503 });
         for path in ["/ready", path] {
             eventually("the response names the brokers", || {
                 let response = server.get(path);
