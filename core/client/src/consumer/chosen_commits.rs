@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use ottla_base::time::Instant;
 use ottla_protocol::{ErrorCode, Str};
 
+use super::commits::BoundOffset;
 use super::{Consumer, TopicPartition};
 use crate::network::RequestId;
 
@@ -57,7 +58,7 @@ pub(super) struct ChosenCommits {
 #[derive(Clone, Debug)]
 struct ChosenCommit {
     id: CommitId,
-    offsets: Vec<(TopicPartition, CommittedOffset)>,
+    offsets: Vec<BoundOffset>,
     /// Partitions that have gone to another member are left out, and do not fail it.
     skips_revoked: bool,
     give_up: Instant,
@@ -73,12 +74,7 @@ impl ChosenCommits {
         Some(self.not_before.map_or(first.give_up, |at| at.min(first.give_up)))
     }
 
-    fn push(
-        &mut self,
-        offsets: Vec<(TopicPartition, CommittedOffset)>,
-        skips_revoked: bool,
-        give_up: Instant,
-    ) -> CommitId {
+    fn push(&mut self, offsets: Vec<BoundOffset>, skips_revoked: bool, give_up: Instant) -> CommitId {
         let id = CommitId(self.next_id);
         self.next_id += 1;
         self.waiting.push_back(ChosenCommit { id, offsets, skips_revoked, give_up });
@@ -119,12 +115,12 @@ impl Consumer {
         offsets: Vec<(TopicPartition, CommittedOffset)>,
         give_up: Instant,
     ) -> CommitId {
-        self.chosen_commits.push(offsets, false, give_up)
+        self.chosen_commits.push(self.bind(offsets), false, give_up)
     }
 
     /// The same with the positions as they are now, of the partitions that it still has then.
     pub fn commit_positions(&mut self, give_up: Instant) -> CommitId {
-        self.chosen_commits.push(self.positions(), true, give_up)
+        self.chosen_commits.push(self.bind(self.positions()), true, give_up)
     }
 
     /// The commits that have ended since the last call. `RequestTimedOut` means that time is up.
@@ -140,7 +136,7 @@ impl Consumer {
                 return self.chosen_commits.fail_unsent(ErrorCode::InvalidGroupId);
             };
             let count = commit.offsets.len();
-            commit.offsets.retain(|(partition, _)| {
+            commit.offsets.retain(|(partition, ..)| {
                 membership.is_standalone() || self.positions.contains_key(partition)
             });
             if commit.offsets.len() < count && !commit.skips_revoked {

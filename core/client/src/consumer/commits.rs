@@ -2,15 +2,21 @@
 
 use ottla_base::ids::grouped;
 use ottla_base::time::Instant;
-use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::OffsetCommitResponse;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use ottla_protocol::{ErrorCode, Uuid};
 
 use super::{Asked, CommittedOffset, Consumer, ConsumerEvent, TopicPartition};
 use crate::network::{Failure, Reply, RequestId};
 use crate::session::Destination;
+
+/// From this version on a commit names topics by id, so a late one cannot reach a namesake.
+const TOPIC_ID_VERSION: i16 = 10;
+
+/// An offset to commit, with the id of the topic that it was read from; zero if that is unknown.
+pub(super) type BoundOffset = (TopicPartition, Uuid, CommittedOffset);
 
 /// The commit without which a member neither joins again nor leaves.
 #[derive(Clone, Debug)]
@@ -53,7 +59,16 @@ impl Consumer {
     fn send_commit(&mut self, now: Instant, is_meant: impl Fn(&TopicPartition) -> bool) -> Option<RequestId> {
         let mut offsets = self.positions();
         offsets.retain(|(partition, _)| is_meant(partition));
-        self.send_offsets(now, offsets)
+        self.send_offsets(now, self.bind(offsets))
+    }
+
+    /// Binds offsets to the topics that their partitions' positions are in now.
+    pub(super) fn bind(&self, offsets: Vec<(TopicPartition, CommittedOffset)>) -> Vec<BoundOffset> {
+        let bound = offsets.into_iter().map(|(partition, offset)| {
+            let topic_id = self.topic_id(&partition).unwrap_or_default();
+            (partition, topic_id, offset)
+        });
+        bound.collect()
     }
 
     /// The next offset to hand out of each partition that has one, as it is committed.
@@ -69,16 +84,14 @@ impl Consumer {
         known.collect()
     }
 
-    pub(super) fn send_offsets(
-        &mut self,
-        now: Instant,
-        committed: Vec<(TopicPartition, CommittedOffset)>,
-    ) -> Option<RequestId> {
+    pub(super) fn send_offsets(&mut self, now: Instant, committed: Vec<BoundOffset>) -> Option<RequestId> {
         let membership = self.membership.as_ref().filter(|_| !committed.is_empty())?;
         let target = membership.coordinator().cloned()?;
         let (member_id, generation_id) = membership.identity();
-        let offsets = committed.iter().map(|(partition, at)| (partition.clone(), at.offset)).collect();
-        let entries = committed.into_iter().map(|((topic, partition_index), at)| {
+        let offsets = committed.iter().map(|(partition, _, at)| (partition.clone(), at.offset)).collect();
+        let has_ids = committed.iter().all(|(_, topic_id, _)| *topic_id != Uuid::ZERO);
+        let versions = (2, if has_ids { TOPIC_ID_VERSION } else { TOPIC_ID_VERSION - 1 });
+        let entries = committed.into_iter().map(|((topic, partition_index), topic_id, at)| {
             let entry = OffsetCommitRequestPartition {
                 partition_index,
                 committed_offset: at.offset,
@@ -86,10 +99,10 @@ impl Consumer {
                 committed_metadata: Some(at.metadata),
                 ..OffsetCommitRequestPartition::default()
             };
-            (topic, entry)
+            ((topic, topic_id), entry)
         });
         let topics = grouped(entries)
-            .map(|(name, partitions)| OffsetCommitRequestTopic { name, partitions, ..Default::default() })
+            .map(|((name, topic_id), partitions)| OffsetCommitRequestTopic { name, topic_id, partitions })
             .collect();
         let request = OffsetCommitRequest {
             group_id: membership.config().group_id.clone(),
@@ -99,7 +112,7 @@ impl Consumer {
             topics,
             ..OffsetCommitRequest::default()
         };
-        let id = self.session.send(now, &Destination::Coordinator(target), (2, 9), request)?;
+        let id = self.session.send(now, &Destination::Coordinator(target), versions, request)?;
         self.commits_under_way += 1;
         self.asked.insert(id, Asked::Commit(offsets, generation_id));
         Some(id)
@@ -161,7 +174,11 @@ impl Consumer {
             Ok(answer) => {
                 let codes = answer.topics.iter().flat_map(|topic| &topic.partitions);
                 let refused = codes.map(|partition| partition.error_code).find(|code| *code != 0);
-                refused.map(ErrorCode::of)
+                // Callers commit by name, whichever version the broker has.
+                refused.map(ErrorCode::of).map(|error| match error {
+                    ErrorCode::UnknownTopicId => ErrorCode::UnknownTopicOrPartition,
+                    error => error,
+                })
             }
             Err(Failure::Disconnected(_)) => Some(ErrorCode::NetworkException),
             Err(_) => Some(ErrorCode::RequestTimedOut),

@@ -13,7 +13,7 @@ use ottla_protocol::messages::{
     ApiVersionsResponse, InitProducerIdResponse, MetadataRequest, MetadataResponse,
 };
 use ottla_protocol::{
-    ApiKey, Decoder, Encoder, ErrorCode, Message as _, Response, decode_request_header, encode_response,
+    ApiKey, Decoder, Encoder, ErrorCode, Message as _, Response, Uuid, decode_request_header, encode_response,
 };
 
 use crate::{Consumer, LinkEffect, LinkEvent, LinkId, Producer, SessionConfig, Target};
@@ -41,6 +41,7 @@ pub struct Brokers {
     pub now_ms: u64,
     /// Leaders of the partitions with their epochs.
     pub leaders: Vec<(i32, i32)>,
+    pub topic_id: Uuid,
     /// Ports that refuse connections.
     pub refused: BTreeSet<u16>,
     /// The answer to InitProducerId.
@@ -57,6 +58,7 @@ impl Brokers {
         Self {
             now_ms: 1_000,
             leaders: leaders.to_vec(),
+            topic_id: Uuid::ZERO,
             refused: BTreeSet::new(),
             producer_id: InitProducerIdResponse { producer_id: 7, ..Default::default() },
             answers_in_order: false,
@@ -89,6 +91,7 @@ impl Brokers {
         };
         let topic = MetadataResponseTopic {
             name: Some("t".into()),
+            topic_id: self.topic_id,
             error_code: if self.leaders.is_empty() { ErrorCode::UnknownTopicOrPartition.code() } else { 0 },
             partitions: self.leaders.iter().enumerate().map(partition).collect(),
             ..MetadataResponseTopic::default()

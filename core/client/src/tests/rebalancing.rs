@@ -6,7 +6,7 @@ use ottla_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use ottla_protocol::messages::{FetchResponse, HeartbeatResponse, OffsetCommitRequest, OffsetCommitResponse};
-use ottla_protocol::{ApiKey, ErrorCode, Message as _};
+use ottla_protocol::{ApiKey, ErrorCode, Message as _, Uuid};
 
 use super::brokers::{Asked, Brokers};
 use super::consuming::{batch, fetch_offset, fetched, member_that_commits};
@@ -25,6 +25,10 @@ struct Group {
 
 impl Group {
     fn joined() -> Self {
+        Self::joined_in(Uuid::ZERO)
+    }
+
+    fn joined_in(topic_id: Uuid) -> Self {
         let options = ConsumerOptions { coordinator_backoff_ms: 100, ..ConsumerOptions::default() };
         let mut group = Self {
             brokers: Brokers::new(&[(1, 0)]),
@@ -33,6 +37,7 @@ impl Group {
             commit_errors: Vec::new(),
             commits: Vec::new(),
         };
+        group.brokers.topic_id = topic_id;
         group.consumer.announce_rebalances();
         group.pass(200);
         assert_eq!(group.consumer.take_rebalance(), Some(Rebalance::Assigned(vec![("t".into(), 0)])));
@@ -82,6 +87,33 @@ fn commit_response(asked: &Asked, error: ErrorCode) -> Bytes {
     let partitions = vec![OffsetCommitResponsePartition { partition_index: 0, error_code: error.code() }];
     let topics = vec![OffsetCommitResponseTopic { name: "t".into(), partitions, ..Default::default() }];
     asked.with(&OffsetCommitResponse { topics, ..Default::default() })
+}
+
+#[test]
+fn a_commit_that_is_retried_after_its_topic_was_created_again_names_the_old_topic() {
+    let [old, new] = [1, 2].map(Uuid::from_u128);
+    let mut group = Group::joined_in(old);
+    group.commit(0, 31);
+    group.brokers.topic_id = new;
+    let mut named = Vec::new();
+    group.brokers.pass(&mut group.consumer, 1_500, |asked| match asked.api {
+        ApiKey::OffsetCommit => {
+            named.push(
+                OffsetCommitRequest::decode(&mut asked.body, asked.version).unwrap().topics[0].topic_id,
+            );
+            let error = if named.len() < 12 {
+                ErrorCode::CoordinatorLoadInProgress
+            } else {
+                ErrorCode::UnknownTopicId
+            };
+            Some(commit_response(asked, error))
+        }
+        ApiKey::Heartbeat => Some(asked.with(&HeartbeatResponse::default())),
+        ApiKey::Fetch => Some(asked.with(&FetchResponse { error_code: -1, ..Default::default() })),
+        _ => answer(asked),
+    });
+    assert_eq!(named, [old; 12]);
+    assert_eq!(group.outcomes(), [Err(ErrorCode::UnknownTopicOrPartition)]);
 }
 
 #[test]
