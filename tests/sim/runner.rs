@@ -42,7 +42,7 @@ pub struct Kind {
     pub coverage: Coverage,
 }
 
-/// What a long run is expected to have met.
+/// The faults and checkers that a long run is expected to exercise.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Coverage {
     /// Not everything, since a preset leaves features out.

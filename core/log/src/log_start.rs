@@ -58,6 +58,18 @@ fn highest_possible_start<S: LogStore>(store: &mut S, dir: &str) -> Result<Optio
 }
 
 impl<S: LogStore> Log<S> {
+    /// Returns the log start offset that the next flush makes durable.
+    #[doc(hidden)]
+    pub fn saved_start(&self) -> i64 {
+        self.saved_start
+    }
+
+    /// Has [`Log::save_start`] store the start again, unless it is `durable`.
+    #[doc(hidden)]
+    pub fn doubt_saved_start(&mut self, durable: i64) {
+        self.saved_start = self.saved_start.min(durable);
+    }
+
     /// Stores the log start offset, so that it survives a kill. A flush is due afterwards.
     #[doc(hidden)]
     pub fn save_start(&mut self, store: &mut S) -> Result<(), LogError> {
@@ -74,6 +86,7 @@ impl<S: LogStore> Log<S> {
         checkpoint::write_offset(store, &self.path(LOG_START_FILE), start)?;
         self.saved_start = start;
         self.start_changed = true;
+        self.directory_changed = true;
         Ok(())
     }
 }

@@ -35,6 +35,7 @@ mod last_batch;
 mod leftovers;
 mod outcomes;
 mod returned;
+mod short_files;
 
 /// What a log is opened with.
 #[derive(Clone, Debug)]
@@ -107,7 +108,19 @@ pub struct Recovery<S: LogStore> {
     /// The index of the first segment that is checked for such damage before it is walked.
     checked_from: Option<usize>,
     outcomes: Outcomes,
+    /// The recovery point, if the log's own files prove that it was synced up to there.
+    synced_end: Option<i64>,
+    /// The log directory was marked as cleanly stopped, whether or not the log fits that.
+    was_stopped: bool,
+    keeps: Keeps,
     started: Now,
+}
+
+/// The doubtful records that recovery keeps as damage, and does not cut.
+#[derive(Clone, Copy, Debug, Default)]
+struct Keeps {
+    unsynced_damage: bool,
+    missing_tail: bool,
 }
 
 impl<S: LogStore> Log<S> {
@@ -161,6 +174,22 @@ impl<S: LogStore> Recovery<S> {
         let is_repairable = checked_from.is_some() || !is_unsettled;
         let repairable_below =
             if is_repairable { options.recovery_point.min(options.high_watermark) } else { 0 };
+        if options.has_others && options.config.compact && !was_interrupted {
+            let completed = segments.partition_point(|segment| segment.base_offset <= repairable_below);
+            for (segment, whole) in segments.iter_mut().zip(&whole).take(completed.saturating_sub(1)) {
+                if *whole {
+                    short_files::mark_if_short(store, segment)?;
+                }
+            }
+        }
+        let was_stopped = options.clean_shutdown;
+        // The checkpoint alone is no proof, since its line may be a deleted topic's.
+        let synced_end = Some(options.recovery_point).filter(|end| {
+            !is_unsettled
+                && (was_stopped || options.high_watermark >= *end)
+                && options.log_start_offset < *end
+                && leftovers::offsets(&entries, SNAPSHOT_SUFFIX).contains(end)
+        });
         if options.config.planted.is(Mutation::LogStartForgotten) {
             options.log_start_offset = 0;
         }
@@ -272,8 +301,25 @@ impl<S: LogStore> Recovery<S> {
             repairable_below,
             checked_from,
             outcomes,
+            synced_end: synced_end.filter(|_| !is_believed),
+            was_stopped,
+            keeps: Keeps::default(),
             started: now,
         })
+    }
+
+    /// Keeps damage among unsynced records in a sole replica too, unless it may be a torn write.
+    /// The log's owner must be able to serve a damaged log.
+    #[doc(hidden)]
+    pub fn keep_unsynced_damage(&mut self) {
+        self.keeps.unsynced_damage = true;
+    }
+
+    /// Takes synced records that are missing at the log's end for damage. A replica that may be
+    /// elected needs this, since it would not fetch them again.
+    #[doc(hidden)]
+    pub fn keep_missing_tail(&mut self) {
+        self.keeps.missing_tail = true;
     }
 
     /// Walks over about `budget` bytes. True when there is nothing left to do but
@@ -285,14 +331,31 @@ impl<S: LogStore> Recovery<S> {
             Err(LogError::Corrupt { .. }) if self.may_have_repairable_damage() => {
                 let base_offset =
                     self.log.segments.get(self.current).map_or(0, |segment| segment.base_offset);
-                self.log.mark_damaged(store, base_offset)?;
-                let restarted =
-                    Self::start_tiered(store, self.started, self.options.clone(), self.log.is_tiered)?;
-                *self = Self { outcomes: std::mem::take(&mut self.outcomes), ..restarted };
-                Ok(false)
+                self.begin_again(store, base_offset)
+            }
+            Ok(true) if let Some(synced_end) = self.take_missing_end() => {
+                short_files::mark_missing_tail(store, &self.log, self.started, self.next_offset, synced_end)?;
+                self.options.clean_shutdown = self.was_stopped;
+                let last_base_offset = self.log.active().map_or(0, |active| active.base_offset);
+                self.begin_again(store, self.producers.skipped_offset().unwrap_or(last_base_offset))
             }
             stepped => stepped,
         }
+    }
+
+    /// Returns the offset that a log which was walked to its end should have reached, once.
+    fn take_missing_end(&mut self) -> Option<i64> {
+        self.synced_end.take().filter(|end| self.keeps.missing_tail && self.next_offset < *end)
+    }
+
+    /// Starts over, and checks the segments for damage from the one that holds `offset` on.
+    fn begin_again(&mut self, store: &mut S, offset: i64) -> Result<bool, LogError> {
+        self.log.mark_damaged(store, offset)?;
+        let restarted = Self::start_tiered(store, self.started, self.options.clone(), self.log.is_tiered)?;
+        let Self { synced_end, was_stopped, keeps, .. } = *self;
+        let outcomes = std::mem::take(&mut self.outcomes);
+        *self = Self { outcomes, synced_end, was_stopped, keeps, ..restarted };
+        Ok(false)
     }
 
     /// Tells whether a bad batch at the present position calls for a check of the segment.
@@ -533,7 +596,7 @@ impl<S: LogStore> Recovery<S> {
                 Ok(0)
             }
             Err(ScanError::Torn(reason)) if whole && !self.options.clean_shutdown && !is_repairable => {
-                if self.options.has_others
+                if (self.options.has_others || self.keeps.unsynced_damage)
                     && let Some(damage) = segment.untorn_damage_at(store, position, self.next_offset)?
                 {
                     match segment.damage.last_mut().filter(|last| last.positions.end == position) {

@@ -5,7 +5,7 @@ use std::io::IoSlice;
 use super::*;
 use crate::record::{Batch, BatchBuilder, BatchOptions, Compressors, EndTxnMarker};
 use crate::tests::{DIR, append, batch, batch_of, fresh, now, options, read_bases, small};
-use crate::{FetchIsolation, MemoryStore, OpenLog};
+use crate::{FetchIsolation, LogConfig, MemoryStore, OpenLog, Recovery};
 
 #[derive(Clone)]
 struct Replica {
@@ -59,6 +59,22 @@ impl Replica {
         self
     }
 
+    /// Opens the log as a partition does that may be elected.
+    fn recover(&mut self, options: OpenLog) {
+        let mut recovery = Recovery::start(&mut self.store, now(0), options).unwrap();
+        recovery.keep_unsynced_damage();
+        recovery.keep_missing_tail();
+        while !recovery.step(&mut self.store, u64::MAX).unwrap() {}
+        self.log = recovery.finish(&mut self.store, now(0)).unwrap().0;
+    }
+
+    fn cut_to(&self, bytes: usize) -> Self {
+        let mut replica = self.clone();
+        let file = replica.store.open(&first_segment()).unwrap();
+        replica.store.truncate(&file, bytes as u64).unwrap();
+        replica
+    }
+
     fn read(&mut self, offset: i64) -> Result<Bytes, LogError> {
         let read = self.log.read(&mut self.store, offset, 1 << 20, FetchIsolation::LogEnd, true, None)?;
         self.log.check_read(&mut self.store, offset, &read)?;
@@ -67,7 +83,9 @@ impl Replica {
 
     fn repair(&mut self, mut source: Option<&mut Self>) {
         let Self { store, log } = self;
-        log.suspect_offsets(0..1);
+        if !log.needs_repair() {
+            log.suspect_offsets(0..1);
+        }
         let mut repair = Repair::start(store, log, now(0), 0).unwrap().unwrap();
         loop {
             match repair.step(store, log, now(0)).unwrap() {
@@ -144,8 +162,7 @@ fn replicas_that_are_damaged_in_different_places_repair_each_other() {
 #[test]
 fn among_unsynced_records_a_flipped_bit_is_kept_and_a_lost_sector_ends_the_log() {
     let recovered = |mut replica: Replica| {
-        let options = OpenLog { has_others: true, ..options(small()) };
-        replica.log = Log::open(&mut replica.store, now(0), options).unwrap().0;
+        replica.recover(options(small()));
         (replica.log.log_end_offset(), replica.damaged_offsets())
     };
     // The first value is all zeros, and the second all ones.
@@ -226,4 +243,60 @@ fn a_damaged_abort_marker_is_replaced_by_the_old_index_or_waits_for_the_repair()
         [(0, 2)]
     );
     assert!(replica.store.open(&format!("{DIR}/{DAMAGED_FILE}")).is_err());
+}
+
+#[test]
+fn synced_records_that_the_last_file_has_lost_are_copied_again() {
+    let mut sound = plain();
+    sound.log.close(&mut sound.store, now(0)).unwrap();
+    for bytes in [0, 30, 2 * batch_bytes(), 2 * batch_bytes() + 70] {
+        for (clean_shutdown, high_watermark) in [(true, 2), (true, 10), (false, 10)] {
+            let options = OpenLog {
+                recovery_point: 10,
+                high_watermark,
+                clean_shutdown,
+                has_others: true,
+                ..options(small())
+            };
+            let mut replica = sound.cut_to(bytes);
+            replica.recover(options);
+            let kept = 2 * (bytes / batch_bytes()) as i64;
+            assert_eq!(replica.damaged_offsets(), [(kept, 10)], "{bytes} bytes, {high_watermark} committed");
+            replica.repair(Some(&mut sound));
+            assert!(!replica.log.needs_repair());
+            let read = [0, 2, 4, 6, 8].map(|offset| replica.read(offset).unwrap().slice(..batch_bytes()));
+            assert!(read.concat() == sound.bytes());
+        }
+    }
+}
+
+#[test]
+fn a_deleted_topics_checkpoint_adds_no_damage() {
+    let mut replica = plain();
+    replica.recover(OpenLog {
+        recovery_point: 500,
+        high_watermark: 500,
+        has_others: true,
+        ..options(small())
+    });
+    assert_eq!((replica.log.log_end_offset(), replica.damaged_offsets()), (10, Vec::new()));
+}
+
+#[test]
+fn an_emptied_segment_of_a_compacted_log_is_copied_again() {
+    let mut sound = plain();
+    sound.log.roll(&mut sound.store, now(0), 10).unwrap();
+    sound.log.close(&mut sound.store, now(0)).unwrap();
+    let mut replica = sound.cut_to(0);
+    let options = options(LogConfig { compact: true, ..small() });
+    replica.recover(OpenLog {
+        recovery_point: 10,
+        high_watermark: 10,
+        clean_shutdown: true,
+        has_others: true,
+        ..options
+    });
+    assert_eq!(replica.damaged_offsets(), [(0, 10)]);
+    replica.repair(Some(&mut sound));
+    assert!(replica.bytes() == sound.bytes());
 }

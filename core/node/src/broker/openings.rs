@@ -87,6 +87,8 @@ pub(super) struct OpenWith<'a> {
     pub checkpoints: &'a Checkpoints,
     /// Other brokers have replicas.
     pub has_others: bool,
+    /// The controller may elect this replica as it is.
+    pub is_electable: bool,
 }
 
 impl<S: LogStore> Openings<S> {
@@ -291,7 +293,11 @@ fn start<S: LogStore>(
 ) -> Result<Box<Opening<S>>, String> {
     let place = with.checkpoints.of(with.name, id.topic_id, None).ok_or("its directory is offline")?;
     let (config, is_clean) = (with.config.clone(), with.checkpoints.is_clean(place.log_dir));
-    Opening::start(cx, id, with.broker, config, place, is_clean, with.has_others).map(Box::new)
+    let mut opening = Opening::start(cx, id, with.broker, config, place, is_clean, with.has_others)?;
+    if with.has_others && with.is_electable {
+        opening.expect_election();
+    }
+    Ok(Box::new(opening))
 }
 
 /// A partition's name, while its topic is there.

@@ -134,10 +134,10 @@ pub struct Shard<S: LogStore> {
 /// What a sync is for.
 #[derive(Clone, Copy, Debug)]
 enum Purpose {
-    /// The log will be durable up to this offset, of this generation.
-    Flush(TopicIdPartition, (i64, u32)),
-    /// The same for a partition that is idle.
-    Rest(TopicIdPartition, (i64, u32)),
+    /// A flush that was due.
+    Flush(syncing::Flush),
+    /// The flush of a partition that is idle.
+    Rest(syncing::Flush),
     /// The cleaner goes on.
     Cleaning(TopicIdPartition),
     /// The repair of a damaged segment goes on.
@@ -305,8 +305,8 @@ impl<S: LogStore> Shard<S> {
             self.maybe_ask_cleaners(cx, id);
             let Some(partition) = self.partitions.get_mut(&id) else { continue };
             partition.tick(cx);
-            if let Some((targets, reached)) = partition.to_sync(cx) {
-                self.sync(cx, targets, Purpose::Flush(id, reached));
+            if let Some(plan) = partition.to_sync(cx) {
+                self.begin_flush(cx, id, plan, Purpose::Flush);
             }
             self.mark_changed(id);
         }

@@ -162,8 +162,8 @@ impl<'a> PartitionChange<'a> {
         self.adding.clear();
     }
 
-    /// Who left the ISR with every committed record, and has not come back to it. A replica that a
-    /// reassignment has removed has deleted its log, even if a later one adds it again.
+    /// Lists the replicas that have left the ISR with every committed record, and are not back. A
+    /// replica that a reassignment removed has deleted its log, even if a later one adds it again.
     fn eligible(&self) -> Vec<i32> {
         if self.isr.len() >= self.min_isr {
             return Vec::new();

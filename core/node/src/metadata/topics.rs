@@ -69,6 +69,11 @@ impl PartitionRegistration {
         }
     }
 
+    /// Tells whether a clean election may choose a broker's replica (KIP-966).
+    pub(crate) fn is_electable(&self, broker: i32) -> bool {
+        self.isr.contains(&broker) || self.elr.contains(&broker)
+    }
+
     /// The directory that a broker's replica is assigned to, if it is one of its own.
     pub fn directory_of(&self, broker: i32) -> Option<Uuid> {
         const RESERVED: [Uuid; 3] = [DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED, DIRECTORY_LOST];

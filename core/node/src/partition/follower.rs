@@ -82,7 +82,7 @@ impl<S: LogStore> Partition<S> {
         let is_following = matches!(self.role, Role::Follower) && self.failure.is_none() && self.has_room;
         (is_following && self.unsynced().is_none()).then(|| FetchPosition {
             fetch_offset: self.log.log_end_offset(),
-            log_start_offset: self.log.log_start_offset(),
+            log_start_offset: self.acknowledged_start(),
             current_leader_epoch: self.leader_epoch,
             last_fetched_epoch: if self.is_planted(Mutation::DivergenceNotAsked) {
                 -1

@@ -77,6 +77,8 @@ pub struct Partition<S: LogStore> {
     hint: Option<ReadHint>,
     /// Nothing is committed before it is durable (`ottla.log.sync=batch`).
     syncs_first: bool,
+    /// The log start offset as of the last completed sync.
+    durable_start: i64,
     /// Its directory takes writes.
     has_room: bool,
     /// Why it does not serve, when it does not.
@@ -304,6 +306,18 @@ impl<S: LogStore> Partition<S> {
         }
         self.save_log_start(cx)?;
         Ok(self.log.log_start_offset())
+    }
+
+    /// Returns the offset below which this replica counts as having deleted its records. With
+    /// `ottla.log.sync=batch`, no power loss may bring those back.
+    fn acknowledged_start(&self) -> i64 {
+        let start = self.log.log_start_offset();
+        if self.syncs_first { start.min(self.durable_start) } else { start }
+    }
+
+    /// Notes that a sync has made this log start offset durable.
+    pub(crate) fn start_synced(&mut self, log_start_offset: i64) {
+        self.durable_start = log_start_offset;
     }
 
     fn save_log_start(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<(), ErrorCode> {

@@ -27,6 +27,8 @@ pub struct Opening<S: LogStore> {
     log_dir: LogDirId,
     config: Arc<TopicConfig>,
     cleaned_up_to: Option<i64>,
+    /// After a kill, only the checkpoint's log start offset is known to be on the disk.
+    durable_start: i64,
     syncs_first: bool,
     recovery: Recovery<S>,
 }
@@ -68,8 +70,15 @@ impl<S: LogStore> Opening<S> {
             has_others,
         };
         let recovery = Recovery::start_tiered(cx.store, cx.now, options, config.remote_storage_enable);
-        let recovery = recovery.map_err(|error| refused(cx, log_dir, &name, &error))?;
-        Ok(Self { id, name, log_dir, config, cleaned_up_to, syncs_first, recovery })
+        let mut recovery = recovery.map_err(|error| refused(cx, log_dir, &name, &error))?;
+        recovery.keep_unsynced_damage();
+        let durable_start = if syncs_first && !clean_shutdown { place.log_start_offset } else { i64::MAX };
+        Ok(Self { id, name, log_dir, config, cleaned_up_to, durable_start, syncs_first, recovery })
+    }
+
+    /// Notes that the replica may be elected before it has fetched from a leader.
+    pub(crate) fn expect_election(&mut self) {
+        self.recovery.keep_missing_tail();
     }
 
     /// Reads and checks about `budget` bytes, which it takes off. True when there is nothing left
@@ -91,10 +100,11 @@ impl<S: LogStore> Opening<S> {
 
     /// The partition, open.
     pub fn finish(self, cx: &mut Cx<'_, S, impl Told>) -> Result<Partition<S>, String> {
-        let Self { id, name, log_dir, config, cleaned_up_to, syncs_first, recovery } = self;
+        let Self { id, name, log_dir, config, cleaned_up_to, durable_start, syncs_first, recovery } = self;
         let recovered = recovery.finish(cx.store, cx.now);
         let (mut log, report) = recovered.map_err(|error| refused(cx, log_dir, &name, &error))?;
         log.set_cleaned_up_to(cleaned_up_to);
+        log.doubt_saved_start(durable_start);
         let found = partition_metadata::read(cx.store, log.dir()).and_then(|found| match found {
             None => partition_metadata::write(cx.store, log.dir(), id.topic_id).map(|()| id.topic_id),
             Some(found) => Ok(found),
@@ -112,6 +122,7 @@ impl<S: LogStore> Opening<S> {
             id,
             name,
             log_dir,
+            durable_start: log.saved_start(),
             log,
             rules: rules(&config),
             config,

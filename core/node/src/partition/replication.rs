@@ -75,9 +75,8 @@ impl<S: LogStore> Partition<S> {
     pub(crate) fn assign_peers(&mut self, node_id: i32, registration: &PartitionRegistration) {
         self.peers.clone_from(&registration.replicas);
         self.peers.retain(|broker| *broker != node_id);
-        let is_being_added = registration.adding_replicas.contains(&node_id)
-            && !registration.isr.contains(&node_id)
-            && !registration.elr.contains(&node_id);
+        let is_being_added =
+            registration.adding_replicas.contains(&node_id) && !registration.is_electable(node_id);
         if matches!(self.role, Role::Idle) && is_being_added && self.is_compacted() {
             // Its files may date from an earlier assignment, after which no cleaner waited for it.
             self.doubtful_from = Some(self.log.log_start_offset());
@@ -300,10 +299,10 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// The first offset that all replicas have which are alive: below it nothing is left anywhere.
-    pub fn low_watermark(&self, is_alive: impl Fn(i32) -> bool) -> i64 {
+    /// Returns the lowest log start offset of this replica and the followers that count.
+    pub fn low_watermark(&self, counts: impl Fn(i32) -> bool) -> i64 {
         let followers = self.leadership().map(Leadership::followers).unwrap_or_default();
-        let starts = followers.iter().filter(|it| is_alive(it.broker)).map(|it| it.log_start_offset);
-        starts.fold(self.log.log_start_offset(), i64::min)
+        let starts = followers.iter().filter(|it| counts(it.broker)).map(|it| it.log_start_offset);
+        starts.fold(self.acknowledged_start(), i64::min)
     }
 }

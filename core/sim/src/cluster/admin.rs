@@ -135,7 +135,8 @@ impl Scenario {
     fn note_success(&mut self, attempt: &Attempt) {
         let operation = &attempt.operation;
         let Some((id, length_before)) = attempt.partition else { return self.admin.ledger.note_success() };
-        let mut witnesses = self.registration(id).map(|known| known.isr.to_vec()).unwrap_or_default();
+        let electable = self.registration(id).map(|known| [&known.isr[..], &known.elr].concat());
+        let mut witnesses = electable.unwrap_or_default();
         witnesses.retain(|node| !self.weak.contains(node));
         let history = self.model.histories.get_mut(&id).expect("a known partition");
         let has_written = history.end() > length_before;

@@ -250,7 +250,7 @@ impl Scenario {
             Some(deleted) => self.promises.check(Promise::DeletionKept, start >= *deleted, || {
                 format!("{name} was deleted below {deleted}, and starts at {start} on {node}, which leads")
             }),
-            // As in Apache Kafka, a deletion skips a fenced replica, which may lead later.
+            // A last known leader, or one that has lost unsynced writes, may lack the deletion.
             None => history.deleted_below.retain(|_, deleted| *deleted <= start),
         }
         if is_held {

@@ -37,7 +37,7 @@ pub(super) type Place = (TopicIdPartition, i64);
 pub(super) struct Model {
     /// The newest metadata that any node has ever published.
     pub metadata: Option<Arc<Published>>,
-    /// Those of deleted topics too.
+    /// The histories of all partitions, deleted ones included.
     pub histories: BTreeMap<TopicIdPartition, History>,
     /// All records of the workloads. A record carries its index here as its number.
     pub records: Vec<Sent>,

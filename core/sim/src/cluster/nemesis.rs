@@ -209,11 +209,11 @@ impl Scenario {
         true
     }
 
-    /// Notes that a broker may lose records and log start offsets that it has had.
+    /// Notes that a broker may lose the records and log start offsets that it has not synced.
     pub(super) fn weaken(&mut self, id: i32) {
         self.weak.extend(self.shape.brokers.contains(&id).then_some(id));
-        for history in self.model.histories.values_mut() {
-            history.deleted_below.remove(&id);
+        if !self.shape.syncs_first {
+            self.model.histories.values_mut().for_each(|history| _ = history.deleted_below.remove(&id));
         }
     }
 

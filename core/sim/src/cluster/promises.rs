@@ -10,7 +10,7 @@ pub enum Promise {
     OneLeaderPerEpoch,
     /// So has the quorum.
     OneActiveController,
-    /// What was committed stays, wherever the leadership goes.
+    /// Every leader has all committed records.
     CommittedKept,
     /// In-sync replicas have all committed records.
     InSyncHaveCommitted,
@@ -122,7 +122,7 @@ impl Promise {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Promises {
     pub of_cluster: Checks<Promise>,
-    /// Those that a lone broker has to pass too.
+    /// The checks that clusters share with the lone broker.
     pub of_logs: Checks<Checker>,
 }
 

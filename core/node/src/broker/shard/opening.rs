@@ -48,8 +48,10 @@ impl<S: LogStore> Shard<S> {
         let config = &topic_config(&mut self.topic_config, &self.in_force, image, &name.topic);
         let registered = image.partition(id.topic_id, id.partition);
         let has_others = registered.is_some_and(|registered| registered.replicas.len() > 1);
+        let is_electable = registered
+            .is_some_and(|registered| registered.leader < 0 || registered.is_electable(self.config.node_id));
         let (broker, checkpoints) = (&self.in_force, &self.checkpoints);
-        let with = OpenWith { name: &name, broker, config, checkpoints, has_others };
+        let with = OpenWith { name: &name, broker, config, checkpoints, has_others, is_electable };
         match self.openings.step(cx, id, budget, with) {
             Opened::Ready(partition) => {
                 self.partitions.insert(id, partition);

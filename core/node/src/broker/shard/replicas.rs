@@ -123,21 +123,30 @@ impl<S: LogStore> Shard<S> {
         let partition = self.partitions.get_mut(&part.partition).ok_or(absent)?;
         let has_committed = partition.follower_fetched(cx, part, replica, broker_epoch)?;
         self.replicas.proposals.extend(partition.take_proposal());
-        if self.acknowledgements.awaits(part.partition, Until::Deleted) {
-            let low_watermark = self.low_watermark(part.partition);
-            let deleted = self.acknowledgements.reached(part.partition, Until::Deleted, low_watermark, None);
-            for (token, response) in deleted {
-                self.reply(cx, token, response);
-            }
-        }
+        self.acknowledge_deletions(cx, part.partition);
         Ok(has_committed)
     }
 
-    /// The first offset that every replica has which is alive.
+    /// Responds to the DeleteRecords requests that the low watermark has reached.
+    pub(super) fn acknowledge_deletions(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
+        if self.acknowledgements.awaits(id, Until::Deleted) {
+            let low_watermark = self.low_watermark(id);
+            for (token, response) in self.acknowledgements.reached(id, Until::Deleted, low_watermark, None) {
+                self.reply(cx, token, response);
+            }
+        }
+    }
+
+    /// Returns the lowest log start offset of the replicas that are alive or may be elected. Apache
+    /// Kafka leaves out a fenced eligible replica, whose election brings deleted records back.
     pub(super) fn low_watermark(&self, id: TopicIdPartition) -> i64 {
         let image = &self.published.image;
-        let is_alive = |broker| image.broker(broker).is_some_and(|broker| !broker.fenced);
-        self.partitions.get(&id).map_or(-1, |partition| partition.low_watermark(is_alive))
+        let registration = image.partition(id.topic_id, id.partition);
+        let counts = |broker| {
+            image.broker(broker).is_some_and(|broker| !broker.fenced)
+                || registration.is_some_and(|registration| registration.is_electable(broker))
+        };
+        self.partitions.get(&id).map_or(-1, |partition| partition.low_watermark(counts))
     }
 
     /// The replica that a consumer had better read from, if that is another one.

@@ -398,8 +398,8 @@ impl<S: LogStore> Shard<S> {
     /// wait for a sync.
     pub(super) fn flush(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let Some(partition) = self.partitions.get_mut(&id) else { return };
-        if let Some((targets, reached)) = partition.to_sync(cx) {
-            self.sync(cx, targets, Purpose::Flush(id, reached));
+        if let Some(plan) = partition.to_sync(cx) {
+            self.begin_flush(cx, id, plan, Purpose::Flush);
         } else if partition.failure().is_some() {
             self.refuse_unsynced(cx, id, ErrorCode::KafkaStorageError);
         }

@@ -13,7 +13,36 @@ use crate::broker::log_dirs::LogDirsEvent;
 use crate::machine::{Cx, Effect, SyncCompletion, SyncOutcome, SyncTarget, Waiter};
 use crate::partition::Partition;
 
+/// The state of a log that a sync under way makes durable.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Flush {
+    partition: TopicIdPartition,
+    /// The next recovery point, and the log's generation.
+    reached: (i64, u32),
+    log_start_offset: i64,
+}
+
 impl<S: LogStore> Shard<S> {
+    /// Starts the sync that a partition has just planned.
+    pub(super) fn begin_flush(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        id: TopicIdPartition,
+        (targets, reached): (Vec<SyncTarget<S>>, (i64, u32)),
+        purpose: fn(Flush) -> Purpose,
+    ) {
+        let log_start_offset = self.partitions.get(&id).map_or(0, |partition| partition.log().saved_start());
+        self.sync(cx, targets, purpose(Flush { partition: id, reached, log_start_offset }));
+    }
+
+    fn end_flush(&mut self, cx: &mut Cx<'_, S>, flush: Flush, outcome: &SyncOutcome) {
+        if let (Some(partition), SyncOutcome::Done) = (self.partitions.get_mut(&flush.partition), outcome) {
+            partition.start_synced(flush.log_start_offset);
+        }
+        self.flushed(cx, flush.partition, flush.reached, outcome);
+        self.acknowledge_deletions(cx, flush.partition);
+    }
+
     pub(super) fn sync(&mut self, cx: &mut Cx<'_, S>, targets: Vec<SyncTarget<S>>, purpose: Purpose) {
         let token = self.next_sync;
         self.next_sync += 1;
@@ -30,12 +59,10 @@ impl<S: LogStore> Shard<S> {
         let plans: Vec<_> = self
             .partitions
             .iter_mut()
-            .filter_map(|(id, partition)| {
-                partition.close(cx).map(|(targets, reached)| (*id, targets, reached))
-            })
+            .filter_map(|(id, partition)| Some((*id, partition.close(cx)?)))
             .collect();
-        for (id, targets, reached) in plans {
-            self.sync(cx, targets, Purpose::Flush(id, reached));
+        for (id, plan) in plans {
+            self.begin_flush(cx, id, plan, Purpose::Flush);
         }
         self.stopped_when_synced(cx);
     }
@@ -57,10 +84,10 @@ impl<S: LogStore> Shard<S> {
     pub(super) fn synced(&mut self, cx: &mut Cx<'_, S>, token: u64, outcome: &SyncOutcome) {
         let Some(purpose) = self.syncs.remove(&token) else { return };
         match purpose {
-            Purpose::Flush(id, reached) => self.flushed(cx, id, reached, outcome),
-            Purpose::Rest(id, reached) => {
+            Purpose::Flush(flush) => self.end_flush(cx, flush, outcome),
+            Purpose::Rest(flush) => {
                 self.rests -= 1;
-                self.flushed(cx, id, reached, outcome);
+                self.end_flush(cx, flush, outcome);
                 self.sync_idle(cx);
             }
             Purpose::Cleaning(id) => {
@@ -73,8 +100,9 @@ impl<S: LogStore> Shard<S> {
             Purpose::Opening(log_dir) if !self.stopping => {
                 for (partition, reached) in self.openings.synced(log_dir) {
                     let id = partition.id();
+                    let log_start_offset = partition.log().saved_start();
                     self.partitions.insert(id, partition);
-                    self.flushed(cx, id, reached, outcome);
+                    self.end_flush(cx, Flush { partition: id, reached, log_start_offset }, outcome);
                     self.opened(cx, id);
                 }
                 self.sync_opened(cx);
@@ -134,9 +162,9 @@ impl<S: LogStore> Shard<S> {
         {
             self.resting.set(id, None);
             let plan = self.partitions.get_mut(&id).and_then(|partition| partition.rest(cx));
-            if let Some((targets, reached)) = plan {
+            if let Some(plan) = plan {
                 self.rests += 1;
-                self.sync(cx, targets, Purpose::Rest(id, reached));
+                self.begin_flush(cx, id, plan, Purpose::Rest);
             }
         }
     }

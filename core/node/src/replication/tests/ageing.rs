@@ -88,10 +88,9 @@ fn a_tombstone_stays_on_every_replica_until_the_absent_one_has_applied_it() {
 fn an_acknowledged_deletion_survives_a_kill_of_all_replicas() {
     let mut cluster = cluster();
     (0..5).for_each(|_| write(&mut cluster, "k", Some("v")));
-    let parts = vec![DeleteRecordsPart { index: 0, partition: ID, offset: 3 }];
-    let number = cluster.ask(1, DataRequest::DeleteRecords { timeout_ms: 5_000, parts });
+    let number = delete_below(&mut cluster, 3);
     cluster.advance(1_000);
-    assert!(matches!(cluster.answer(number), Some(DataResponse::Deleted(parts)) if parts == [(0, Ok(3))]));
+    assert!(is_deleted(&mut cluster, number));
     (1..=3).for_each(|broker| cluster.kill(broker));
     for broker in (1..=3).rev() {
         cluster.start(broker);
@@ -130,5 +129,52 @@ fn damage_without_a_sound_copy_is_reported_and_the_replicas_serve_the_rest() {
         let sizes =
             [0, 1, 2].map(|offset| read(&mut cluster, broker, offset, consumer()).map(|read| read.size()));
         assert_eq!(sizes, [Ok(1_070), Err(ErrorCode::CorruptMessage), Ok(3_210)]);
+    }
+}
+
+fn delete_below(cluster: &mut Cluster, offset: i64) -> u64 {
+    let parts = vec![DeleteRecordsPart { index: 0, partition: ID, offset }];
+    cluster.ask(1, DataRequest::DeleteRecords { timeout_ms: 5_000, parts })
+}
+
+fn is_deleted(cluster: &mut Cluster, number: u64) -> bool {
+    matches!(cluster.answer(number), Some(DataResponse::Deleted(parts)) if parts[0].1.is_ok())
+}
+
+#[test]
+fn a_deletion_waits_for_a_fenced_replica_that_may_be_elected() {
+    let mut cluster = with_min_isr();
+    (0..5).for_each(|_| write(&mut cluster, "k", Some("v")));
+    for id in [2, 3] {
+        cluster.kill(id);
+        cluster.publish(vec![FenceBrokerRecord { id, epoch: 10 }.into()]);
+    }
+    cluster.change(PartitionChangeRecord {
+        isr: Some(vec![1]),
+        eligible_leader_replicas: Some(vec![2]),
+        ..unchanged()
+    });
+    let number = delete_below(&mut cluster, 3);
+    cluster.advance(1_000);
+    assert!(cluster.answer(number).is_none());
+
+    cluster.publish(vec![registration(2, 10)]);
+    cluster.start(2);
+    cluster.advance(2_000);
+    assert!(is_deleted(&mut cluster, number));
+}
+
+#[test]
+fn a_deletion_waits_for_the_syncs_of_all_replicas_if_appends_do() {
+    for slow in [1, 3] {
+        let mut cluster = Cluster::new(|config| config.ottla_log_sync = "batch".to_owned());
+        (0..5).for_each(|_| write(&mut cluster, "k", Some("v")));
+        cluster.hold_syncs(slow);
+        let number = delete_below(&mut cluster, 3);
+        cluster.advance(2_000);
+        assert!(cluster.answer(number).is_none(), "broker {slow}");
+        cluster.release_syncs();
+        cluster.advance(2_000);
+        assert!(is_deleted(&mut cluster, number), "broker {slow}");
     }
 }

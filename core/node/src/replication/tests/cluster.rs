@@ -71,6 +71,8 @@ pub struct Cluster {
     next: u64,
     /// Where brokers say that their replicas are, since the last look.
     pub placed: Vec<(i32, Uuid)>,
+    /// A broker whose syncs do not complete, and their tokens.
+    held_syncs: Option<(i32, Vec<u64>)>,
 }
 
 impl Cluster {
@@ -110,6 +112,7 @@ impl Cluster {
             planted,
             next: 0,
             placed: Vec::new(),
+            held_syncs: None,
         };
         let mut records: Vec<MetadataRecord> = (1..=3).map(|id| registration(id, 10)).collect();
         records.push(TopicRecord { name: topic.into(), topic_id: TOPIC_ID }.into());
@@ -244,6 +247,20 @@ impl Cluster {
         self.deaf.remove(&id);
         self.break_links(|one, other| one == id || other == id);
         self.settle();
+    }
+
+    pub fn hold_syncs(&mut self, id: i32) {
+        self.held_syncs = Some((id, Vec::new()));
+    }
+
+    pub fn release_syncs(&mut self) {
+        let (id, tokens) = self.held_syncs.take().unwrap();
+        for token in tokens {
+            self.drive(
+                id,
+                Message::Shard(ShardId(0), ShardEvent::Synced { token, outcome: SyncOutcome::Done }),
+            );
+        }
     }
 
     /// Two brokers hear nothing of each other from now on.
@@ -441,6 +458,12 @@ impl Cluster {
             for effect in effects.drain() {
                 match effect {
                     Effect::Tell(message) => queue.push_back(message),
+                    Effect::Sync { then, .. }
+                        if let Some((_, tokens)) =
+                            self.held_syncs.as_mut().filter(|(slow, _)| *slow == id) =>
+                    {
+                        tokens.push(then.token);
+                    }
                     Effect::Sync { then, .. } => {
                         let event = ShardEvent::Synced { token: then.token, outcome: SyncOutcome::Done };
                         queue.push_back(Message::Shard(ShardId(0), event));

@@ -20,7 +20,7 @@ pub struct History {
     pub entries: Vec<Entry>,
     /// Retention or DeleteRecords explains the absence of each record below this offset.
     pub removable_below: i64,
-    /// By node: the offset of the last DeleteRecords that was acknowledged while it was in sync.
+    /// By node: the offset of the last DeleteRecords that was acknowledged while it was electable.
     pub deleted_below: BTreeMap<i32, i64>,
     /// The offsets of the batches that were damaged on one replica.
     pub damaged: BTreeSet<i64>,

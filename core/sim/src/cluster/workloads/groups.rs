@@ -188,8 +188,8 @@ impl Group {
         })
     }
 
-    /// Finds a record below `end` that the group has missed. A commit names its topic, so a late
-    /// one may carry a position over from a deleted topic.
+    /// Finds a record below `end` that the group has missed. A lookup of offsets names its topic,
+    /// so a late response may carry a position over from a deleted topic.
     fn first_unread(&self, run: &Scenario, history: &History, end: i64) -> Option<i64> {
         let start = run.model.inherited_position_max(history);
         let mut owed = history.owed(start..end, run.model.latest_time).map(|entry| entry.offset);

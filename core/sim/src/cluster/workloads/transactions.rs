@@ -15,7 +15,7 @@ pub const TRANSACTION_TIMEOUT_MS: i32 = 4_000;
 #[derive(Clone, Debug, Default)]
 pub struct Transactions {
     producers: Vec<Transactor>,
-    /// Those of the copiers too.
+    /// All transactions so far, the copiers' included.
     pub attempts: Vec<Attempt>,
 }
 

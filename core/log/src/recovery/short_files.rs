@@ -1,0 +1,48 @@
+//! Turns synced records that a file has lost into damage, so that a repair copies them again.
+//!
+//! A file that was cut short at the end of a batch holds no bad byte. At the log's end it would
+//! look like a shorter log, and the other replicas would truncate theirs to match it. In a
+//! compacted log it would look like compaction. So recovery appends a few bytes that are no batch.
+
+use std::io::IoSlice;
+
+use ottla_base::time::Now;
+
+use crate::record::BATCH_HEADER_SIZE;
+use crate::{Log, LogError, LogStore, Segment, StoreError};
+
+/// Adds damage to a completed segment if its indexes name a batch beyond the end of its file.
+pub(super) fn mark_if_short<S: LogStore>(
+    store: &mut S,
+    segment: &mut Segment<S::File>,
+) -> Result<(), LogError> {
+    let last_indexed = segment.offset_index.last(store)?.map_or(0, |entry| entry.position);
+    if segment.time_index.entries() > 0 && last_indexed >= segment.size {
+        append_damage(store, segment)?;
+    }
+    Ok(())
+}
+
+/// Extends the files of a log that ends at `end` by damage up to `synced_end`.
+pub(super) fn mark_missing_tail<S: LogStore>(
+    store: &mut S,
+    log: &Log<S>,
+    now: Now,
+    end: i64,
+    synced_end: i64,
+) -> Result<(), LogError> {
+    // The repair may bring a whole segment's worth of records, so they get a file of their own.
+    let mut tail = match log.segments.last().filter(|last| last.base_offset == end) {
+        Some(empty) => empty.clone(),
+        None => Segment::create(store, &log.dir, end, now.wall)?,
+    };
+    append_damage(store, &mut tail)?;
+    Segment::create(store, &log.dir, synced_end, now.wall)?;
+    Ok(())
+}
+
+fn append_damage<S: LogStore>(store: &mut S, segment: &mut Segment<S::File>) -> Result<(), StoreError> {
+    store.append(&segment.log, &[IoSlice::new(&[0xff; BATCH_HEADER_SIZE])])?;
+    segment.size = segment.size.saturating_add(BATCH_HEADER_SIZE as u64);
+    Ok(())
+}
