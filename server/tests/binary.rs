@@ -3,9 +3,10 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
+use crate::process::OTTLA;
+use crate::wait::Wait;
 
 fn run(arguments: &[&str]) -> Output {
     Command::new(OTTLA).args(arguments).output().expect("the binary runs")
@@ -39,17 +40,14 @@ fn kill(signal: &str, pid: &str) {
 
 /// Its exit code, and what it said on standard error.
 fn end(mut child: Child) -> (Option<i32>, String) {
-    let begin = Instant::now();
-    while begin.elapsed() < Duration::from_secs(30) {
-        if let Some(status) = child.try_wait().expect("a child can be waited for") {
-            let mut said = String::new();
-            child.stderr.take().expect("piped").read_to_string(&mut said).expect("text");
-            return (status.code(), said);
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    child.kill().expect("killed");
-    panic!("the server does not end");
+    let wait = Wait::up_to(Duration::from_secs(30)).every_ms(10);
+    let Some(status) = wait.find(|| child.try_wait().expect("a child can be waited for")) else {
+        child.kill().expect("killed");
+        panic!("the server does not end");
+    };
+    let mut said = String::new();
+    child.stderr.take().expect("piped").read_to_string(&mut said).expect("text");
+    (status.code(), said)
 }
 
 #[test]

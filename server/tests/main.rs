@@ -10,9 +10,14 @@ mod mailbox_model;
 mod metrics;
 mod node;
 mod people;
+#[path = "../../tests/src/peer/ports.rs"]
+mod ports;
+mod process;
 mod settings;
 mod stall;
 mod store_conformance;
+#[path = "../../tests/src/wait.rs"]
+mod wait;
 
 // `mailbox.rs` takes its lock from `crate::sync`.
 use loom::sync;

@@ -1,35 +1,20 @@
 //! Tests with users' real inputs: files, bytes, environments, and ZooKeeper-era brokers.
 
 use std::io::Write as _;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Output, Stdio};
+use std::time::Duration;
 
-const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
+use crate::ports::free_port;
+use crate::process::{OTTLA, Server, spawn};
+use crate::wait::Wait;
+
 const STARTED: &str = "Kafka Server started";
 const OTHER_CLUSTER: &str = "MkU3OEVBNTcwNTJENDM2Qk";
 
-/// A server that ends with its test.
-struct Server(Child);
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port").port()
-}
-
-/// Starts a program of the binary in a directory, with what it says in `NAME.out`.
-fn spawn(directory: &Path, name: &str, command: &mut Command) -> Server {
-    let out = std::fs::File::create(directory.join(format!("{name}.out"))).expect("a file");
-    let errors = out.try_clone().expect("the same");
-    let child = command.current_dir(directory).stdin(Stdio::null()).stdout(out).stderr(errors).spawn();
-    Server(child.expect("the binary runs"))
+fn wait() -> Wait {
+    Wait::up_to(Duration::from_secs(120)).every_ms(20)
 }
 
 fn said(directory: &Path, name: &str) -> String {
@@ -37,33 +22,24 @@ fn said(directory: &Path, name: &str) -> String {
 }
 
 fn await_said(directory: &Path, name: &str, expected: &str) {
-    let begun = Instant::now();
-    while !said(directory, name).contains(expected) {
-        assert!(begun.elapsed() < Duration::from_secs(120), "{}", said(directory, name));
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    assert!(wait().until(|| said(directory, name).contains(expected)), "{}", said(directory, name));
 }
 
 fn await_port(port: u16) {
-    let begun = Instant::now();
-    while TcpStream::connect(("127.0.0.1", port)).is_err() {
-        assert!(begun.elapsed() < Duration::from_secs(120), "nobody listens at {port}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    assert!(wait().until(|| TcpStream::connect(("127.0.0.1", port)).is_ok()), "nobody listens at {port}");
 }
 
 /// Runs a tool until it succeeds: a cluster may still begin.
 fn tool(arguments: &[&str]) -> String {
-    let begun = Instant::now();
-    loop {
+    let mut complaint = String::new();
+    let printed = wait().find(|| {
         let Output { status, stdout, stderr } =
             Command::new(OTTLA).args(arguments).output().expect("it runs");
         let said = String::from_utf8_lossy(&stdout).into_owned();
-        if status.success() {
-            return said;
-        }
-        assert!(begun.elapsed() < Duration::from_secs(120), "{said}{}", String::from_utf8_lossy(&stderr));
-    }
+        complaint = format!("{said}{}", String::from_utf8_lossy(&stderr));
+        status.success().then_some(said)
+    });
+    printed.unwrap_or_else(|| panic!("{complaint}"))
 }
 
 fn start_zookeeper(directory: &Path, port: u16) -> Server {
@@ -90,14 +66,7 @@ fn start_broker(directory: &Path, name: &str, port: u16, more: &str) -> Server {
 
 /// The exit code of a server that ends by itself.
 fn ended(server: &mut Server) -> Option<i32> {
-    let begun = Instant::now();
-    loop {
-        if let Some(status) = server.0.try_wait().expect("a child can be waited for") {
-            return status.code();
-        }
-        assert!(begun.elapsed() < Duration::from_secs(120), "it does not end");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    wait().find(|| server.0.try_wait().expect("a child can be waited for")).expect("the server ends").code()
 }
 
 #[test]
@@ -182,11 +151,8 @@ fn a_second_cluster_and_a_second_broker_of_one_number_are_told_so() {
     for _ in 0..2 {
         let _numbered = start_broker(directory.path(), "numbered", second, &connect("/kafka"));
         await_port(second);
-        let begun = Instant::now();
         let list = || tool(&["zookeeper-shell", &format!("127.0.0.1:{zookeeper}"), "ls", "/brokers/ids"]);
-        while !list().contains("[0, 1001]") {
-            assert!(begun.elapsed() < Duration::from_secs(120), "{}", list());
-        }
+        assert!(wait().until(|| list().contains("[0, 1001]")), "{}", list());
     }
 }
 
@@ -214,18 +180,12 @@ fn a_containers_variables_configure_its_broker() {
     let _broker = spawn(directory.path(), "broker", &mut command);
     await_port(port);
     let describe = ["kafka-topics", "--bootstrap-server", &format!("127.0.0.1:{port}"), "--describe"];
-    let begun = Instant::now();
-    loop {
-        let described = tool(&describe);
-        if described.contains("Topic: orders") {
-            assert!(
-                described.contains("PartitionCount: 3") && described.contains("Leader: 3"),
-                "{described}"
-            );
-            break;
-        }
-        assert!(begun.elapsed() < Duration::from_secs(120), "{}", said(directory.path(), "broker"));
-    }
+    let described = wait().find(|| {
+        let topics = tool(&describe);
+        topics.contains("Topic: orders").then_some(topics)
+    });
+    let described = described.unwrap_or_else(|| panic!("{}", said(directory.path(), "broker")));
+    assert!(described.contains("PartitionCount: 3") && described.contains("Leader: 3"), "{described}");
     assert!(said(directory.path(), "broker").contains("KAFKA_NUM_PARTITION has no effect"));
 }
 

@@ -8,6 +8,7 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, FindCoordinatorRequest, ListGroupsRequest};
 use ottla_tests::peer::{Kind, Peer};
+use ottla_tests::wait::Wait;
 use ottla_tests::wire::{Wire, create_topic};
 
 use crate::{PARTITIONS, RECORD_BYTES, WARM_UP_RECORDS, compared, cpu, produce_records};
@@ -91,15 +92,10 @@ fn group(peer: &Peer, wire: &mut Wire) -> (f64, f64) {
     })
 }
 
-fn until(mut holds: impl FnMut() -> bool) -> f64 {
+fn until(holds: impl FnMut() -> bool) -> f64 {
     let began = Instant::now();
-    while !holds() {
-        if began.elapsed() > Duration::from_secs(300) {
-            return f64::INFINITY;
-        }
-        thread::sleep(Duration::from_millis(50));
-    }
-    began.elapsed().as_secs_f64()
+    let held = Wait::up_to(Duration::from_secs(300)).every_ms(50).until(holds);
+    if held { began.elapsed().as_secs_f64() } else { f64::INFINITY }
 }
 
 /// Beats as Java's consumer does: at the interval that it is told, and at once to confirm an

@@ -12,6 +12,7 @@ use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use ottla_protocol::messages::{ListOffsetsRequest, MetadataRequest, ProduceRequest};
 use ottla_tests::batch::Batch;
 use ottla_tests::peer::{Kind, Peer};
+use ottla_tests::wait::Wait;
 use ottla_tests::wire::{Wire, create_topic};
 
 /// One of so many partitions is written to before the second `kill -9`.
@@ -115,11 +116,8 @@ fn start(peer: &mut Peer, topics: i32) -> Start {
 }
 
 fn wait(peer: &Peer, topics: i32, is_so: fn(&Peer, i32) -> io::Result<bool>) {
-    let begun = Instant::now();
-    while !is_so(peer, topics).unwrap_or(false) {
-        assert!(begun.elapsed() < PATIENCE, "{:?} is not ready", peer.kind());
-        thread::sleep(Duration::from_millis(2));
-    }
+    let is_ready = Wait::up_to(PATIENCE).every_ms(2).until(|| is_so(peer, topics).unwrap_or(false));
+    assert!(is_ready, "{:?} is not ready", peer.kind());
 }
 
 /// Whether a Metadata answer names a leader for every partition.

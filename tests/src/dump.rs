@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::peer::ottla_binary;
+use crate::peer::binary;
 use crate::program::{Ended, command, java, run};
 
 /// Differences that stay: in these lines what follows is not compared.
@@ -31,7 +31,7 @@ pub fn dumped_alike(options: &[&str], files: &[impl AsRef<Path>]) -> (String, St
     let arguments: Vec<&str> = options.iter().copied().chain(["--files", &files]).collect();
     let mut kafka = java("org.apache.kafka.tools.DumpLogSegments", &arguments);
     kafka.env("JAVA_TOOL_OPTIONS", "-Dfile.encoding=UTF-8 -Dsun.stdout.encoding=UTF-8");
-    let mut ottla = command(&[&ottla_binary().display().to_string(), "kafka-dump-log"]);
+    let mut ottla = command(&[&binary().display().to_string(), "kafka-dump-log"]);
     ottla.args(&arguments);
     let (kafka, ottla) = (said(run(kafka)), said(run(ottla)));
     assert_eq!(kafka.code, ottla.code, "{options:?}:\n{}\n{}", kafka.err, ottla.err);

@@ -6,6 +6,7 @@
 //! - [`fuzz`] takes any bytes wherever bytes of others come in;
 //! - [`peer`] starts Apache Kafka and Ottla with one interface;
 //! - [`part`] starts a part and calls its REST API; [`databases`] starts those of connectors;
+//! - [`wait`] checks a condition until it holds;
 //! - [`wire`] speaks Kafka's frames over a plain socket;
 //! - [`program`] runs a client program and keeps what it printed;
 //! - [`proxy`] delays, stalls and cuts the connections to a broker;
@@ -23,6 +24,7 @@ pub mod peer;
 pub mod program;
 pub mod proxy;
 pub mod recorded;
+pub mod wait;
 pub mod wire;
 
 use std::path::{Path, PathBuf};

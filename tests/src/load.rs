@@ -3,8 +3,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_core::record::{Compressors, Record, batches};
@@ -14,6 +13,7 @@ use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use ottla_protocol::messages::{CreateTopicsRequest, FetchRequest, InitProducerIdRequest, ProduceRequest};
 use ottla_protocol::{ErrorCode, Request};
 
+use crate::wait::Wait;
 use crate::wire::{ANSWER_MAX, Wire};
 
 /// How long one thing is tried: a broker that starts needs less.
@@ -150,13 +150,7 @@ impl Client {
 
     /// Tries until there is an answer.
     pub fn until<T>(&mut self, what: &str, mut attempt: impl FnMut(&mut Self) -> Option<T>) -> T {
-        let started = Instant::now();
-        loop {
-            if let Some(done) = attempt(self) {
-                return done;
-            }
-            assert!(started.elapsed() < RETRY_MAX, "no {what} within {RETRY_MAX:?}");
-            thread::sleep(Duration::from_millis(2));
-        }
+        let done = Wait::up_to(RETRY_MAX).every_ms(2).find(|| attempt(self));
+        done.unwrap_or_else(|| panic!("no {what} within {RETRY_MAX:?}"))
     }
 }

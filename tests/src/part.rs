@@ -2,14 +2,16 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, io, thread};
 
 use bytes::Bytes;
 use http::Request;
 use ottla_link::{http_client, links};
 
-use crate::peer::{Supervised, binary, discard, free_ports, new_directory};
+use crate::peer::configured::own;
+use crate::peer::{Supervised, discard, free_ports, new_directory};
+use crate::wait::Wait;
 
 /// Only a hang takes this long.
 pub const PATIENCE: Duration = Duration::from_secs(180);
@@ -35,9 +37,9 @@ impl Part {
     /// Runs `ottla ARGUMENTS` with these overrides and a listener, until `/health` says 200.
     pub fn start(arguments: &[&str], overrides: &[(&str, &str)]) -> Self {
         Self::start_command(|url, _| {
-            let mut command = Command::new(binary());
+            let mut command = own(arguments);
             let overrides = [("listeners", url)].into_iter().chain(overrides.iter().copied());
-            command.args(arguments).args(overrides.map(|(key, value)| format!("--override={key}={value}")));
+            command.args(overrides.map(|(key, value)| format!("--override={key}={value}")));
             command
         })
     }
@@ -144,13 +146,7 @@ pub fn call(method: &str, url: &str, headers: &[(&str, &str)], body: &str) -> io
 
 /// Asks again until there is a value.
 #[track_caller]
-pub fn eventually<T>(expected: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let started = Instant::now();
-    loop {
-        if let Some(value) = ask() {
-            return value;
-        }
-        assert!(started.elapsed() < PATIENCE, "it did not happen that {expected}");
-        thread::sleep((started.elapsed() / 10).clamp(Duration::from_millis(5), Duration::from_millis(500)));
-    }
+pub fn eventually<T>(expected: &str, ask: impl FnMut() -> Option<T>) -> T {
+    let Some(value) = Wait::up_to(PATIENCE).find(ask) else { panic!("it did not happen that {expected}") };
+    value
 }

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -17,6 +17,7 @@ use ottla_protocol::{ErrorCode, Request};
 use ottla_tests::batch::Batch;
 use ottla_tests::peer::Kind::{self, Kafka, Ottla};
 use ottla_tests::peer::cluster::{Cluster, Quorum, Roles};
+use ottla_tests::wait::Wait;
 use ottla_tests::wire::{ANSWER_MAX, create_topic, frame, response};
 use tungstenite::{Error, HandshakeError, Message, WebSocket};
 
@@ -177,11 +178,8 @@ impl Page {
     }
 
     fn until_led_by(&mut self, node: i32) {
-        let began = Instant::now();
-        while self.leader() != node {
-            assert!(began.elapsed() < Duration::from_secs(60), "node {node} does not lead");
-            thread::sleep(Duration::from_millis(10));
-        }
+        let leads = Wait::up_to(Duration::from_secs(60)).every_ms(10).until(|| self.leader() == node);
+        assert!(leads, "node {node} does not lead");
     }
 
     /// Writes two records: the offset of the first.

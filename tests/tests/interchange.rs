@@ -5,12 +5,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_tests::dump::dumped_alike;
 use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::program::{class_path, command, java, java_with, run};
+use ottla_tests::wait::Wait;
 
 /// Apache Kafka takes ACLs only with an authorizer.
 const KAFKA: &[(&str, &str)] = &[
@@ -51,11 +51,8 @@ fn there_and_back(end: impl FnOnce(&mut Peer)) {
     same("Ottla tells", &written, &interchange(&peer, "tell"));
     let before = cleaned_up_to(&peer);
     interchange(&peer, "append");
-    let appended = Instant::now();
-    while cleaned_up_to(&peer) <= before {
-        assert!(appended.elapsed() < COMPACTED_WITHIN, "nothing was compacted past {before:?}");
-        thread::sleep(Duration::from_millis(50));
-    }
+    let is_compacted = Wait::up_to(COMPACTED_WITHIN).every_ms(50).until(|| cleaned_up_to(&peer) > before);
+    assert!(is_compacted, "nothing was compacted past {before:?}");
     let gone_on = interchange(&peer, "tell");
     assert!(peer.stop(), "Ottla did not stop in time");
     assert!(names(&peer, "__cluster_metadata-0", ".checkpoint").len() > 1, "no snapshot was written");
@@ -178,15 +175,13 @@ fn has_records(index: &Path) -> bool {
 /// The metadata shell answers while another of its threads still reads the file: it is asked until
 /// it has read.
 fn shows_topics(file: &str) {
-    let asked = Instant::now();
-    loop {
-        let arguments = ["--snapshot", file, "ls", "/image/configs"];
-        let printed = run(java("org.apache.kafka.shell.MetadataShell", &arguments)).ok();
-        if printed.contains("TOPIC:compacted") {
-            return;
-        }
-        assert!(asked.elapsed() < SHELL_READS_WITHIN, "{file}: {printed}");
-    }
+    let arguments = ["--snapshot", file, "ls", "/image/configs"];
+    let mut printed = String::new();
+    let has_read = Wait::up_to(SHELL_READS_WITHIN).until(|| {
+        printed = run(java("org.apache.kafka.shell.MetadataShell", &arguments)).ok();
+        printed.contains("TOPIC:compacted")
+    });
+    assert!(has_read, "{file}: {printed}");
 }
 
 fn is_complaint(line: &str) -> bool {

@@ -3,10 +3,11 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_tests::peer::network::Network;
 use ottla_tests::peer::{Supervised, binary};
+use ottla_tests::wait::Wait;
 
 type Variables = Vec<(&'static str, String)>;
 
@@ -60,11 +61,8 @@ fn creates_a_topic(network: &Network, controllers: Vec<Variables>, mut broker: V
     let all = (1..).zip(controllers).chain([(4, broker)]);
     let _nodes: Vec<_> = all.map(|(id, variables)| start(network, directory.path(), id, variables)).collect();
     let said = || std::fs::read_to_string(directory.path().join("4/output")).unwrap_or_default();
-    let begun = Instant::now();
-    while !said().contains("Created topic orders.") {
-        assert!(begun.elapsed() < Duration::from_secs(120), "{}", said());
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let is_created = Wait::up_to(Duration::from_secs(120)).until(|| said().contains("Created topic orders."));
+    assert!(is_created, "{}", said());
 }
 
 fn start(network: &Network, directory: &Path, id: usize, variables: Variables) -> Supervised {

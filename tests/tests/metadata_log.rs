@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_core::broker::RequestContext;
 use ottla_core::config::{BrokerConfig, Origin, Setting};
@@ -26,6 +25,7 @@ use ottla_protocol::messages::create_topics_request::{
 };
 use ottla_tests::peer::free_ports;
 use ottla_tests::program::{java, run};
+use ottla_tests::wait::Wait;
 
 /// A node's directory after two lives, topics and a snapshot.
 fn write_directory() -> PathBuf {
@@ -149,13 +149,12 @@ fn kafkas_broker_opens_it() {
     let mut kafka = java("kafka.Kafka", &[&properties.to_string_lossy()]);
     kafka.stdout(log.try_clone().expect("its twin")).stderr(log).stdin(Stdio::null());
     let mut kafka = kafka.spawn().expect("a JVM");
-    let started = Instant::now();
-    while TcpStream::connect(("127.0.0.1", clients)).is_err() {
-        let words = || fs::read_to_string(&output).unwrap_or_default();
+    let words = || fs::read_to_string(&output).unwrap_or_default();
+    let listens = Wait::up_to(Duration::from_secs(60)).every_ms(200).until(|| {
         assert_eq!(kafka.try_wait().expect("its state"), None, "{}", words());
-        assert!(started.elapsed() < Duration::from_secs(60), "{}", words());
-        thread::sleep(Duration::from_millis(200));
-    }
+        TcpStream::connect(("127.0.0.1", clients)).is_ok()
+    });
+    assert!(listens, "{}", words());
     let bootstrap = format!("127.0.0.1:{clients}");
     let ask = ["--bootstrap-server", bootstrap.as_str(), "--describe", "--topic", "topic-1-7"];
     let described = run(java("org.apache.kafka.tools.TopicCommand", &ask));

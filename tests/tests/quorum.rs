@@ -6,8 +6,7 @@ mod security;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use Kind::{Kafka, Ottla};
 use ottla_protocol::messages::broker_registration_request::{Feature, Listener};
@@ -17,6 +16,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 use ottla_tests::peer::Kind;
 use ottla_tests::peer::cluster::{CLUSTER_ID, Cluster, Roles, Status};
 use ottla_tests::program;
+use ottla_tests::wait::Wait;
 use ottla_tests::wire::Wire;
 
 /// Takes a snapshot every few records, and keeps only the newest.
@@ -221,14 +221,10 @@ fn checkpoints(quorum: &Cluster, id: usize) -> BTreeMap<i64, PathBuf> {
 
 #[track_caller]
 fn until<T>(quorum: &Cluster, what: &str, look: impl Fn() -> Option<T>) -> T {
-    let started = Instant::now();
-    loop {
-        if let Some(seen) = look() {
-            return seen;
-        }
+    let Some(seen) = Wait::up_to(SNAPSHOTS_PATIENCE).every_ms(100).find(look) else {
         let held: Vec<_> =
             (1..=3).map(|id| checkpoints(quorum, id).into_keys().collect::<Vec<_>>()).collect();
-        assert!(started.elapsed() < SNAPSHOTS_PATIENCE, "{what}: {held:?}");
-        thread::sleep(Duration::from_millis(100));
-    }
+        panic!("{what}: {held:?}");
+    };
+    seen
 }

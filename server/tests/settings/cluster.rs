@@ -1,13 +1,10 @@
 //! Nodes as processes, and the requests that the tests of settings share.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::Write as _;
-use std::net::TcpListener;
 use std::path::PathBuf;
-use std::process::{Child, Command, Output, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant, SystemTime};
+use std::process::{Command, Output, Stdio};
+use std::time::{Duration, SystemTime};
 
 use ottla_log::record::{Batch, BatchBuilder, BatchOptions, Compressors, batches};
 use ottla_protocol::messages::alter_partition_reassignments_request::{
@@ -26,6 +23,9 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ErrorCode, Records, Request};
 
 use super::client::{Client, HANG};
+use crate::ports::free_port;
+use crate::process::{OTTLA, Server, spawn};
+use crate::wait::Wait;
 
 /// Short intervals, so that an effect shows soon.
 const FILE: &str = "controller.listener.names=CONTROLLER
@@ -82,7 +82,7 @@ struct Node {
     port: u16,
     /// For a second listener.
     extra_port: u16,
-    process: Option<Child>,
+    process: Option<Server>,
     client: Option<Client>,
 }
 
@@ -120,20 +120,14 @@ impl Cluster {
         let file = format!("{id}.properties");
         std::fs::write(self.path(&file), self.expand(id, &lines)).expect("written");
         self.run(&format!("kafka-storage format --ignore-formatted -t MkU3OEVBNTcwNTJENDM2Qk -c {file}"), "");
-        let log = File::create(self.path(&format!("{id}.out"))).expect("a file");
-        let process = self
-            .command()
-            .args(["server", &file])
-            .stdout(log.try_clone().expect("a file"))
-            .stderr(log)
-            .spawn();
-        self.node(id).process = Some(process.expect("the binary runs"));
+        let process = spawn(self.directory.path(), &id.to_string(), self.command().args(["server", &file]));
+        self.node(id).process = Some(process);
         self.until_logged(id, "Kafka Server started");
         self.node(id).client = Client::connect(self.port(id)).ok();
     }
 
     pub fn kill(&mut self, id: i32) {
-        self.node(id).kill();
+        drop(self.node(id).process.take());
     }
 
     /// Fills in the directory, and a node's ports and first listeners.
@@ -169,16 +163,8 @@ impl Cluster {
 
     #[track_caller]
     pub fn until(&mut self, mut holds: impl FnMut(&mut Self) -> bool) {
-        let began = Instant::now();
-        while !holds(self) {
-            assert!(
-                began.elapsed() < HANG,
-                "it never happened:\n{}{}",
-                self.read("1.out"),
-                self.read("2.out")
-            );
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        let happened = Wait::up_to(HANG).every_ms(20).until(|| holds(self));
+        assert!(happened, "it never happened:\n{}{}", self.read("1.out"), self.read("2.out"));
     }
 
     #[track_caller]
@@ -317,7 +303,7 @@ impl Cluster {
     }
 
     fn command(&self) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        let mut command = Command::new(OTTLA);
         command.current_dir(self.directory.path());
         command
     }
@@ -331,29 +317,6 @@ impl Cluster {
     }
 }
 
-impl Node {
-    fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            _ = process.kill();
-            _ = process.wait();
-        }
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
 pub fn now_ms() -> i64 {
     SystemTime::UNIX_EPOCH.elapsed().expect("a clock").as_millis() as i64
-}
-
-/// Chooses below the ephemeral ports, so that no connection takes the port before it is bound.
-pub fn free_port() -> u16 {
-    static TAKEN: AtomicU32 = AtomicU32::new(0);
-    let next =
-        || 12_000 + (std::process::id() % 7 * 1_000 + TAKEN.fetch_add(1, Ordering::Relaxed)) as u16 % 7_000;
-    std::iter::repeat_with(next).find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).expect("a port")
 }

@@ -5,9 +5,10 @@ use std::net::TcpListener;
 use ottla_protocol::messages::MetadataRequest;
 
 use super::client::{Client, HANG, is_served};
+use super::cluster::Cluster;
 use super::cluster::Resource::{AllBrokers, Broker};
-use super::cluster::{Cluster, free_port};
 use super::probes::{PLAIN, has_opened_the_extra_port, logs_in, serves_the_extra_port};
+use crate::ports::free_ports;
 
 const WITH_EXTRA: &str = "listeners={listeners},EXTRA://127.0.0.1:{extra}";
 
@@ -37,7 +38,7 @@ fn a_removed_listener_closes_with_its_connections_and_stays_closed_after_a_resta
 #[test]
 fn a_listener_moves_unless_its_new_port_is_taken() {
     let mut cluster = Cluster::new(WITH_EXTRA);
-    let [taken, free] = [free_port(), free_port()];
+    let [taken, free] = free_ports();
     let _other = TcpListener::bind(("127.0.0.1", taken)).expect("a port");
     cluster.set(Broker(1), "listeners", &format!("{{listeners}},EXTRA://127.0.0.1:{taken}"));
     cluster.until_logged(1, "the listener EXTRA cannot be opened");

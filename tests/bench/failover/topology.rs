@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_protocol::Request;
 use ottla_protocol::messages::alter_partition_reassignments_request::{
@@ -16,6 +16,7 @@ use ottla_protocol::messages::{
     AlterPartitionReassignmentsRequest, DescribeQuorumRequest, ElectLeadersRequest, MetadataRequest,
 };
 use ottla_tests::load::Client;
+use ottla_tests::wait::Wait;
 
 /// How long a cluster may take for anything.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -28,15 +29,11 @@ pub struct Topology {
 }
 
 /// Tries until there is something.
-pub fn wait<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    let started = Instant::now();
-    loop {
-        if let Some(found) = attempt() {
-            return found;
-        }
-        assert!(started.elapsed() < PATIENCE, "no {what} within {PATIENCE:?}");
-        thread::sleep(Duration::from_millis(20));
-    }
+pub fn wait<T>(what: &str, attempt: impl FnMut() -> Option<T>) -> T {
+    Wait::up_to(PATIENCE)
+        .every_ms(20)
+        .find(attempt)
+        .unwrap_or_else(|| panic!("no {what} within {PATIENCE:?}"))
 }
 
 impl Topology {

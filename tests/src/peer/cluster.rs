@@ -3,14 +3,15 @@
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use super::configured::own;
 use super::network::Network;
 use super::process::Supervised;
 use super::{Kind, kafka, new_directory, ottla};
 use crate::program::{self, Ended};
+use crate::wait::Wait;
 
 /// Of every cluster.
 pub const CLUSTER_ID: &str = "Vt6ZAsSRQzKTlHsmVVl1bw";
@@ -234,9 +235,8 @@ impl Cluster {
                 program::run(program::java("kafka.tools.StorageTool", &arguments))
             }
             Kind::Ottla => {
-                let mut format = Command::new(ottla::binary());
-                format.args(["format", "--cluster-id", CLUSTER_ID, "--config", &path]).args(options);
-                format.args(["--release-version", "4.4"]);
+                let mut format = own(&["format", "--cluster-id", CLUSTER_ID, "--config", &path]);
+                format.args(options).args(["--release-version", "4.4"]);
                 program::run(format)
             }
         };
@@ -250,8 +250,8 @@ impl Cluster {
         let command = match self.members[id - 1].kind {
             Kind::Kafka => kafka::server(&path),
             Kind::Ottla => {
-                let mut server = Command::new(ottla::binary());
-                server.arg("server").arg(&path).env("RUST_BACKTRACE", "0");
+                let mut server = own(&["server"]);
+                server.arg(&path).env("RUST_BACKTRACE", "0");
                 if !self.is_as_it_comes {
                     server.args(["--log", "debug,kafka.request.logger=info"]);
                 }
@@ -337,9 +337,7 @@ impl Cluster {
     /// `kafka-topics` with these arguments. Ottla's is asked, as a JVM for each look starves nodes.
     pub fn topics(&self, arguments: &[&str]) -> Ended {
         let brokers = self.brokers();
-        program::run(super::configured::own(
-            &[&["kafka-topics", "--bootstrap-server", &brokers], arguments].concat(),
-        ))
+        program::run(own(&[&["kafka-topics", "--bootstrap-server", &brokers], arguments].concat()))
     }
 
     /// Apache Kafka's `kafka-metadata-quorum.sh` with these arguments.
@@ -375,23 +373,21 @@ impl Cluster {
     /// Polls the status until `is_so` accepts it.
     #[track_caller]
     pub fn until(&self, what: &str, is_so: impl Fn(&Status) -> bool) -> Status {
-        let started = Instant::now();
         let mut last = None;
-        while started.elapsed() < PATIENCE {
+        let accepted = Wait::up_to(PATIENCE).every_ms(200).find(|| {
             last = self.status();
-            if let Some(status) = last.take_if(|status| is_so(status)) {
-                return status;
-            }
-            thread::sleep(Duration::from_millis(200));
-        }
-        panic!("not within {PATIENCE:?}: {what}; {last:?}\n{}", self.last_words());
+            last.take_if(|status| is_so(status))
+        });
+        let Some(status) = accepted else {
+            panic!("not within {PATIENCE:?}: {what}; {last:?}\n{}", self.last_words())
+        };
+        status
     }
 
     /// Waits until the brokers that run name each other, and no one else: a client that comes
     /// before waits for one that is not there.
     #[track_caller]
     pub fn until_brokers_know_each_other(&self) {
-        let started = Instant::now();
         let running = || {
             self.members
                 .iter()
@@ -401,10 +397,8 @@ impl Cluster {
         let knows_all = |member: &Member| {
             crate::wire::brokers_known((std::net::Ipv4Addr::LOCALHOST, member.broker_port).into()) == all
         };
-        while !running().all(knows_all) {
-            assert!(started.elapsed() < PATIENCE, "brokers do not know each other\n{}", self.last_words());
-            thread::sleep(Duration::from_millis(100));
-        }
+        let are_known = Wait::up_to(PATIENCE).every_ms(100).until(|| running().all(knows_all));
+        assert!(are_known, "brokers do not know each other\n{}", self.last_words());
     }
 
     /// [`crate::wire::until_published`] of all brokers that run.
@@ -418,17 +412,14 @@ impl Cluster {
     /// Creates a topic, once there are brokers for all its replicas.
     #[track_caller]
     pub fn until_created(&self, topic: &str, partitions: &str) {
-        let started = Instant::now();
-        loop {
+        let mut said = String::new();
+        let is_created = Wait::up_to(PATIENCE).every_ms(200).until(|| {
             let ended =
                 self.topics(&["--create", "--if-not-exists", "--topic", topic, "--partitions", partitions]);
-            if ended.code == Some(0) {
-                return;
-            }
-            let said = format!("{}\n{}", ended.out, ended.err);
-            assert!(started.elapsed() < PATIENCE, "{topic} is not created: {said}\n{}", self.last_words());
-            thread::sleep(Duration::from_millis(200));
-        }
+            said = format!("{}\n{}", ended.out, ended.err);
+            ended.code == Some(0)
+        });
+        assert!(is_created, "{topic} is not created: {said}\n{}", self.last_words());
     }
 
     /// Waits until every replica of a topic is in sync.
@@ -440,19 +431,19 @@ impl Cluster {
     /// Waits until every partition of a topic has so many replicas in sync.
     #[track_caller]
     pub fn until_in_sync_replicas(&self, topic: &str, replicas: usize) {
-        let started = Instant::now();
         let mut said = String::new();
-        while started.elapsed() < PATIENCE {
+        let are_in_sync = Wait::up_to(PATIENCE).every_ms(200).until(|| {
             said = self.topics(&["--describe", "--topic", topic]).out;
             let partitions: Vec<&str> = said.lines().filter(|line| line.contains("Partition: ")).collect();
             let isr = |line: &&str| line.split("Isr: ").nth(1)?.split_whitespace().next().map(str::len);
             let all = replicas * 2 - 1;
-            if !partitions.is_empty() && partitions.iter().all(|line| isr(line) == Some(all)) {
-                return;
-            }
-            thread::sleep(Duration::from_millis(200));
-        }
-        panic!("not within {PATIENCE:?}: every replica of {topic} in sync; {said}\n{}", self.last_words());
+            !partitions.is_empty() && partitions.iter().all(|line| isr(line) == Some(all))
+        });
+        assert!(
+            are_in_sync,
+            "not within {PATIENCE:?}: every replica of {topic} in sync; {said}\n{}",
+            self.last_words()
+        );
     }
 
     fn last_words(&self) -> String {

@@ -5,11 +5,11 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
-use std::time::{Duration, Instant};
 
 use super::process::Supervised;
 use super::{COMMON, Kind, START_MAX, binary, discard, kafka, new_directory, ottla};
 use crate::program::{java, run};
+use crate::wait::Wait;
 
 /// A folder that goes when it is dropped.
 #[derive(Debug)]
@@ -122,16 +122,13 @@ impl Node {
     /// Waits for something, while the node runs.
     #[track_caller]
     pub fn until(&self, what: &str, mut is_so: impl FnMut() -> bool) {
-        let started = Instant::now();
-        loop {
+        let outcome = Wait::up_to(START_MAX * 2).every_ms(50).find(|| {
             // Looked at first: its last words may be the event.
             let runs = self.process.as_ref().is_some_and(Supervised::runs);
-            if is_so() {
-                return;
-            }
-            assert!(runs && started.elapsed() < START_MAX * 2, "waited in vain until {what}");
-            thread::sleep(Duration::from_millis(50));
-        }
+            let happened = is_so();
+            (happened || !runs).then_some(happened)
+        });
+        assert!(outcome == Some(true), "waited in vain until {what}");
     }
 }
 

@@ -1,13 +1,13 @@
 //! Apache Kafka 3.9 with its ZooKeeper: the last release that serves clients older than 2.1.
 
+use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
-use std::{fs, thread};
 
 use super::process::Supervised;
 use super::{START_MAX, free_ports, new_directory, with_common};
 use crate::program::java_with;
+use crate::wait::Wait;
 
 /// Its name among the recordings.
 pub const RELEASE: &str = "apache-kafka-3.9.1";
@@ -49,12 +49,16 @@ impl Kafka3 {
             fs::write(&path, properties).expect("the peer's directory can be written");
             Supervised::start(&java_with(&jars, class, &[&path]), &output, true)
         });
-        let (address, started) = ((Ipv4Addr::LOCALHOST, port).into(), Instant::now());
-        while !crate::wire::answers_metadata(address) {
-            let may_come = started.elapsed() < START_MAX && processes.iter().all(Supervised::runs);
-            assert!(may_come, "Apache Kafka 3.9 did not start: {:?}", fs::read_to_string(&output));
-            thread::sleep(Duration::from_millis(50));
-        }
+        let address: SocketAddr = (Ipv4Addr::LOCALHOST, port).into();
+        let answers = Wait::up_to(START_MAX).every_ms(50).until(|| {
+            assert!(
+                processes.iter().all(Supervised::runs),
+                "Apache Kafka 3.9 has ended: {:?}",
+                fs::read_to_string(&output)
+            );
+            crate::wire::answers_metadata(address)
+        });
+        assert!(answers, "Apache Kafka 3.9 did not start: {:?}", fs::read_to_string(&output));
         Self { address, data: directory.join("data"), _processes: processes }
     }
 }

@@ -7,9 +7,10 @@ mod kafka;
 pub mod kafka_3;
 pub mod network;
 mod ottla;
+mod ports;
 mod process;
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -17,8 +18,10 @@ use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 pub use self::ottla::binary;
+pub use self::ports::{free_port, free_ports};
 pub use self::process::Supervised;
 use crate::program::{Ended, command, run};
+use crate::wait::Wait;
 
 /// How long a broker may take from exec to its first Metadata answer, on a busy machine.
 const START_MAX: Duration = Duration::from_secs(90);
@@ -179,16 +182,22 @@ impl Peer {
         };
         let started = Instant::now();
         self.process = Some(Supervised::start(&command, &self.output_path(), self.shared));
-        while !crate::wire::answers_metadata(self.address()) {
+        let answers = Wait::up_to(patience).every_ms(2).until(|| {
+            let answers = crate::wire::answers_metadata(self.address());
             assert!(
-                started.elapsed() < patience && self.runs(),
-                "{:?} did not answer after {:?}; its last words:\n{}",
+                answers || self.runs(),
+                "{:?} has ended; its last words:\n{}",
                 self.kind,
-                started.elapsed(),
                 self.last_words()
             );
-            thread::sleep(Duration::from_millis(2));
-        }
+            answers
+        });
+        assert!(
+            answers,
+            "{:?} did not answer within {patience:?}; its last words:\n{}",
+            self.kind,
+            self.last_words()
+        );
         self.started_within = started.elapsed();
     }
 
@@ -224,7 +233,7 @@ impl Peer {
 
 /// What `ottla check` says of all directories of a broker.
 pub fn check(directories: &[&str]) -> Ended {
-    run(command(&[&[&*ottla_binary().display().to_string(), "check"], directories].concat()))
+    run(command(&[&[&*binary().display().to_string(), "check"], directories].concat()))
 }
 
 impl Drop for Peer {
@@ -261,24 +270,6 @@ pub fn chosen() -> Vec<Kind> {
 
 fn with_common(overrides: &[(&str, &str)]) -> Vec<(String, String)> {
     COMMON.iter().chain(overrides).map(|&(key, value)| (key.to_owned(), value.to_owned())).collect()
-}
-
-/// The binary under test.
-pub fn ottla_binary() -> PathBuf {
-    ottla::binary()
-}
-
-/// Unused ports. They lie below the ephemeral range, so outgoing connections cannot take them
-/// before they are bound.
-pub fn free_ports<const N: usize>() -> [u16; N] {
-    const FIRST: u16 = 10_000;
-    const COUNT: u32 = 22_000;
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    // Test programs that run at once begin elsewhere.
-    let begin = std::process::id().wrapping_mul(97);
-    let next = || FIRST + (begin.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % COUNT) as u16;
-    let is_free = |port: &u16| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
-    [(); N].map(|()| std::iter::repeat_with(next).find(is_free).expect("a free port"))
 }
 
 pub(crate) fn new_directory() -> PathBuf {

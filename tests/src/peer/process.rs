@@ -4,8 +4,9 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use crate::wait::Wait;
 
 /// How long a broker may take to end after SIGTERM.
 pub const TERMINATE_MAX: Duration = Duration::from_secs(10);
@@ -80,14 +81,7 @@ impl Supervised {
     /// SIGTERM; true when the process ended by itself in time.
     pub fn terminate(self, patience: Duration) -> bool {
         signal("-TERM", self.pid);
-        let asked = Instant::now();
-        while self.runs() {
-            if asked.elapsed() > patience {
-                return false;
-            }
-            thread::sleep(Duration::from_millis(10));
-        }
-        true
+        Wait::up_to(patience).every_ms(10).until(|| !self.runs())
     }
 }
 

@@ -1,6 +1,6 @@
 //! The programs of `examples/`, as `docs/rust-clients.md` runs them.
 
-use ottla_tests::peer::{Peer, chosen, ottla_binary};
+use ottla_tests::peer::{Peer, binary, chosen};
 use ottla_tests::program::{command, run};
 
 #[test]
@@ -9,7 +9,7 @@ fn orders_are_written_in_transactions_and_read_once() {
     for kind in chosen() {
         let peer = Peer::start(kind, &[]);
         let example = |name: &str| {
-            let program = ottla_binary().with_file_name("examples").join(name);
+            let program = binary().with_file_name("examples").join(name);
             let ended = run(command(&[&program.display().to_string(), &peer.bootstrap()]));
             assert_eq!(ended.code, Some(0), "{kind:?}, {name}: {}", ended.err);
             ended.out

@@ -9,7 +9,7 @@ mod load_steps;
 mod move_steps;
 mod steps;
 
-use ottla_tests::peer::{Kind, Peer, chosen, ottla_binary};
+use ottla_tests::peer::{Kind, Peer, binary, chosen};
 use ottla_tests::program::{Dialogue, Ended, command, from_base64, java, run_with};
 use ottla_tests::wire::until_published;
 
@@ -129,7 +129,7 @@ fn play_own(peer: &Peer, (class, arguments, input): &Step<'_>) -> Option<Said> {
         OFFSETS => "kafka-get-offsets",
         _ => return None,
     };
-    let (binary, bootstrap) = (ottla_binary(), peer.bootstrap());
+    let (binary, bootstrap) = (binary(), peer.bootstrap());
     let binary = binary.display().to_string();
     let mut words = vec![binary.as_str(), tool];
     words.extend(with_bootstrap(&bootstrap, arguments));

@@ -1,10 +1,10 @@
 //! One connection to one broker, at one level of versions, and what was said on it.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
-use std::{io, thread};
 
 use bytes::Bytes;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
@@ -19,6 +19,7 @@ use ottla_protocol::{
 };
 use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::recorded;
+use ottla_tests::wait::Wait;
 use ottla_tests::wire::Wire;
 
 use crate::differential::transcript::{Answer, Transcript};
@@ -318,14 +319,8 @@ impl Session {
 
     /// Asks again and again until there is an answer.
     pub fn until<T>(&mut self, what: &str, mut ask: impl FnMut(&mut Self) -> Option<T>) -> T {
-        let end = Instant::now() + UNTIL_MAX;
-        loop {
-            if let Some(found) = ask(self) {
-                return found;
-            }
-            assert!(Instant::now() < end, "not within {} s: {what}", UNTIL_MAX.as_secs());
-            thread::sleep(Duration::from_millis(5));
-        }
+        let found = Wait::up_to(UNTIL_MAX).every_ms(5).find(|| ask(self));
+        found.unwrap_or_else(|| panic!("not within {} s: {what}", UNTIL_MAX.as_secs()))
     }
 
     /// Appends batches to partition 0 of a topic, which must accept them.

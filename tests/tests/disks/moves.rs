@@ -1,12 +1,12 @@
 //! Replicas that move between the log directories of a broker (KIP-113) while they are written to.
 
 use std::fs;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use ottla_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 use ottla_tests::peer::{Kind, Peer, check, chosen};
+use ottla_tests::wait::Wait;
 
 use crate::disks::writer::{TOPIC, Writer};
 
@@ -58,11 +58,7 @@ fn play(kind: Kind) {
         let mut entries = fs::read_dir(&there).expect("the directory").filter_map(Result::ok);
         entries.any(|entry| entry.file_name().to_string_lossy().starts_with(TOPIC))
     };
-    let began = Instant::now();
-    while is_left() {
-        assert!(began.elapsed() < PATIENCE, "something is left in {there}");
-        thread::sleep(Duration::from_millis(20));
-    }
+    assert!(Wait::up_to(PATIENCE).every_ms(20).until(|| !is_left()), "something is left in {there}");
     assert!(peer.stop(), "a clean stop");
     let checked = check(&dirs.each_ref().map(String::as_str));
     assert_eq!(checked.code, Some(0), "{checked:?}");
@@ -91,10 +87,12 @@ fn standing(writer: &mut Writer) -> (String, bool) {
 }
 
 fn until_in(writer: &mut Writer, path: &str) {
-    let began = Instant::now();
-    while standing(writer) != (path.to_owned(), false) {
-        assert!(began.elapsed() < PATIENCE, "not in {path}: {:?}", standing(writer));
-        writer.write_at_last(0);
-        thread::sleep(Duration::from_millis(5));
-    }
+    let has_moved = Wait::up_to(PATIENCE).every_ms(5).until(|| {
+        let has_moved = standing(writer) == (path.to_owned(), false);
+        if !has_moved {
+            writer.write_at_last(0);
+        }
+        has_moved
+    });
+    assert!(has_moved, "not in {path}: {:?}", standing(writer));
 }

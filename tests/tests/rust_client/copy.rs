@@ -6,7 +6,7 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use ottla_kafka::{Admin, Config, Producer, ProducerRecord};
-use ottla_tests::peer::{Peer, chosen, ottla_binary};
+use ottla_tests::peer::{Peer, binary, chosen};
 
 use crate::rust_client::{HANG, block_on, config_of, create, eventually, number, read_all};
 
@@ -20,7 +20,7 @@ struct Copier(Child);
 impl Copier {
     /// Returns once it has committed two transactions.
     fn start(peer: &Peer, topics: [&str; 2], settings: &[&str]) -> Self {
-        let mut command = Command::new(ottla_binary().with_file_name("examples").join("copy"));
+        let mut command = Command::new(binary().with_file_name("examples").join("copy"));
         command.arg(peer.bootstrap()).args(topics).args(settings).stdout(Stdio::piped());
         let mut copier = Self(command.spawn().expect("the example `copy` is built"));
         let (output, (lines, printed)) = (BufReader::new(copier.0.stdout.take().unwrap()), channel());

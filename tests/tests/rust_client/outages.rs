@@ -9,7 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use ottla_kafka::{Admin, BorrowedRecord, Config, Consumer, Error, Producer, ProducerRecord};
 use ottla_tests::peer::configured::Folder;
-use ottla_tests::peer::{Kind, Peer, free_ports, ottla_binary};
+use ottla_tests::peer::{Kind, Peer, binary, free_ports};
 use ottla_tests::program::{command, run, run_with};
 use ottla_tests::proxy::Proxy;
 use ottla_tests::wire::create_topic;
@@ -19,7 +19,7 @@ use crate::rust_client::{block_on, config_of, create, number, read_all};
 const SECURITY: &str = "org.apache.kafka.common.security";
 
 fn tool(name: &str, servers: &str, options: &str) -> std::process::Command {
-    let mut tool = command(&[&ottla_binary().display().to_string(), name, "--bootstrap-server", servers]);
+    let mut tool = command(&[&binary().display().to_string(), name, "--bootstrap-server", servers]);
     tool.args(options.split_whitespace());
     tool
 }

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_core::zookeeper::jute::{Reader, Writer};
+use ottla_tests::wait::Wait;
 
 /// How long an answer may take.
 const ANSWER_MAX: Duration = Duration::from_secs(20);
@@ -40,15 +40,11 @@ impl Client {
 
     /// The same of a server that is not there yet.
     pub fn until_served(address: SocketAddr) -> Self {
-        let begin = Instant::now();
-        loop {
-            let is_there = TcpStream::connect(address).is_ok();
-            if let Some(client) = is_there.then(|| Self::resume(address, 0, 0, &[0; 16])).flatten() {
-                return client;
-            }
-            assert!(begin.elapsed() < START_MAX, "{address} does not serve");
-            thread::sleep(Duration::from_millis(20));
-        }
+        let client = Wait::up_to(START_MAX).every_ms(20).find(|| {
+            TcpStream::connect(address).ok()?;
+            Self::resume(address, 0, 0, &[0; 16])
+        });
+        client.unwrap_or_else(|| panic!("{address} does not serve"))
     }
 
     /// Comes back to a session; `None` if it is over.

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::Child;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_core::tools::json::Json;
 use ottla_tests::peer::Kind;
 use ottla_tests::program::{command, from_base64, java_with, run_with};
+use ottla_tests::wait::Wait;
 
 use crate::zookeeper::client::Client;
 use crate::zookeeper::peer::{ZooKeeper, jars, java};
@@ -92,11 +92,9 @@ impl Old {
 
     /// Waits until the znodes are as they are to be.
     fn wait(&self, is_there: impl Fn(&BTreeMap<String, Option<Vec<u8>>>) -> bool) {
-        let (begin, mut client) = (Instant::now(), Client::new(self.zookeeper.address));
-        while !is_there(&client.tree()) {
-            assert!(begin.elapsed() < PATIENCE, "{:?}", client.tree().keys());
-            thread::sleep(Duration::from_millis(50));
-        }
+        let mut client = Client::new(self.zookeeper.address);
+        let has_come = Wait::up_to(PATIENCE).every_ms(50).until(|| is_there(&client.tree()));
+        assert!(has_come, "{:?}", client.tree().keys());
     }
 
     /// Runs the tools in turn. Returns their output without the cluster-specific parts.

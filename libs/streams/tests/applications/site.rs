@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use ottla_streams::{KafkaStreams, StreamsConfig, Topology};
-use ottla_tests::peer::{Peer, chosen, ottla_binary};
+use ottla_tests::peer::{Peer, binary, chosen};
 use ottla_tests::program::{Ended, command, run, run_with};
 
 /// Only a hang takes this long.
@@ -42,7 +42,7 @@ impl Site {
     }
 
     pub fn tool(&self, line: &str, input: &str) -> Ended {
-        let mut tool = Command::new(ottla_binary());
+        let mut tool = Command::new(binary());
         tool.args(line.split_whitespace()).args(["--bootstrap-server", &self.servers]);
         run_with(tool, input)
     }
@@ -105,7 +105,7 @@ impl Site {
     }
 
     pub fn example(&self, name: &str) -> Command {
-        let mut example = Command::new(ottla_binary().with_file_name("examples").join(name));
+        let mut example = Command::new(binary().with_file_name("examples").join(name));
         example.arg(&self.servers).env("TMPDIR", self.directory.path());
         example
     }
@@ -143,7 +143,7 @@ pub struct Running(pub Child);
 
 impl Running {
     pub fn class(class: &str, properties: &str) -> Self {
-        Self::start(Command::new(ottla_binary()).args(["kafka-run-class", class, properties]))
+        Self::start(Command::new(binary()).args(["kafka-run-class", class, properties]))
     }
 
     pub fn start(program: &mut Command) -> Self {

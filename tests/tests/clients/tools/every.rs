@@ -12,8 +12,9 @@ use std::time::{Duration, Instant};
 use ottla_protocol::messages::ProduceRequest;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_tests::batch::Batch;
-use ottla_tests::peer::{Kind, Peer, chosen, ottla_binary};
+use ottla_tests::peer::{Kind, Peer, binary, chosen};
 use ottla_tests::program::{command, java, run_with};
+use ottla_tests::wait::Wait;
 use ottla_tests::wire::{Wire, until_published};
 
 use super::acl_steps::{KEPT, REFUSED};
@@ -52,11 +53,8 @@ pub fn prepare(peer: &Peer) {
             answer.expect("an answer").responses[0].partition_responses[0].error_code
         };
         // A partition that was just created is not led yet.
-        let started = Instant::now();
-        while produce() != 0 {
-            assert!(started.elapsed() < LED_WITHIN, "{name}-{index} is not led");
-            thread::sleep(Duration::from_millis(10));
-        }
+        let is_led = Wait::up_to(LED_WITHIN).every_ms(10).until(|| produce() == 0);
+        assert!(is_led, "{name}-{index} is not led");
     }
 }
 
@@ -80,7 +78,7 @@ fn own(peer: &Peer, family: &Family, step: &str) -> Said {
 
 /// The same with something to read.
 fn own_told(peer: &Peer, family: &Family, step: &str, input: &str) -> Said {
-    let binary = ottla_binary().display().to_string();
+    let binary = binary().display().to_string();
     let words = words(peer, family, step);
     let all: Vec<&str> =
         [binary.as_str(), family.tool].into_iter().chain(words.iter().map(String::as_str)).collect();

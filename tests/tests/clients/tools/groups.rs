@@ -2,8 +2,7 @@
 //! transactions. Halfway each broker takes over the other's directory, so the rest shows that the
 //! coordinators' records go both ways.
 
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_protocol::Request;
 use ottla_protocol::messages::offset_commit_request::{
@@ -17,6 +16,7 @@ use ottla_protocol::messages::{
 };
 use ottla_tests::batch::Batch;
 use ottla_tests::peer::{Kind, Peer};
+use ottla_tests::wait::Wait;
 use ottla_tests::wire::Wire;
 
 use super::every::{all_java, all_own, prepare};
@@ -304,13 +304,13 @@ fn application(group: &str) -> StreamsGroupHeartbeatRequest {
 }
 
 fn until<R: Request>(peer: &Peer, request: &R, version: i16, is_good: impl Fn(&R::Response) -> bool) {
-    let (mut wire, started) = (Wire::connect(peer.address()).expect("a broker"), Instant::now());
-    loop {
+    let mut wire = Wire::connect(peer.address()).expect("a broker");
+    let mut last = None;
+    let was_good = Wait::up_to(Duration::from_secs(60)).every_ms(20).until(|| {
         let answer = wire.call(request, version).expect("an answer");
-        if is_good(&answer) {
-            return;
-        }
-        assert!(started.elapsed() < Duration::from_secs(60), "{:?}: {answer:?}", peer.kind());
-        thread::sleep(Duration::from_millis(20));
-    }
+        let was_good = is_good(&answer);
+        last = Some(answer);
+        was_good
+    });
+    assert!(was_good, "{:?}: {last:?}", peer.kind());
 }
