@@ -3,6 +3,7 @@
 //
 //   node tests/browser/parts.mjs [DIST]
 import assert from "node:assert/strict";
+import { until } from "./cluster.mjs";
 import { BROKER, DIST, HANGS, LAPTOP, launch, log, open, produce, says, type } from "./page.mjs";
 import { serve } from "./serve.mjs";
 
@@ -45,7 +46,7 @@ try {
 
   // Once it has been loaded, it needs no network.
   await page.evaluate(() => navigator.serviceWorker.ready);
-  while (!(await page.evaluate(() => caches.match("engine-parts_bg.wasm").then(Boolean)))) await page.waitForTimeout(100);
+  await until("the cached engine", () => page.evaluate(() => caches.match("engine-parts_bg.wasm").then(Boolean)));
   server.close();
   await page.reload();
   await type(page, "ottla sql 'SELECT 6 * 7'");

@@ -6,6 +6,7 @@
 import assert from "node:assert/strict";
 import { mkdir } from "node:fs/promises";
 import { join, resolve } from "node:path";
+import { until } from "./cluster.mjs";
 import { BROKER, DIST, HANGS, LAPTOP, ROOT, input, launch, open, says, type } from "./page.mjs";
 import { serve } from "./serve.mjs";
 
@@ -26,7 +27,7 @@ async function commandAndKill(browser, url) {
   assert.ok(first >= 0, "a replica leads");
   await type(page, `docker kill kafka-${first + 1}`);
   await isr("ISR 2/3");
-  while ([first, -1].includes(await leader())) await page.waitForTimeout(100);
+  await until("another leader", async () => ![first, -1].includes(await leader()));
   await page.locator(".say h2").filter({ hasText: `broker ${(await leader()) + 1}` }).filter({ hasText: "잃은 레코드 0" }).waitFor();
   await page.screenshot({ path: join(SHOTS, "visit-killed.png") });
   assert.deepEqual(complaints, []);

@@ -15,8 +15,9 @@ import requests
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, PartitionMetadata
 
-OTTLA = str(Path(os.environ["OTTLA_BIN"]).absolute())
-DEPLOY = Path(__file__).absolute().parents[2] / "server/deploy"
+ROOT = Path(__file__).absolute().parents[2]
+OTTLA = str(Path(os.environ.get("OTTLA_BIN", ROOT / "target/debug/ottla")).absolute())
+DEPLOY = ROOT / "server/deploy"
 CLUSTER = "Vt6ZAsSRQzKTlHsmVVl1bw"
 # Only a hang takes this long.
 PATIENCE_S = int(os.environ.get("OTTLA_TEST_PATIENCE", "180"))

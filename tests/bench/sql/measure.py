@@ -16,6 +16,9 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).absolute().parents[2] / "operations"))
+from harness import Folder, Node, address, folder, until, voters
+
 LOOKS_MAX = 20
 COUNT = "SELECT city, COUNT(*) AS n FROM {} GROUP BY city ORDER BY city"
 DUCKDB = f"""import duckdb
@@ -98,12 +101,6 @@ class Cost:
     megabytes: float
 
 
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
-
-
 def measure(command: list[str]) -> tuple[Cost, str]:
     """GNU time measures, since a child of this process would count its memory too."""
     with tempfile.NamedTemporaryFile("r") as report:
@@ -114,16 +111,17 @@ def measure(command: list[str]) -> tuple[Cost, str]:
 
 
 @contextlib.contextmanager
-def serving(command: list[str], port: int) -> Iterator[int]:
+def serving(place: Folder, command: list[str], listener: str) -> Iterator[int]:
     """Gives the id of a process once it listens."""
-    process = subprocess.Popen(command, env={**os.environ, "RUST_LOG": "error"}, stdout=subprocess.DEVNULL)
+    process, (host, port) = place.start(*command), listener.split(":")
+
+    def listens() -> bool:
+        assert process.poll() is None, place.log()
+        with socket.create_connection((host, int(port))):
+            return True
+
     try:
-        while True:
-            with socket.socket() as probe:
-                if probe.connect_ex(("127.0.0.1", port)) == 0:
-                    break
-            assert process.poll() is None, f"{command} has ended"
-            time.sleep(0.05)
+        until(f"{listener} listens", listens)
         yield process.pid
     finally:
         process.terminate()
@@ -156,7 +154,7 @@ def events(count: int) -> Iterator[tuple[str, str]]:
 @dataclass
 class Site:
     binary: str
-    folder: str
+    place: Folder
     bootstrap: str
 
     def create(self, topic: str, partitions: int = 1) -> None:
@@ -212,7 +210,7 @@ class Site:
         statements.append(f"CREATE TABLE sink ({query.result}) WITH ({kafka}, 'topic'='{sink}')")
         statements.append(f"INSERT INTO sink {query.flink or query.ours}")
         self.create(sink)
-        class_path = f"{self.folder}:.tools/flink-2.2.0/*"
+        class_path = f"{self.place.path}:.tools/flink-2.2.0/*"
         java = ["java", "-Xmx1g", "-Dslf4j.internal.verbosity=ERROR", "-cp", class_path]
         return measure([*java, "FlinkSql", *statements])[0]
 
@@ -226,10 +224,11 @@ class Site:
         script += f"CREATE TABLE people ({keyed}) WITH (KAFKA_TOPIC='person', FORMAT='JSON', TIMESTAMP='dt');"
         kind = "TABLE" if "GROUP BY" in query.ours else "STREAM"
         script += f"CREATE {kind} result WITH (KAFKA_TOPIC='{sink}') AS {query.ours};"
-        url = f"http://127.0.0.1:{(port := free_port())}"
+        url = f"http://{(listener := address())}"
         keys = [f"listeners={url}", f"bootstrap.servers={self.bootstrap}", f"ksql.service.id={sink}"]
-        keys.append(f"ksql.streams.state.dir={self.folder}/state")
-        with serving([self.binary, "ksql-server-start", *(f"--override={key}" for key in keys)], port) as pid:
+        keys.append(f"ksql.streams.state.dir={self.place.path}/state")
+        command = [self.binary, "ksql-server-start", *(f"--override={key}" for key in keys)]
+        with serving(self.place, command, listener) as pid:
             measure([self.binary, "ksql", url, "--execute", script])
             for _ in range(LOOKS_MAX):
                 # The sink is read when the query has been idle for longer than a commit's interval.
@@ -251,7 +250,7 @@ class Site:
         for topic in COLUMNS:
             self.create(topic)
             self.fill(topic, lines[topic], *(["-K|"] if topic == "person" else []))
-        measure(["javac", "-d", self.folder, "tests/bench/sql/FlinkSql.java"])
+        measure(["javac", "-d", str(self.place.path), "tests/bench/sql/FlinkSql.java"])
         self.create("one-bid")
         self.fill("one-bid", lines["bid"][:1])
         start = self.by_flink("flink-start", QUERIES["q0"], "one-").cpu_seconds
@@ -277,23 +276,25 @@ def main() -> None:
     options.add_argument("--megabytes", type=int, default=1_000, help="for the grouped count; 0 skips it")
     options.add_argument("--events", type=int, default=2_000_000, help="for Nexmark; 0 skips it")
     options.add_argument("--queries", nargs="+", choices=QUERIES, default=list(QUERIES))
-    given, port, controller = options.parse_args(), free_port(), free_port()
-    with tempfile.TemporaryDirectory() as folder:
-        file = Path(folder, "server.properties")
-        file.write_text(
-            f"""node.id=1\nprocess.roles=broker,controller\nlog.dirs={folder}/data\nottla.http.listeners=
-            listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}
-            controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@127.0.0.1:{controller}
-            offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1
-            transaction.state.log.min.isr=1\ngroup.streams.initial.rebalance.delay.ms=0"""
-        )
-        measure([given.binary, "kafka-storage", "format", "-t", "Vt6ZAsSRQzKTlHsmVVl1bw", "-c", str(file)])
-        with serving([given.binary, "server", str(file)], port):
-            site = Site(given.binary, folder, f"127.0.0.1:{port}")
-            if given.megabytes:
-                site.grouped_count(given.megabytes)
-            if given.events:
-                site.nexmark(given.events, given.queries)
+    given = options.parse_args()
+    os.environ["RUST_LOG"] = "error"
+    with folder() as place:
+        node = Node(place, 1)
+        node.binary = str(Path(given.binary).absolute())
+        node.configure(
+            voters(node),
+            "process.roles=broker,controller",
+            "controller.listener.names=CONTROLLER",
+            "offsets.topic.replication.factor=1",
+            "transaction.state.log.replication.factor=1",
+            "transaction.state.log.min.isr=1",
+            "group.streams.initial.rebalance.delay.ms=0",
+        ).format()
+        site = Site(node.binary, place, node.start().ready().broker)
+        if given.megabytes:
+            site.grouped_count(given.megabytes)
+        if given.events:
+            site.nexmark(given.events, given.queries)
 
 
 main()
