@@ -82,8 +82,7 @@ pub fn stray_dir(topic: &str, partition: i32, unique: Uuid) -> String {
 }
 
 fn dir_with_suffix(topic: &str, partition: i32, unique: Uuid, suffix: &str) -> String {
-    let id: String = unique.0.iter().map(|byte| format!("{byte:02x}")).collect();
-    let suffix = format!("-{partition}.{id}{suffix}");
+    let suffix = format!("-{partition}.{:032x}{suffix}", unique.as_u128());
     let keep = topic.len().min(DIR_NAME_MAX.saturating_sub(suffix.len()));
     format!("{}{suffix}", topic.get(..keep).unwrap_or(topic))
 }

@@ -4,6 +4,8 @@
 
 use std::fmt::Write as _;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
 use crate::wire::{Field, List, Records, Ref, Struct, is_default};
 
 /// Appends `message` at `version`, without any white space.
@@ -124,16 +126,8 @@ fn float(out: &mut String, value: f64) {
 }
 
 fn base64(out: &mut String, bytes: &[u8]) {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     out.push('"');
-    for three in bytes.chunks(3) {
-        let byte = |at: usize| u32::from(three.get(at).copied().unwrap_or(0));
-        let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
-        for at in 0..4 {
-            let digit = DIGITS[(bits >> (18 - 6 * at) & 0x3f) as usize];
-            out.push(if at <= three.len() { char::from(digit) } else { '=' });
-        }
-    }
+    BASE64_STANDARD.encode_string(bytes, out);
     out.push('"');
 }
 

@@ -2,6 +2,10 @@
 
 use std::{fmt, str::FromStr};
 
+use base64::Engine as _;
+use base64::alphabet::URL_SAFE;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+
 /// An id of a topic, a directory, a client instance … written as 22 characters of base64url, as
 /// Kafka does.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -28,19 +32,12 @@ impl Uuid {
     }
 }
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+/// As Java does, it ignores the four spare bits of the last digit: ids are also made up by hand.
+static BASE64: GeneralPurpose = GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
 
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // 128 bits are 21 digits of six bits and one of two, which stand at the top of its six.
-        let bits = self.as_u128();
-        let digits: String = (0..22_u32)
-            .map(|at| {
-                let digit = if at < 21 { bits >> (122 - 6 * at) } else { bits << 4 };
-                char::from(ALPHABET[(digit & 0x3f) as usize])
-            })
-            .collect();
-        f.pad(&digits)
+        f.pad(&BASE64.encode(self.0))
     }
 }
 
@@ -66,16 +63,11 @@ impl FromStr for Uuid {
     type Err = ParseUuidError;
 
     fn from_str(text: &str) -> Result<Self, ParseUuidError> {
-        let digits = text.trim_end_matches('=').as_bytes();
-        if digits.len() != 22 {
-            return Err(ParseUuidError);
+        let mut bytes = [0; 16];
+        match BASE64.decode_slice(text.trim_end_matches('='), &mut bytes) {
+            Ok(16) => Ok(Self(bytes)),
+            _ => Err(ParseUuidError),
         }
-        let mut bits = 0_u128;
-        for (at, digit) in digits.iter().enumerate() {
-            let value = ALPHABET.iter().position(|known| known == digit).ok_or(ParseUuidError)? as u128;
-            bits = if at < 21 { bits << 6 | value } else { bits << 2 | value >> 4 };
-        }
-        Ok(Self::from_u128(bits))
     }
 }
 
@@ -92,5 +84,15 @@ mod tests {
         assert_eq!("_ty6mHZUMhABI0VniavN7w".parse(), Ok(id));
         assert_eq!("short".parse::<Uuid>(), Err(ParseUuidError));
         assert_eq!("_ty6mHZUMhABI0Vnia!N7w".parse::<Uuid>(), Err(ParseUuidError));
+    }
+
+    #[test]
+    fn padding_and_spare_bits_are_ignored() {
+        for end in ["Q=", "Q==", "Q===", "R", "f"] {
+            assert_eq!(format!("{}{end}", "A".repeat(21)).parse(), Ok(Uuid::ONE), "{end}");
+        }
+        for end in ["", "=Q", "QA", "QAA", "+", "Q "] {
+            assert_eq!(format!("{}{end}", "A".repeat(21)).parse::<Uuid>(), Err(ParseUuidError), "{end}");
+        }
     }
 }

@@ -14,9 +14,7 @@ pub(super) fn fixture(name: &str) -> Bytes {
     let line = include_str!("testdata/kafka.txt")
         .lines()
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    let digits = line.unwrap_or_else(|| panic!("no fixture {name}")).as_bytes();
-    let digit = |at: usize| (digits[at] as char).to_digit(16).unwrap() as u8;
-    (0..digits.len() / 2).map(|at| digit(2 * at) << 4 | digit(2 * at + 1)).collect()
+    hex::decode(line.unwrap_or_else(|| panic!("no fixture {name}"))).unwrap().into()
 }
 
 type Row = (i64, Option<&'static str>, Option<String>, Vec<(&'static str, Option<&'static str>)>);

@@ -368,13 +368,12 @@ mod tests {
     /// The examples of RFC 7677 and of RFC 6070's kind.
     #[test]
     fn passwords_are_salted_as_the_rfc_says() {
-        let hex = |bytes: Bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         assert_eq!(
-            hex(salted(1, b"password", b"salt", 4096)),
+            hex::encode(salted(1, b"password", b"salt", 4096)),
             "c5e478d59288c841aa530db6845c4c8d962893a001ce4e11a4963873aa98134a"
         );
         assert_eq!(
-            hex(salted(2, b"password", b"salt", 1)).get(..32),
+            hex::encode(salted(2, b"password", b"salt", 1)).get(..32),
             Some("867f70cf1ade02cff3752599a3a53dc4")
         );
     }

@@ -1,6 +1,6 @@
 //! Subjects and issuers: how Java writes and compares them.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use super::der::{Der, SET};
 
@@ -100,9 +100,7 @@ fn attribute(oid: &str, value: Der<'_>) -> String {
     let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid).map(|(_, keyword)| *keyword);
     let mut written = format!("{}=", keyword.unwrap_or(oid));
     let Some(text) = keyword.and_then(|_| text(value)) else {
-        written.push('#');
-        value.0.iter().for_each(|byte| _ = write!(written, "{byte:02x}"));
-        return written;
+        return format!("{written}#{}", hex::encode(value.0));
     };
     let inner = text.len() - text.trim_start_matches(' ').len()..text.trim_end_matches(' ').len();
     for (at, letter) in text.char_indices() {

@@ -131,7 +131,7 @@ fn records(batch: &Batch) -> Vec<Record> {
 }
 
 fn unhex(digits: &str) -> Bytes {
-    (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap()).collect()
+    hex::decode(digits).unwrap().into()
 }
 
 fn batch(compression: CompressionType, base_offset: i64) -> Bytes {

@@ -230,8 +230,7 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
 
 /// Reads pairs of digits, with any white space.
 pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digits: Vec<_> = text.chars().filter(|c| !c.is_whitespace()).map(|c| c.to_digit(16)).collect();
-    digits.chunks(2).map(|pair| Some((pair[0]? << 4 | (*pair.get(1)?)?) as u8)).collect()
+    hex::decode(text.split_whitespace().collect::<String>()).ok()
 }
 
 /// Lines of position, bytes and ASCII, and the number of bytes that they have room for.
