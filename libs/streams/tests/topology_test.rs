@@ -112,3 +112,96 @@ fn an_input_that_cannot_be_read_yet_keeps_its_turn() -> Result {
     assert_eq!(test.read("out")?, [((), 1), ((), 2)]);
     Ok(())
 }
+
+type Text<'a> = Context<'a, i32, String>;
+
+/// Forwards what a function says of each record.
+struct Reporter(fn(&mut Text<'_>, &Record<i32, i32>) -> Result<String>);
+
+impl Processor<i32, i32, i32, String> for Reporter {
+    fn process(&mut self, cx: &mut Text<'_>, record: Record<i32, i32>) -> Result {
+        let report = (self.0)(cx, &record)?;
+        cx.forward(record.with_value(report))
+    }
+}
+
+/// From "in" to "out", with the stores "windows" and "sessions".
+fn reporting(report: fn(&mut Text<'_>, &Record<i32, i32>) -> Result<String>) -> Result<TopologyTest> {
+    let (mut topology, retention) = (Topology::new(), Duration::from_secs(1));
+    topology.add_store(StoreBuilder::window("windows", Duration::from_millis(10), retention));
+    topology.add_store(StoreBuilder::session("sessions", retention));
+    let source = topology.add_source::<i32, i32>("Source", "in");
+    let reports =
+        topology.add_processor("Reporter", move || Reporter(report), &[&source], &["windows", "sessions"]);
+    topology.add_sink("Sink", "out", &[&reports]);
+    TopologyTest::new(topology)
+}
+
+fn reports(test: &mut TopologyTest) -> Result<Vec<String>> {
+    Ok(test.read::<i32, String>("out")?.into_iter().map(|(_, report)| report).collect())
+}
+
+#[test]
+fn a_processor_reads_and_writes_a_window_store() -> Result {
+    let mut test = reporting(|cx, record| {
+        assert!(cx.window_store::<i32, i32>("sessions").is_err());
+        let mut store = cx.window_store::<i32, i32>("windows")?;
+        let start = record.timestamp / 10 * 10;
+        let sum = store.get(&record.key, start)?.unwrap_or(0) + record.value;
+        store.put(&record.key, start, &sum)?;
+        Ok(sum.to_string())
+    })?;
+    for (value, timestamp) in [(1, 3), (2, 8), (4, 12)] {
+        test.pipe_record("in", Record::new(1, value, timestamp))?;
+    }
+    assert_eq!(reports(&mut test)?, ["1", "3", "4"]);
+    assert_eq!(test.stores().window::<i32, i32>("windows")?.get(&1, 0)?, Some(3));
+    Ok(())
+}
+
+#[test]
+fn a_processor_reads_and_writes_a_session_store() -> Result {
+    let mut test = reporting(|cx, record| {
+        assert!(cx.session_store::<i32, i32>("windows").is_err());
+        let mut store = cx.session_store::<i32, i32>("sessions")?;
+        let (mut start, mut sum) = (record.timestamp, record.value);
+        for (session, earlier) in store.fetch(&record.key, record.timestamp - 10..)? {
+            store.delete(&session)?;
+            (start, sum) = (session.start, sum + earlier);
+        }
+        store.put(&Session { key: record.key, start, end: record.timestamp }, &sum)?;
+        Ok(sum.to_string())
+    })?;
+    for (value, timestamp) in [(1, 3), (2, 8), (4, 40)] {
+        test.pipe_record("in", Record::new(1, value, timestamp))?;
+    }
+    assert_eq!(reports(&mut test)?, ["1", "3", "4"]);
+    let sessions = test.stores().session::<i32, i32>("sessions")?.fetch(&1, 0..=20)?;
+    assert_eq!(sessions, [(Session { key: 1, start: 3, end: 8 }, 3)]);
+    Ok(())
+}
+
+#[test]
+fn a_processor_knows_its_task_and_the_wall_clock() -> Result {
+    let mut test = reporting(|cx, _| Ok(format!("{} at {}", cx.task_id(), cx.wall_clock_time())))?;
+    test.pipe_record("in", Record::new(1, 0, 500))?;
+    test.advance_wall_clock(Duration::from_millis(70))?;
+    test.pipe_record("in", Record::new(1, 0, 501))?;
+    assert_eq!(reports(&mut test)?, ["0_0 at 0", "0_0 at 70"]);
+    Ok(())
+}
+
+#[test]
+fn a_sink_chooses_the_topic_of_each_record() -> Result {
+    let mut topology = Topology::new();
+    let source = topology.add_source::<i32, i32>("Source", "in");
+    let by_key = Produced::chosen_by(|record: &Record<i32, i32>| format!("out-{}", record.key));
+    topology.add_sink("Sink", by_key, &[&source]);
+    let mut test = TopologyTest::new(topology)?;
+    for (key, value) in [(1, 10), (2, 20), (1, 30)] {
+        test.pipe("in", key, value)?;
+    }
+    assert_eq!(test.read::<i32, i32>("out-1")?, [(1, 10), (1, 30)]);
+    assert_eq!(test.read::<i32, i32>("out-2")?, [(2, 20)]);
+    Ok(())
+}
