@@ -14,7 +14,6 @@ pub const ITERATIONS: RangeInclusive<i32> = 4_096..=16_384;
 /// The salt and keys that a server stores in place of a password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramCredential {
-    /// The salt.
     pub salt: Bytes,
     /// `H(ClientKey)`.
     pub stored_key: Bytes,

@@ -50,7 +50,6 @@ pub struct TopicPartition {
 /// A partition by the id of its topic, which a deleted and recreated topic does not keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicIdPartition {
-    /// The topic's id.
     pub topic_id: Uuid,
     /// The partition's index, from 0.
     pub partition: i32,

@@ -95,7 +95,6 @@ pub struct SegmentPosition {
 /// An offset and where it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogOffsetMetadata {
-    /// The offset.
     pub offset: i64,
     /// The start of the batch that has it, or the end of the log.
     pub at: SegmentPosition,

@@ -36,9 +36,7 @@ pub struct MemoryStore {
 /// What a path names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Node {
-    /// A directory.
     Directory,
-    /// A file.
     File(Inode),
 }
 

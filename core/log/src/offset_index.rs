@@ -18,7 +18,6 @@ pub struct OffsetPosition {
     pub position: u64,
 }
 
-/// An offset index.
 #[derive(Clone, Debug)]
 pub struct OffsetIndex<F> {
     base_offset: i64,
@@ -39,7 +38,6 @@ impl<F: Clone> OffsetIndex<F> {
         Ok(index)
     }
 
-    /// The file.
     pub fn file(&self) -> &F {
         self.entries.file()
     }

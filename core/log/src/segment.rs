@@ -73,7 +73,6 @@ pub struct RollParams {
     pub size: u64,
     /// The largest timestamp in them; −1 for none.
     pub max_timestamp: Timestamp,
-    /// Their last offset.
     pub last_offset: i64,
     /// The wall clock.
     pub now_ms: Timestamp,

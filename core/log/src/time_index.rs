@@ -18,7 +18,6 @@ pub struct TimestampOffset {
     pub offset: i64,
 }
 
-/// A time index.
 #[derive(Clone, Debug)]
 pub struct TimeIndex<F> {
     base_offset: i64,
@@ -40,7 +39,6 @@ impl<F: Clone> TimeIndex<F> {
         Ok(index)
     }
 
-    /// The file.
     pub fn file(&self) -> &F {
         self.entries.file()
     }

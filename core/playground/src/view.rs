@@ -70,10 +70,8 @@ pub struct View {
     pub applications: Vec<ApplicationView>,
 }
 
-/// A broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerView {
-    /// Its id.
     pub id: i32,
     /// Whether there is a process.
     pub is_running: bool,
@@ -92,12 +90,9 @@ pub struct BrokerView {
     pub process_id: u32,
 }
 
-/// A topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicView {
-    /// Its name.
     pub name: String,
-    /// Its id.
     pub id: String,
     /// Whether it belongs to the brokers.
     pub internal: bool,
@@ -108,11 +103,9 @@ pub struct TopicView {
 /// A partition, as the controller knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionView {
-    /// Its index.
     pub index: i32,
     /// −1 without one.
     pub leader: i32,
-    /// Its epoch.
     pub leader_epoch: i32,
     /// In order of assignment: the preferred leader first.
     pub replicas: Vec<ReplicaView>,
@@ -149,7 +142,6 @@ pub struct ReplicaView {
 /// A record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CellView {
-    /// Its offset.
     pub offset: i64,
     /// Its key as text.
     pub key: Option<String>,
@@ -195,7 +187,6 @@ impl ReplicaView {
     }
 }
 
-/// A group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupView {
     /// Its name.
@@ -212,7 +203,6 @@ pub struct GroupView {
     pub offsets: Vec<OffsetView>,
 }
 
-/// A member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberView {
     /// Its member id.
@@ -239,7 +229,6 @@ pub struct OffsetView {
     pub lag: i64,
 }
 
-/// A terminal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TerminalView {
     /// Its number.

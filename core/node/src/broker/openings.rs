@@ -77,7 +77,6 @@ pub(super) enum Opened<S: LogStore> {
 /// What partitions are opened with.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OpenWith<'a> {
-    /// Its name.
     pub name: &'a TopicPartition,
     /// The broker's configuration.
     pub broker: &'a BrokerConfig,

@@ -29,7 +29,6 @@ pub struct VersionRange {
     pub max: i16,
 }
 
-/// A broker's registration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BrokerRegistration {
     /// `node.id`.

@@ -8,7 +8,6 @@ use ottla_protocol::Str;
 /// Kinds of resource that carry configuration, by Kafka's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConfigResourceType {
-    /// A topic.
     Topic,
     /// A broker by id, or with an empty name the default of all brokers.
     Broker,
@@ -16,7 +15,6 @@ pub enum ConfigResourceType {
     BrokerLogger,
     /// A subscription to client metrics (KIP-714).
     ClientMetrics,
-    /// A group.
     Group,
 }
 
@@ -56,7 +54,6 @@ impl ConfigResourceType {
 pub struct ConfigResource {
     /// What it is, by Kafka's number: a record may carry one that this build does not know.
     pub kind: i8,
-    /// Its name.
     pub name: Str,
 }
 

@@ -27,7 +27,6 @@ pub struct MetadataImage {
     pub topics: TopicsImage,
     /// Dynamic configuration.
     pub configs: ConfigurationsImage,
-    /// Client quotas.
     pub client_quotas: ClientQuotasImage,
     /// Producer ids.
     pub next_producer_id: ProducerIdsImage,
@@ -37,7 +36,6 @@ pub struct MetadataImage {
     pub acl_index: AclIndex,
     /// SCRAM credentials.
     pub scram: ScramImage,
-    /// Delegation tokens.
     pub delegation_tokens: DelegationTokensImage,
 }
 
@@ -55,7 +53,6 @@ impl MetadataImage {
         self.topics.topic(name)
     }
 
-    /// A topic by id.
     pub fn topic_by_id(&self, id: Uuid) -> Option<&TopicImage> {
         self.topics.by_id.get(&id)
     }

@@ -129,7 +129,6 @@ fn default_to_migrating(directories: Vec<Uuid>, replicas: usize) -> Vec<Uuid> {
     }
 }
 
-/// A topic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicImage {
     /// Its name, which a later topic may take again.

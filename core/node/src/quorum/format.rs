@@ -97,7 +97,6 @@ pub fn in_use(directory: &str) -> String {
 /// What a format did.
 #[derive(Clone, Debug)]
 pub struct Formatted<F> {
-    /// The id of the cluster.
     pub cluster_id: String,
     /// The directories that were formatted, with their ids.
     pub directories: Vec<(String, Uuid)>,

@@ -2,7 +2,6 @@
 
 use super::error::Code;
 
-/// The root.
 pub const ROOT: &str = "/";
 
 /// Whether a path is one: absolute, without empty, `.` or `..` names, control characters, or what

@@ -40,7 +40,6 @@ const SNAPSHOT_BYTES: u64 = 16 << 20;
 /// Whom nothing is answered to.
 pub const NOBODY: Token = Token { connection: ConnectionId::ZOOKEEPER, request: 0 };
 
-/// The replica.
 #[derive(Clone, Debug)]
 pub struct Replica<S: LogStore> {
     log: ReplicatedLog<S, Decisions>,

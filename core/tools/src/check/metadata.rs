@@ -52,7 +52,6 @@ impl Metadata {
         Some(Self { image: replay.state.image().clone(), node_id })
     }
 
-    /// The id of a topic.
     #[cfg(test)]
     pub(super) fn topic_id(&self, topic: &str) -> Option<Uuid> {
         Some(self.image.topic(topic)?.id)

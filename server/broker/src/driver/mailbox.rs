@@ -87,7 +87,6 @@ impl<M, E> Mailbox<M, E> {
 }
 
 impl<M, E> Turn<'_, M, E> {
-    /// The machine.
     pub fn machine(&mut self) -> &mut M {
         &mut self.machine
     }

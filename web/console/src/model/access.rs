@@ -29,7 +29,6 @@ pub(crate) const OPERATIONS: [&str; 16] = [
     "TwoPhaseCommit",
 ];
 
-/// A type of resource.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ResourceType {
     pub(crate) number: i8,

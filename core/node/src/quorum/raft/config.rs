@@ -16,7 +16,6 @@ pub struct QuorumConfig {
     pub cluster_id: Str,
     /// The topic that the log counts as; it has one partition.
     pub topic: Str,
-    /// Its id.
     pub topic_id: Uuid,
     /// The directory of the log's files; `quorum-state` and the snapshots are there too.
     pub dir: String,

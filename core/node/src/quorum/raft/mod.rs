@@ -378,7 +378,6 @@ impl<S: LogStore> Quorum<S> {
         self.committed_before = end_offset;
     }
 
-    /// Its log.
     pub fn log(&self) -> &QuorumLog<S> {
         &self.log
     }
