@@ -165,7 +165,7 @@ fn a_processor_reads_and_writes_a_session_store() -> Result {
         assert!(cx.session_store::<i32, i32>("windows").is_err());
         let mut store = cx.session_store::<i32, i32>("sessions")?;
         let (mut start, mut sum) = (record.timestamp, record.value);
-        for (session, earlier) in store.fetch(&record.key, record.timestamp - 10..)? {
+        for (session, earlier) in store.fetch(&record.key, (record.timestamp - 10).max(0)..)? {
             store.delete(&session)?;
             (start, sum) = (session.start, sum + earlier);
         }
