@@ -4,9 +4,9 @@ use ottla_base::time::Instant;
 use ottla_client::{Destination, Reply, Target};
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
 use ottla_protocol::messages::{
-    DeleteTopicsRequest, DeleteTopicsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
-    FindCoordinatorRequest, LeaveGroupRequest, MetadataResponse, StreamsGroupDescribeRequest,
-    StreamsGroupDescribeResponse, StreamsGroupHeartbeatRequest,
+    DeleteTopicsResponse, DescribeGroupsRequest, DescribeGroupsResponse, FindCoordinatorRequest,
+    LeaveGroupRequest, MetadataResponse, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+    StreamsGroupHeartbeatRequest,
 };
 use ottla_protocol::{ErrorCode, Str};
 
@@ -139,14 +139,7 @@ impl Steps for ApplicationReset {
             }
             Step::Reset(reset) => reset.ask(now, admin, &self.command),
             Step::Delete(names) if names.is_empty() || !self.command.execute => {}
-            Step::Delete(names) => {
-                let request = DeleteTopicsRequest {
-                    topic_names: names.clone(),
-                    timeout_ms: 30_000,
-                    ..Default::default()
-                };
-                admin.ask(now, &Destination::Any, (1, 5), request);
-            }
+            Step::Delete(names) => super::ask_delete_topics(now, admin, names),
         }
     }
 

@@ -108,14 +108,7 @@ impl Steps for StreamsGroups {
                 let request = DeleteGroupsRequest { groups_names: vec![id] };
                 admin.ask(now, &Destination::Coordinator(coordinator.clone()), (0, 2), request);
             }
-            Step::DeleteTopics(names) => {
-                let request = DeleteTopicsRequest {
-                    topic_names: names.clone(),
-                    timeout_ms: 30_000,
-                    ..Default::default()
-                };
-                admin.ask(now, &Destination::Any, (1, 5), request);
-            }
+            Step::DeleteTopics(names) => ask_delete_topics(now, admin, names),
         }
     }
 
@@ -344,4 +337,10 @@ fn known(replies: &[Reply]) -> Result<Option<Offsets>, Refusal> {
         Err(error) if error.is_retriable() => Ok(None),
         Err(error) => Err(refusal(error, None).executed()),
     }
+}
+
+fn ask_delete_topics(now: Instant, admin: &mut Admin, names: &[Str]) {
+    let request =
+        DeleteTopicsRequest { topic_names: names.to_vec(), timeout_ms: 30_000, ..Default::default() };
+    admin.ask(now, &Destination::Any, (1, 5), request);
 }

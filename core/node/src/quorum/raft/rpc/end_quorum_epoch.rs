@@ -44,9 +44,7 @@ pub fn request(config: &QuorumConfig, epoch: i32, preferred: &[ReplicaKey]) -> E
 
 /// The error is one of the whole request.
 pub fn read(config: &QuorumConfig, request: &EndQuorumEpochRequest) -> Result<End, ErrorCode> {
-    if !config.is_cluster(request.cluster_id.as_ref()) {
-        return Err(ErrorCode::InconsistentClusterId);
-    }
+    config.check_cluster(request.cluster_id.as_ref())?;
     let topic = single(&request.topics).ok_or(ErrorCode::InvalidRequest)?;
     let partition = single(&topic.partitions).ok_or(ErrorCode::InvalidRequest)?;
     if !config.is_partition(&topic.topic_name, partition.partition_index) {

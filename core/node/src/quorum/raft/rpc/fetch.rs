@@ -79,9 +79,7 @@ pub fn for_version(request: &mut FetchRequest, version: i16) {
 
 /// The error is one of the whole request.
 pub fn read(config: &QuorumConfig, version: i16, request: &FetchRequest) -> Result<Fetch, ErrorCode> {
-    if !config.is_cluster(request.cluster_id.as_ref()) {
-        return Err(ErrorCode::InconsistentClusterId);
-    }
+    config.check_cluster(request.cluster_id.as_ref())?;
     let topic = single(&request.topics).ok_or(ErrorCode::InvalidRequest)?;
     let partition = single(&topic.partitions).ok_or(ErrorCode::InvalidRequest)?;
     let is_topic =

@@ -61,9 +61,7 @@ pub fn request(config: &QuorumConfig, fetch: &FetchSnapshot) -> FetchSnapshotReq
 /// The error is one of the whole request; [`ErrorCode::UnknownTopicOrPartition`] is said of the
 /// partition asked for.
 pub fn read(config: &QuorumConfig, request: &FetchSnapshotRequest) -> Result<FetchSnapshot, ErrorCode> {
-    if !config.is_cluster(request.cluster_id.as_ref()) {
-        return Err(ErrorCode::InconsistentClusterId);
-    }
+    config.check_cluster(request.cluster_id.as_ref())?;
     let topic = single(&request.topics).ok_or(ErrorCode::InvalidRequest)?;
     let partition = single(&topic.partitions).ok_or(ErrorCode::InvalidRequest)?;
     if !config.is_partition(&topic.name, partition.partition) {

@@ -122,6 +122,11 @@ impl QuorumConfig {
         cluster_id.is_none_or(|id| *id == self.cluster_id)
     }
 
+    /// Refuses a request that is meant for another cluster.
+    fn check_cluster(&self, cluster_id: Option<&Str>) -> Result<(), ErrorCode> {
+        if self.is_cluster(cluster_id) { Ok(()) } else { Err(ErrorCode::InconsistentClusterId) }
+    }
+
     /// Whether these are the one topic and its one partition.
     pub(super) fn is_partition(&self, topic: &str, partition: i32) -> bool {
         *topic == *self.topic && partition == 0
