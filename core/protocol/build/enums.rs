@@ -23,7 +23,7 @@ pub fn api_keys(messages: &[Message], retired: &[(i16, String)]) -> String {
     keys.retain(|(_, variant, _)| variants.insert(variant.clone()));
     let mut out = String::from(
         "/// An API: what a request asks for, by the number that opens its header.\n\
-         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]\n#[repr(i16)]\npub enum ApiKey {\n",
+         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]\n#[repr(i16)]\npub enum ApiKey {\n",
     );
     for (key, name, _) in &keys {
         let _ = writeln!(out, "/// `{name}`, API key {key}.\n{name} = {key},");

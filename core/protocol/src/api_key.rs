@@ -114,3 +114,10 @@ impl fmt::Display for ApiKey {
         f.pad(self.name())
     }
 }
+
+/// Shows Kafka's name, which is not always the variant's.
+impl fmt::Debug for ApiKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}

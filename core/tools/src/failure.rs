@@ -66,15 +66,20 @@ impl fmt::Display for Refusal {
     }
 }
 
+/// The broker and the tool share no version of the API of this name.
+pub(crate) fn unsupported(api: &str) -> Refusal {
+    Refusal::new(
+        "UnsupportedVersionException",
+        format!("The broker does not support a version of {api} that this tool can send"),
+    )
+}
+
 impl From<Failure> for Refusal {
     fn from(failure: Failure) -> Self {
         match failure {
             Failure::Disconnected(reason) => Self::new("DisconnectException", reason),
             Failure::TimedOut => Self::new("TimeoutException", "The request timed out."),
-            Failure::UnsupportedVersion { api } => Self::new(
-                "UnsupportedVersionException",
-                format!("The broker does not support a version of {} that this tool can send", api.name()),
-            ),
+            Failure::UnsupportedVersion { api } => unsupported(api.name()),
             Failure::Malformed(reason) => Self::new("SerializationException", reason),
         }
     }

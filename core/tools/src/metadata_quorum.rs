@@ -2,7 +2,7 @@
 
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
-use ottla_client::Reply;
+use ottla_client::{Failure, Reply};
 use ottla_node::config::parse_properties;
 use ottla_protocol::messages::add_raft_voter_request::{AddRaftVoterRequest, Listener};
 use ottla_protocol::messages::describe_quorum_request::{DescribeQuorumRequest, PartitionData, TopicData};
@@ -15,7 +15,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::admin::Admin;
 use super::client_config::admin_session;
-use super::failure::{Refusal, refusal};
+use super::failure::{Refusal, refusal, unsupported};
 use super::options::{Options, flag, parsed_id, value};
 use super::runner::{Next, Runner, Steps};
 use super::subcommands::{CLUSTER, Command, Grammar, Typed};
@@ -289,7 +289,13 @@ impl Steps for MetadataQuorum {
             }
             Self::Unregister(id) => {
                 let Some(reply) = replies.first() else { return Ok(Next::Again) };
-                let answer: UnregisterControllerResponse = reply.decode()?;
+                let answer: UnregisterControllerResponse = match reply.decode() {
+                    // The failure itself would name UnregisterBroker.
+                    Err(Failure::UnsupportedVersion { .. }) => {
+                        return Err(unsupported("UnregisterController"));
+                    }
+                    answer => answer?,
+                };
                 if ErrorCode::of(answer.error_code).is_retriable() {
                     return Ok(Next::Again);
                 }

@@ -7,6 +7,7 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 
 use ottla_base::trace::TraceEvent;
 pub(crate) use ottla_link::process::warn_once;
+use ottla_node::broker::denial_sentence;
 use ottla_node::broker::loggers::{LOGGERS, Level, LevelChange, Levels};
 use ottla_node::metrics::{Answered, OldClient};
 use tracing::level_filters::LevelFilter;
@@ -116,9 +117,7 @@ pub fn happened(event: &TraceEvent) {
              apply it, write it again with kafka-acls or kafka-configs"
         ),
         TraceEvent::AccessDenied { principal, host, api, lacks } => {
-            refused(&format!(
-                "Principal = {principal} is Denied {lacks} from host = {host} for request = {api}"
-            ));
+            refused(&denial_sentence(principal, host, *api, lacks));
         }
         TraceEvent::SegmentRolled { .. } | TraceEvent::LogCleaned { .. } => {
             tracing::debug!(target: "kafka.log", "{event:?}");

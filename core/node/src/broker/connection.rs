@@ -262,7 +262,9 @@ impl<S: LogStore> Connection<S> {
             }
             Parsed::Request(mut request, body) => {
                 let (connection, api, version) = (self.id, request.api, request.version);
-                cx.traces.emit(|| TraceEvent::RequestReceived { connection, api, version, bytes });
+                if let Some(api) = request.own_api() {
+                    cx.traces.emit(|| TraceEvent::RequestReceived { connection, api, version, bytes });
+                }
                 self.report_if_old(cx, &request);
                 self.has_named_leaders |= matches!(api, ApiKey::Metadata | ApiKey::DescribeTopicPartitions);
                 let sender = request.context.envelope.map(|_| self.context.clone());
@@ -383,8 +385,10 @@ impl<S: LogStore> Connection<S> {
                         .close(cx, format!("the answer to {api} v{version} does not fit its version{or}"));
                 }
                 State::Answered(frame) => {
-                    let (connection, api, response_bytes) = (self.id, request.api, frame.len);
-                    cx.traces.emit(|| TraceEvent::ResponseSent { connection, api, bytes: response_bytes });
+                    let connection = self.id;
+                    if let Some(api) = request.own_api() {
+                        cx.traces.emit(|| TraceEvent::ResponseSent { connection, api, bytes: frame.len });
+                    }
                     cx.effects.push(Effect::Send { connection, frame });
                     self.count(cx, &request, bytes, began);
                 }

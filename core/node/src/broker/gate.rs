@@ -20,7 +20,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_base::trace::TraceEvent;
 use ottla_log::LogStore;
-use ottla_protocol::{Encoder, ErrorCode, Struct, Value};
+use ottla_protocol::{ApiKey, Encoder, ErrorCode, Struct, Value};
 
 use self::refusal::Denied;
 use super::authorizer::{Access, Operation, Resource};
@@ -30,6 +30,8 @@ use crate::config::BrokerConfig;
 use crate::machine::{Chunk, Frame};
 use crate::metadata::Published;
 use crate::request::RequestContext;
+
+const FOR_REQUEST: &str = " for request = ";
 
 /// Starts a request, as far as its principal may. `sender` is the node that has passed it on, if
 /// it came in an envelope.
@@ -73,13 +75,27 @@ pub fn handle<S: LogStore>(
     }
 }
 
+/// The released event has no variant of `api` for UnregisterController, so `lacks` ends with that
+/// name.
 fn denial(context: &RequestContext, request: &Request, lacks: String) -> TraceEvent {
     TraceEvent::AccessDenied {
         principal: context.principal.clone(),
         host: context.host.clone(),
         api: request.api,
-        lacks,
+        lacks: match request.own_api() {
+            Some(_) => lacks,
+            None => format!("{lacks}{FOR_REQUEST}{}", request.name()),
+        },
     }
+}
+
+/// Words the fields of a [`TraceEvent::AccessDenied`] as Kafka's authorizer logs them.
+#[doc(hidden)]
+pub fn denial_sentence(principal: &str, host: &str, api: ApiKey, lacks: &str) -> String {
+    // For other APIs `lacks` may end with a resource's name, which a client chooses.
+    let named = lacks.rsplit_once(FOR_REQUEST).filter(|_| api == ApiKey::UnregisterBroker);
+    let (lacks, name) = named.unwrap_or((lacks, api.name()));
+    format!("Principal = {principal} is Denied {lacks} from host = {host}{FOR_REQUEST}{name}")
 }
 
 impl<S: LogStore> Env<'_, '_, S> {

@@ -28,6 +28,8 @@ pub mod telemetry;
 mod watches;
 
 pub use connection::{Connection, Peer};
+#[doc(hidden)]
+pub use gate::denial_sentence;
 pub use lifecycle::{Identity, Lifecycle, LifecycleEvent};
 pub use messages::{Answer, ConnectionEvent, Message, ShardEvent};
 pub use node::Node;

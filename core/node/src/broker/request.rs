@@ -105,6 +105,12 @@ impl Request {
         ApiKey::name_on_wire(self.key)
     }
 
+    /// Returns its API, unless it only borrows the variant of another, as UnregisterController
+    /// does. A released event has no room for such an API, and must not name the other one.
+    pub(crate) fn own_api(&self) -> Option<ApiKey> {
+        (self.api.key() == self.key).then_some(self.api)
+    }
+
     /// Why its version is not answered.
     pub fn refusal(&self) -> String {
         format!("{} v{} is not enabled here", self.name(), self.version)

@@ -83,6 +83,34 @@ fn every_version_of_every_api_is_guarded() {
 }
 
 #[test]
+fn a_request_is_never_shown_under_the_name_of_another_api() {
+    for (key, name, is_traced) in [
+        (64, "UnregisterBroker", true),
+        (93, "StreamsGroupTopologyDescriptionUpdate", true),
+        (94, "UnregisterController", false),
+    ] {
+        let (api, _) = ApiKey::on_wire(key).unwrap();
+        let context = RequestContext::anonymous("PLAINTEXT", "/h");
+        let request = Request { id: 0, api, key, version: 0, correlation_id: 0, context, amendment: None };
+        assert_eq!(request.own_api().map(|api| format!("{api:?}")).as_deref(), is_traced.then_some(name));
+
+        let event = denial(&request.context, &request, "ALTER on it".to_owned());
+        assert!(format!("{event:?}").contains(name), "{event:?}");
+        let TraceEvent::AccessDenied { api, lacks, .. } = event else { panic!("{name}") };
+        assert_eq!(
+            denial_sentence("User:a", "h", api, &lacks),
+            format!("Principal = User:a is Denied ALTER on it from host = h for request = {name}")
+        );
+    }
+}
+
+#[test]
+fn a_resource_cannot_rename_the_request_of_a_denial() {
+    let sentence = denial_sentence("User:a", "h", ApiKey::JoinGroup, "READ on g for request = Fetch");
+    assert!(sentence.ends_with("from host = h for request = JoinGroup"), "{sentence}");
+}
+
+#[test]
 fn the_index_finds_exactly_the_prefixes_of_a_name() {
     let mut rng = Rng::from_seed(1);
     let mut word = || -> String {
