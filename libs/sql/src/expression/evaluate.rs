@@ -232,7 +232,6 @@ fn field<'a>(base: &'a Node, index: usize, frame: &Frame<'a>, context: &mut Cont
     }))
 }
 
-/// The first element of an array is 1, and the last -1.
 /// Finds a key as the field of a struct is found: by its exact name, or else in any case.
 fn entry<'a>(map: &'a Node, name: &str, frame: &Frame<'a>, context: &mut Context) -> Evaluated<'a> {
     Ok(part(map.evaluate(frame, context)?, |map| {
@@ -246,6 +245,7 @@ fn entry<'a>(map: &'a Node, name: &str, frame: &Frame<'a>, context: &mut Context
     }))
 }
 
+/// The first element of an array is 1, and the last -1.
 fn subscript<'a>([base, key]: &'a [Node; 2], frame: &Frame<'a>, context: &mut Context) -> Evaluated<'a> {
     let (base, key) = (base.evaluate(frame, context)?, key.evaluate(frame, context)?);
     Ok(part(base, |base| match base {
