@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::catalog::{self, Source};
 use crate::expression::{Column, Compiler, Context, Expression, Scope};
 use crate::functions::{self, Aggregate};
 use crate::syntax::{Expr, ExprKind, MAX_COLUMNS, Name, SelectItem};
@@ -62,7 +63,19 @@ fn stem_and_number(name: &str) -> (&str, u64) {
 pub fn expand(
     items: &[SelectItem],
     scope: &Scope,
+    star: impl FnMut(Option<&Name>) -> Result<Vec<(String, Expr)>>,
+    names: &mut Names,
+) -> Result<Vec<(String, Expr)>> {
+    expand_with_sources(items, scope, star, |_| None, names)
+}
+
+/// Expands a select list in which `->*` may follow a map of an undeclared topic. `origin` gives the
+/// source and column at a position of the scope.
+pub(crate) fn expand_with_sources<'a>(
+    items: &[SelectItem],
+    scope: &Scope,
     mut star: impl FnMut(Option<&Name>) -> Result<Vec<(String, Expr)>>,
+    origin: impl Fn(usize) -> Option<(&'a Source, &'a catalog::Column)>,
     names: &mut Names,
 ) -> Result<Vec<(String, Expr)>> {
     let (mut columns, mut copied_nodes) = (Vec::new(), 0);
@@ -76,7 +89,7 @@ pub fn expand(
                 columns.extend(star(source.as_ref()).map_err(|error| error.at(*span))?);
             }
             SelectItem::Fields(base) => {
-                let names = field_names(base, scope)?;
+                let names = field_names(base, scope, || sampled_keys(base, scope, &origin))?;
                 copied_nodes += names.len() * base.walk().count();
                 check_copies(copied_nodes, base)?;
                 for name in names {
@@ -108,16 +121,37 @@ pub(crate) fn check_copies(nodes: usize, place: &Expr) -> Result<()> {
     }
 }
 
-fn field_names(base: &Expr, scope: &Scope) -> Result<Vec<String>> {
+fn field_names(
+    base: &Expr,
+    scope: &Scope,
+    map_keys: impl FnOnce() -> Option<Vec<String>>,
+) -> Result<Vec<String>> {
     let mut scope = Explosion::new(scope, [base])?.map_or_else(|| scope.clone(), |explosion| explosion.scope);
     for call in calls(&scope, [base], functions::is_aggregate)? {
         let ty = Aggregate::new(&scope, &call)?.ty().clone();
         scope.push(Column::new(None, "", ty).computed(call));
     }
-    match scope.compile(base)?.ty().and_then(Type::fields) {
-        Some(fields) => Ok(fields.iter().map(|(name, _)| name.clone()).collect()),
-        None => Err(Error::invalid(format!("Only a STRUCT has fields, but {base} is none.")).at(base.span)),
+    let names = match scope.compile(base)?.ty() {
+        Some(Type::Map(..)) => map_keys(),
+        ty => ty.and_then(Type::fields).map(|fields| fields.iter().map(|(name, _)| name.clone()).collect()),
+    };
+    names
+        .ok_or_else(|| Error::invalid(format!("Only a STRUCT has fields, but {base} is none.")).at(base.span))
+}
+
+/// The keys that the sample of an undeclared topic has in the map at `path`.
+fn sampled_keys<'a>(
+    path: &Expr,
+    scope: &Scope,
+    origin: impl Fn(usize) -> Option<(&'a Source, &'a catalog::Column)>,
+) -> Option<Vec<String>> {
+    let mut root = path;
+    while let ExprKind::Field { base, .. } | ExprKind::Subscript { base, .. } = &root.kind {
+        root = &**base;
     }
+    let ExprKind::Column { source, name } = &root.kind else { return None };
+    let (source, column) = origin(scope.resolve(source.as_ref(), name).ok()?)?;
+    source.observed.as_ref()?.map_keys(column, path, !scope.rules.is_postgres)
 }
 
 /// The outermost calls of some kind of function, qualified, each once.

@@ -44,6 +44,27 @@ fn result(plan: &mut Plan) -> String {
 }
 
 #[test]
+fn a_map_in_an_envelope_expands_to_the_keys_of_the_sample() {
+    let map = r#"{"field":"m","type":"map","keys":{"type":"string"},"values":{"type":"int32"}}"#;
+    let records = [r#"{"a":1,"b":2}"#, r#"{"a":3,"c":4}"#].map(|entries| {
+        format!(r#"{{"schema":{{"type":"struct","fields":[{map}]}},"payload":{{"m":{entries}}}}}"#)
+    });
+    let source = inferred(&records.each_ref().map(String::as_str));
+    assert!(source.columns.iter().any(|column| column.name == "M" && matches!(column.ty, Type::Map(..))));
+    let planned = |text: &str| Plan::new(&query(text), vec![Input::topic(source.clone(), None)], OPTIONS);
+    for (text, expected) in [
+        ("SELECT m->* FROM t", "A B C | 1 2 null | 3 null 4"),
+        ("SELECT t.payload->m->* FROM t", "A B C | 1 2 null | 3 null 4"),
+        ("SELECT m['a'] x, m->c y FROM t", "X Y | 1 null | 3 4"),
+    ] {
+        let mut plan = planned(text).unwrap_or_else(|error| panic!("{}", error.show(text, 1)));
+        feed(&mut plan, &records).unwrap();
+        assert_eq!(result(&mut plan), expected, "{text}");
+    }
+    assert!(planned("SELECT MAP('a' := 1)->* FROM t").is_err());
+}
+
+#[test]
 fn queries_give_their_rows_under_distinct_names() {
     for (query, expected) in [
         (

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::shape::{Needs, Shape, common, folded, merged};
 use super::{Encoding, Format, Nullables, RawRecord, Registry, registered};
 use crate::catalog::{Column, Role, Source, is_reserved};
-use crate::syntax::{SourceKind, quoted, quoted_text};
+use crate::syntax::{Expr, SourceKind, quoted, quoted_text};
 use crate::{Error, Result, Type, select};
 
 /// Records of further schemas are matched with the columns of these.
@@ -58,6 +58,10 @@ pub(super) struct Part {
     strays: Shape,
     /// The member `schema` of the envelopes.
     envelope: Option<Shape>,
+    /// The payloads of the envelopes, for the keys of their maps, which no schema has.
+    payloads: Shape,
+    /// As `fields`, for `payloads` alone.
+    payload_fields: usize,
     /// The oldest first, by their ids.
     versions: Vec<(i32, Schema, Needs)>,
     names: Names,
@@ -115,6 +119,21 @@ impl Observed {
 
     pub(crate) fn written(&self, is_key: bool) -> Option<&Type> {
         if is_key { &self.key } else { &self.value }.written.as_ref()
+    }
+
+    /// Returns the keys that a map in Connect's envelope has had. `path` is this column, or fields
+    /// and elements of it. With `folds` they are spelt as the fields of a guessed struct are.
+    pub(crate) fn map_keys(&self, column: &Column, path: &Expr, folds: bool) -> Option<Vec<String>> {
+        let payloads = &self.value.payloads;
+        let root = match column.role {
+            Role::Value if column.name == ENVELOPE[1] => payloads,
+            Role::Value => payloads.field(&column.name)?,
+            Role::Key => &self.key.payloads,
+            _ => return None,
+        };
+        let ty = root.at(path)?.ty();
+        let ty = if folds { folded(ty) } else { ty };
+        Some(ty.fields()?.iter().map(|(name, _)| name.clone()).collect())
     }
 
     pub(crate) fn into_source(mut self) -> Source {
@@ -220,6 +239,9 @@ impl Part {
                 may_mix,
                 &mut self.fields,
             );
+        }
+        if is_envelope && let Some(json) = decoded.json.as_deref().and_then(parse) {
+            self.payloads.add(&json, 0, false, &mut self.payload_fields);
         }
         let known = self.versions.iter().position(|(_, known, _)| Some(known) == decoded.schema.as_ref());
         if let (Origin::Envelope(text), None) = (decoded.origin, known) {

@@ -6,6 +6,7 @@ use ottla_schema::json::{Json, Number};
 use ottla_schema::topic::Meaning;
 use ottla_schema::{Schema, Type as Kind};
 
+use crate::syntax::{Expr, ExprKind};
 use crate::types::MAX_PRECISION;
 use crate::{Type, Value};
 
@@ -102,6 +103,26 @@ impl Shape {
             }
             _ if may_mix => *self = Shape::Mixed,
             _ => {}
+        }
+    }
+
+    /// Finds a field by its exact name, or else in any case.
+    pub(super) fn field(&self, name: &str) -> Option<&Shape> {
+        let Shape::Object(fields) = self else { return None };
+        let folded = name.to_uppercase();
+        let in_any_case = || fields.iter().find(|(own, _)| own.to_uppercase() == folded);
+        fields.get(name).or_else(|| in_any_case().map(|(_, shape)| shape))
+    }
+
+    /// Follows the arrows and subscripts of `path`, whose innermost operand has this shape.
+    pub(super) fn at(&self, path: &Expr) -> Option<&Shape> {
+        match &path.kind {
+            ExprKind::Field { base, name } => self.at(base)?.field(&name.text),
+            ExprKind::Subscript { base, .. } => match self.at(base)? {
+                Shape::Array(element) => Some(&**element),
+                _ => None,
+            },
+            _ => Some(self),
         }
     }
 

@@ -154,7 +154,12 @@ impl Relations {
             columns.retain(|(name, _)| !(is_persistent && WINDOW_BOUNDS.contains(&&**name)));
             Ok(columns)
         };
-        let selected = select::expand(&items, &self.scope, star, &mut self.names())?;
+        let origin = |position: usize| {
+            let wanted = self.scope.columns().get(position)?;
+            let (_, source) = self.all.iter().find(|(name, _)| Some(name) == wanted.source.as_ref())?;
+            Some((source, source.columns.iter().find(|column| column.name == wanted.name)?))
+        };
+        let selected = select::expand_with_sources(&items, &self.scope, star, origin, &mut self.names())?;
         selected.into_iter().map(|(name, expr)| Ok((name, self.qualify(&expr)?))).collect()
     }
 

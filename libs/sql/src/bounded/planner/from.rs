@@ -7,7 +7,7 @@ use std::rc::Rc;
 use super::names::{Namespace, as_table_function};
 use super::{Flow, Planned, Planner};
 use crate::bounded::Input;
-use crate::catalog::is_reserved;
+use crate::catalog::{self, is_reserved};
 use crate::expression::{Column, Compiler, Expression, Scope};
 use crate::syntax::extension::Use;
 use crate::syntax::select::{FromItem, Origin};
@@ -255,6 +255,14 @@ impl Relations {
             _ => name.clone(),
         };
         Ok(star.iter().map(|(name, expr)| (label(name, expr), expr.clone())).collect())
+    }
+
+    /// The source and its column at a position of the scope, if a topic is read there.
+    pub(super) fn origin(&self, position: usize) -> Option<(&catalog::Source, &catalog::Column)> {
+        let relation = self.relations.iter().find(|relation| relation.columns.contains(&position))?;
+        let Source::Input(_, input) = &relation.source else { return None };
+        let source = input.as_source()?;
+        Some((source, source.columns.get(position - relation.columns.start)?))
     }
 
     /// The names that a generated one has to avoid.

@@ -113,7 +113,13 @@ impl Planner<'_> {
                 *expr = self.bind(expr, &from.space, &[])?;
             }
         }
-        select::expand(&items, &from.space.scope, |source| from.starred(source), &mut names)
+        select::expand_with_sources(
+            &items,
+            &from.space.scope,
+            |source| from.starred(source),
+            |position| from.origin(position),
+            &mut names,
+        )
     }
 
     /// The name that PostgreSQL gives a column. An enclosing cast replaces one that is an `Err`.
