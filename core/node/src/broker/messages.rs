@@ -78,7 +78,9 @@ impl<S: LogStore> Message<S> {
     /// An answer on its way to the connection or shard that asked under `token`.
     pub fn answer(token: Token, answer: Answer) -> Self {
         match token.connection.shard() {
-            Some(shard) => Self::Shard(shard, ShardEvent::Answered { errand: token.request, answer }),
+            Some(shard) => {
+                Self::Shard(shard, ShardEvent::Answered { internal_request: token.request, answer })
+            }
             None => Self::Connection(
                 token.connection,
                 ConnectionEvent::Answered { request: token.request, answer },
@@ -132,8 +134,8 @@ pub enum ShardEvent {
     Transactional(Box<TransactionalWrite>),
     /// A request of a share group.
     Share { token: Token, request: Box<ShareRequest> },
-    /// The answer to an errand of this shard.
-    Answered { errand: u64, answer: Answer },
+    /// The answer to an internal request of this shard.
+    Answered { internal_request: u64, answer: Answer },
     /// The connection is gone: nothing of it needs an answer.
     ConnectionClosed(ConnectionId),
     /// What the log directories hold: partitions can be placed.

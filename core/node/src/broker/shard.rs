@@ -1,9 +1,9 @@
 //! A shard: owner of a part of the node's partitions, and of the coordinators on them.
 
 mod directories;
-mod errands;
 #[cfg(test)]
 pub(super) mod fixture;
+mod internal_requests;
 mod moving;
 mod opening;
 mod passing_on;
@@ -28,7 +28,7 @@ use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_log::LogStore;
 use ottla_protocol::Str;
 
-use self::errands::Errands;
+use self::internal_requests::InternalRequests;
 use self::moving::Moves;
 use self::replicas::Replicas;
 use self::shares::Shares;
@@ -98,7 +98,7 @@ pub struct Shard<S: LogStore> {
     /// The partitions that something has happened to since the checkpoints heard of them.
     touched: BTreeSet<TopicIdPartition>,
     coordinators: Coordinators,
-    errands: Errands,
+    internal_requests: InternalRequests,
     shares: Shares,
     verifications: Verifications,
     tiering: Tiering<S>,
@@ -178,7 +178,7 @@ impl<S: LogStore> Shard<S> {
             id,
             shards,
             coordinators: Coordinators::new(&config, &published),
-            errands: Errands::new(id),
+            internal_requests: InternalRequests::new(id),
             shares: Shares::default(),
             verifications: Verifications::default(),
             tiering: Tiering::new(&config, shards),
@@ -423,7 +423,7 @@ impl<S: LogStore> Machine<S> for Shard<S> {
             }
             ShardEvent::Transactional(write) => self.write_transactional(cx, *write),
             ShardEvent::Share { token, request } => self.share(cx, token, *request),
-            ShardEvent::Answered { errand, answer } => self.answered(cx, errand, answer),
+            ShardEvent::Answered { internal_request, answer } => self.answered(cx, internal_request, answer),
             ShardEvent::ConnectionClosed(connection) => {
                 self.watches.remove_connection(connection);
                 self.verifications.connection_closed(connection);

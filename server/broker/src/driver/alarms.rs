@@ -139,7 +139,7 @@ impl<S: Durable> Driver<S> {
 
     /// Wakes a thread for each idle core, as far as there is work to share.
     pub(super) fn call_helpers(&self) {
-        for _ in 0..self.leftovers.len().max(self.walks.waiting().saturating_sub(1)) {
+        for _ in 0..self.leftovers.len().max(self.validations.waiting().saturating_sub(1)) {
             if self
                 .busy
                 .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| (it < self.cores).then_some(it + 1))

@@ -20,7 +20,7 @@ mod slot;
 mod stages;
 mod syncer;
 mod time;
-mod walks;
+mod validations;
 mod zookeeper;
 mod zookeeper_login;
 
@@ -53,7 +53,7 @@ use syncer::Syncer;
 pub use time::Clock;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
-use walks::Walks;
+use validations::ValidationQueue;
 use zookeeper::Guests;
 
 use crate::driver::dispatcher::Dispatcher;
@@ -85,7 +85,7 @@ pub struct Driver<S: Durable> {
     guests: Guests,
     connections: Connections<S>,
     leftovers: Leftovers,
-    walks: Arc<Walks>,
+    validations: Arc<ValidationQueue>,
     cores: usize,
     /// The threads that work on long requests, or were called to.
     busy: AtomicUsize,
@@ -149,9 +149,10 @@ impl<S: Durable> Driver<S> {
         traces.take().iter().for_each(logging::happened);
         let (quorum_syncer, syncer) = (Syncer::start(runtime.clone())?, Syncer::start(runtime.clone())?);
         let meters = Arc::<Meters>::default();
-        let walks = Arc::<Walks>::default();
-        let timed =
-            |shard| Slot::new(TimedShard::new(shard, clock, Arc::clone(&meters), Arc::clone(&walks)), &store);
+        let validations = Arc::<ValidationQueue>::default();
+        let timed = |shard| {
+            Slot::new(TimedShard::new(shard, clock, Arc::clone(&meters), Arc::clone(&validations)), &store)
+        };
         let shards = node.shards.into_iter().map(timed).collect();
         let driver = Arc::new_cyclic(|this| Self {
             this: Weak::clone(this),
@@ -167,7 +168,7 @@ impl<S: Durable> Driver<S> {
             guests: Guests::default(),
             connections: Connections::new(node.published, seed),
             leftovers: Leftovers::default(),
-            walks,
+            validations,
             cores: std::thread::available_parallelism().map_or(1, usize::from),
             busy: AtomicUsize::new(0),
             links: Links::new(runtime),
@@ -270,7 +271,7 @@ impl<S: Durable> Driver<S> {
                 }
             }
             let Some(storage) = ready.next_storage(&self.leftovers) else {
-                if ready.is_long && self.walks.help(self.cores, &self.compressors) {
+                if ready.is_long && self.validations.help(self.cores, &self.compressors) {
                     continue;
                 }
                 return;
@@ -513,7 +514,7 @@ impl<S: Durable> Driver<S> {
     }
 
     fn post_to_shard(&self, shard: usize, event: ShardEvent, ready: &mut Ready<S>) {
-        let posted = Posted::new(event, &self.clock, &self.walks);
+        let posted = Posted::new(event, &self.clock, &self.validations);
         if self
             .shards
             .get(shard)

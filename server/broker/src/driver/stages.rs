@@ -14,7 +14,7 @@ use ottla_node::metrics::ProduceStage;
 
 use super::Clock;
 use super::meters::Meters;
-use super::walks::{Job, Walks};
+use super::validations::{Job, ValidationQueue};
 use crate::store::Durable;
 
 /// A request passes the Produce requests of other connections that are so much longer than it.
@@ -28,7 +28,7 @@ pub(super) struct TimedShard<S: Durable> {
     shard: Shard<S>,
     clock: Clock,
     meters: Arc<Meters>,
-    walks: Arc<Walks>,
+    validations: Arc<ValidationQueue>,
     /// Requests that are appended and not answered yet. The shard answers each, at the latest when
     /// its time has run out.
     appended_at: HashMap<Token, Instant>,
@@ -41,20 +41,25 @@ pub(super) struct Posted {
     /// The Produce requests in it, and when each was posted.
     produces: Vec<(Token, Instant)>,
     /// By the positions of their batches.
-    walks: Vec<(usize, Arc<Job>)>,
+    validations: Vec<(usize, Arc<Job>)>,
     /// The length of their batches.
     bytes: usize,
 }
 
 impl<S: Durable> TimedShard<S> {
-    pub(super) fn new(shard: Shard<S>, clock: Clock, meters: Arc<Meters>, walks: Arc<Walks>) -> Self {
-        Self { shard, clock, meters, walks, appended_at: HashMap::new() }
+    pub(super) fn new(
+        shard: Shard<S>,
+        clock: Clock,
+        meters: Arc<Meters>,
+        validations: Arc<ValidationQueue>,
+    ) -> Self {
+        Self { shard, clock, meters, validations, appended_at: HashMap::new() }
     }
 
-    fn produce(&mut self, cx: &mut Cx<'_, S>, Posted { mut event, produces, walks, .. }: Posted) {
+    fn produce(&mut self, cx: &mut Cx<'_, S>, Posted { mut event, produces, validations, .. }: Posted) {
         let (began, appending_before) = (cx.now.monotonic, cx.store.appending());
-        for (at, job) in walks {
-            parts(&mut event)[at].walk = self.walks.finish(&job, cx.compressors);
+        for (at, job) in validations {
+            parts(&mut event)[at].walk = self.validations.finish(&job, cx.compressors);
         }
         self.shard.handle(cx, event);
         let ended = self.clock.monotonic();
@@ -95,7 +100,7 @@ impl<S: Durable> Machine<S> for TimedShard<S> {
 }
 
 impl Posted {
-    pub(super) fn new(mut event: ShardEvent, clock: &Clock, walks: &Walks) -> Self {
+    pub(super) fn new(mut event: ShardEvent, clock: &Clock, validations: &ValidationQueue) -> Self {
         let token = match &event {
             ShardEvent::Data { token, request: DataRequest::Produce { .. } } => Some(*token),
             ShardEvent::Transactional(write) => {
@@ -103,13 +108,18 @@ impl Posted {
             }
             _ => None,
         };
-        let walks = parts(&mut event)
+        let validations = parts(&mut event)
             .iter()
             .enumerate()
-            .filter_map(|(at, part)| Some((at, walks.offer(&part.records)?)))
+            .filter_map(|(at, part)| Some((at, validations.offer(&part.records)?)))
             .collect();
         let bytes = parts(&mut event).iter().map(|part| part.records.len()).sum();
-        Self { event, produces: Vec::from_iter(token.map(|token| (token, clock.monotonic()))), walks, bytes }
+        Self {
+            event,
+            produces: Vec::from_iter(token.map(|token| (token, clock.monotonic()))),
+            validations,
+            bytes,
+        }
     }
 
     /// A short request does not wait behind a flood of long ones. To their producers that is the
@@ -141,7 +151,7 @@ impl Posted {
         let connection = |it: &Self| {
             it.produces
                 .first()
-                .filter(|_| it.walks.is_empty() && !matches!(it.event, ShardEvent::Transactional(_)))
+                .filter(|_| it.validations.is_empty() && !matches!(it.event, ShardEvent::Transactional(_)))
                 .map(|it| it.0.connection)
         };
         if connection(self).is_none() || connection(self) != connection(&next) {
@@ -204,7 +214,7 @@ mod tests {
             let mut posted = Posted::new(
                 if bytes == 0 { ShardEvent::Tick } else { ShardEvent::Data { token, request } },
                 &clock,
-                &Walks::default(),
+                &ValidationQueue::default(),
             );
             // None has waited too long, however slow the machine is.
             posted.produces.iter_mut().for_each(|(_, since)| *since = Instant(u64::MAX / 2));

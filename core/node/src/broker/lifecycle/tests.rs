@@ -21,7 +21,7 @@ const DIRECTORIES: [Uuid; 2] = [Uuid([1; 16]), Uuid([2; 16])];
 const TOPIC: Uuid = Uuid([3; 16]);
 
 /// Broker 1 of a cluster of two, as its driver sees it.
-struct House {
+struct Harness {
     lifecycle: Lifecycle,
     now: Now,
     image: MetadataImage,
@@ -32,19 +32,19 @@ struct House {
     said: Vec<&'static str>,
 }
 
-impl House {
+impl Harness {
     fn new() -> Self {
         Self::of(BrokerConfig::default())
     }
 
     fn of(config: BrokerConfig) -> Self {
-        let mut house = Self::unregistered(config);
+        let mut harness = Self::unregistered(config);
         let response =
             BrokerRegistrationResponse { broker_epoch: 1, ..BrokerRegistrationResponse::default() };
-        house.answer(ControllerResponse::BrokerRegistration(response));
-        house.publish(&[broker(1)]);
-        house.beat(|_| ());
-        house
+        harness.answer(ControllerResponse::BrokerRegistration(response));
+        harness.publish(&[broker(1)]);
+        harness.beat(|_| ());
+        harness
     }
 
     fn unregistered(config: BrokerConfig) -> Self {
@@ -52,7 +52,7 @@ impl House {
         let me =
             Incarnation { incarnation_id: Uuid::ONE, directories: DIRECTORIES.to_vec(), previous_epoch: -1 };
         let published = Published::first(MetadataImage::default(), -1, -1, 0);
-        let mut house = Self {
+        let mut harness = Self {
             lifecycle: Lifecycle::new(config, 1, me, published, false),
             now: Now::default(),
             image: MetadataImage::default(),
@@ -60,8 +60,8 @@ impl House {
             asked: Vec::new(),
             said: Vec::new(),
         };
-        house.publish(&[broker(2)]);
-        house
+        harness.publish(&[broker(2)]);
+        harness
     }
 
     /// Refuses the registration once a second.
@@ -199,142 +199,143 @@ fn leaving(broker_id: i32) -> MetadataRecord {
 
 #[test]
 fn heartbeats_are_frequent_enough_for_silence_to_say_something() {
-    let mut house = House::new();
-    assert_eq!(house.due_ms(), Some(FAST_INTERVAL_MS));
-    house.wait(FAST_INTERVAL_MS);
-    assert_eq!(house.asked.len(), 1);
+    let mut harness = Harness::new();
+    assert_eq!(harness.due_ms(), Some(FAST_INTERVAL_MS));
+    harness.wait(FAST_INTERVAL_MS);
+    assert_eq!(harness.asked.len(), 1);
 }
 
 #[test]
 fn a_broker_that_leaves_is_told_at_once_that_its_leaders_are_known() {
-    let mut house = House::new();
-    house.publish(&[leaving(2)]);
-    let said = house.beat(|_| ());
-    assert_eq!(said.current_metadata_offset, house.offset);
-    assert_eq!(house.due_ms(), Some(FAST_INTERVAL_MS), "once");
+    let mut harness = Harness::new();
+    harness.publish(&[leaving(2)]);
+    let said = harness.beat(|_| ());
+    assert_eq!(said.current_metadata_offset, harness.offset);
+    assert_eq!(harness.due_ms(), Some(FAST_INTERVAL_MS), "once");
     // What comes while a heartbeat is under way is said by the next one, at once.
-    house.wait(FAST_INTERVAL_MS);
-    house.publish(&[leaving(2)]);
-    house.beat(|_| ());
-    house.wait(0);
-    assert_eq!(house.beat(|_| ()).current_metadata_offset, house.offset);
+    harness.wait(FAST_INTERVAL_MS);
+    harness.publish(&[leaving(2)]);
+    harness.beat(|_| ());
+    harness.wait(0);
+    assert_eq!(harness.beat(|_| ()).current_metadata_offset, harness.offset);
 }
 
 #[test]
 fn a_new_controller_is_told_at_once_who_is_there() {
-    let mut house = House::new();
-    house.publish_led_by(3, MetadataDelta::default());
-    house.beat(|_| ());
+    let mut harness = Harness::new();
+    harness.publish_led_by(3, MetadataDelta::default());
+    harness.beat(|_| ());
 }
 
 #[test]
 fn clients_are_served_until_others_lead() {
-    let mut house = House::new();
-    house.tell(LifecycleEvent::Leave);
-    assert!(house.beat(|_| ()).want_shut_down);
-    assert!(house.said.is_empty());
-    house.wait(LEAVING_INTERVAL_MS);
-    house.beat(|beat| beat.should_shut_down = true);
-    assert_eq!(house.said, ["relieved", "hand over"]);
-    house.tell(LifecycleEvent::ControllerStopped);
-    assert_eq!(house.said, ["relieved", "hand over"], "clients are sent away first");
-    house.tell(LifecycleEvent::Stop);
-    assert_eq!(house.said, ["relieved", "hand over", "stop"]);
+    let mut harness = Harness::new();
+    harness.tell(LifecycleEvent::Leave);
+    assert!(harness.beat(|_| ()).want_shut_down);
+    assert!(harness.said.is_empty());
+    harness.wait(LEAVING_INTERVAL_MS);
+    harness.beat(|beat| beat.should_shut_down = true);
+    assert_eq!(harness.said, ["relieved", "hand over"]);
+    harness.tell(LifecycleEvent::ControllerStopped);
+    assert_eq!(harness.said, ["relieved", "hand over"], "clients are sent away first");
+    harness.tell(LifecycleEvent::Stop);
+    assert_eq!(harness.said, ["relieved", "hand over", "stop"]);
 }
 
 #[test]
 fn a_broker_does_not_wait_for_a_controller_that_is_gone() {
-    let mut house = House::new();
-    house.tell(LifecycleEvent::Leave);
-    house.wait(PATIENCE_MS - 1);
-    house.beat(|_| ());
-    house.wait(PATIENCE_MS - 1);
-    assert!(house.said.is_empty(), "it was answered meanwhile");
-    house.wait(1);
-    assert_eq!(house.said, ["relieved", "hand over"]);
+    let mut harness = Harness::new();
+    harness.tell(LifecycleEvent::Leave);
+    harness.wait(PATIENCE_MS - 1);
+    harness.beat(|_| ());
+    harness.wait(PATIENCE_MS - 1);
+    assert!(harness.said.is_empty(), "it was answered meanwhile");
+    harness.wait(1);
+    assert_eq!(harness.said, ["relieved", "hand over"]);
 }
 
 #[test]
 fn the_last_broker_that_leaves_hardly_waits() {
     for last in [leaving(2), fenced(2)] {
-        let mut house = House::new();
-        house.tell(LifecycleEvent::Leave);
-        house.publish(&[last]);
-        house.wait(PATIENCE_OF_THE_LAST_MS);
-        assert_eq!(house.said, ["relieved", "hand over"]);
+        let mut harness = Harness::new();
+        harness.tell(LifecycleEvent::Leave);
+        harness.publish(&[last]);
+        harness.wait(PATIENCE_OF_THE_LAST_MS);
+        assert_eq!(harness.said, ["relieved", "hand over"]);
     }
 }
 
 #[test]
 fn a_broker_that_was_unregistered_has_nothing_to_leave() {
-    let mut house = House::new();
-    house.tell(LifecycleEvent::Leave);
-    house.beat(|beat| beat.error_code = ErrorCode::StaleBrokerEpoch.code());
-    assert_eq!(house.said, ["relieved", "hand over"]);
+    let mut harness = Harness::new();
+    harness.tell(LifecycleEvent::Leave);
+    harness.beat(|beat| beat.error_code = ErrorCode::StaleBrokerEpoch.code());
+    assert_eq!(harness.said, ["relieved", "hand over"]);
 }
 
 #[test]
 fn a_stop_without_a_controlled_shutdown_asks_nobody() {
-    let mut house = House::of(BrokerConfig { controlled_shutdown_enable: false, ..BrokerConfig::default() });
-    house.tell(LifecycleEvent::Stop);
-    assert!(house.asked.is_empty());
-    house.tell(LifecycleEvent::ControllerStopped);
-    assert_eq!(house.said, ["relieved", "hand over", "stop"]);
+    let mut harness =
+        Harness::of(BrokerConfig { controlled_shutdown_enable: false, ..BrokerConfig::default() });
+    harness.tell(LifecycleEvent::Stop);
+    assert!(harness.asked.is_empty());
+    harness.tell(LifecycleEvent::ControllerStopped);
+    assert_eq!(harness.said, ["relieved", "hand over", "stop"]);
 }
 
 #[test]
 fn a_stop_leaves_first() {
-    let mut house = House::new();
-    house.tell(LifecycleEvent::Stop);
-    house.beat(|beat| beat.should_shut_down = true);
-    house.tell(LifecycleEvent::ControllerStopped);
-    assert_eq!(house.said, ["relieved", "hand over", "stop"]);
-    house.tell(LifecycleEvent::Stop);
-    assert_eq!(house.said.len(), 3, "once");
+    let mut harness = Harness::new();
+    harness.tell(LifecycleEvent::Stop);
+    harness.beat(|beat| beat.should_shut_down = true);
+    harness.tell(LifecycleEvent::ControllerStopped);
+    assert_eq!(harness.said, ["relieved", "hand over", "stop"]);
+    harness.tell(LifecycleEvent::Stop);
+    assert_eq!(harness.said.len(), 3, "once");
 }
 
 #[test]
 fn a_directory_that_fails_is_told_of_at_once_and_for_ever() {
-    let mut house = House::new();
-    house.publish(&[metadata_version(30)]);
-    house.tell(LifecycleEvent::DirectoryFailed(DIRECTORIES[1]));
-    assert_eq!(house.due_ms(), Some(30_000), "log.dir.failure.timeout.ms");
-    assert_eq!(house.beat(|_| ()).offline_log_dirs, [DIRECTORIES[1]]);
-    house.wait(FAST_INTERVAL_MS);
+    let mut harness = Harness::new();
+    harness.publish(&[metadata_version(30)]);
+    harness.tell(LifecycleEvent::DirectoryFailed(DIRECTORIES[1]));
+    assert_eq!(harness.due_ms(), Some(30_000), "log.dir.failure.timeout.ms");
+    assert_eq!(harness.beat(|_| ()).offline_log_dirs, [DIRECTORIES[1]]);
+    harness.wait(FAST_INTERVAL_MS);
     // One that fails while a heartbeat is under way goes with the next, at once.
-    house.tell(LifecycleEvent::DirectoryFailed(DIRECTORIES[0]));
-    assert_eq!(house.beat(|_| ()).offline_log_dirs, [DIRECTORIES[1]]);
-    house.wait(0);
-    assert_eq!(house.beat(|_| ()).offline_log_dirs, DIRECTORIES);
-    assert!(house.said.is_empty());
+    harness.tell(LifecycleEvent::DirectoryFailed(DIRECTORIES[0]));
+    assert_eq!(harness.beat(|_| ()).offline_log_dirs, [DIRECTORIES[1]]);
+    harness.wait(0);
+    assert_eq!(harness.beat(|_| ()).offline_log_dirs, DIRECTORIES);
+    assert!(harness.said.is_empty());
 }
 
 #[test]
 fn a_broker_ends_that_cannot_tell_of_a_directory_that_failed() {
-    let mut house = House::new();
-    house.publish(&[metadata_version(30)]);
-    house.wait(FAST_INTERVAL_MS);
-    house.tell(LifecycleEvent::DirectoryFailed(DIRECTORIES[1]));
-    house.wait(29_999);
-    assert!(house.said.is_empty());
-    house.wait(1);
-    assert_eq!(house.said, ["halt"], "log.dir.failure.timeout.ms");
+    let mut harness = Harness::new();
+    harness.publish(&[metadata_version(30)]);
+    harness.wait(FAST_INTERVAL_MS);
+    harness.tell(LifecycleEvent::DirectoryFailed(DIRECTORIES[1]));
+    harness.wait(29_999);
+    assert!(harness.said.is_empty());
+    harness.wait(1);
+    assert_eq!(harness.said, ["halt"], "log.dir.failure.timeout.ms");
 }
 
 #[test]
 fn heartbeats_of_old_clusters_know_no_directories() {
-    let mut house = House::new();
-    house.publish(&[metadata_version(16)]);
-    house.tell(LifecycleEvent::DirectoryFailed(DIRECTORIES[1]));
-    assert!(house.beat(|_| ()).offline_log_dirs.is_empty());
-    house.wait(60_000);
-    assert!(house.said.is_empty(), "there is nothing to tell");
+    let mut harness = Harness::new();
+    harness.publish(&[metadata_version(16)]);
+    harness.tell(LifecycleEvent::DirectoryFailed(DIRECTORIES[1]));
+    assert!(harness.beat(|_| ()).offline_log_dirs.is_empty());
+    harness.wait(60_000);
+    assert!(harness.said.is_empty(), "there is nothing to tell");
 }
 
 #[test]
 fn directories_are_registered_once_the_cluster_knows_of_them() {
-    let mut house = House::new();
-    house.publish(&[metadata_version(16)]);
+    let mut harness = Harness::new();
+    harness.publish(&[metadata_version(16)]);
     let nameless = RegisterBrokerRecord {
         broker_id: 1,
         broker_epoch: 1,
@@ -342,30 +343,31 @@ fn directories_are_registered_once_the_cluster_knows_of_them() {
         fenced: false,
         ..RegisterBrokerRecord::default()
     };
-    house.publish(&[nameless.into()]);
-    house.publish(&[metadata_version(17)]);
-    let [(_, ControllerRequest::BrokerRegistration(request))] = &house.asked[..] else {
-        panic!("{:?}", house.asked)
+    harness.publish(&[nameless.into()]);
+    harness.publish(&[metadata_version(17)]);
+    let [(_, ControllerRequest::BrokerRegistration(request))] = &harness.asked[..] else {
+        panic!("{:?}", harness.asked)
     };
     assert_eq!((&request.log_dirs[..], request.incarnation_id), (&DIRECTORIES[..], Uuid::ONE));
 }
 
 #[test]
 fn the_controller_is_told_where_replicas_are() {
-    let mut house = House::new();
+    let mut harness = Harness::new();
     let topic = TopicRecord { name: "t".into(), topic_id: TOPIC };
     let unassigned = crate::metadata::topics::DIRECTORY_UNASSIGNED;
     let partitions = [partition(0, unassigned), partition(1, unassigned), partition(2, DIRECTORIES[0])];
-    house.publish(&[metadata_version(17), topic.into()]);
-    house.publish(&partitions);
+    harness.publish(&[metadata_version(17), topic.into()]);
+    harness.publish(&partitions);
     for (index, directory) in
         [(0, DIRECTORIES[0]), (1, DIRECTORIES[1]), (2, DIRECTORIES[0]), (7, DIRECTORIES[0])]
     {
-        house.tell(LifecycleEvent::Placed(TopicIdPartition { topic_id: TOPIC, partition: index }, directory));
+        harness
+            .tell(LifecycleEvent::Placed(TopicIdPartition { topic_id: TOPIC, partition: index }, directory));
     }
-    let asked = |house: &House| -> Vec<(Uuid, Vec<i32>)> {
-        let [(_, ControllerRequest::AssignReplicasToDirs(request))] = &house.asked[..] else {
-            panic!("{:?}", house.asked)
+    let asked = |harness: &Harness| -> Vec<(Uuid, Vec<i32>)> {
+        let [(_, ControllerRequest::AssignReplicasToDirs(request))] = &harness.asked[..] else {
+            panic!("{:?}", harness.asked)
         };
         assert_eq!((request.broker_id, request.broker_epoch), (1, 1));
         let indexes = |directory: &assign_replicas_to_dirs_request::DirectoryData| {
@@ -378,7 +380,7 @@ fn the_controller_is_told_where_replicas_are() {
         };
         request.directories.iter().map(|directory| (directory.id, indexes(directory))).collect()
     };
-    assert_eq!(asked(&house), [(DIRECTORIES[0], vec![0])], "one request at a time");
+    assert_eq!(asked(&harness), [(DIRECTORIES[0], vec![0])], "one request at a time");
     // The controller has not noted it: it is said again, with what has come meanwhile, but for what
     // the metadata knows.
     let said = |error_code| {
@@ -390,23 +392,23 @@ fn the_controller_is_told_where_replicas_are() {
             ..AssignReplicasToDirsResponse::default()
         })
     };
-    house.answer(said(ErrorCode::UnknownTopicId.code()));
-    house.wait(RETRY_MS);
-    assert_eq!(asked(&house), [(DIRECTORIES[0], vec![0]), (DIRECTORIES[1], vec![1])]);
-    house.answer(said(0));
-    house.wait(RETRY_MS);
-    assert_eq!(asked(&house), [(DIRECTORIES[1], vec![1])]);
+    harness.answer(said(ErrorCode::UnknownTopicId.code()));
+    harness.wait(RETRY_MS);
+    assert_eq!(asked(&harness), [(DIRECTORIES[0], vec![0]), (DIRECTORIES[1], vec![1])]);
+    harness.answer(said(0));
+    harness.wait(RETRY_MS);
+    assert_eq!(asked(&harness), [(DIRECTORIES[1], vec![1])]);
 }
 
 #[test]
 fn a_broker_waits_for_absent_controllers_and_its_earlier_life_but_not_for_a_twin() {
-    let mut house = House::unregistered(BrokerConfig::default());
-    house.refuse(ErrorCode::DuplicateBrokerRegistration, 10);
-    house.refuse(ErrorCode::NotController, 100);
-    house.refuse(ErrorCode::DuplicateBrokerRegistration, 10);
-    assert!(house.said.is_empty());
-    house.refuse(ErrorCode::DuplicateBrokerRegistration, 50);
-    assert_eq!(house.said, ["fault"]);
-    house.refuse(ErrorCode::DuplicateBrokerRegistration, 1);
-    assert_eq!(house.said, ["fault", "halt"]);
+    let mut harness = Harness::unregistered(BrokerConfig::default());
+    harness.refuse(ErrorCode::DuplicateBrokerRegistration, 10);
+    harness.refuse(ErrorCode::NotController, 100);
+    harness.refuse(ErrorCode::DuplicateBrokerRegistration, 10);
+    assert!(harness.said.is_empty());
+    harness.refuse(ErrorCode::DuplicateBrokerRegistration, 50);
+    assert_eq!(harness.said, ["fault"]);
+    harness.refuse(ErrorCode::DuplicateBrokerRegistration, 1);
+    assert_eq!(harness.said, ["fault", "halt"]);
 }

@@ -5,9 +5,9 @@ use ottla_base::ids::TopicIdPartition;
 use ottla_log::LogStore;
 use ottla_protocol::ErrorCode;
 
-use super::errands::Errand;
+use super::internal_requests::InternalRequest;
 use super::{Purpose, Shard};
-use crate::broker::courier::PeerFetch;
+use crate::broker::inter_broker::PeerFetch;
 use crate::broker::{Answer, Message};
 use crate::machine::{Cx, SyncOutcome};
 use crate::partition::RepairAction;
@@ -29,7 +29,7 @@ impl<S: LogStore> Shard<S> {
                     offset,
                     max_bytes: self.config.replica_fetch_max_bytes.max(1),
                 };
-                self.fetch_from_peer(cx, broker, Errand::Repair(id, broker), fetch);
+                self.fetch_from_peer(cx, broker, InternalRequest::Repair(id, broker), fetch);
             }
             Some(RepairAction::Sync(targets)) => self.sync(cx, targets, Purpose::Repair(id)),
             Some(RepairAction::RoundEnded) => {
@@ -80,15 +80,21 @@ impl<S: LogStore> Shard<S> {
         for (broker, offset) in partition.peers_to_ask(cx.now.monotonic, self.in_force.log_cleaner_backoff_ms)
         {
             let fetch = PeerFetch { partition: id, offset, max_bytes: 0 };
-            self.fetch_from_peer(cx, broker, Errand::CleanedOffset(id, broker), fetch);
+            self.fetch_from_peer(cx, broker, InternalRequest::CleanedOffset(id, broker), fetch);
         }
     }
 
-    fn fetch_from_peer(&mut self, cx: &mut Cx<'_, S>, broker: i32, errand: Errand, fetch: PeerFetch) {
-        let token = self.errands.begin(errand);
+    fn fetch_from_peer(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        broker: i32,
+        internal_request: InternalRequest,
+        fetch: PeerFetch,
+    ) {
+        let token = self.internal_requests.begin(internal_request);
         if self.published.image.broker(broker).is_none_or(|registration| registration.fenced) {
             return cx.effects.tell(Message::answer(token, Answer::Peer(Err(ErrorCode::BrokerNotAvailable))));
         }
-        self.call(cx, (broker, token), |courier| &mut courier.peer_fetches, fetch);
+        self.call(cx, (broker, token), |inter_broker| &mut inter_broker.peer_fetches, fetch);
     }
 }

@@ -16,7 +16,7 @@ use ottla_protocol::{ErrorCode, Records};
 use super::Shard;
 use super::passing_on::PassedOn;
 use crate::broker::acknowledgements::Until;
-use crate::broker::courier::Courier;
+use crate::broker::inter_broker::InterBrokerSender;
 use crate::broker::{LifecycleEvent, Message};
 use crate::controller::ControllerEvent;
 use crate::machine::{Cx, Effect, LinkOwner};
@@ -34,7 +34,7 @@ pub(super) struct Replicas {
     /// By the broker that they copy from.
     fetchers: SmallMap<i32, Fetcher>,
     pub(super) passed_on: PassedOn,
-    pub(super) courier: Courier,
+    pub(super) inter_broker: InterBrokerSender,
     /// Where each replica that follows copies from.
     sources: BTreeMap<TopicIdPartition, i32>,
     pub(super) network: Network,
@@ -52,7 +52,7 @@ impl Replicas {
         Self {
             fetchers: SmallMap::new(),
             passed_on: PassedOn::default(),
-            courier: Courier::default(),
+            inter_broker: InterBrokerSender::default(),
             sources: BTreeMap::new(),
             network: Network::new(client_id(node_id, shard)),
             links: Vec::new(),
@@ -301,10 +301,10 @@ impl<S: LogStore> Shard<S> {
             return;
         }
         let Published { image, delta, .. } = &*self.published;
-        let Replicas { courier, network, links, .. } = &mut self.replicas;
+        let Replicas { inter_broker, network, links, .. } = &mut self.replicas;
         let fenced = delta.brokers_changed.iter().filter(|id| image.broker(**id).is_some_and(|it| it.fenced));
         for target in fenced.filter_map(|id| address(image, *id, &self.config.inter_broker_listener_name)) {
-            for (token, answer) in courier.give_up(&target, network) {
+            for (token, answer) in inter_broker.give_up(&target, network) {
                 cx.effects.tell(Message::answer(token, answer));
             }
             links.extend(network.take_effects());
@@ -321,7 +321,7 @@ impl<S: LogStore> Shard<S> {
         let is_idle = self.replicas.fetchers.is_empty()
             && self.replicas.network.deadline().is_none()
             && self.replicas.passed_on.is_empty()
-            && self.replicas.courier.is_idle();
+            && self.replicas.inter_broker.is_idle();
         if is_idle || self.stopping {
             return;
         }
@@ -330,7 +330,7 @@ impl<S: LogStore> Shard<S> {
             self.send_fetches(cx);
             self.send_passed_on(cx);
             let timeout_ms = self.config.request_timeout_ms.into();
-            self.replicas.courier.send(cx.now.monotonic, &mut self.replicas.network, timeout_ms);
+            self.replicas.inter_broker.send(cx.now.monotonic, &mut self.replicas.network, timeout_ms);
             let replies = self.replicas.network.take_replies();
             if replies.is_empty() {
                 break;
@@ -391,7 +391,7 @@ impl<S: LogStore> Shard<S> {
     }
 
     fn replied(&mut self, cx: &mut Cx<'_, S>, reply: &Reply) {
-        if let Some(answers) = self.replicas.courier.replied(reply) {
+        if let Some(answers) = self.replicas.inter_broker.replied(reply) {
             return answers
                 .into_iter()
                 .for_each(|(token, answer)| cx.effects.tell(Message::answer(token, answer)));

@@ -423,7 +423,7 @@ impl<S: LogStore> Shard<S> {
     }
 }
 
-/// A shard's errands name one partition each, except for markers.
+/// A shard's internal requests name one partition each, except for markers.
 fn answer_to_shard<S: LogStore>(cx: &mut Cx<'_, S>, response: &DataResponse<S>) -> Option<Answer> {
     Some(match response {
         DataResponse::Marked(parts) => {

@@ -21,8 +21,8 @@ pub(super) use self::persister::Persisting;
 pub use self::sessions::SessionStep;
 use self::sessions::Sessions;
 use super::Shard;
-use super::errands::Errand;
-use crate::broker::courier::EndCall;
+use super::internal_requests::InternalRequest;
+use crate::broker::inter_broker::EndCall;
 use crate::broker::{Answer, Message, ShardEvent};
 use crate::coordinator::Token;
 use crate::coordinator::share::{Operation, ShareKey, ShareState, StateRequest, StateResponse};
@@ -351,7 +351,7 @@ impl<S: LogStore> Shard<S> {
             Some((operation, state)) => {
                 let state =
                     ShareState { state_epoch: share.state_epoch, leader_epoch: share.leader_epoch, ..state };
-                let token = self.errands.begin(Errand::SharePartition);
+                let token = self.internal_requests.begin(InternalRequest::SharePartition);
                 share.asked = Some((token.request, std::mem::take(&mut share.unsaved)));
                 self.persist(cx, token, StateRequest { key: key.clone(), operation, state });
             }
@@ -362,14 +362,19 @@ impl<S: LogStore> Shard<S> {
     }
 
     /// The share coordinator has answered a read or a write.
-    pub(super) fn share_persisted(&mut self, cx: &mut Cx<'_, S>, errand: u64, response: StateResponse) {
+    pub(super) fn share_persisted(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        internal_request: u64,
+        response: StateResponse,
+    ) {
         let StateResponse { key, outcome } = response;
         let (Some(share), Some(partition)) =
             (self.shares.partitions.get_mut(&key), self.partitions.get_mut(&key.partition))
         else {
             return;
         };
-        let Some((_, tokens)) = share.asked.take_if(|(asked, _)| *asked == errand) else { return };
+        let Some((_, tokens)) = share.asked.take_if(|(asked, _)| *asked == internal_request) else { return };
         match (&mut share.window, outcome.map_err(for_clients)) {
             (Some(Ok(window)), Ok(_)) => {
                 window.saved();
@@ -527,9 +532,9 @@ mod tests {
 
     /// The coordinator answers the first fetch's read: the group is at offset 0.
     fn load(shard: &mut Shard<SimDisk>, cx: &mut Cx<'_, SimDisk>) {
-        let errand = shard.shares.partitions.get(&key()).unwrap().asked.as_ref().unwrap().0;
+        let internal_request = shard.shares.partitions.get(&key()).unwrap().asked.as_ref().unwrap().0;
         let state = ShareState { start_offset: 0, ..ShareState::default() };
-        shard.share_persisted(cx, errand, StateResponse { key: key(), outcome: Ok(state) });
+        shard.share_persisted(cx, internal_request, StateResponse { key: key(), outcome: Ok(state) });
     }
 
     fn without_members(start_offset: i64, has_sessions: bool) -> SharePartition {

@@ -12,8 +12,8 @@ use ottla_log::record::BatchHeader;
 use ottla_protocol::{ErrorCode, Str};
 
 use super::Shard;
-use super::errands::Errand;
-use crate::broker::courier::AddCall;
+use super::internal_requests::InternalRequest;
+use crate::broker::inter_broker::AddCall;
 use crate::broker::internal_topics::{self, TRANSACTION_TOPIC};
 use crate::broker::{ConnectionEvent, Message, ShardEvent};
 use crate::coordinator::group::GroupRequest;
@@ -142,7 +142,7 @@ impl<S: LogStore> Shard<S> {
         };
         let (producer_id, transactional_id) = (write.producer.id, write.transactional_id.detached());
         self.verifications.queues.insert(producer_id, Queue { writes, asked });
-        let token = self.errands.begin(Errand::Verification { producer_id });
+        let token = self.internal_requests.begin(InternalRequest::Verification { producer_id });
         match internal_topics::coordinator(&self.published.image, TRANSACTION_TOPIC, &transactional_id) {
             Some((id, leader)) if leader == self.config.node_id => {
                 let request = TransactionRequest::Step(transactional_id, Step::Add(add));

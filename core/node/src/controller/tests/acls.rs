@@ -3,7 +3,7 @@
 use ottla_protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use ottla_protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
 
-use super::house::House;
+use super::harness::Harness;
 use crate::controller::{ControllerRequest, ControllerResponse};
 use crate::coordinator::Append;
 
@@ -22,8 +22,8 @@ fn acl(name: &str, principal: &str) -> AclCreation {
     }
 }
 
-fn create(house: &mut House, creations: Vec<AclCreation>) -> Vec<(i16, Option<String>)> {
-    match house.ask(ControllerRequest::CreateAcls(CreateAclsRequest { creations })) {
+fn create(harness: &mut Harness, creations: Vec<AclCreation>) -> Vec<(i16, Option<String>)> {
+    match harness.ask(ControllerRequest::CreateAcls(CreateAclsRequest { creations })) {
         ControllerResponse::CreateAcls(response) => {
             let results = response.results.into_iter();
             results.map(|one| (one.error_code, one.error_message.map(String::from))).collect()
@@ -33,8 +33,8 @@ fn create(house: &mut House, creations: Vec<AclCreation>) -> Vec<(i16, Option<St
 }
 
 /// Names of the topics whose entries went.
-fn delete(house: &mut House, filter: DeleteAclsFilter) -> Vec<String> {
-    match house.ask(ControllerRequest::DeleteAcls(DeleteAclsRequest { filters: vec![filter] })) {
+fn delete(harness: &mut Harness, filter: DeleteAclsFilter) -> Vec<String> {
+    match harness.ask(ControllerRequest::DeleteAcls(DeleteAclsRequest { filters: vec![filter] })) {
         ControllerResponse::DeleteAcls(mut response) => {
             let result = response.filter_results.remove(0);
             assert_eq!((result.error_code, result.error_message), (0, None));
@@ -62,24 +62,24 @@ fn any() -> DeleteAclsFilter {
 
 #[test]
 fn an_entry_is_there_once() {
-    let mut house = House::new();
+    let mut harness = Harness::new();
     let done = (0, None);
     let twice = vec![acl("a", "User:x"), acl("a", "User:x"), acl("a", "User:y")];
-    assert_eq!(create(&mut house, twice), [done.clone(), done.clone(), done.clone()]);
-    assert_eq!(house.image().acls.size(), 2);
-    assert_eq!(create(&mut house, vec![acl("a", "User:x")]), [done]);
-    assert_eq!(house.image().acls.size(), 2);
-    assert_eq!(delete(&mut house, any()), ["a", "a"]);
-    assert_eq!(house.image().acls.size(), 0);
+    assert_eq!(create(&mut harness, twice), [done.clone(), done.clone(), done.clone()]);
+    assert_eq!(harness.image().acls.size(), 2);
+    assert_eq!(create(&mut harness, vec![acl("a", "User:x")]), [done]);
+    assert_eq!(harness.image().acls.size(), 2);
+    assert_eq!(delete(&mut harness, any()), ["a", "a"]);
+    assert_eq!(harness.image().acls.size(), 0);
 }
 
 #[test]
 fn what_is_refused() {
-    let mut house = House::new();
+    let mut harness = Harness::new();
     let mut refused = |change: fn(&mut AclCreation)| {
         let mut creation = acl("a", "User:x");
         change(&mut creation);
-        let (code, message) = create(&mut house, vec![creation]).remove(0);
+        let (code, message) = create(&mut harness, vec![creation]).remove(0);
         assert_eq!(code, 42);
         message.unwrap_or_default()
     };
@@ -97,9 +97,9 @@ fn what_is_refused() {
         refused(|one| one.principal = "x".into()),
         "Could not parse principal from `x` (no colon is present separating the principal type from the principal name)"
     );
-    let written = house.log.next_offset();
+    let written = harness.log.next_offset();
     let unknown = DeleteAclsFilter { operation: 0, ..any() };
-    match house.ask(ControllerRequest::DeleteAcls(DeleteAclsRequest { filters: vec![unknown] })) {
+    match harness.ask(ControllerRequest::DeleteAcls(DeleteAclsRequest { filters: vec![unknown] })) {
         ControllerResponse::DeleteAcls(response) => {
             let result = &response.filter_results[0];
             assert_eq!(
@@ -109,7 +109,7 @@ fn what_is_refused() {
         }
         other => panic!("{other:?}"),
     }
-    assert_eq!(house.log.next_offset(), written);
+    assert_eq!(harness.log.next_offset(), written);
 }
 
 #[test]
@@ -131,23 +131,26 @@ fn what_filters_match() {
         (DeleteAclsFilter { resource_type_filter: 3, ..any() }, vec![]),
         (DeleteAclsFilter { permission_type: 3, ..any() }, vec!["*", "ab", "abc", "b"]),
     ] {
-        let mut house = House::new();
+        let mut harness = Harness::new();
         let acls = vec![acl("abc", "User:x"), acl("ab*", "User:x"), acl("*", "User:x"), acl("b", "User:y")];
-        create(&mut house, acls);
+        create(&mut harness, acls);
         let shown = format!("{filter:?}");
-        assert_eq!(delete(&mut house, filter), gone, "{shown}");
-        assert_eq!(house.image().acls.size(), 4 - gone.len());
+        assert_eq!(delete(&mut harness, filter), gone, "{shown}");
+        assert_eq!(harness.image().acls.size(), 4 - gone.len());
     }
 }
 
 #[test]
 fn a_subnet_has_to_be_valid_and_needs_its_metadata_version() {
     use ottla_protocol::records::metadata::FeatureLevelRecord;
-    let mut house = House::of(&[1]);
-    let at = |house: &mut House, host: &str| {
-        create(house, vec![AclCreation { host: host.into(), ..acl("t", "User:a") }])[0].0
+    let mut harness = Harness::of(&[1]);
+    let at = |harness: &mut Harness, host: &str| {
+        create(harness, vec![AclCreation { host: host.into(), ..acl("t", "User:a") }])[0].0
     };
-    assert_eq!(["10.0.0.0/8", "::1/128", "10.0.0.0/33", ""].map(|host| at(&mut house, host)), [0, 0, 42, 42]);
-    house.write(vec![FeatureLevelRecord { name: "metadata.version".into(), feature_level: 31 }.into()]);
-    assert_eq!(at(&mut house, "10.0.0.0/9"), 35);
+    assert_eq!(
+        ["10.0.0.0/8", "::1/128", "10.0.0.0/33", ""].map(|host| at(&mut harness, host)),
+        [0, 0, 42, 42]
+    );
+    harness.write(vec![FeatureLevelRecord { name: "metadata.version".into(), feature_level: 31 }.into()]);
+    assert_eq!(at(&mut harness, "10.0.0.0/9"), 35);
 }

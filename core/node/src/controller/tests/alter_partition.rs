@@ -6,15 +6,15 @@ use ottla_protocol::messages::alter_partition_request::{
 use ottla_protocol::messages::alter_partition_response;
 use ottla_protocol::{ErrorCode, Uuid};
 
-use super::house::{House, TOPIC};
+use super::harness::{Harness, TOPIC};
 use crate::controller::{ControllerRequest, ControllerResponse};
 
 /// What broker 1 asks as the leader of partition 0, in the epochs that hold.
-pub fn asked(house: &House, isr: &[i32]) -> AlterPartitionRequest {
-    let partition = house.partition(0);
+pub fn asked(harness: &Harness, isr: &[i32]) -> AlterPartitionRequest {
+    let partition = harness.partition(0);
     let member = |id: &i32| BrokerState {
         broker_id: *id,
-        broker_epoch: house.image().broker(*id).map_or(-1, |broker| broker.epoch),
+        broker_epoch: harness.image().broker(*id).map_or(-1, |broker| broker.epoch),
     };
     let data = PartitionData {
         partition_index: 0,
@@ -26,16 +26,16 @@ pub fn asked(house: &House, isr: &[i32]) -> AlterPartitionRequest {
     };
     AlterPartitionRequest {
         broker_id: 1,
-        broker_epoch: house.broker(1).epoch,
+        broker_epoch: harness.broker(1).epoch,
         topics: vec![TopicData { topic_id: TOPIC, partitions: vec![data] }],
     }
 }
 
 pub fn alter(
-    house: &mut House,
+    harness: &mut Harness,
     request: AlterPartitionRequest,
 ) -> (ErrorCode, alter_partition_response::PartitionData) {
-    match house.ask(ControllerRequest::AlterPartition(request)) {
+    match harness.ask(ControllerRequest::AlterPartition(request)) {
         ControllerResponse::AlterPartition(mut response) => {
             assert_eq!(response.error_code, 0);
             let data = response.topics[0].partitions.remove(0);
@@ -46,40 +46,40 @@ pub fn alter(
 }
 
 /// Broker 1 asks for another ISR.
-pub fn ask_for(house: &mut House, isr: &[i32]) -> (ErrorCode, alter_partition_response::PartitionData) {
-    let request = asked(house, isr);
-    alter(house, request)
+pub fn ask_for(harness: &mut Harness, isr: &[i32]) -> (ErrorCode, alter_partition_response::PartitionData) {
+    let request = asked(harness, isr);
+    alter(harness, request)
 }
 
 #[test]
 fn shrinking_and_growing() {
-    let mut house = House::of(&[1, 2, 3]);
-    house.topic(&[&[1, 2, 3]]);
-    let (error, data) = ask_for(&mut house, &[1, 3]);
+    let mut harness = Harness::of(&[1, 2, 3]);
+    harness.topic(&[&[1, 2, 3]]);
+    let (error, data) = ask_for(&mut harness, &[1, 3]);
     assert_eq!(error, ErrorCode::None);
     assert_eq!((data.leader_id, data.leader_epoch, data.partition_epoch), (1, 0, 1));
-    assert_eq!((data.isr, house.shape(0)), (vec![1, 3], "1 [1, 3] []".to_owned()));
-    let (error, data) = ask_for(&mut house, &[1, 3, 2]);
+    assert_eq!((data.isr, harness.shape(0)), (vec![1, 3], "1 [1, 3] []".to_owned()));
+    let (error, data) = ask_for(&mut harness, &[1, 3, 2]);
     assert_eq!((error, data.isr, data.partition_epoch), (ErrorCode::None, vec![1, 3, 2], 2));
-    let (error, data) = ask_for(&mut house, &[1, 3, 2]);
+    let (error, data) = ask_for(&mut harness, &[1, 3, 2]);
     assert_eq!((error, data.partition_epoch), (ErrorCode::None, 2), "that is so already");
-    let mut old = asked(&house, &[]);
+    let mut old = asked(&harness, &[]);
     old.topics[0].partitions[0].new_isr = vec![1];
-    assert_eq!(alter(&mut house, old).0, ErrorCode::None, "version 2 has no epochs");
-    assert_eq!(house.shape(0), "1 [1] []");
+    assert_eq!(alter(&mut harness, old).0, ErrorCode::None, "version 2 has no epochs");
+    assert_eq!(harness.shape(0), "1 [1] []");
 }
 
 #[test]
 fn what_is_refused() {
-    let mut house = House::of(&[1, 2, 3, 4]);
-    house.topic(&[&[1, 2, 3]]);
-    house.kill(3);
+    let mut harness = Harness::of(&[1, 2, 3, 4]);
+    harness.topic(&[&[1, 2, 3]]);
+    harness.kill(3);
     let mut refused = |isr: &[i32], change: &dyn Fn(&mut AlterPartitionRequest)| {
-        let mut request = asked(&house, isr);
+        let mut request = asked(&harness, isr);
         change(&mut request);
-        let before = house.shape(0);
-        let error = alter(&mut house, request).0;
-        assert_eq!(house.shape(0), before);
+        let before = harness.shape(0);
+        let error = alter(&mut harness, request).0;
+        assert_eq!(harness.shape(0), before);
         error
     };
     assert_eq!(refused(&[1], &|one| one.topics[0].topic_id = Uuid::ONE), ErrorCode::UnknownTopicId);
@@ -103,12 +103,12 @@ fn at(request: &mut AlterPartitionRequest) -> &mut PartitionData {
 
 #[test]
 fn only_the_leader_may() {
-    let mut house = House::of(&[1, 2]);
-    house.topic(&[&[2, 1]]);
-    assert_eq!(ask_for(&mut house, &[2]).0, ErrorCode::InvalidRequest);
-    let mut stale = asked(&house, &[1]);
+    let mut harness = Harness::of(&[1, 2]);
+    harness.topic(&[&[2, 1]]);
+    assert_eq!(ask_for(&mut harness, &[2]).0, ErrorCode::InvalidRequest);
+    let mut stale = asked(&harness, &[1]);
     stale.broker_epoch -= 1;
-    match house.ask(ControllerRequest::AlterPartition(stale)) {
+    match harness.ask(ControllerRequest::AlterPartition(stale)) {
         ControllerResponse::AlterPartition(response) => {
             assert_eq!((response.error_code, response.topics.len()), (ErrorCode::StaleBrokerEpoch.code(), 0));
         }
@@ -118,26 +118,26 @@ fn only_the_leader_may() {
 
 #[test]
 fn who_is_shutting_down_joins_no_isr() {
-    let mut house = House::of(&[1, 2, 3]);
-    house.topic(&[&[1, 2, 3], &[2, 1]]);
-    house.beat(2, |beat| beat.want_shut_down = true);
-    assert_eq!(house.shape(0), "1 [1, 3] []");
-    assert_eq!(ask_for(&mut house, &[1, 2, 3]).0, ErrorCode::IneligibleReplica);
+    let mut harness = Harness::of(&[1, 2, 3]);
+    harness.topic(&[&[1, 2, 3], &[2, 1]]);
+    harness.beat(2, |beat| beat.want_shut_down = true);
+    assert_eq!(harness.shape(0), "1 [1, 3] []");
+    assert_eq!(ask_for(&mut harness, &[1, 2, 3]).0, ErrorCode::IneligibleReplica);
 }
 
 #[test]
 fn recovery_ends_when_the_leader_says_so() {
-    let mut house = House::of(&[1, 2]);
-    house.topic(&[&[1, 2]]);
-    house.set("unclean.leader.election.enable", "true");
-    house.kill(1);
-    house.kill(2);
-    house.restart(1, 2);
-    assert_eq!((house.shape(0), house.partition(0).leader_recovery_state), ("1 [1] []".to_owned(), 1));
-    house.restart(2, 2);
-    let mut still = asked(&house, &[1, 2]);
+    let mut harness = Harness::of(&[1, 2]);
+    harness.topic(&[&[1, 2]]);
+    harness.set("unclean.leader.election.enable", "true");
+    harness.kill(1);
+    harness.kill(2);
+    harness.restart(1, 2);
+    assert_eq!((harness.shape(0), harness.partition(0).leader_recovery_state), ("1 [1] []".to_owned(), 1));
+    harness.restart(2, 2);
+    let mut still = asked(&harness, &[1, 2]);
     at(&mut still).leader_recovery_state = 1;
-    assert_eq!(alter(&mut house, still).0, ErrorCode::InvalidRequest);
-    assert_eq!(ask_for(&mut house, &[1, 2]).0, ErrorCode::None);
-    assert_eq!((house.shape(0), house.partition(0).leader_recovery_state), ("1 [1, 2] []".to_owned(), 0));
+    assert_eq!(alter(&mut harness, still).0, ErrorCode::InvalidRequest);
+    assert_eq!(ask_for(&mut harness, &[1, 2]).0, ErrorCode::None);
+    assert_eq!((harness.shape(0), harness.partition(0).leader_recovery_state), ("1 [1, 2] []".to_owned(), 0));
 }

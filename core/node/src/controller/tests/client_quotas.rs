@@ -4,7 +4,7 @@ use ottla_protocol::messages::alter_client_quotas_request::{
     AlterClientQuotasRequest, EntityData, EntryData, OpData,
 };
 
-use super::house::House;
+use super::harness::Harness;
 use crate::controller::{ControllerRequest, ControllerResponse};
 use crate::coordinator::Append;
 
@@ -22,9 +22,9 @@ fn entry(entity: &[(&str, Option<&str>)], ops: &[(&str, Option<f64>)]) -> EntryD
     EntryData { entity: entity.iter().map(part).collect(), ops: ops.iter().map(op).collect() }
 }
 
-fn alter(house: &mut House, entries: Vec<EntryData>, validate_only: bool) -> Vec<(i16, Option<String>)> {
+fn alter(harness: &mut Harness, entries: Vec<EntryData>, validate_only: bool) -> Vec<(i16, Option<String>)> {
     let request = AlterClientQuotasRequest { entries, validate_only };
-    match house.ask(ControllerRequest::AlterClientQuotas(request)) {
+    match harness.ask(ControllerRequest::AlterClientQuotas(request)) {
         ControllerResponse::AlterClientQuotas(response) => {
             let entries = response.entries.into_iter();
             entries.map(|one| (one.error_code, one.error_message.map(String::from))).collect()
@@ -35,21 +35,21 @@ fn alter(house: &mut House, entries: Vec<EntryData>, validate_only: bool) -> Vec
 
 #[test]
 fn limits_are_set_and_removed() {
-    let mut house = House::new();
+    let mut harness = Harness::new();
     let of_alice = |ops: &[(&str, Option<f64>)]| entry(&[("user", Some("alice")), ("client-id", None)], ops);
     let both = of_alice(&[("producer_byte_rate", Some(10.0)), ("consumer_byte_rate", Some(7.0))]);
-    assert_eq!(alter(&mut house, vec![both.clone()], true), [(0, None)]);
-    assert_eq!(house.image().client_quotas.entities.size(), 0);
-    assert_eq!(alter(&mut house, vec![both.clone()], false), [(0, None)]);
-    let (entity, quotas) = house.image().client_quotas.entities.iter().next().expect("it is there");
+    assert_eq!(alter(&mut harness, vec![both.clone()], true), [(0, None)]);
+    assert_eq!(harness.image().client_quotas.entities.size(), 0);
+    assert_eq!(alter(&mut harness, vec![both.clone()], false), [(0, None)]);
+    let (entity, quotas) = harness.image().client_quotas.entities.iter().next().expect("it is there");
     assert_eq!((entity.len(), quotas.get("producer_byte_rate")), (2, Some(&10.0)));
-    let written = house.log.next_offset();
-    assert_eq!(alter(&mut house, vec![both], false), [(0, None)]);
-    assert_eq!(house.log.next_offset(), written, "nothing changes");
+    let written = harness.log.next_offset();
+    assert_eq!(alter(&mut harness, vec![both], false), [(0, None)]);
+    assert_eq!(harness.log.next_offset(), written, "nothing changes");
     let less = of_alice(&[("producer_byte_rate", None), ("request_percentage", None)]);
-    assert_eq!(alter(&mut house, vec![less], false), [(0, None)]);
-    assert_eq!(house.log.next_offset(), written + 1);
-    let quotas = house.image().client_quotas.entities.values().next().expect("it is there");
+    assert_eq!(alter(&mut harness, vec![less], false), [(0, None)]);
+    assert_eq!(harness.log.next_offset(), written + 1);
+    let quotas = harness.image().client_quotas.entities.values().next().expect("it is there");
     assert_eq!((quotas.size(), quotas.get("consumer_byte_rate")), (1, Some(&7.0)));
 }
 
@@ -77,10 +77,10 @@ fn what_is_refused() {
             "Ignoring duplicate entity ClientQuotaEntity(entries={user=a})",
         ),
     ] {
-        let mut house = House::new();
-        assert_eq!(alter(&mut house, vec![entry], false), [(42, Some(sentence.to_owned()))]);
-        assert_eq!(house.image().client_quotas.entities.size(), 0);
+        let mut harness = Harness::new();
+        assert_eq!(alter(&mut harness, vec![entry], false), [(42, Some(sentence.to_owned()))]);
+        assert_eq!(harness.image().client_quotas.entities.size(), 0);
     }
-    let mut house = House::new();
-    assert_eq!(alter(&mut house, vec![connections(12.0)], false), [(0, None)]);
+    let mut harness = Harness::new();
+    assert_eq!(alter(&mut harness, vec![connections(12.0)], false), [(0, None)]);
 }

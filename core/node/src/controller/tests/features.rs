@@ -3,7 +3,7 @@
 use ottla_protocol::messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla_protocol::records::metadata::FeatureLevelRecord;
 
-use super::house::House;
+use super::harness::Harness;
 use super::*;
 
 fn update(world: &mut World, feature: &str, max_version_level: i16, upgrade_type: i8) -> (i16, String) {
@@ -114,8 +114,8 @@ fn a_downgrade_raises_no_level() {
 
 #[test]
 fn eligible_leader_replicas_need_a_metadata_version_that_stores_them() {
-    let mut house = House::with(&[], false);
-    house.write(vec![FeatureLevelRecord { name: "metadata.version".into(), feature_level: 22 }.into()]);
+    let mut harness = Harness::with(&[], false);
+    harness.write(vec![FeatureLevelRecord { name: "metadata.version".into(), feature_level: 22 }.into()]);
     let mut upgrade = |levels: &[(&str, i16)]| {
         let updates = levels.iter().map(|&(feature, max_version_level)| FeatureUpdateKey {
             feature: feature.into(),
@@ -125,7 +125,7 @@ fn eligible_leader_replicas_need_a_metadata_version_that_stores_them() {
         });
         let request =
             UpdateFeaturesRequest { feature_updates: updates.collect(), ..UpdateFeaturesRequest::default() };
-        match house.ask(ControllerRequest::UpdateFeatures(request)) {
+        match harness.ask(ControllerRequest::UpdateFeatures(request)) {
             ControllerResponse::UpdateFeatures(response) => {
                 response.error_message.map(String::from).unwrap_or_default()
             }

@@ -5,7 +5,7 @@ use ottla_protocol::messages::alter_user_scram_credentials_request::{
 };
 use ottla_protocol::records::metadata::FeatureLevelRecord;
 
-use super::house::House;
+use super::harness::Harness;
 use crate::controller::{ControllerRequest, ControllerResponse};
 
 fn set(name: &str, mechanism: i8) -> ScramCredentialUpsertion {
@@ -23,12 +23,12 @@ fn remove(name: &str, mechanism: i8) -> ScramCredentialDeletion {
 }
 
 fn alter(
-    house: &mut House,
+    harness: &mut Harness,
     deletions: Vec<ScramCredentialDeletion>,
     upsertions: Vec<ScramCredentialUpsertion>,
 ) -> Vec<(String, i16, String)> {
     let request = AlterUserScramCredentialsRequest { deletions, upsertions };
-    match house.ask(ControllerRequest::AlterUserScramCredentials(request)) {
+    match harness.ask(ControllerRequest::AlterUserScramCredentials(request)) {
         ControllerResponse::AlterUserScramCredentials(response) => response
             .results
             .into_iter()
@@ -47,11 +47,11 @@ fn hex(bytes: &[u8]) -> String {
 /// The keys are those that Python's `hmac` and `hashlib` make.
 #[test]
 fn credentials_come_and_go() {
-    let mut house = House::new();
+    let mut harness = Harness::new();
     let done = |user: &str| (user.to_owned(), 0, String::new());
-    assert_eq!(alter(&mut house, vec![], vec![set("a", 1), set("b", 2)]), [done("a"), done("b")]);
+    assert_eq!(alter(&mut harness, vec![], vec![set("a", 1), set("b", 2)]), [done("a"), done("b")]);
     let keys = |mechanism, user: &str| {
-        let credential = house.image().scram.get(&(mechanism, user.into())).expect("it is there");
+        let credential = harness.image().scram.get(&(mechanism, user.into())).expect("it is there");
         (hex(&credential.stored_key), hex(&credential.server_key))
     };
     let (stored, server) = keys(1, "a");
@@ -66,31 +66,31 @@ fn credentials_come_and_go() {
         server,
         "d0edec9a3230460058f108a03ce5ea489f2d539d1ca6183c5c15e6a93569cd3fadb9e86e65bd3605045133c3cef2c0c6b53922d766ad0e4ec8812ee1e5ae7526"
     );
-    assert_eq!(alter(&mut house, vec![remove("a", 1)], vec![]), [done("a")]);
-    assert_eq!(house.image().scram.size(), 1);
+    assert_eq!(alter(&mut harness, vec![remove("a", 1)], vec![]), [done("a")]);
+    assert_eq!(harness.image().scram.size(), 1);
 }
 
 /// What ZooKeeper's clients write down: no password follows from it.
 #[test]
 fn known_keys_are_taken_as_they_are() {
-    let mut house = House::new();
+    let mut harness = Harness::new();
     let (iterations, both) = (-4_096, [[1; 32], [2; 32]].concat());
     let known = ScramCredentialUpsertion { iterations, salted_password: both.into(), ..set("a", 1) };
-    assert_eq!(alter(&mut house, vec![], vec![known]), [("a".to_owned(), 0, String::new())]);
-    let credential = house.image().scram.get(&(1, "a".into())).expect("it is there");
+    assert_eq!(alter(&mut harness, vec![], vec![known]), [("a".to_owned(), 0, String::new())]);
+    let credential = harness.image().scram.get(&(1, "a".into())).expect("it is there");
     assert_eq!((credential.iterations, &credential.stored_key[..]), (4_096, &[1; 32][..]));
     assert_eq!(credential.server_key, vec![2; 32]);
     let short = ScramCredentialUpsertion { iterations, ..set("b", 1) };
-    assert_eq!(alter(&mut house, vec![], vec![short])[0].2, "Too few iterations");
+    assert_eq!(alter(&mut harness, vec![], vec![short])[0].2, "Too few iterations");
 }
 
 #[test]
 fn what_is_refused() {
-    let mut house = House::new();
-    alter(&mut house, vec![], vec![set("a", 1)]);
+    let mut harness = Harness::new();
+    alter(&mut harness, vec![], vec![set("a", 1)]);
     let mut refused = |deletions, upsertions| {
-        let (_, code, sentence) = alter(&mut house, deletions, upsertions).remove(0);
-        assert_eq!(house.image().scram.size(), 1);
+        let (_, code, sentence) = alter(&mut harness, deletions, upsertions).remove(0);
+        assert_eq!(harness.image().scram.size(), 1);
         (code, sentence)
     };
     let sentence = |code, sentence: &str| (code, sentence.to_owned());
@@ -106,7 +106,7 @@ fn what_is_refused() {
     assert_eq!(refused(vec![], vec![few]), sentence(93, "Too few iterations"));
     let many = ScramCredentialUpsertion { iterations: 16_385, ..set("b", 1) };
     assert_eq!(refused(vec![], vec![many]), sentence(93, "Too many iterations"));
-    house.write(vec![FeatureLevelRecord { name: "metadata.version".into(), feature_level: 10 }.into()]);
-    let (_, code, said) = alter(&mut house, vec![], vec![set("b", 1)]).remove(0);
+    harness.write(vec![FeatureLevelRecord { name: "metadata.version".into(), feature_level: 10 }.into()]);
+    let (_, code, said) = alter(&mut harness, vec![], vec![set("b", 1)]).remove(0);
     assert_eq!((code, &*said), (35, "The current metadata.version does not support SCRAM"));
 }

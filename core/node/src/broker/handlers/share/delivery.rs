@@ -9,7 +9,7 @@ use ottla_log::LogStore;
 use ottla_protocol::messages::ShareFetchRequest;
 use ottla_protocol::{ApiKey, ErrorCode};
 
-use super::responses::{self, Told};
+use super::responses::{self, PartitionOutcome};
 use super::{Env, Outcome, Resume, Waiting, acknowledgements, tell};
 use crate::authorizer::{Access, Operation, Resource};
 use crate::broker::Answer;
@@ -37,7 +37,7 @@ pub struct Delivery<S: LogStore> {
     shards: Vec<(ShardId, Vec<TopicIdPartition>)>,
     /// A partition may have records that it did not have when it was asked.
     has_news: bool,
-    told: BTreeMap<TopicIdPartition, Told<S>>,
+    told: BTreeMap<TopicIdPartition, PartitionOutcome<S>>,
     stage: Stage,
 }
 
@@ -111,7 +111,7 @@ pub fn begin<S: LogStore>(
         until: env.cx.now.monotonic.plus_ms(asked.max_wait_ms.into()),
         shards: Vec::new(),
         has_news: false,
-        told: step.added.iter().map(|partition| (*partition, Told::default())).collect(),
+        told: step.added.iter().map(|partition| (*partition, PartitionOutcome::default())).collect(),
         stage: Stage::Session(words),
     };
     tell(env, request, ShardId(0), ShareRequest::Session(member, step));
@@ -224,7 +224,7 @@ impl<S: LogStore> Delivery<S> {
                 ShareRequest::Acquire { member: self.member.clone(), config, partitions, appetite },
             );
             self.stage = Stage::Acquiring { next: next + 1 };
-        } else if is_late || self.shards.is_empty() || self.told.values().any(Told::ends_wait) {
+        } else if is_late || self.shards.is_empty() || self.told.values().any(PartitionOutcome::ends_wait) {
             for shard in (0..env.shards).filter(|_| self.epoch == SessionStep::CLOSE) {
                 tell(env, request, ShardId(shard), ShareRequest::Leave(self.member.clone()));
             }

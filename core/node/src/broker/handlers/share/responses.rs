@@ -20,18 +20,18 @@ use crate::request::ApiError;
 
 /// The news of one partition for a member.
 #[derive(Clone, Debug)]
-pub struct Told<S: LogStore> {
+pub struct PartitionOutcome<S: LogStore> {
     pub acknowledged: Result<(), ApiError>,
     pub fetched: Option<Result<Acquired<S>, ApiError>>,
 }
 
-impl<S: LogStore> Default for Told<S> {
+impl<S: LogStore> Default for PartitionOutcome<S> {
     fn default() -> Self {
         Self { acknowledged: Ok(()), fetched: None }
     }
 }
 
-impl<S: LogStore> Told<S> {
+impl<S: LogStore> PartitionOutcome<S> {
     /// A forbidden topic stays in the session, and does not cut short the wait for the others.
     pub fn ends_wait(&self) -> bool {
         match &self.fetched {
@@ -49,7 +49,7 @@ pub fn reply<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
     acquisition_lock_timeout_ms: i32,
-    told: BTreeMap<TopicIdPartition, Told<S>>,
+    told: BTreeMap<TopicIdPartition, PartitionOutcome<S>>,
 ) -> Outcome<S> {
     let (mut leaders, mut slices) = (CurrentLeaders::default(), Vec::new());
     let partitions = told.into_iter().map(|(TopicIdPartition { topic_id, partition }, told)| {

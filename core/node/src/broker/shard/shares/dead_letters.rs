@@ -9,11 +9,11 @@ use ottla_log::LogStore;
 use ottla_protocol::ErrorCode;
 
 use super::SharePartition;
-use crate::broker::courier::ProduceCall;
 use crate::broker::fan_out::leader_of;
 use crate::broker::handlers::metadata;
+use crate::broker::inter_broker::ProduceCall;
 use crate::broker::shard::Shard;
-use crate::broker::shard::errands::Errand;
+use crate::broker::shard::internal_requests::InternalRequest;
 use crate::broker::{Answer, internal_topics};
 use crate::config::{FromValue as _, TopicConfig};
 use crate::coordinator::share::ShareKey;
@@ -47,7 +47,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// The errand and the records that it is for; `None` if it has to wait.
+    /// The internal request and the records that it is for; `None` if it has to wait.
     fn try_send_dead_letters(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -70,7 +70,7 @@ impl<S: LogStore> Shard<S> {
             if bool::from_value(settings.of_broker(CREATES)) != Some(true) {
                 return Err(format!("{name} does not exist, and {CREATES} is false"));
             }
-            let token = self.errands.begin(Errand::DeadLetters(key.clone()));
+            let token = self.internal_requests.begin(InternalRequest::DeadLetters(key.clone()));
             self.create_topic(cx, token, internal_topics::dead_letter_topic(&name));
             return Ok(Some((token.request, window.archiving_offsets().collect())));
         };
@@ -95,7 +95,7 @@ impl<S: LogStore> Shard<S> {
         else {
             return Ok(None);
         };
-        let token = self.errands.begin(Errand::DeadLetters(key.clone()));
+        let token = self.internal_requests.begin(InternalRequest::DeadLetters(key.clone()));
         self.send_records(cx, token, ProduceCall { topic: topic.name.clone(), index, records });
         Ok(Some((token.request, offsets)))
     }
@@ -105,7 +105,7 @@ impl<S: LogStore> Shard<S> {
         &mut self,
         cx: &mut Cx<'_, S>,
         key: &ShareKey,
-        errand: u64,
+        internal_request: u64,
         answer: Answer,
     ) {
         let mut error = ErrorCode::LeaderNotAvailable;
@@ -116,14 +116,14 @@ impl<S: LogStore> Shard<S> {
                 error = ErrorCode::InvalidTopicException;
             }
         }
-        self.dead_letters_written(cx, key, errand, error);
+        self.dead_letters_written(cx, key, internal_request, error);
     }
 
     pub(in crate::broker::shard) fn dead_letters_written(
         &mut self,
         cx: &mut Cx<'_, S>,
         key: &ShareKey,
-        errand: u64,
+        internal_request: u64,
         error: ErrorCode,
     ) {
         let Some(SharePartition { window: Some(Ok(window)), letters, .. }) =
@@ -131,7 +131,7 @@ impl<S: LogStore> Shard<S> {
         else {
             return;
         };
-        let Some((_, offsets)) = letters.take_if(|(sent, _)| *sent == errand) else { return };
+        let Some((_, offsets)) = letters.take_if(|(sent, _)| *sent == internal_request) else { return };
         if error.is_retriable() && !cx.traces.planted().is(Mutation::DeadLetterNotRetried) {
             return self.shares.letter_retries.set(key.clone(), cx.now.monotonic.plus_ms(RETRY_MS));
         }

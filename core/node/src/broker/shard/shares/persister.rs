@@ -7,7 +7,7 @@ use ottla_protocol::ErrorCode;
 use super::ShareRequest;
 use crate::broker::internal_topics::{self, SHARE_STATE_TOPIC};
 use crate::broker::shard::Shard;
-use crate::broker::shard::errands::Errand;
+use crate::broker::shard::internal_requests::InternalRequest;
 use crate::broker::{Answer, Message, ShardEvent};
 use crate::coordinator::Token;
 use crate::coordinator::share::{Operation, StateRequest, StateResponse};
@@ -32,7 +32,7 @@ impl<S: LogStore> Shard<S> {
 
     pub(super) fn attempt(&mut self, cx: &mut Cx<'_, S>, persisting: Persisting) {
         let request = persisting.request.clone();
-        let token = self.errands.begin(Errand::Persist(persisting));
+        let token = self.internal_requests.begin(InternalRequest::Persist(persisting));
         let found =
             internal_topics::coordinator(&self.published.image, SHARE_STATE_TOPIC, &request.key.to_string());
         if let Some((id, _)) = found.filter(|(_, leader)| *leader == self.config.node_id) {

@@ -16,10 +16,10 @@ use ottla_protocol::ErrorCode;
 
 use super::RETRY_MS;
 use super::metadata::Waiter;
-use crate::broker::courier::ProduceCall;
 use crate::broker::fan_out::led_here;
+use crate::broker::inter_broker::ProduceCall;
 use crate::broker::shard::Shard;
-use crate::broker::shard::errands::Errand;
+use crate::broker::shard::internal_requests::InternalRequest;
 use crate::machine::{Cx, Effect};
 use crate::remote::segment::State;
 use crate::remote::{METADATA_TOPIC, RemoteSegment, StoreFailure, StoreRequest};
@@ -160,7 +160,7 @@ impl<S: LogStore> Shard<S> {
                     .for_each(|it| it.append_to(&mut batch, state, self.config.node_id, cx.now.wall));
                 let (index, records) =
                     (self.tiering.metadata.index_of(partition), batch.build(cx.compressors));
-                let token = self.errands.begin(Errand::RemoteJob(number));
+                let token = self.internal_requests.begin(InternalRequest::RemoteJob(number));
                 self.send_records(cx, token, ProduceCall { topic: METADATA_TOPIC.into(), index, records });
             }
             Step::Upload => {

@@ -14,7 +14,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 use super::RETRY_MS;
 use crate::broker::handlers::metadata::report_uncreated;
 use crate::broker::shard::Shard;
-use crate::broker::shard::errands::Errand;
+use crate::broker::shard::internal_requests::InternalRequest;
 use crate::broker::{Answer, Message, ShardEvent, internal_topics};
 use crate::machine::{Cx, Effect};
 use crate::metadata::MetadataImage;
@@ -114,7 +114,7 @@ impl<S: LogStore> Shard<S> {
         if !std::mem::replace(&mut self.tiering.metadata.is_creating, true)
             && let Some(topic) = internal_topics::creatable(&self.config, METADATA_TOPIC)
         {
-            let token = self.errands.begin(Errand::RemoteMetadataTopic);
+            let token = self.internal_requests.begin(InternalRequest::RemoteMetadataTopic);
             self.create_topic(cx, token, topic);
         }
     }
@@ -135,7 +135,8 @@ impl<S: LogStore> Shard<S> {
         }
         let registration = self.published.image.partition(id.topic_id, id.partition);
         let (leader, current_leader_epoch) = registration.map_or((-1, -1), |it| (it.leader, it.leader_epoch));
-        let (token, isolation) = (self.errands.begin(Errand::RemoteMetadata(id)), Isolation::ReadUncommitted);
+        let (token, isolation) =
+            (self.internal_requests.begin(InternalRequest::RemoteMetadata(id)), Isolation::ReadUncommitted);
         let request = if let Some((fetch_offset, _)) = offset.zip(end) {
             let part = WatchPart {
                 index: 0,

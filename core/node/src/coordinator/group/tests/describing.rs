@@ -3,15 +3,15 @@
 use ottla_protocol::messages::list_groups_request::ListGroupsRequest;
 use ottla_protocol::{ErrorCode, Str};
 
-use super::harness::{House, Member, error};
+use super::harness::{Harness, Member, error};
 use crate::coordinator::group::{GroupRequest, GroupResponse, partition_for};
 
-fn list(house: &mut House, states: &[&str], types: &[&str]) -> Vec<String> {
+fn list(harness: &mut Harness, states: &[&str], types: &[&str]) -> Vec<String> {
     let request = ListGroupsRequest {
         states_filter: states.iter().map(|state| Str::from(*state)).collect(),
         types_filter: types.iter().map(|kind| Str::from(*kind)).collect(),
     };
-    let GroupResponse::ListGroups(response) = house.answer(GroupRequest::ListGroups(request)) else {
+    let GroupResponse::ListGroups(response) = harness.answer(GroupRequest::ListGroups(request)) else {
         panic!("listed")
     };
     let groups = response.groups.iter();
@@ -24,27 +24,27 @@ fn list(house: &mut House, states: &[&str], types: &[&str]) -> Vec<String> {
 
 #[test]
 fn groups_are_listed_by_state_and_type() {
-    let mut house = House::new();
-    house.settle([Member { group: "settled", ..Member::new() }]);
-    house.commit(&Member { group: "simple", ..Member::new() }, "t", 1);
+    let mut harness = Harness::new();
+    harness.settle([Member { group: "settled", ..Member::new() }]);
+    harness.commit(&Member { group: "simple", ..Member::new() }, "t", 1);
     let all = ["settled consumer Stable classic", "simple  Empty classic"];
-    assert_eq!(list(&mut house, &[], &[]), all);
-    assert_eq!(list(&mut house, &[" sTaBle "], &[]), all[..1]);
-    assert_eq!(list(&mut house, &["Empty", "Dead"], &["CLASSIC"]), all[1..]);
-    assert_eq!(list(&mut house, &["nonsense"], &[]), [""; 0]);
-    assert_eq!(list(&mut house, &[], &["consumer"]), [""; 0]);
-    assert_eq!(list(&mut house, &[], &["consumer", "classic"]), all);
+    assert_eq!(list(&mut harness, &[], &[]), all);
+    assert_eq!(list(&mut harness, &[" sTaBle "], &[]), all[..1]);
+    assert_eq!(list(&mut harness, &["Empty", "Dead"], &["CLASSIC"]), all[1..]);
+    assert_eq!(list(&mut harness, &["nonsense"], &[]), [""; 0]);
+    assert_eq!(list(&mut harness, &[], &["consumer"]), [""; 0]);
+    assert_eq!(list(&mut harness, &[], &["consumer", "classic"]), all);
 }
 
 /// Members' metadata is shown once the protocol is settled; from version 6 on, a group that is not
 /// is an error.
 #[test]
 fn a_description_shows_what_is_settled() {
-    let mut house = House::new();
-    let [member] = house.settle([Member::fixed("one")]);
+    let mut harness = Harness::new();
+    let [member] = harness.settle([Member::fixed("one")]);
     let mut describe = |version, group: &str| {
         let request = GroupRequest::DescribeGroups { version, groups: vec![Str::from(group)] };
-        let GroupResponse::DescribeGroups(mut groups) = house.answer(request) else { panic!("described") };
+        let GroupResponse::DescribeGroups(mut groups) = harness.answer(request) else { panic!("described") };
         groups.remove(0)
     };
     let stable = describe(5, "group");
@@ -64,9 +64,9 @@ fn a_description_shows_what_is_settled() {
     assert_eq!((error(dead.error_code), &*dead.group_state), (ErrorCode::GroupIdNotFound, "Dead"));
     assert_eq!(dead.error_message.as_deref(), Some("Group nowhere not found."));
 
-    house.join(&member);
+    harness.join(&member);
     let request = GroupRequest::DescribeGroups { version: 5, groups: vec![Str::from("group")] };
-    let GroupResponse::DescribeGroups(groups) = house.answer(request) else { panic!("described") };
+    let GroupResponse::DescribeGroups(groups) = harness.answer(request) else { panic!("described") };
     assert_eq!((&*groups[0].group_state, &*groups[0].protocol_data), ("CompletingRebalance", ""));
     assert_eq!(groups[0].members[0].member_metadata.len(), 0);
 }
@@ -74,14 +74,14 @@ fn a_description_shows_what_is_settled() {
 /// A group is invisible until its creation is committed, and DescribeGroups does not wait for that.
 #[test]
 fn what_is_not_committed_is_not_described() {
-    let mut house = House::new();
-    house.log.holds_back = true;
-    house.join(&Member::fixed("one"));
+    let mut harness = Harness::new();
+    harness.log.holds_back = true;
+    harness.join(&Member::fixed("one"));
     let request = GroupRequest::DescribeGroups { version: 5, groups: vec![Str::from("group")] };
-    let GroupResponse::DescribeGroups(groups) = house.answer(request) else { panic!("described") };
+    let GroupResponse::DescribeGroups(groups) = harness.answer(request) else { panic!("described") };
     assert_eq!(&*groups[0].group_state, "Dead");
-    house.commit_log();
-    assert_eq!(house.described("group"), "PreparingRebalance 1");
+    harness.commit_log();
+    assert_eq!(harness.described("group"), "PreparingRebalance 1");
 }
 
 /// The absolute value of Java's `String.hashCode`, modulo the partitions.

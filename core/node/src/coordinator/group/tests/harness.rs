@@ -68,7 +68,7 @@ impl Append<GroupRecord> for Log {
 
 /// A coordinator and its surroundings.
 #[derive(Clone, Debug)]
-pub struct House {
+pub struct Harness {
     pub runtime: Runtime<GroupCoordinator>,
     pub log: Log,
     pub now_ms: i64,
@@ -124,7 +124,7 @@ impl Member {
     }
 }
 
-impl House {
+impl Harness {
     /// Kafka's defaults.
     pub fn new() -> Self {
         Self::with(GroupConfig::default())
@@ -142,7 +142,7 @@ impl House {
         Self { runtime, log, now_ms, requests: 0, answers: BTreeMap::new() }
     }
 
-    /// Asks; the answer is looked for with [`House::take`].
+    /// Asks; the answer is looked for with [`Harness::take`].
     pub fn ask(&mut self, request: GroupRequest) -> Token {
         self.requests += 1;
         let token = Token { connection: ConnectionId(1), request: self.requests };

@@ -11,7 +11,7 @@ use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use ottla_protocol::records::group::OffsetCommitValue;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
-use super::harness::{House, Member, commit_request, error, replayed};
+use super::harness::{Harness, Member, commit_request, error, replayed};
 use crate::coordinator::group::{GroupRecord, GroupRequest, GroupResponse, offset_fetch};
 use crate::coordinator::{Append, Coordinator, ReplayAt};
 use crate::metadata::Published;
@@ -19,7 +19,7 @@ use crate::metadata::Published;
 /// Offset, epoch and the client's own words come back as they were committed.
 #[test]
 fn what_was_committed_is_fetched() {
-    let mut house = House::new();
+    let mut harness = Harness::new();
     let mut request = commit_request(&Member::new(), "t", 7);
     request.topics[0].partitions[0].committed_leader_epoch = 3;
     request.topics[0].partitions[0].committed_metadata = Some(Str::from("마지막"));
@@ -28,10 +28,10 @@ fn what_was_committed_is_fetched() {
         committed_offset: 8,
         ..OffsetCommitRequestPartition::default()
     });
-    assert_eq!(house.commit_with(request, 9), ErrorCode::None);
+    assert_eq!(harness.commit_with(request, 9), ErrorCode::None);
 
     let all = OffsetFetchRequestGroup { group_id: Str::from("group"), topics: None, ..Default::default() };
-    let fetched = house.fetch(all, false);
+    let fetched = harness.fetch(all, false);
     assert_eq!((fetched.topics.len(), &*fetched.topics[0].name), (1, "t"));
     let [first, second] = &fetched.topics[0].partitions[..] else { panic!("{fetched:?}") };
     assert_eq!((first.partition_index, first.committed_offset, first.committed_leader_epoch), (0, 7, 3));
@@ -49,45 +49,48 @@ fn what_was_committed_is_fetched() {
         topics: Some(vec![asked]),
         ..Default::default()
     };
-    let offsets: Vec<i64> = house.fetch(some, false).topics[0]
+    let offsets: Vec<i64> = harness.fetch(some, false).topics[0]
         .partitions
         .iter()
         .map(|partition| partition.committed_offset)
         .collect();
     assert_eq!(offsets, [8, -1]);
-    assert_eq!(house.committed("nowhere", "t"), -1);
+    assert_eq!(harness.committed("nowhere", "t"), -1);
 }
 
 /// A client without a generation may commit only to an empty group. A given generation must match.
 #[test]
 fn who_may_commit() {
-    let mut house = House::new();
+    let mut harness = Harness::new();
     let nobody = Member::new();
     let with_generation = |generation_id| Member { generation_id, member_id: "x".into(), ..Member::new() };
     assert_eq!(
-        house.commit_with(commit_request(&with_generation(1), "t", 1), 8),
+        harness.commit_with(commit_request(&with_generation(1), "t", 1), 8),
         ErrorCode::IllegalGeneration
     );
-    assert_eq!(house.commit_with(commit_request(&with_generation(1), "t", 1), 9), ErrorCode::GroupIdNotFound);
-    assert_eq!(house.commit(&nobody, "t", 1), ErrorCode::None, "a simple group");
-    assert_eq!(house.described("group"), "Empty 0");
-    assert_eq!(house.commit(&with_generation(0), "t", 1), ErrorCode::UnknownMemberId);
+    assert_eq!(
+        harness.commit_with(commit_request(&with_generation(1), "t", 1), 9),
+        ErrorCode::GroupIdNotFound
+    );
+    assert_eq!(harness.commit(&nobody, "t", 1), ErrorCode::None, "a simple group");
+    assert_eq!(harness.described("group"), "Empty 0");
+    assert_eq!(harness.commit(&with_generation(0), "t", 1), ErrorCode::UnknownMemberId);
 
-    let [member] = house.settle([Member::new()]);
-    assert_eq!(house.commit(&member, "t", 2), ErrorCode::None);
-    assert_eq!(house.commit(&nobody, "t", 3), ErrorCode::UnknownMemberId);
-    assert_eq!(house.commit(&with_generation(1), "t", 3), ErrorCode::UnknownMemberId);
+    let [member] = harness.settle([Member::new()]);
+    assert_eq!(harness.commit(&member, "t", 2), ErrorCode::None);
+    assert_eq!(harness.commit(&nobody, "t", 3), ErrorCode::UnknownMemberId);
+    assert_eq!(harness.commit(&with_generation(1), "t", 3), ErrorCode::UnknownMemberId);
     let stale = Member { generation_id: 0, ..member.clone() };
-    assert_eq!(house.commit(&stale, "t", 3), ErrorCode::IllegalGeneration);
+    assert_eq!(harness.commit(&stale, "t", 3), ErrorCode::IllegalGeneration);
     let anonymous = Member { generation_id: -1, ..member };
-    assert_eq!(house.commit(&anonymous, "t", 3), ErrorCode::IllegalGeneration);
-    assert_eq!(house.committed("group", "t"), 2);
+    assert_eq!(harness.commit(&anonymous, "t", 3), ErrorCode::IllegalGeneration);
+    assert_eq!(harness.committed("group", "t"), 2);
 }
 
 /// The client's words may be 4096 UTF-16 units long; the rest of the commit counts.
 #[test]
 fn too_many_words_are_refused_for_their_partition() {
-    let mut house = House::new();
+    let mut harness = Harness::new();
     let mut request = commit_request(&Member::new(), "t", 7);
     request.topics[0].partitions[0].committed_metadata = Some(Str::from("가".repeat(4_097)));
     request.topics[0].partitions.push(OffsetCommitRequestPartition {
@@ -97,24 +100,24 @@ fn too_many_words_are_refused_for_their_partition() {
         ..OffsetCommitRequestPartition::default()
     });
     let GroupResponse::OffsetCommit(response) =
-        house.answer(GroupRequest::OffsetCommit { version: 9, request })
+        harness.answer(GroupRequest::OffsetCommit { version: 9, request })
     else {
         panic!("committed")
     };
     let errors: Vec<i16> =
         response.topics[0].partitions.iter().map(|partition| partition.error_code).collect();
     assert_eq!(errors, [ErrorCode::OffsetMetadataTooLarge.code(), 0]);
-    assert_eq!(house.log.records.len(), 1);
+    assert_eq!(harness.log.records.len(), 1);
 }
 
 /// Offsets of a topic that was deleted and created again under another id are not its offsets.
 #[test]
 fn an_offset_belongs_to_its_topic_id() {
-    let mut house = House::new();
+    let mut harness = Harness::new();
     let [old, new] = [Uuid([1; 16]), Uuid([2; 16])];
     let mut request = commit_request(&Member::new(), "t", 7);
     request.topics[0].topic_id = old;
-    assert_eq!(house.commit_with(request, 10), ErrorCode::None);
+    assert_eq!(harness.commit_with(request, 10), ErrorCode::None);
     let mut fetch = |topic_id| {
         let topics =
             vec![OffsetFetchRequestTopics { name: Str::from("t"), topic_id, partition_indexes: vec![0] }];
@@ -123,7 +126,7 @@ fn an_offset_belongs_to_its_topic_id() {
             topics: Some(topics),
             ..Default::default()
         };
-        let fetched = house.fetch(group, false).topics.remove(0);
+        let fetched = harness.fetch(group, false).topics.remove(0);
         assert_eq!(fetched.topic_id, topic_id);
         fetched.partitions[0].committed_offset
     };
@@ -134,11 +137,11 @@ fn an_offset_belongs_to_its_topic_id() {
 /// offsets waits for it.
 #[test]
 fn a_commit_counts_when_it_is_committed() {
-    let mut house = House::new();
-    assert_eq!(house.commit(&Member::new(), "t", 1), ErrorCode::None);
-    house.log.holds_back = true;
+    let mut harness = Harness::new();
+    assert_eq!(harness.commit(&Member::new(), "t", 1), ErrorCode::None);
+    harness.log.holds_back = true;
     let request = commit_request(&Member::new(), "t", 2);
-    let commit = house.ask(GroupRequest::OffsetCommit { version: 9, request });
+    let commit = harness.ask(GroupRequest::OffsetCommit { version: 9, request });
     let topics = vec![OffsetFetchRequestTopics {
         name: Str::from("t"),
         partition_indexes: vec![0],
@@ -146,30 +149,30 @@ fn a_commit_counts_when_it_is_committed() {
     }];
     let group =
         OffsetFetchRequestGroup { group_id: Str::from("group"), topics: Some(topics), ..Default::default() };
-    let unstable = house.ask(GroupRequest::OffsetFetch { group: group.clone(), require_stable: false });
-    let stable = house.ask(GroupRequest::OffsetFetch { group, require_stable: true });
-    let describe = house.ask(GroupRequest::DescribeGroups { version: 6, groups: vec!["group".into()] });
-    let list = house.ask(GroupRequest::ListGroups(Default::default()));
-    assert_eq!((house.take(commit), house.take(stable)), (None, None));
-    let offset = |house: &mut House, token| match house.take(token) {
+    let unstable = harness.ask(GroupRequest::OffsetFetch { group: group.clone(), require_stable: false });
+    let stable = harness.ask(GroupRequest::OffsetFetch { group, require_stable: true });
+    let describe = harness.ask(GroupRequest::DescribeGroups { version: 6, groups: vec!["group".into()] });
+    let list = harness.ask(GroupRequest::ListGroups(Default::default()));
+    assert_eq!((harness.take(commit), harness.take(stable)), (None, None));
+    let offset = |harness: &mut Harness, token| match harness.take(token) {
         Some(GroupResponse::OffsetFetch(response)) => response.topics[0].partitions[0].committed_offset,
         other => panic!("{other:?}"),
     };
-    assert_eq!(offset(&mut house, unstable), 1, "what only reads waits for no write");
-    assert!(house.take(describe).is_some() && house.take(list).is_some());
-    house.commit_log();
-    assert_eq!(offset(&mut house, stable), 2);
-    assert!(house.take(commit).is_some());
+    assert_eq!(offset(&mut harness, unstable), 1, "what only reads waits for no write");
+    assert!(harness.take(describe).is_some() && harness.take(list).is_some());
+    harness.commit_log();
+    assert_eq!(offset(&mut harness, stable), 2);
+    assert!(harness.take(commit).is_some());
 }
 
 /// A fetch that requires stable offsets sees an open transaction's offsets as unstable.
 #[test]
 fn an_open_transaction_makes_offsets_unstable() {
-    let mut house = House::new();
-    house.commit(&Member::new(), "t", 1);
+    let mut harness = Harness::new();
+    harness.commit(&Member::new(), "t", 1);
     let value = OffsetCommitValue { offset: 2, expire_timestamp: -1, ..OffsetCommitValue::default() };
     let record = GroupRecord::offset_commit(&Str::from("group"), &Str::from("t"), 0, value);
-    let mut state = replayed(&house.log);
+    let mut state = replayed(&harness.log);
     let at = ReplayAt { offset: 1, timestamp: 0, producer_id: 5, producer_epoch: 0 };
     crate::coordinator::group::GroupCoordinator::replay(&mut state, at, &record);
 
@@ -178,7 +181,7 @@ fn an_open_transaction_makes_offsets_unstable() {
     let now = super::harness::now(0);
     let cx =
         crate::coordinator::DecideCx { now, rng: &mut rng, next_offset: 2, tip: &state, committed: &state };
-    let token = house.ask(GroupRequest::ListGroups(Default::default()));
+    let token = harness.ask(GroupRequest::ListGroups(Default::default()));
     let fetch = |require_stable| {
         let mut decided = offset_fetch::offset_fetch(
             &cx,
@@ -224,13 +227,13 @@ fn old_fetches_are_translated() {
     }
 }
 
-fn delete(house: &mut House, group: &str, topics: &[&str]) -> (ErrorCode, Vec<ErrorCode>) {
+fn delete(harness: &mut Harness, group: &str, topics: &[&str]) -> (ErrorCode, Vec<ErrorCode>) {
     let topics = topics.iter().map(|topic| OffsetDeleteRequestTopic {
         name: Str::from(*topic),
         partitions: vec![OffsetDeleteRequestPartition { partition_index: 0 }],
     });
     let request = OffsetDeleteRequest { group_id: Str::from(group), topics: topics.collect() };
-    let GroupResponse::OffsetDelete(response) = house.answer(GroupRequest::OffsetDelete(request)) else {
+    let GroupResponse::OffsetDelete(response) = harness.answer(GroupRequest::OffsetDelete(request)) else {
         panic!("deleted")
     };
     let partitions = response.topics.iter().map(|topic| error(topic.partitions[0].error_code));
@@ -240,23 +243,23 @@ fn delete(house: &mut House, group: &str, topics: &[&str]) -> (ErrorCode, Vec<Er
 /// Offsets of topics that the members read stay; of others they may be deleted, there or not.
 #[test]
 fn offsets_of_subscribed_topics_are_not_deleted() {
-    let mut house = House::new();
-    house.commit(&Member::new(), "t", 1);
-    house.commit(&Member::new(), "old", 1);
-    house.settle([Member::new()]);
-    let result = delete(&mut house, "group", &["t", "old", "never"]);
+    let mut harness = Harness::new();
+    harness.commit(&Member::new(), "t", 1);
+    harness.commit(&Member::new(), "old", 1);
+    harness.settle([Member::new()]);
+    let result = delete(&mut harness, "group", &["t", "old", "never"]);
     assert_eq!(
         result,
         (ErrorCode::None, vec![ErrorCode::GroupSubscribedToTopic, ErrorCode::None, ErrorCode::None])
     );
-    assert_eq!((house.committed("group", "t"), house.committed("group", "old")), (1, -1));
-    assert_eq!(delete(&mut house, "nowhere", &["t"]), (ErrorCode::GroupIdNotFound, vec![]));
-    assert_eq!(delete(&mut house, "", &["t"]), (ErrorCode::InvalidGroupId, vec![]));
+    assert_eq!((harness.committed("group", "t"), harness.committed("group", "old")), (1, -1));
+    assert_eq!(delete(&mut harness, "nowhere", &["t"]), (ErrorCode::GroupIdNotFound, vec![]));
+    assert_eq!(delete(&mut harness, "", &["t"]), (ErrorCode::InvalidGroupId, vec![]));
 }
 
-fn delete_groups(house: &mut House, groups: &[&str]) -> Vec<ErrorCode> {
+fn delete_groups(harness: &mut Harness, groups: &[&str]) -> Vec<ErrorCode> {
     let groups = groups.iter().map(|group| Str::from(*group)).collect();
-    let GroupResponse::DeleteGroups(results) = house.answer(GroupRequest::DeleteGroups { groups }) else {
+    let GroupResponse::DeleteGroups(results) = harness.answer(GroupRequest::DeleteGroups { groups }) else {
         panic!("deleted")
     };
     results.iter().map(|result| error(result.error_code)).collect()
@@ -266,20 +269,20 @@ fn delete_groups(house: &mut House, groups: &[&str]) -> Vec<ErrorCode> {
 /// of it.
 #[test]
 fn empty_groups_are_deleted_with_their_offsets() {
-    let mut house = House::new();
-    let [member] = house.settle([Member::new()]);
-    house.commit(&member, "t", 1);
+    let mut harness = Harness::new();
+    let [member] = harness.settle([Member::new()]);
+    harness.commit(&member, "t", 1);
     assert_eq!(
-        delete_groups(&mut house, &["group", "nowhere"]),
+        delete_groups(&mut harness, &["group", "nowhere"]),
         [ErrorCode::NonEmptyGroup, ErrorCode::GroupIdNotFound]
     );
-    house.leave(5, "group", &[(&member.member_id, None)]);
-    assert_eq!(delete_groups(&mut house, &["group"]), [ErrorCode::None]);
-    assert_eq!(house.described("group"), "Dead 0");
-    assert_eq!(house.committed("group", "t"), -1);
-    assert_eq!(replayed(&house.log), super::super::GroupState::default());
+    harness.leave(5, "group", &[(&member.member_id, None)]);
+    assert_eq!(delete_groups(&mut harness, &["group"]), [ErrorCode::None]);
+    assert_eq!(harness.described("group"), "Dead 0");
+    assert_eq!(harness.committed("group", "t"), -1);
+    assert_eq!(replayed(&harness.log), super::super::GroupState::default());
     // A group of that name begins from nothing.
-    let [next] = house.settle([Member::new()]);
+    let [next] = harness.settle([Member::new()]);
     assert_eq!(next.generation_id, 1);
 }
 
@@ -292,17 +295,17 @@ fn a_commit_that_is_not_written_is_refused() {
         (ErrorCode::NotEnoughReplicas, ErrorCode::CoordinatorNotAvailable),
         (ErrorCode::MessageTooLarge, ErrorCode::UnknownServerError),
     ] {
-        let mut house = House::new();
-        house.log.failure = Some(failure);
-        assert_eq!(house.commit(&Member::new(), "t", 1), told);
-        assert_eq!(house.committed("group", "t"), -1);
+        let mut harness = Harness::new();
+        harness.log.failure = Some(failure);
+        assert_eq!(harness.commit(&Member::new(), "t", 1), told);
+        assert_eq!(harness.committed("group", "t"), -1);
     }
 }
 
 /// The log of this test is the harness's own; that it can fail is what the others rely on.
 #[test]
 fn the_log_fails_when_told() {
-    let mut house = House::new();
-    house.log.failure = Some(ErrorCode::KafkaStorageError);
-    assert_eq!(house.log.append(super::harness::now(0), &[]), Err(ErrorCode::KafkaStorageError));
+    let mut harness = Harness::new();
+    harness.log.failure = Some(ErrorCode::KafkaStorageError);
+    assert_eq!(harness.log.append(super::harness::now(0), &[]), Err(ErrorCode::KafkaStorageError));
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_base::rng::Rng;
 use ottla_protocol::{ErrorCode, Str};
 
-use super::harness::{House, Member, error, replayed};
+use super::harness::{Harness, Member, error, replayed};
 use crate::coordinator::Token;
 use crate::coordinator::group::{GroupConfig, GroupResponse};
 
@@ -52,24 +52,24 @@ struct Promises {
 
 fn run(seed: u64, promises: &mut Promises) {
     let mut rng = Rng::from_seed(seed);
-    let mut house = House::load(Default::default(), GroupConfig::default(), 0, seed);
+    let mut harness = Harness::load(Default::default(), GroupConfig::default(), 0, seed);
     let mut actors: Vec<Actor> = (0..4).map(|_| Actor::default()).collect();
     actors[3].instance_id = Some("fixed");
     for _ in 0..STEPS {
         let at = usize::try_from(rng.below(4)).unwrap();
         match rng.below(20) {
-            0..8 => act(&mut house, &mut actors[at], promises),
-            8..12 => house.pass(i64::try_from(rng.below(2_000)).unwrap()),
-            12 => house.pass(i64::try_from(rng.below(15_000)).unwrap()),
+            0..8 => act(&mut harness, &mut actors[at], promises),
+            8..12 => harness.pass(i64::try_from(rng.below(2_000)).unwrap()),
+            12 => harness.pass(i64::try_from(rng.below(15_000)).unwrap()),
             13 => {
                 let member = actors[at].member();
-                house.leave(5, "group", &[(&member.member_id, None)]);
+                harness.leave(5, "group", &[(&member.member_id, None)]);
                 actors[at].restart();
             }
             14 => actors[at].restart(),
             15 => {
                 let member = actors[at].member();
-                let result = house.commit(&member, "t", i64::try_from(rng.below(100)).unwrap());
+                let result = harness.commit(&member, "t", i64::try_from(rng.below(100)).unwrap());
                 if result == ErrorCode::None && actors[at].generation_id > 0 {
                     assert!(
                         actors[at].generation_id >= promises.generation_id,
@@ -78,9 +78,14 @@ fn run(seed: u64, promises: &mut Promises) {
                 }
             }
             16 if rng.chance(1, 4) => {
-                let before = house.runtime.tip().clone();
-                assert_eq!(replayed(&house.log), before, "seed {seed}");
-                house = House::load(house.log.clone(), GroupConfig::default(), house.now_ms, rng.next_u64());
+                let before = harness.runtime.tip().clone();
+                assert_eq!(replayed(&harness.log), before, "seed {seed}");
+                harness = Harness::load(
+                    harness.log.clone(),
+                    GroupConfig::default(),
+                    harness.now_ms,
+                    rng.next_u64(),
+                );
                 promises.moved += 1;
                 // A generation without an assignment is not written, so its number is used again.
                 let written = before.group_metadata("group").map_or(0, |value| value.generation);
@@ -89,31 +94,31 @@ fn run(seed: u64, promises: &mut Promises) {
                     (actor.joining, actor.syncing) = (None, None);
                 }
             }
-            17 if rng.chance(1, 4) => house.log.failure = Some(ErrorCode::NotEnoughReplicas),
+            17 if rng.chance(1, 4) => harness.log.failure = Some(ErrorCode::NotEnoughReplicas),
             _ => {
                 for actor in &mut actors {
-                    act(&mut house, actor, promises);
+                    act(&mut harness, actor, promises);
                 }
             }
         }
     }
-    assert_eq!(&replayed(&house.log), house.runtime.tip(), "seed {seed}");
+    assert_eq!(&replayed(&harness.log), harness.runtime.tip(), "seed {seed}");
     // Left alone, the group settles: every member gets a share and no request waits for ever.
-    house.log.failure = None;
+    harness.log.failure = None;
     for _ in 0..120 {
         for actor in &mut actors {
-            act(&mut house, actor, promises);
+            act(&mut harness, actor, promises);
         }
-        house.pass(1_000);
+        harness.pass(1_000);
     }
     assert!(actors.iter().all(|actor| actor.settled), "seed {seed}: somebody still waits");
-    assert_eq!(house.described("group"), "Stable 4", "seed {seed}");
+    assert_eq!(harness.described("group"), "Stable 4", "seed {seed}");
 }
 
 /// One step of a client.
-fn act(house: &mut House, actor: &mut Actor, promises: &mut Promises) {
+fn act(harness: &mut Harness, actor: &mut Actor, promises: &mut Promises) {
     if let Some(token) = actor.joining {
-        let Some(GroupResponse::JoinGroup(joined)) = house.take(token) else { return };
+        let Some(GroupResponse::JoinGroup(joined)) = harness.take(token) else { return };
         actor.joining = None;
         match error(joined.error_code) {
             ErrorCode::None => {
@@ -135,13 +140,14 @@ fn act(house: &mut House, actor: &mut Actor, promises: &mut Promises) {
                     .collect();
                 let shares: Vec<(&Member, &'static str)> =
                     shares.iter().map(|(member, share)| (member, *share)).collect();
-                actor.syncing = Some(house.sync(&member, if joined.skip_assignment { &[] } else { &shares }));
+                actor.syncing =
+                    Some(harness.sync(&member, if joined.skip_assignment { &[] } else { &shares }));
             }
             ErrorCode::MemberIdRequired => actor.member_id = joined.member_id.to_string(),
             _ => actor.restart(),
         }
     } else if let Some(token) = actor.syncing {
-        let Some(GroupResponse::SyncGroup(synced)) = house.take(token) else { return };
+        let Some(GroupResponse::SyncGroup(synced)) = harness.take(token) else { return };
         actor.syncing = None;
         match error(synced.error_code) {
             ErrorCode::None => {
@@ -159,13 +165,13 @@ fn act(house: &mut House, actor: &mut Actor, promises: &mut Promises) {
             _ => actor.restart(),
         }
     } else if actor.settled {
-        match house.heartbeat(&actor.member()) {
+        match harness.heartbeat(&actor.member()) {
             ErrorCode::None => {}
             ErrorCode::RebalanceInProgress => actor.settled = false,
             _ => actor.restart(),
         }
     } else {
-        actor.joining = Some(house.join(&actor.member()));
+        actor.joining = Some(harness.join(&actor.member()));
     }
 }
 

@@ -11,132 +11,133 @@ use crate::coordinator::group::{GroupConfig, GroupCoordinator};
 use crate::metadata::acls::LITERAL;
 
 /// `a` has been told to give partition 1 to `b`.
-fn revoking() -> House {
-    let mut house = House::new().with_topic(2);
-    assert_eq!(house.beat("a", 0, &[]), Ok((2, vec![0, 1])));
-    assert_eq!(house.beat("b", 0, &[]), Ok((2, vec![])), "the assignment interval has not passed");
-    house.pass(1_000);
-    assert_eq!(house.beat("a", 2, &[0, 1]), Ok((2, vec![0])));
-    house
+fn revoking() -> Harness {
+    let mut harness = Harness::new().with_topic(2);
+    assert_eq!(harness.beat("a", 0, &[]), Ok((2, vec![0, 1])));
+    assert_eq!(harness.beat("b", 0, &[]), Ok((2, vec![])), "the assignment interval has not passed");
+    harness.pass(1_000);
+    assert_eq!(harness.beat("a", 2, &[0, 1]), Ok((2, vec![0])));
+    harness
 }
 
 #[test]
 fn only_a_member_that_waits_is_asked_back_soon() {
-    let mut house = revoking();
+    let mut harness = revoking();
     let beats: [(_, _, &[_]); 4] = [("b", 2, &[]), ("a", 2, &[0]), ("b", 3, &[]), ("c", 0, &[])];
     let told =
-        beats.map(|(id, epoch, owned)| house.consumer_heartbeat(id, epoch, owned).heartbeat_interval_ms);
+        beats.map(|(id, epoch, owned)| harness.consumer_heartbeat(id, epoch, owned).heartbeat_interval_ms);
     assert_eq!(told, [1_000, 5_000, 5_000, 1_000]);
 }
 
 #[test]
 fn a_member_that_does_not_revoke_is_removed_also_by_the_next_coordinator() {
     let first = revoking();
-    let next = House::load(first.log.clone(), GroupConfig::default(), 5_000, 1).with_topic(2);
-    for mut house in [first, next] {
-        house.pass(9_999);
-        assert_eq!(house.beat("a", 2, &[0, 1]), Ok((2, vec![0])));
-        assert_eq!(house.beat("b", 2, &[]), Ok((3, vec![])));
-        house.pass(1);
-        assert_eq!(house.beat("a", 2, &[0]), Err(ErrorCode::UnknownMemberId));
-        assert_eq!(house.beat("b", 3, &[]), Ok((4, vec![0, 1])));
+    let next = Harness::load(first.log.clone(), GroupConfig::default(), 5_000, 1).with_topic(2);
+    for mut harness in [first, next] {
+        harness.pass(9_999);
+        assert_eq!(harness.beat("a", 2, &[0, 1]), Ok((2, vec![0])));
+        assert_eq!(harness.beat("b", 2, &[]), Ok((3, vec![])));
+        harness.pass(1);
+        assert_eq!(harness.beat("a", 2, &[0]), Err(ErrorCode::UnknownMemberId));
+        assert_eq!(harness.beat("b", 3, &[]), Ok((4, vec![0, 1])));
     }
 }
 
 #[test]
 fn a_session_ends_even_if_the_first_attempt_to_write_that_fails() {
-    let mut house = revoking();
-    assert_eq!(house.beat("a", 2, &[0]), Ok((3, vec![0])));
-    house.log.failure = Some(ErrorCode::NotEnoughReplicas);
-    house.pass(44_000);
-    assert_eq!((house.member_ids(), house.log.failure), (vec!["a", "b"], None));
-    house.pass(500);
-    assert_eq!(house.member_ids(), ["a"]);
+    let mut harness = revoking();
+    assert_eq!(harness.beat("a", 2, &[0]), Ok((3, vec![0])));
+    harness.log.failure = Some(ErrorCode::NotEnoughReplicas);
+    harness.pass(44_000);
+    assert_eq!((harness.member_ids(), harness.log.failure), (vec!["a", "b"], None));
+    harness.pass(500);
+    assert_eq!(harness.member_ids(), ["a"]);
 }
 
 #[test]
 fn a_member_joins_again_only_at_a_coordinator_that_can_write() {
-    let mut house = House::new().with_topic(1);
-    assert_eq!(house.beat("a", 0, &[]), Ok((2, vec![0])));
-    house.log.failure = Some(ErrorCode::NotLeaderOrFollower);
-    assert_eq!(house.beat("a", 0, &[]), Err(ErrorCode::NotCoordinator));
-    assert_eq!(house.beat("a", 0, &[]), Ok((2, vec![0])));
+    let mut harness = Harness::new().with_topic(1);
+    assert_eq!(harness.beat("a", 0, &[]), Ok((2, vec![0])));
+    harness.log.failure = Some(ErrorCode::NotLeaderOrFollower);
+    assert_eq!(harness.beat("a", 0, &[]), Err(ErrorCode::NotCoordinator));
+    assert_eq!(harness.beat("a", 0, &[]), Ok((2, vec![0])));
 }
 
 #[test]
 fn an_empty_group_goes_with_its_last_offset() {
-    let mut house = revoking();
+    let mut harness = revoking();
     let member = Member { member_id: "a".into(), generation_id: 2, ..Member::new() };
-    assert_eq!(house.commit(&member, "t", 7), ErrorCode::None);
-    house.pass(6 * 24 * 3_600_000);
-    assert_eq!((house.group().state(), house.committed(GROUP, "t")), ("Empty", 7));
-    house.pass(2 * 24 * 3_600_000);
-    assert_eq!(replayed(&house.log), Default::default());
+    assert_eq!(harness.commit(&member, "t", 7), ErrorCode::None);
+    harness.pass(6 * 24 * 3_600_000);
+    assert_eq!((harness.group().state(), harness.committed(GROUP, "t")), ("Empty", 7));
+    harness.pass(2 * 24 * 3_600_000);
+    assert_eq!(replayed(&harness.log), Default::default());
 }
 
 #[test]
 fn a_late_sweep_spares_the_offsets_of_a_new_topic_with_the_same_name() {
-    let mut house = House::new().with_topic(1);
+    let mut harness = Harness::new().with_topic(1);
     for (group, topic_id) in [("old", Uuid::from_u128(99)), ("new", T)] {
         let mut request = commit_request(&Member { group, ..Member::new() }, "t", 7);
         request.topics[0].topic_id = topic_id;
-        assert_eq!(house.commit_with(request, 9), ErrorCode::None);
+        assert_eq!(harness.commit_with(request, 9), ErrorCode::None);
     }
-    let instant = now(house.now_ms).monotonic;
-    house.runtime.coordinator_mut().topics_deleted(instant, [Str::from("t")]);
-    house.pass(0);
-    assert_eq!((house.committed("old", "t"), house.committed("new", "t")), (-1, 7));
+    let instant = now(harness.now_ms).monotonic;
+    harness.runtime.coordinator_mut().topics_deleted(instant, [Str::from("t")]);
+    harness.pass(0);
+    assert_eq!((harness.committed("old", "t"), harness.committed("new", "t")), (-1, 7));
 }
 
 /// A stable classic group with one consumer of `t`.
-fn classic() -> (House, Member) {
-    let (mut house, mut old) = (House::new().with_topic(2), Member::new());
+fn classic() -> (Harness, Member) {
+    let (mut harness, mut old) = (Harness::new().with_topic(2), Member::new());
     old.protocols[0].1 = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff".to_vec();
-    let token = house.join_with_id(&mut old);
-    house.pass(3_000);
-    old.learn(&house.joined(token));
-    assert_eq!(house.sync_error(&old), ErrorCode::None);
-    (house, old)
+    let token = harness.join_with_id(&mut old);
+    harness.pass(3_000);
+    old.learn(&harness.joined(token));
+    assert_eq!(harness.sync_error(&old), ErrorCode::None);
+    (harness, old)
 }
 
 #[test]
 fn the_rebalance_after_a_downgrade_is_made_also_by_the_next_coordinator() {
-    let (mut house, mut old) = classic();
-    house.beat("new", 0, &[]).unwrap();
-    house.beat("new", -1, &[]).unwrap();
-    let next = |house: &House| House::load(house.log.clone(), GroupConfig::default(), house.now_ms, 1);
-    let mut house = next(&house);
-    assert_eq!(house.described(GROUP), "PreparingRebalance 1");
+    let (mut harness, mut old) = classic();
+    harness.beat("new", 0, &[]).unwrap();
+    harness.beat("new", -1, &[]).unwrap();
+    let next =
+        |harness: &Harness| Harness::load(harness.log.clone(), GroupConfig::default(), harness.now_ms, 1);
+    let mut harness = next(&harness);
+    assert_eq!(harness.described(GROUP), "PreparingRebalance 1");
 
-    old.generation_id = house.runtime.tip().group_metadata(GROUP).unwrap().generation;
-    assert_eq!(house.heartbeat(&old), ErrorCode::RebalanceInProgress);
-    let token = house.join(&old);
-    old.learn(&house.joined(token));
-    assert_eq!(house.sync_error(&old), ErrorCode::None);
-    assert_eq!(next(&house).described(GROUP), "Stable 1");
+    old.generation_id = harness.runtime.tip().group_metadata(GROUP).unwrap().generation;
+    assert_eq!(harness.heartbeat(&old), ErrorCode::RebalanceInProgress);
+    let token = harness.join(&old);
+    old.learn(&harness.joined(token));
+    assert_eq!(harness.sync_error(&old), ErrorCode::None);
+    assert_eq!(next(&harness).described(GROUP), "Stable 1");
 }
 
 #[test]
 fn a_change_of_protocol_that_is_not_written_has_not_happened() {
-    let (mut house, old) = classic();
-    house.log.failure = Some(ErrorCode::NotEnoughReplicas);
-    assert_eq!(house.beat("new", 0, &[]), Err(ErrorCode::CoordinatorNotAvailable));
-    assert_eq!(house.heartbeat(&old), ErrorCode::None);
-    house.beat("new", 0, &[]).unwrap();
-    house.log.failure = Some(ErrorCode::NotEnoughReplicas);
-    assert_eq!(house.beat("new", -1, &[]), Err(ErrorCode::CoordinatorNotAvailable));
-    assert_eq!((house.member_ids().len(), house.runtime.coordinator().state_of(GROUP)), (2, None));
-    house.beat("new", -1, &[]).unwrap();
-    assert_eq!(house.described(GROUP), "PreparingRebalance 1");
+    let (mut harness, old) = classic();
+    harness.log.failure = Some(ErrorCode::NotEnoughReplicas);
+    assert_eq!(harness.beat("new", 0, &[]), Err(ErrorCode::CoordinatorNotAvailable));
+    assert_eq!(harness.heartbeat(&old), ErrorCode::None);
+    harness.beat("new", 0, &[]).unwrap();
+    harness.log.failure = Some(ErrorCode::NotEnoughReplicas);
+    assert_eq!(harness.beat("new", -1, &[]), Err(ErrorCode::CoordinatorNotAvailable));
+    assert_eq!((harness.member_ids().len(), harness.runtime.coordinator().state_of(GROUP)), (2, None));
+    harness.beat("new", -1, &[]).unwrap();
+    assert_eq!(harness.described(GROUP), "PreparingRebalance 1");
 }
 
 #[test]
 fn a_static_member_that_upgrades_its_group_in_mid_rebalance_gets_partitions() {
-    let (mut house, mut old) = (House::new().with_topic(2), Member::fixed("i"));
+    let (mut harness, mut old) = (Harness::new().with_topic(2), Member::fixed("i"));
     old.protocols[0].1 = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff".to_vec();
-    house.join(&old);
-    house.pass(3_000);
-    assert_eq!(house.described(GROUP), "CompletingRebalance 1");
+    harness.join(&old);
+    harness.pass(3_000);
+    assert_eq!(harness.described(GROUP), "CompletingRebalance 1");
     let request = ConsumerGroupHeartbeatRequest {
         group_id: GROUP.into(),
         member_id: "new".into(),
@@ -146,8 +147,8 @@ fn a_static_member_that_upgrades_its_group_in_mid_rebalance_gets_partitions() {
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    house.answer(GroupRequest::ConsumerGroupHeartbeat(context(), request));
-    assert_eq!(house.group().members["new"].current.assigned.len(), 2);
+    harness.answer(GroupRequest::ConsumerGroupHeartbeat(context(), request));
+    assert_eq!(harness.group().members["new"].current.assigned.len(), 2);
 }
 
 /// The log after the cleaner has come as far as `end`.
@@ -162,20 +163,20 @@ fn compacted(log: &Log, end: usize, keeps_tombstones: bool) -> Log {
 #[test]
 fn no_partition_has_two_owners_and_a_compacted_log_says_the_same() {
     for seed in 0..20 {
-        let (mut house, mut rng) = (House::new().with_topic(7), Rng::from_seed(seed));
+        let (mut harness, mut rng) = (Harness::new().with_topic(7), Rng::from_seed(seed));
         let mut members: [(i32, Vec<i32>); 4] = Default::default();
         for _ in 0..80 {
-            house.pass(rng.below(300) as i64);
-            house.log.failure = rng.chance(1, 10).then_some(ErrorCode::NotEnoughReplicas);
+            harness.pass(rng.below(300) as i64);
+            harness.log.failure = rng.chance(1, 10).then_some(ErrorCode::NotEnoughReplicas);
             let at = rng.below(4) as usize;
             let (id, member) = (at.to_string(), &mut members[at]);
             if rng.chance(1, 8) {
                 *member = Default::default();
-                let _ = house.beat(&id, -1, &[]);
+                let _ = harness.beat(&id, -1, &[]);
                 continue;
             }
             let is_lost = rng.chance(1, 6);
-            match house.beat(&id, member.0, &member.1) {
+            match harness.beat(&id, member.0, &member.1) {
                 Ok(told) if !is_lost => *member = told,
                 Ok(_) | Err(ErrorCode::CoordinatorNotAvailable) => {}
                 Err(_) => *member = Default::default(),
@@ -183,8 +184,12 @@ fn no_partition_has_two_owners_and_a_compacted_log_says_the_same() {
             let owners = |partition| members.iter().filter(|(_, owned)| owned.contains(&partition)).count();
             assert!((0..7).all(|partition| owners(partition) <= 1), "seed {seed}: {members:?}");
         }
-        let end = rng.below(house.log.end() as u64) as usize;
-        assert_eq!(replayed(&compacted(&house.log, end, seed % 2 == 0)), *house.runtime.tip(), "seed {seed}");
+        let end = rng.below(harness.log.end() as u64) as usize;
+        assert_eq!(
+            replayed(&compacted(&harness.log, end, seed % 2 == 0)),
+            *harness.runtime.tip(),
+            "seed {seed}"
+        );
     }
 }
 
@@ -204,9 +209,9 @@ fn a_regular_expression_matches_only_topics_that_its_member_may_describe() {
         ..Default::default()
     };
     image.replay(&allowed.into()).unwrap();
-    let mut house = House::new();
+    let mut harness = Harness::new();
     let published = Published::first(image, 1, 0, 0);
-    *house.runtime.coordinator_mut() = GroupCoordinator::in_cluster(Default::default(), broker, published);
+    *harness.runtime.coordinator_mut() = GroupCoordinator::in_cluster(Default::default(), broker, published);
     let request = ConsumerGroupHeartbeatRequest {
         group_id: GROUP.into(),
         member_id: "a".into(),
@@ -215,6 +220,6 @@ fn a_regular_expression_matches_only_topics_that_its_member_may_describe() {
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    house.answer(GroupRequest::ConsumerGroupHeartbeat(context(), request));
-    assert_eq!(house.group().regexes[".*"].topics, ["open"]);
+    harness.answer(GroupRequest::ConsumerGroupHeartbeat(context(), request));
+    assert_eq!(harness.group().regexes[".*"].topics, ["open"]);
 }

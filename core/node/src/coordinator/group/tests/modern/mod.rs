@@ -9,7 +9,7 @@ use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
-use super::harness::{GROUP, House, error, now};
+use super::harness::{GROUP, Harness, error, now};
 use crate::coordinator::group::{GroupRequest, GroupResponse, ModernGroup};
 use crate::metadata::{MetadataImage, Published, TopicImage};
 use crate::request::RequestContext;
@@ -31,7 +31,7 @@ fn context() -> RequestContext {
     RequestContext::anonymous("PLAINTEXT", "/127.0.0.1")
 }
 
-impl House {
+impl Harness {
     /// With a topic `t` of so many partitions.
     fn with_topic(mut self, partitions: i32) -> Self {
         let published = Published::first(image(&[("t", partitions)]), partitions.into(), 0, 0);

@@ -7,7 +7,7 @@ use crate::coordinator::group::tests::harness::replayed;
 use crate::coordinator::group::{ShareGroupView, ShareInitialization, ShareStateChange};
 
 /// The member's partitions, and those to initialise.
-fn beat(house: &mut House, member_epoch: i32) -> (Vec<i32>, Option<ShareInitialization>) {
+fn beat(harness: &mut Harness, member_epoch: i32) -> (Vec<i32>, Option<ShareInitialization>) {
     let request = ShareGroupHeartbeatRequest {
         group_id: GROUP.into(),
         member_id: "a".into(),
@@ -16,7 +16,7 @@ fn beat(house: &mut House, member_epoch: i32) -> (Vec<i32>, Option<ShareInitiali
         subscribed_topic_names: Some(vec!["t".into()]),
     };
     let GroupResponse::ShareGroupHeartbeat { response, initialize } =
-        house.answer(GroupRequest::ShareGroupHeartbeat(context(), request))
+        harness.answer(GroupRequest::ShareGroupHeartbeat(context(), request))
     else {
         panic!("another answer")
     };
@@ -25,8 +25,8 @@ fn beat(house: &mut House, member_epoch: i32) -> (Vec<i32>, Option<ShareInitiali
     (topics.into_iter().flat_map(|topic| topic.partitions).collect(), initialize)
 }
 
-fn tell(house: &mut House, change: ShareStateChange) -> Result<ShareGroupView, ErrorCode> {
-    match house.answer(GroupRequest::ShareState { group: GROUP.into(), change }) {
+fn tell(harness: &mut Harness, change: ShareStateChange) -> Result<ShareGroupView, ErrorCode> {
+    match harness.answer(GroupRequest::ShareState { group: GROUP.into(), change }) {
         GroupResponse::ShareState { outcome, .. } => outcome.map_err(|error| error.code),
         other => panic!("{other:?}"),
     }
@@ -34,29 +34,29 @@ fn tell(house: &mut House, change: ShareStateChange) -> Result<ShareGroupView, E
 
 #[test]
 fn state_is_asked_for_until_it_exists_and_deleted_in_two_steps() {
-    let mut house = House::new().with_topic(2);
-    assert_eq!(tell(&mut house, ShareStateChange::None), Err(ErrorCode::GroupIdNotFound));
-    let asked = beat(&mut house, 0).1.unwrap();
+    let mut harness = Harness::new().with_topic(2);
+    assert_eq!(tell(&mut harness, ShareStateChange::None), Err(ErrorCode::GroupIdNotFound));
+    let asked = beat(&mut harness, 0).1.unwrap();
     assert_eq!((asked.state_epoch, &asked.topics[&T].partitions), (2, &[0, 1].into()));
-    assert_eq!(beat(&mut house, 2), (vec![], None));
-    house.pass(30_000);
-    assert_eq!(beat(&mut house, 2), (vec![], Some(asked.clone())));
-    tell(&mut house, ShareStateChange::InitializationFailed).unwrap();
-    assert_eq!(beat(&mut house, 2), (vec![], Some(asked.clone())));
-    tell(&mut house, ShareStateChange::Initialized(asked.topics)).unwrap();
-    assert_eq!(beat(&mut house, 2), (vec![0, 1], None));
+    assert_eq!(beat(&mut harness, 2), (vec![], None));
+    harness.pass(30_000);
+    assert_eq!(beat(&mut harness, 2), (vec![], Some(asked.clone())));
+    tell(&mut harness, ShareStateChange::InitializationFailed).unwrap();
+    assert_eq!(beat(&mut harness, 2), (vec![], Some(asked.clone())));
+    tell(&mut harness, ShareStateChange::Initialized(asked.topics)).unwrap();
+    assert_eq!(beat(&mut harness, 2), (vec![0, 1], None));
 
-    let mut house = house.with_topic(3);
-    let more = beat(&mut house, 3).1.unwrap().topics;
+    let mut harness = harness.with_topic(3);
+    let more = beat(&mut harness, 3).1.unwrap().topics;
     assert_eq!(more[&T].partitions, [2].into());
-    assert_eq!(replayed(&house.log), *house.runtime.tip());
-    assert_eq!(tell(&mut house, ShareStateChange::Deleting(None)), Err(ErrorCode::NonEmptyGroup));
-    beat(&mut house, -1);
-    let deleting = tell(&mut house, ShareStateChange::Deleting(None)).unwrap();
+    assert_eq!(replayed(&harness.log), *harness.runtime.tip());
+    assert_eq!(tell(&mut harness, ShareStateChange::Deleting(None)), Err(ErrorCode::NonEmptyGroup));
+    beat(&mut harness, -1);
+    let deleting = tell(&mut harness, ShareStateChange::Deleting(None)).unwrap();
     assert_eq!(deleting.partitions.deleting, [(T, "t".into())].into());
-    assert_eq!(tell(&mut house, ShareStateChange::Initialized(more)), Ok(deleting), "too late");
+    assert_eq!(tell(&mut harness, ShareStateChange::Initialized(more)), Ok(deleting), "too late");
     assert_eq!(
-        tell(&mut house, ShareStateChange::Deleted([T].into())).unwrap().partitions,
+        tell(&mut harness, ShareStateChange::Deleted([T].into())).unwrap().partitions,
         Default::default()
     );
 }

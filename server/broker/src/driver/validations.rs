@@ -14,7 +14,7 @@ use ottla_log::record::{BatchHeader, CompressionType, Compressors, Walk};
 const BYTES_MIN: usize = 4 << 10;
 
 #[derive(Debug, Default)]
-pub(super) struct Walks {
+pub(super) struct ValidationQueue {
     queue: Mutex<VecDeque<Weak<Job>>>,
     /// The length of the queue, so that other requests take no lock.
     waiting: AtomicUsize,
@@ -29,7 +29,7 @@ pub(super) struct Job {
     walk: OnceLock<Option<Walk>>,
 }
 
-impl Walks {
+impl ValidationQueue {
     pub(super) fn offer(&self, records: &Bytes) -> Option<Arc<Job>> {
         if records.len() < BYTES_MIN
             || BatchHeader::read(records).ok()?.compression()? == CompressionType::None

@@ -1,4 +1,4 @@
-//! [`House`]: decisions for a cluster of several brokers, over a log in memory.
+//! [`Harness`]: decisions for a cluster of several brokers, over a log in memory.
 
 use std::sync::Arc;
 
@@ -53,14 +53,14 @@ impl Append<MetadataRecord> for Log {
 
 /// The active controller of a cluster.
 #[derive(Clone, Debug)]
-pub struct House {
+pub struct Harness {
     pub runtime: Runtime<Decisions>,
     pub log: Log,
     pub now: Now,
     config: Arc<BrokerConfig>,
 }
 
-impl House {
+impl Harness {
     /// A cluster with eligible leader replicas enabled and no brokers.
     pub fn new() -> Self {
         Self::with(&[], true)
@@ -77,7 +77,7 @@ impl House {
     }
 
     fn loaded(config: Arc<BrokerConfig>, log: Log, now: Now) -> Self {
-        let mut state = MetadataState::new(MetadataImage::empty("house"));
+        let mut state = MetadataState::new(MetadataImage::empty("harness"));
         for record in &log.records {
             state.replay(record).expect("it follows");
         }
@@ -89,9 +89,9 @@ impl House {
 
     /// With `brokers` registered and unfenced.
     pub fn of(brokers: &[i32]) -> Self {
-        let mut house = Self::new();
-        house.start(brokers);
-        house
+        let mut harness = Self::new();
+        harness.start(brokers);
+        harness
     }
 
     pub fn start(&mut self, brokers: &[i32]) {
@@ -239,7 +239,7 @@ pub fn registration(id: i32, life: u128) -> BrokerRegistrationRequest {
     };
     BrokerRegistrationRequest {
         broker_id: id,
-        cluster_id: Str::from("house"),
+        cluster_id: Str::from("harness"),
         incarnation_id: Uuid::from_u128(1_000_000 * life + 1),
         features: vec![
             feature("metadata.version", MetadataVersion::LATEST.level()),

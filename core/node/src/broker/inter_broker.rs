@@ -1,4 +1,4 @@
-//! [`Courier`]: takes a shard's calls to other brokers, and their answers back.
+//! [`InterBrokerSender`]: takes a shard's calls to other brokers, and their answers back.
 //!
 //! A broker serves one request of a connection at a time. So each kind of call has one request
 //! under way, and the calls that gather meanwhile share the next request.
@@ -65,7 +65,7 @@ trait Carried {
 
 /// Every call is answered exactly once, at the latest when its request times out.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Courier {
+pub(super) struct InterBrokerSender {
     pub markers: Calls<MarkerCall>,
     pub additions: Calls<AddCall>,
     pub initializations: Calls<StateCall<InitializeShareGroupStateRequest>>,
@@ -80,7 +80,7 @@ pub(super) struct Courier {
     pub peer_fetches: Calls<PeerFetch>,
 }
 
-impl Courier {
+impl InterBrokerSender {
     fn all(&mut self) -> [&mut dyn Carried; 12] {
         [
             &mut self.markers,
@@ -113,7 +113,7 @@ impl Courier {
         self.all().into_iter().flat_map(|calls| calls.give_up(target, network)).collect()
     }
 
-    /// The answers in a reply; `None` if the request was not the courier's.
+    /// The answers in a reply; `None` if the request was not the inter-broker sender's.
     pub fn replied(&mut self, reply: &Reply) -> Option<Vec<(Token, Answer)>> {
         self.all().into_iter().find_map(|calls| calls.replied(reply))
     }

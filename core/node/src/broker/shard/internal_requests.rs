@@ -1,8 +1,8 @@
 //! A shard's requests to other machines: sends its coordinators' actions and routes all answers
 //! back.
 //!
-//! An errand to this node is a message and needs no socket; one to another broker goes by the
-//! [`Courier`](crate::broker::courier::Courier). Either way the answer is [`ShardEvent::Answered`].
+//! A request to this node is a message and needs no socket. One to another broker goes through the
+//! [`InterBrokerSender`]. Either way the response is [`ShardEvent::Answered`].
 
 use ottla_base::ids::{ConnectionId, ShardId, TopicIdPartition, TopicPartition};
 use ottla_base::tree::BTreeMap;
@@ -14,8 +14,8 @@ use ottla_protocol::{ErrorCode, Str};
 use super::Shard;
 use super::replicas::address;
 use super::shares::Persisting;
-use crate::broker::courier::{Call, Calls, Courier, MarkerCall, ProduceCall};
 use crate::broker::fan_out::leader_of;
+use crate::broker::inter_broker::{Call, Calls, InterBrokerSender, MarkerCall, ProduceCall};
 use crate::broker::{Answer, Message, RequestContext, ShardEvent};
 use crate::controller::{ControllerEvent, ControllerRequest};
 use crate::coordinator::share::ShareKey;
@@ -27,17 +27,17 @@ use crate::partition::api::{DataRequest, MarkerPart, ProducePart, TxnEnd};
 /// For news to a coordinator, which has no answer.
 const UNANSWERED: Token = Token { connection: ConnectionId::BROKER, request: 0 };
 
-/// The errands under way, by number.
+/// The internal requests under way, by number.
 #[derive(Clone, Debug)]
-pub(super) struct Errands {
+pub(super) struct InternalRequests {
     shard: ShardId,
-    open: BTreeMap<u64, Errand>,
+    open: BTreeMap<u64, InternalRequest>,
     next: u64,
 }
 
 /// The purpose of an answer. `coordinator` is a partition of `__transaction_state`.
 #[derive(Clone, Debug)]
-pub(super) enum Errand {
+pub(super) enum InternalRequest {
     Markers {
         coordinator: i32,
         transactional_id: Str,
@@ -73,30 +73,30 @@ enum Leader {
     Deleted,
 }
 
-impl Errands {
+impl InternalRequests {
     pub fn new(shard: ShardId) -> Self {
         Self { shard, open: BTreeMap::new(), next: 0 }
     }
 
-    /// The token under which the answer to an errand comes back.
-    pub fn begin(&mut self, errand: Errand) -> Token {
+    /// The token under which the answer to an internal request comes back.
+    pub fn begin(&mut self, internal_request: InternalRequest) -> Token {
         self.next += 1;
-        self.open.insert(self.next, errand);
+        self.open.insert(self.next, internal_request);
         Token { connection: ConnectionId::of_shard(self.shard), request: self.next }
     }
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Hands a call for another broker to the courier, or fails it if there is no such broker.
+    /// Queues a call to another broker, or fails it if there is no such broker.
     pub(super) fn call<C: Call>(
         &mut self,
         cx: &mut Cx<'_, S>,
         (broker, token): (i32, Token),
-        calls: impl FnOnce(&mut Courier) -> &mut Calls<C>,
+        calls: impl FnOnce(&mut InterBrokerSender) -> &mut Calls<C>,
         call: C,
     ) {
         match address(&self.published.image, broker, &self.config.inter_broker_listener_name) {
-            Some(target) => calls(&mut self.replicas.courier).add(target, token, call),
+            Some(target) => calls(&mut self.replicas.inter_broker).add(target, token, call),
             None => {
                 cx.effects.tell(Message::answer(token, call.answer(Err(ErrorCode::CoordinatorNotAvailable))));
             }
@@ -146,8 +146,8 @@ impl<S: LogStore> Shard<S> {
             Action::AllocateProducerId(transactional_id) => {
                 cx.effects.tell(Message::Controller(ControllerEvent::Request {
                     token: self
-                        .errands
-                        .begin(Errand::ProducerId { coordinator: from.partition, transactional_id }),
+                        .internal_requests
+                        .begin(InternalRequest::ProducerId { coordinator: from.partition, transactional_id }),
                     context: RequestContext::anonymous(self.config.inter_broker_listener_name.as_str(), ""),
                     request: ControllerRequest::NextProducerId,
                     version: None,
@@ -177,7 +177,7 @@ impl<S: LogStore> Shard<S> {
             names.push(name.clone());
         }
         for (leader, (partitions, parts)) in by_leader {
-            let token = self.errands.begin(Errand::Markers {
+            let token = self.internal_requests.begin(InternalRequest::Markers {
                 coordinator: from.partition,
                 transactional_id: markers.transactional_id.clone(),
                 round: markers.round,
@@ -202,48 +202,55 @@ impl<S: LogStore> Shard<S> {
     }
 
     pub(super) fn answered(&mut self, cx: &mut Cx<'_, S>, number: u64, answer: Answer) {
-        let Some(errand) = self.errands.open.remove(&number) else { return };
-        match (errand, answer) {
+        let Some(internal_request) = self.internal_requests.open.remove(&number) else { return };
+        match (internal_request, answer) {
             (
-                Errand::Markers { coordinator, transactional_id, round, partitions },
+                InternalRequest::Markers { coordinator, transactional_id, round, partitions },
                 Answer::Marked(errors),
             ) => {
                 let errors = partitions.into_iter().zip(errors).collect();
                 let news = TransactionRequest::Marked { transactional_id, round, errors };
                 self.coordinate(cx, |it| &mut it.transactions, UNANSWERED, coordinator, news);
             }
-            (Errand::ProducerId { coordinator, transactional_id }, Answer::ProducerId(producer_id)) => {
+            (
+                InternalRequest::ProducerId { coordinator, transactional_id },
+                Answer::ProducerId(producer_id),
+            ) => {
                 let news = TransactionRequest::Allocated { transactional_id, producer_id };
                 self.coordinate(cx, |it| &mut it.transactions, UNANSWERED, coordinator, news);
             }
             (
-                Errand::Verification { producer_id },
+                InternalRequest::Verification { producer_id },
                 Answer::Transaction(TransactionResponse::Added(_, errors)),
             ) => {
                 self.verified(cx, producer_id, errors);
             }
-            (Errand::Persist(persisting), Answer::ShareState(response)) => {
+            (InternalRequest::Persist(persisting), Answer::ShareState(response)) => {
                 self.attempted(cx, persisting, response);
             }
-            (Errand::SharePartition, Answer::ShareState(response)) => {
+            (InternalRequest::SharePartition, Answer::ShareState(response)) => {
                 self.share_persisted(cx, number, response);
             }
-            (Errand::DeadLetters(key), Answer::Produced(error)) => {
+            (InternalRequest::DeadLetters(key), Answer::Produced(error)) => {
                 self.dead_letters_written(cx, &key, number, error);
             }
-            (Errand::DeadLetters(key), answer) => self.dead_letter_topic_created(cx, &key, number, answer),
-            (Errand::RemoteMetadata(id), answer) => self.remote_metadata_answered(cx, id, answer),
-            (Errand::RemoteJob(job), Answer::Produced(error)) => self.job_written(cx, job, error),
-            (Errand::RemoteMetadataTopic, answer) => self.metadata_topic_answered(cx, &answer),
-            (Errand::Repair(id, broker), Answer::Peer(response)) => {
+            (InternalRequest::DeadLetters(key), answer) => {
+                self.dead_letter_topic_created(cx, &key, number, answer)
+            }
+            (InternalRequest::RemoteMetadata(id), answer) => self.remote_metadata_answered(cx, id, answer),
+            (InternalRequest::RemoteJob(job), Answer::Produced(error)) => self.job_written(cx, job, error),
+            (InternalRequest::RemoteMetadataTopic, answer) => self.metadata_topic_answered(cx, &answer),
+            (InternalRequest::Repair(id, broker), Answer::Peer(response)) => {
                 self.repair_fetched(cx, id, broker, response);
             }
-            (Errand::CleanedOffset(id, broker), Answer::Peer(response)) => {
+            (InternalRequest::CleanedOffset(id, broker), Answer::Peer(response)) => {
                 if let Some(partition) = self.partitions.get_mut(&id) {
                     partition.peer_has_cleaned(broker, response.ok().map(|peer| peer.cleaned_offset));
                 }
             }
-            (errand, answer) => debug_assert!(false, "{errand:?} was answered with {answer:?}"),
+            (internal_request, answer) => {
+                debug_assert!(false, "{internal_request:?} was answered with {answer:?}")
+            }
         }
     }
 }
