@@ -30,7 +30,7 @@ impl<'a> From<&'a ValidatedBatch> for AppendBatch<'a> {
     }
 }
 
-/// What an append did.
+/// The result of an append: the offsets and timestamps of the batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogAppendInfo {
     /// Offset of the first record; of the batch that is in the log already, for a duplicate.
@@ -48,12 +48,12 @@ pub struct LogAppendInfo {
     pub last_leader_epoch: i32,
     /// Bytes written.
     pub size: u64,
-    /// The batch was in the log already: nothing was written, and the answer is that of the first
-    /// time.
+    /// True if the batch was already in the log. Nothing was written, and the offsets are those of
+    /// the original append.
     pub is_duplicate: bool,
     /// A new segment was begun, with the first of these records.
     pub has_rolled: bool,
-    /// The log's end before.
+    /// The log's end before the append.
     pub appended_at: LogOffsetMetadata,
 }
 
@@ -65,9 +65,9 @@ struct Pending<'a> {
 }
 
 impl<S: LogStore> Log<S> {
-    /// Appends batches, assigning offsets from the log's end on and `leader_epoch`. All or none are
-    /// appended; a batch that is in the log already answers for all (a client sends one for each
-    /// partition).
+    /// Appends batches, assigning `leader_epoch` and offsets from the log's end on. All or none are
+    /// appended. If one is a duplicate, nothing is written and its original offsets are returned (a
+    /// client sends one batch for each partition).
     ///
     /// Errors: see [`LogError`]; unless it is [`LogError::Store`], nothing has changed.
     pub fn append_as_leader(
@@ -125,11 +125,10 @@ impl<S: LogStore> Log<S> {
         self.append(store, now, &Pending { headers: &headers, markers: &markers, parts: &parts })
     }
 
-    /// Appends whole batches as a leader sent them, offsets and epochs included. What follows the
-    /// last whole batch is ignored: a fetch may cut it off. Batches that end below the log's end
-    /// are left out (they are in the log already), and so is what begins with a batch of an epoch
-    /// above `leader_epoch`: the leader that wrote it is another one than was asked. Legacy
-    /// messages become batches.
+    /// Appends whole batches as a leader sent them, with their offsets and epochs. Ignores a
+    /// partial batch at the end, which a fetch may leave, and batches that are already in the log.
+    /// Stops at the first batch with an epoch above `leader_epoch`, since a later leader wrote it.
+    /// Legacy messages become batches.
     ///
     /// DeleteRecords may put a leader's log start inside a batch. An empty log that starts there
     /// takes the whole batch, and keeps its start.
@@ -239,7 +238,7 @@ impl<S: LogStore> Log<S> {
         Ok(done.unwrap_or_else(|| self.nothing_appended()))
     }
 
-    /// The planted bugs that refuse a sequence that is right.
+    /// Applies the planted bugs that refuse a valid sequence.
     fn refuse_planted(&self, header: &BatchHeader, checked: Checked) -> Result<(), LogError> {
         let planted = self.config.planted;
         let (producer_id, first_sequence) = (header.producer_id, header.base_sequence);
@@ -311,7 +310,7 @@ impl<S: LogStore> Log<S> {
         })
     }
 
-    /// Leader epochs, producers and aborted transactions of what was written.
+    /// Updates the leader epochs, producer state and aborted transactions for the written batches.
     fn account(&mut self, store: &mut S, pending: &Pending<'_>) -> Result<(), LogError> {
         for (header, marker) in pending.headers.iter().zip(pending.markers) {
             if self.epochs.latest_epoch().is_none_or(|latest| header.partition_leader_epoch > latest) {

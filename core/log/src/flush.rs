@@ -11,7 +11,7 @@ use super::store::{LogStore, StoreError};
 /// Files and directories to sync, and the recovery point that the sync establishes.
 #[derive(Clone, Debug)]
 pub struct FlushPlan<F> {
-    /// Everything below is durable afterwards: the new recovery point.
+    /// The new recovery point: all records below it are durable after the sync.
     pub up_to: i64,
     /// Files, in the order of the log.
     pub files: Vec<F>,
@@ -20,23 +20,23 @@ pub struct FlushPlan<F> {
     generation: u32,
 }
 
-/// How much to flush.
+/// The part of a log that a flush covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlushScope {
     /// The segments that are complete: due after each roll.
     Inactive,
-    /// Everything.
+    /// All segments, including the active one.
     All,
 }
 
 impl<S: LogStore> Log<S> {
-    /// Records that a power loss may take.
+    /// Returns the number of offsets past the recovery point, which a power loss may take.
     pub fn unflushed_messages(&self) -> i64 {
         self.log_end_offset.saturating_sub(self.recovery_point)
     }
 
-    /// The flush that is due, if any. Recovered data and completed segments are due at once, the
-    /// whole log after `flush.messages` records or `flush.ms`.
+    /// Returns the scope of the flush that is due, if any. Recovered data and completed segments
+    /// are due at once, the whole log after `flush.messages` records or `flush.ms`.
     pub fn flush_due(&self, now: Instant) -> Option<FlushScope> {
         let unflushed = self.log_end_offset.saturating_sub(self.flushing_up_to.max(self.recovery_point));
         let overdue = self.unflushed_messages() > 0 && now.ms_since(self.last_flush) >= self.config.flush_ms;
@@ -46,14 +46,14 @@ impl<S: LogStore> Log<S> {
         (self.rolled || self.start_changed).then_some(FlushScope::Inactive)
     }
 
-    /// When [`Log::flush_due`] will ask for something because of `flush.ms`.
+    /// Returns the time at which `flush.ms` makes a flush due; `None` if it never will.
     pub fn flush_deadline(&self) -> Option<Instant> {
         let bounded = self.unflushed_messages() > 0 && self.config.flush_ms < i64::MAX;
         bounded.then(|| self.last_flush.plus_ms(self.config.flush_ms))
     }
 
-    /// Says what to sync, and hands what the indexes hold back to their files. Call
-    /// [`Log::flushed`] when it has been synced.
+    /// Writes the buffered index entries, and returns the files and directories to sync. Call
+    /// [`Log::flushed`] after the sync.
     pub fn plan_flush(
         &mut self,
         store: &mut S,
@@ -93,8 +93,8 @@ impl<S: LogStore> Log<S> {
         if self.epochs_unwritten.is_some_and(|start_offset| start_offset < self.log_end_offset) {
             self.write_epochs(store)?;
             if self.epochs_unwritten.is_some() {
-                // There is no room. Recovery reads the epochs from the batches, but not from those
-                // that it believes.
+                // The disk is full. Recovery rebuilds epochs only from the batches past the
+                // recovery point, so that must not advance.
                 if closing {
                     return Err(StoreError::NoSpace.into());
                 }
@@ -135,12 +135,14 @@ impl<S: LogStore> Log<S> {
         })
     }
 
-    /// The plan has been carried out. A plan from before a truncation proves nothing.
+    /// Advances the recovery point after `plan` was synced. Ignores a plan from before a
+    /// truncation.
     pub fn flushed(&mut self, plan: &FlushPlan<S::File>) {
         self.flushed_up_to(plan.up_to, plan.generation);
     }
 
-    /// [`Log::flushed`], for owners that keep numbers instead of the plan.
+    /// Advances the recovery point like [`Log::flushed`], given only the plan's offset and
+    /// generation.
     pub fn flushed_up_to(&mut self, up_to: i64, generation: u32) {
         if generation == self.generation {
             self.recovery_point = self.recovery_point.max(up_to.min(self.log_end_offset));
@@ -151,13 +153,13 @@ impl<S: LogStore> Log<S> {
         );
     }
 
-    /// Nothing was written for a while. The plan includes what a start after an unclean stop would
-    /// have to read records for, if nothing is written any more: the indexes, and the producers.
+    /// Plans the flush of an idle log. It also saves the indexes and a producer snapshot, so that
+    /// recovery after an unclean stop need not scan the records.
     pub fn rest(&mut self, store: &mut S, now: Now) -> Result<FlushPlan<S::File>, LogError> {
         let end = self.log_end_offset;
         self.producers.set_map_end_offset(end);
         match self.take_producer_snapshot(store) {
-            // They are read from the records' headers.
+            // Without a snapshot, recovery rebuilds the producers from the batch headers.
             Ok(()) | Err(LogError::Store(StoreError::NoSpace)) => {}
             Err(error) => return Err(error),
         }
@@ -168,8 +170,8 @@ impl<S: LogStore> Log<S> {
         self.plan(store, now, FlushScope::All, false)
     }
 
-    /// Before a clean shutdown: indexes and producer state reach their files. The plan has to be
-    /// carried out before `.kafka_cleanshutdown` is written.
+    /// Writes the indexes and producer state for a clean shutdown. The returned plan must be synced
+    /// before `.kafka_cleanshutdown` is written.
     pub fn close(&mut self, store: &mut S, now: Now) -> Result<FlushPlan<S::File>, LogError> {
         self.producers.set_map_end_offset(self.log_end_offset);
         self.take_producer_snapshot(store)?;
@@ -177,8 +179,8 @@ impl<S: LogStore> Log<S> {
     }
 }
 
-/// Without room the entries stay in memory: records are more important, and an unclean stop has the
-/// indexes rebuilt.
+/// Writes a segment's buffered index entries, and returns true if it wrote any. Unless `closing`, a
+/// full disk leaves them in memory: records matter more, and recovery rebuilds the indexes.
 fn write_out_indexes<S: LogStore>(
     segment: &mut Segment<S::File>,
     store: &mut S,
@@ -191,12 +193,12 @@ fn write_out_indexes<S: LogStore>(
 }
 
 impl<F> FlushPlan<F> {
-    /// For [`Log::flushed_up_to`].
+    /// Returns the log's generation when the plan was made, for [`Log::flushed_up_to`].
     pub fn generation(&self) -> u32 {
         self.generation
     }
 
-    /// Whether there is nothing to sync.
+    /// Tells whether there is nothing to sync.
     pub fn is_empty(&self) -> bool {
         self.files.is_empty() && self.directories.is_empty()
     }

@@ -22,20 +22,20 @@ pub const LATEST_TIERED_TIMESTAMP: Timestamp = -5;
 /// The first offset that remote storage does not have (KIP-1023).
 pub const EARLIEST_PENDING_UPLOAD_TIMESTAMP: Timestamp = -6;
 
-/// An answer of ListOffsets.
+/// The result of a ListOffsets lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampAndOffset {
-    /// Of the record; −1 where the question was not for a record.
+    /// The record's timestamp; −1 if the lookup was not for a record.
     pub timestamp: Timestamp,
-    /// −1 on a log without remote storage, asked about that.
+    /// The offset found; −1 if a remote offset is requested from a log without remote storage.
     pub offset: i64,
     /// The leader epoch of the record; −1 or `None` when it is not known.
     pub leader_epoch: Option<i32>,
 }
 
 impl<S: LogStore> Log<S> {
-    /// The answer of ListOffsets v0, falling: where the segments begin that were last written by
-    /// `timestamp`. The log's end counts as a segment of `now`.
+    /// Returns the offsets for ListOffsets v0, in descending order: the starts of the segments last
+    /// written by `timestamp`. The log's end counts as a segment written at `now`.
     pub fn offsets_before(&self, timestamp: Timestamp, now: Timestamp) -> Vec<i64> {
         let starts =
             self.segments.iter().map(|it| (it.base_offset.max(self.log_start_offset), it.last_modified_ms()));
@@ -48,9 +48,9 @@ impl<S: LogStore> Log<S> {
         }
     }
 
-    /// The offset for a timestamp or for one of the special ones above; `None` when there is no
-    /// such record. The latest is the log end offset: what a consumer may see of it is the
-    /// partition's to say.
+    /// Looks up the offset for a timestamp, or for a special value such as [`LATEST_TIMESTAMP`].
+    /// Returns `None` if there is no such record. The latest offset is the log end offset; the
+    /// partition limits it to what a consumer may see.
     pub fn fetch_offset_by_timestamp(
         &self,
         store: &mut S,
@@ -119,7 +119,7 @@ impl<S: LogStore> Log<S> {
         segment.find_by_timestamp(store, position, timestamp).map_err(|error| error.in_dir(&self.dir))
     }
 
-    /// The first record of a batch that is as new as `timestamp` and not below `offset`.
+    /// Returns the first record of a batch that is at or after both `timestamp` and `offset`.
     fn first_record(
         &self,
         store: &mut S,

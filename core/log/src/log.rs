@@ -25,58 +25,64 @@ use super::segment::Segment;
 use super::store::{LogStore, StoreError};
 use crate::crc::{CrcAlgorithm, checksum};
 
-/// A partition's log. See the module's documentation.
+/// One replica of a partition on disk: its segments, offsets, leader epochs and producer state.
+///
+/// Open it with [`Log::open`], and pass the same store to every call. Appends take batches, and
+/// reads return slices of files. The log never syncs: when [`Log::flush_due`] asks for it, call
+/// [`Log::plan_flush`], sync the plan's files, and report that with [`Log::flushed`]. Call
+/// [`Log::tick`] at [`Log::deadline`], and [`Log::close`] before a clean shutdown.
 #[derive(Clone, Debug)]
 pub struct Log<S: LogStore> {
     pub(super) dir: String,
     pub(super) config: LogConfig,
-    /// By base offset; never empty; the last is the active one.
+    /// The segments, ordered by base offset. Never empty; the last is the active one.
     pub(super) segments: Vec<Segment<S::File>>,
     pub(super) log_start_offset: i64,
-    /// The start that the next opening will find.
+    /// The log start offset that the next opening will find on disk.
     pub(super) saved_start: i64,
-    /// The start was saved since the last flush.
+    /// True if the log start offset was saved since the last flush.
     pub(super) start_changed: bool,
     pub(super) log_end_offset: i64,
     pub(super) high_watermark: i64,
     /// The position of the high watermark, looked up on first use.
     pub(super) high_watermark_position: Option<SegmentPosition>,
-    /// Everything below is on the disk.
+    /// The offset below which all records are synced.
     pub(super) recovery_point: i64,
-    /// It was opened after an unclean stop and has not been synced since: what recovery has cut
-    /// off, in this life or in one that ended too soon, may come back.
+    /// True if a full flush is due because files were cut or rebuilt, or may have been before an
+    /// unclean stop. Until that sync, a power loss can bring removed bytes back.
     pub(super) unsettled: bool,
-    /// The checkpoint may name a recovery point up to this one that is not true any more: a file
-    /// says so, should this life end too soon as well.
+    /// The highest checkpointed recovery point that may no longer be true. While this is set, a
+    /// marker file tells the next recovery not to trust the checkpoint.
     pub(super) unsettled_below: Option<i64>,
     pub(super) epochs: LeaderEpochs,
     pub(super) producers: ProducerState,
-    /// When producers were last expired, and the log's end then; at first its opening, and 0.
+    /// The time of the last producer expiry, and the log end offset at that time. Initially the
+    /// time of opening, and 0.
     pub(super) last_expiry: (Timestamp, i64),
     /// Offsets of the `.snapshot` files, rising.
     pub(super) snapshots: Vec<i64>,
     pub(super) last_snapshot_offset: i64,
     pub(super) readers: Readers,
     pub(super) removals: VecDeque<Removal>,
-    /// Changes when the log is truncated: flushes and cleanings of before are void.
+    /// A counter of truncations. A flush or cleaning that began under another value is void.
     pub(super) generation: u32,
-    /// Changes whenever positions may have changed their meaning: read hints of before are void.
+    /// A counter of changes to byte positions. A read hint with another value is void.
     pub(super) layout: u32,
-    /// Compacted below; `None` before the first time.
+    /// The offset below which the log is compacted; `None` before the first cleaning.
     pub(super) cleaned_up_to: Option<i64>,
     /// A repair has changed the compacted part, and a file says so until the next cleaning ends.
     pub(super) is_marked_dirty: bool,
     pub(super) last_flush: Instant,
     /// Files were created, renamed or removed since the directory was last synced.
     pub(super) directory_changed: bool,
-    /// Its directory may not be entered durably in the one above.
+    /// True if the parent directory must be synced to make this log's directory durable.
     pub(super) is_new: bool,
-    /// What has been planned to be synced ends here; it may be on its way.
+    /// The end offset of the last planned flush, which may still be in progress.
     pub(super) flushing_up_to: i64,
     /// The leader epochs were written since they were last synced.
     pub(super) epochs_changed: bool,
-    /// Where the oldest leader epoch begins that the file does not have: until there are records of
-    /// it, and room.
+    /// The start offset of the oldest leader epoch that is missing from the epoch file. The file is
+    /// written once that epoch has records and the disk has space.
     pub(super) epochs_unwritten: Option<i64>,
     /// A segment was completed that has not been synced.
     pub(super) rolled: bool,
@@ -88,15 +94,15 @@ pub struct Log<S: LogStore> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SegmentPosition {
     pub segment_base_offset: i64,
-    /// Bytes from its start.
+    /// The byte position within the segment.
     pub position: u64,
 }
 
-/// An offset and where it is.
+/// An offset together with its segment and byte position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogOffsetMetadata {
     pub offset: i64,
-    /// The start of the batch that has it, or the end of the log.
+    /// The start of the batch that holds the offset, or the end of the log.
     pub at: SegmentPosition,
 }
 
@@ -108,23 +114,23 @@ pub(super) struct Removal {
 }
 
 impl<S: LogStore> Log<S> {
-    /// The directory that holds the files.
+    /// Returns the partition's directory.
     pub fn dir(&self) -> &str {
         &self.dir
     }
 
-    /// What the log acts on.
     pub fn config(&self) -> &LogConfig {
         &self.config
     }
 
-    /// Acts on another configuration from now on.
+    /// Replaces the configuration, which applies from the next operation on.
     pub fn set_config(&mut self, config: LogConfig) {
         self.config = config;
     }
 
-    /// Milliseconds to take off `segment.ms` of the active segment, below `segment.jitter.ms`:
-    /// other ones for each segment of each log, so that those of a broker do not roll together.
+    /// Returns the milliseconds to subtract from the active segment's `segment.ms`, below
+    /// `segment.jitter.ms`. The value differs by log and segment, so that a broker's segments do
+    /// not roll together.
     pub(super) fn roll_jitter_ms(&self) -> i64 {
         let max = self.config.segment_jitter_ms.min(self.config.segment_ms);
         let (Ok(max @ 1..), Some(active)) = (u64::try_from(max), self.active()) else { return 0 };
@@ -133,17 +139,17 @@ impl<S: LogStore> Log<S> {
         i64::try_from(Rng::from_seed(seed).below(max)).unwrap_or(0)
     }
 
-    /// The first offset that may be read.
+    /// Returns the first offset that may be read.
     pub fn log_start_offset(&self) -> i64 {
         self.log_start_offset
     }
 
-    /// The offset after the last record.
+    /// Returns the offset after the last record.
     pub fn log_end_offset(&self) -> i64 {
         self.log_end_offset
     }
 
-    /// Where the next record goes.
+    /// Returns the log end offset with its segment and byte position.
     pub fn log_end_offset_metadata(&self) -> LogOffsetMetadata {
         let at = self
             .active()
@@ -153,30 +159,31 @@ impl<S: LogStore> Log<S> {
         LogOffsetMetadata { offset: self.log_end_offset, at }
     }
 
-    /// The offset up to which records are replicated. Consumers see only records below it.
+    /// Returns the offset below which records are replicated, and visible to consumers.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark
     }
 
-    /// The offset below which no transaction is open. `read_committed` consumers read up to it.
+    /// Returns the offset below which no transaction is open: the limit of `read_committed` reads.
     pub fn last_stable_offset(&self) -> i64 {
         let unstable = self.producers.first_unstable_offset();
         unstable
             .map_or(self.high_watermark, |offset| offset.max(self.log_start_offset).min(self.high_watermark))
     }
 
-    /// Everything below is on the disk.
+    /// Returns the offset below which all records are synced.
     pub fn recovery_point(&self) -> i64 {
         self.recovery_point
     }
 
-    /// The offset up to which the log has been compacted, for `cleaner-offset-checkpoint`; `None`
+    /// Returns the offset up to which the log is compacted, for `cleaner-offset-checkpoint`; `None`
     /// if it never was.
     pub fn cleaned_up_to(&self) -> Option<i64> {
         self.cleaned_up_to
     }
 
-    /// What the checkpoint said when the log was opened.
+    /// Restores the compacted offset from `cleaner-offset-checkpoint` after opening. The offset is
+    /// ignored if a repair has changed the compacted part.
     pub fn set_cleaned_up_to(&mut self, offset: Option<i64>) {
         self.cleaned_up_to = offset.filter(|_| !self.is_marked_dirty);
     }
@@ -187,39 +194,40 @@ impl<S: LogStore> Log<S> {
         self.layout
     }
 
-    /// Bytes of records.
+    /// Returns the total size of the `.log` files in bytes.
     pub fn size(&self) -> u64 {
         self.segments.iter().fold(0, |size, segment| size.saturating_add(segment.size))
     }
 
-    /// The segments, oldest first.
+    /// Returns the segments, oldest first.
     pub fn segments(&self) -> &[Segment<S::File>] {
         &self.segments
     }
 
-    /// The leader epochs of the records.
+    /// Returns the leader epochs with their start offsets.
     pub fn leader_epochs(&self) -> &LeaderEpochs {
         &self.epochs
     }
 
-    /// The producers of the records.
+    /// Returns the producer state as of the log's end.
     pub fn producers(&self) -> &ProducerState {
         &self.producers
     }
 
-    /// The epoch of the last record; −1 without one.
+    /// Returns the latest leader epoch; −1 if there is none.
     pub fn latest_epoch(&self) -> i32 {
         self.epochs.latest_epoch().unwrap_or(-1)
     }
 
-    /// The answer to OffsetForLeaderEpoch; see [`LeaderEpochs::end_offset_for`].
+    /// Returns the epoch and end offset for an OffsetForLeaderEpoch response; see
+    /// [`LeaderEpochs::end_offset_for`].
     pub fn end_offset_for_epoch(&self, leader_epoch: i32) -> (i32, i64) {
         self.epochs.end_offset_for(leader_epoch, self.log_end_offset)
     }
 
-    /// A leader takes over: records from the log's end on are of `leader_epoch`. The file hears of
-    /// it with the first of them: a reign without records has nothing to say to anybody, and a
-    /// start touches no file of an idle partition.
+    /// Notes that `leader_epoch` begins at `start_offset`. The epoch file is written only with the
+    /// epoch's first record: no replica needs an empty epoch, and a broker's start then touches no
+    /// file of an idle partition.
     pub fn assign_epoch_start_offset(&mut self, leader_epoch: i32, start_offset: i64) {
         let noted = !self.config.planted.is(Mutation::LeaderEpochNotNoted);
         if noted && self.epochs.assign(leader_epoch, start_offset) {
@@ -265,7 +273,7 @@ impl<S: LogStore> Log<S> {
         }
     }
 
-    /// When [`Log::tick`] has something to do.
+    /// Returns the time at which [`Log::tick`] next has files to remove, if any are waiting.
     pub fn deadline(&self) -> Option<Instant> {
         self.removals.front().map(|removal| removal.due)
     }
@@ -280,9 +288,9 @@ impl<S: LogStore> Log<S> {
         Ok(())
     }
 
-    /// Before what was durable is changed: should this process be killed, the page cache shows the
-    /// next one what the disk may not have, and that a log which ends at the recovery point that
-    /// the checkpoint names, `checkpointed`, was not synced there.
+    /// Creates the marker file that makes recovery distrust the recovery point `checkpointed`. Call
+    /// it before changing synced data: after a kill, the page cache could show a log that ends at
+    /// that recovery point although the disk does not have it.
     pub(super) fn unsettle(&mut self, store: &mut S, checkpointed: i64) -> Result<(), LogError> {
         self.unsettled = true;
         self.unsettled_below = self.unsettled_below.max(Some(checkpointed));
@@ -292,8 +300,8 @@ impl<S: LogStore> Log<S> {
         }
     }
 
-    /// A sync has ended well: what the checkpoint names is true again once the log is durable up to
-    /// there.
+    /// Removes the marker file that makes recovery distrust the checkpoint, if the log is synced up
+    /// to the checkpointed recovery point again. Call it after a successful sync.
     pub fn settle(&mut self, store: &mut S) -> Result<(), LogError> {
         if self.unsettled_below.take_if(|below| *below <= self.recovery_point).is_none() {
             return Ok(());
@@ -305,7 +313,8 @@ impl<S: LogStore> Log<S> {
         self.segments.last()
     }
 
-    /// The position in `segments` of the segment that would hold `offset`.
+    /// Returns the index in `segments` of the segment that would hold `offset`; `None` if `offset`
+    /// is below the first.
     pub(super) fn segment_index(&self, offset: i64) -> Option<usize> {
         self.segments.partition_point(|segment| segment.base_offset <= offset).checked_sub(1)
     }
@@ -322,6 +331,7 @@ impl<S: LogStore> Log<S> {
         }
     }
 
+    /// Writes `leader-epoch-checkpoint`. On a full disk it postpones the write, and succeeds.
     pub(super) fn write_epochs(&mut self, store: &mut S) -> Result<(), LogError> {
         let text = self.epochs.to_text();
         match store.write_replacing(&self.path(LEADER_EPOCH_CHECKPOINT), text.as_bytes()) {
@@ -363,7 +373,7 @@ impl<S: LogStore> Log<S> {
         Ok(())
     }
 
-    /// Writes the producers to a `.snapshot` file, if there is news since the last one.
+    /// Writes the producer state to a `.snapshot` file, if it has advanced since the last one.
     pub(super) fn take_producer_snapshot(&mut self, store: &mut S) -> Result<(), LogError> {
         let offset = self.producers.map_end_offset();
         if offset <= self.last_snapshot_offset {

@@ -10,7 +10,7 @@ use super::recovery::OpenLog;
 use super::store::LogStore;
 
 impl<S: LogStore> Log<S> {
-    /// An empty log at `dir` that begins where this one does.
+    /// Creates an empty log at `dir` with this log's start offset and configuration.
     pub fn begin_copy(&self, store: &mut S, now: Now, dir: String) -> Result<Self, LogError> {
         let options = OpenLog {
             dir,
@@ -24,8 +24,8 @@ impl<S: LogStore> Log<S> {
         Ok(Self::open(store, now, options)?.0)
     }
 
-    /// Appends about `bytes_max` bytes of what `source` has and this copy lacks, one batch at
-    /// least; answers how many. 0 when it has everything.
+    /// Appends about `bytes_max` bytes that `source` has and this copy lacks, at least one batch.
+    /// Returns the bytes appended; 0 when the copy has caught up.
     pub fn copy(
         &mut self,
         store: &mut S,
@@ -48,8 +48,8 @@ impl<S: LogStore> Log<S> {
         Ok(self.append_as_follower(store, now, i32::MAX, &records)?.size)
     }
 
-    /// The copy, which has everything that `self` has, takes its place, and the other way round;
-    /// its directory is called `dir` now.
+    /// Swaps this log with `copy`, which must have caught up. `dir` is the new name of the copy's
+    /// directory.
     pub fn trade_places(&mut self, copy: &mut Self, dir: String) {
         copy.dir = dir;
         copy.config = self.config.clone();
@@ -59,7 +59,7 @@ impl<S: LogStore> Log<S> {
         copy.saved_start = 0;
         copy.set_tiered(self.is_tiered);
         copy.log_start_offset = copy.log_start_offset.max(self.log_start_offset);
-        // Reigns without records, which a copy knows nothing of.
+        // The copy has not seen the leader epochs that have no records.
         for entry in self.epochs.entries().to_vec() {
             if entry.epoch > copy.latest_epoch() {
                 copy.assign_epoch_start_offset(entry.epoch, entry.start_offset);
@@ -73,7 +73,7 @@ impl<S: LogStore> Log<S> {
         std::mem::swap(self, copy);
     }
 
-    /// Changes when the log is cut: a copy of it begins again.
+    /// Returns a number that changes when the log is truncated, so that a copy must start over.
     pub fn generation(&self) -> u32 {
         self.generation
     }

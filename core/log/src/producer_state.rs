@@ -1,9 +1,17 @@
 //! A log's producer state: idempotence (KIP-98, KIP-360) and open transactions.
 //!
-//! For each producer id the last five batches are remembered, so that a repeated one is recognised
-//! and answered with its first offset. The checks and the effects are apart:
-//! [`ProducerState::check`] reads, [`ProducerState::append`] writes and cannot fail, so that
-//! nothing has to be undone when storage refuses.
+//! For each producer id the state holds the epoch and the last five batches. A client's batch with
+//! the epoch and sequences of one of those is a retry: it is not appended, and its response has the
+//! original offset. Any other batch must continue the sequence, or begin at 0 in a higher epoch; a
+//! lower epoch is fenced. An unknown producer may begin at any sequence.
+//!
+//! A transaction is open from its first batch to its marker, and stays unstable until the high
+//! watermark passes the marker. The first offset of the oldest unstable transaction bounds the last
+//! stable offset. The state is derived from the log, so a snapshot and the batches after it rebuild
+//! it after a restart or a truncation.
+//!
+//! Checks and effects are separate: [`ProducerState::check`] only reads, and
+//! [`ProducerState::append`] cannot fail, so nothing has to be undone when a write fails.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -29,20 +37,20 @@ pub enum AppendOrigin {
     Coordinator,
     /// The leader of the metadata quorum.
     RaftLeader,
-    /// What a leader sent: it has checked.
+    /// A follower's fetch: the leader has already checked the batches.
     Replication,
 }
 
 /// A batch as producer state remembers it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchMetadata {
-    /// Sequence of its last record.
+    /// The sequence of the batch's last record.
     pub last_sequence: i32,
-    /// Offset of its last record.
+    /// The offset of the batch's last record.
     pub last_offset: i64,
     /// Last offset less first offset.
     pub offset_delta: i32,
-    /// Its largest timestamp.
+    /// The largest timestamp in the batch.
     pub timestamp: Timestamp,
 }
 
@@ -56,27 +64,27 @@ impl BatchMetadata {
         }
     }
 
-    /// Offset of its first record.
+    /// Returns the offset of the batch's first record.
     pub fn first_offset(&self) -> i64 {
         self.last_offset.saturating_sub(i64::from(self.offset_delta))
     }
 
-    /// Sequence of its first record.
+    /// Returns the sequence of the batch's first record.
     pub fn first_sequence(&self) -> i32 {
         crate::record::decrement_sequence(self.last_sequence, self.offset_delta)
     }
 }
 
-/// One producer.
+/// The state of one producer id in one log: its epoch, recent batches and open transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerEntry {
-    /// The newest epoch seen; −1 if only nothing was.
+    /// The newest producer epoch seen; −1 before the first.
     pub producer_epoch: i16,
     /// The epoch of the coordinator that wrote the last marker; −1 before one.
     pub coordinator_epoch: i32,
-    /// Of the last batch or marker.
+    /// The timestamp of the producer's last batch or marker.
     pub last_timestamp: Timestamp,
-    /// Where its open transaction begins.
+    /// The first offset of the producer's open transaction, if it has one.
     pub current_txn_first_offset: Option<i64>,
     /// The last batches of the epoch, oldest first, at most [`BATCHES_MAX`].
     pub batches: VecDeque<BatchMetadata>,
@@ -95,12 +103,12 @@ impl Default for ProducerEntry {
 }
 
 impl ProducerEntry {
-    /// Sequence of the last record of the last batch; −1 without one.
+    /// Returns the sequence of the producer's last record; −1 without a batch.
     pub fn last_sequence(&self) -> i32 {
         self.batches.back().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
     }
 
-    /// Offset of the last record of the last batch; −1 without one.
+    /// Returns the offset of the producer's last record; −1 without a batch.
     pub fn last_offset(&self) -> i64 {
         self.batches.back().map_or(-1, |batch| batch.last_offset)
     }
@@ -149,8 +157,8 @@ impl ProducerEntry {
         Ok(())
     }
 
-    /// A producer that is not known (any more: retention, DeleteRecords, expiry) may begin with any
-    /// sequence.
+    /// Checks that a batch continues the producer's sequence. A producer that is unknown, or
+    /// forgotten after retention, DeleteRecords or expiry, may begin with any sequence.
     fn check_sequence(&self, header: &BatchHeader) -> Result<(), LogError> {
         let first_sequence = header.base_sequence;
         let last_sequence = self.last_sequence();
@@ -205,9 +213,9 @@ impl ProducerEntry {
 /// The marker in a control batch, with its timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
-    /// Commit or abort, and by whom.
+    /// The outcome (commit or abort) and the coordinator's epoch.
     pub marker: EndTxnMarker,
-    /// Of the record.
+    /// The timestamp of the marker's record.
     pub timestamp: Timestamp,
 }
 
@@ -221,12 +229,12 @@ impl Marker {
     }
 }
 
-/// What a check found.
+/// The verdict on a batch that has passed the producer checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checked {
-    /// May be appended.
+    /// A new batch, which may be appended.
     New,
-    /// Is in the log already.
+    /// A retry of this batch, which is already in the log.
     Duplicate(BatchMetadata),
 }
 
@@ -235,23 +243,28 @@ pub enum Checked {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompletedTxn {
     pub producer_id: i64,
-    /// Its first record.
+    /// The offset of the transaction's first record.
     pub first_offset: i64,
-    /// Its marker.
+    /// The offset of the transaction's marker.
     pub last_offset: i64,
-    /// Abort, not commit.
+    /// True if the transaction was aborted, false if it was committed.
     pub is_aborted: bool,
 }
 
-/// The producers of one log.
+/// The idempotent and transactional producers of one log, and their unstable transactions.
+///
+/// For each batch, call [`ProducerState::check`], write the batch, then call
+/// [`ProducerState::append`]. If that returns a transaction, index it if it was aborted, and pass
+/// it to [`ProducerState::complete`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerState {
     producers: BTreeMap<i64, ProducerEntry>,
-    /// First offset → producer of the transactions that are open.
+    /// The producer id of each open transaction, by the transaction's first offset.
     ongoing: BTreeMap<i64, i64>,
-    /// First offset → marker's offset of those that have ended above the high watermark.
+    /// The marker's offset of each ended transaction whose marker is not yet replicated, by the
+    /// transaction's first offset.
     unreplicated: BTreeMap<i64, i64>,
-    /// All batches below are accounted for.
+    /// The offset below which all batches have been applied to this state.
     map_end_offset: i64,
     /// The damage that this state was built across.
     pub(super) skipped: Option<Skipped>,
@@ -267,18 +280,19 @@ pub(super) struct Skipped {
 }
 
 impl ProducerState {
-    /// No producers, from `offset` on.
+    /// Creates an empty state that accounts for everything below `offset`.
     pub fn starting_at(offset: i64) -> Self {
         Self { map_end_offset: offset, ..Self::default() }
     }
 
-    /// This state, restricted to one producer.
+    /// Returns a state that holds only a copy of this producer's entry.
     pub(super) fn only(&self, producer_id: i64) -> Self {
         let entry = self.producers.get(&producer_id).map(|entry| (producer_id, entry.clone()));
         Self { producers: entry.into_iter().into_map(), ..Self::default() }
     }
 
-    /// Whether a batch may be appended. `marker` is what a control batch holds.
+    /// Checks a batch's epoch, sequence and transaction state, and tells whether it is new or a
+    /// duplicate. `marker` is the content of a control batch.
     pub fn check(
         &self,
         header: &BatchHeader,
@@ -303,7 +317,7 @@ impl ProducerState {
         Ok(Checked::New)
     }
 
-    /// Takes account of a batch with its final offsets.
+    /// Applies a batch with its final offsets. Returns the transaction that it ends, if any.
     pub fn append(&mut self, header: &BatchHeader, marker: Option<&Marker>) -> Option<CompletedTxn> {
         self.map_end_offset = header.next_offset();
         if !header.has_producer_id() || (header.is_control() && marker.is_none()) {
@@ -326,7 +340,7 @@ impl ProducerState {
         Some(CompletedTxn { producer_id, first_offset, last_offset: header.base_offset, is_aborted })
     }
 
-    /// The last stable offset once `completed` is complete.
+    /// Returns the last stable offset that will hold once `completed` is complete.
     pub fn last_stable_offset_after(&self, completed: &CompletedTxn) -> i64 {
         let other = self.ongoing.iter().find(|(_, producer_id)| **producer_id != completed.producer_id);
         other.map_or(completed.last_offset.saturating_add(1), |(first_offset, _)| *first_offset)
@@ -342,18 +356,19 @@ impl ProducerState {
         }
     }
 
-    /// The transaction is over; it is stable once the high watermark has passed its marker.
+    /// Closes a transaction. It becomes stable once the high watermark has passed its marker.
     pub fn complete(&mut self, completed: &CompletedTxn) {
         self.ongoing.remove(&completed.first_offset);
         self.unreplicated.insert(completed.first_offset, completed.last_offset);
     }
 
-    /// Everything below `high_watermark` is replicated.
+    /// Marks the ended transactions whose markers are below `high_watermark` as stable.
     pub fn high_watermark_advanced(&mut self, high_watermark: i64) {
         self.unreplicated.retain(|_, last_offset| *last_offset >= high_watermark);
     }
 
-    /// Where the first transaction begins that is open, or whose end is not replicated.
+    /// Returns the first offset of the oldest transaction that is open, whose marker is not
+    /// replicated, or whose marker may be hidden by damage. `None` if there is none.
     pub fn first_unstable_offset(&self) -> Option<i64> {
         let ongoing = self.ongoing.first_key_value();
         let unreplicated = self.unreplicated.first_key_value();
@@ -395,22 +410,23 @@ impl ProducerState {
         self.skipped.map(|skipped| skipped.first_offset)
     }
 
-    /// Where the first transaction begins that is open.
+    /// Returns the first offset of the oldest open transaction, if there is one.
     pub fn first_undecided_offset(&self) -> Option<i64> {
         self.ongoing.first_key_value().map(|(first_offset, _)| *first_offset)
     }
 
-    /// Everything below is accounted for.
+    /// Returns the offset below which all batches have been applied to this state.
     pub fn map_end_offset(&self) -> i64 {
         self.map_end_offset
     }
 
-    /// Accounts for everything below `offset`.
+    /// Declares all batches below `offset` applied.
     pub fn set_map_end_offset(&mut self, offset: i64) {
         self.map_end_offset = offset;
     }
 
-    /// The log now starts at `log_start_offset`. Entries stay until they expire.
+    /// Forgets ended transactions and damage below the new log start offset. Producers stay until
+    /// they expire.
     pub fn log_start_offset_advanced(&mut self, log_start_offset: i64) {
         self.high_watermark_advanced(log_start_offset);
         self.skipped.take_if(|skipped| skipped.end_offset <= log_start_offset);
@@ -423,23 +439,23 @@ impl ProducerState {
         self.remove_expired_below(i64::MAX, now_ms, expiration_ms);
     }
 
-    /// The same, but producers with a batch at `offset` or later stay.
+    /// Forgets expired producers, except those with a batch at `offset` or later.
     pub(super) fn remove_expired_below(&mut self, offset: i64, now_ms: Timestamp, expiration_ms: i64) {
         self.producers
             .retain(|_, entry| entry.last_offset() >= offset || !entry.is_expired(now_ms, expiration_ms));
     }
 
-    /// All producers, by id.
+    /// Returns all producers, ordered by id.
     pub fn producers(&self) -> impl Iterator<Item = (i64, &ProducerEntry)> {
         self.producers.iter().map(|(producer_id, entry)| (*producer_id, entry))
     }
 
-    /// One producer.
+    /// Returns a producer's entry; `None` if the id is unknown.
     pub fn producer(&self, producer_id: i64) -> Option<&ProducerEntry> {
         self.producers.get(&producer_id)
     }
 
-    /// Whether there are none.
+    /// Tells whether there are no producers and no unreplicated transactions.
     pub fn is_empty(&self) -> bool {
         self.producers.is_empty() && self.unreplicated.is_empty()
     }

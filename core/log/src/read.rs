@@ -17,8 +17,8 @@ pub enum FetchIsolation {
     TxnCommitted,
 }
 
-/// Where a reader stands, so that the next read in sequence finds its position without a search.
-/// Void hints are harmless: they are recognised and ignored.
+/// The position after a read, which lets the next sequential read skip the index search. A stale
+/// hint is harmless: it is recognised and ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadHint {
     offset: i64,
@@ -28,7 +28,7 @@ pub struct ReadHint {
     layout: u32,
 }
 
-/// Readers that a log remembers.
+/// The number of read positions that a log remembers.
 const READERS_MAX: usize = 8;
 
 /// The positions of a log's latest readers, so that a sequential read needs no search even without
@@ -36,7 +36,7 @@ const READERS_MAX: usize = 8;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Readers {
     hints: Vec<ReadHint>,
-    /// The one to be forgotten next.
+    /// The index of the hint that is replaced next.
     oldest: usize,
 }
 
@@ -58,10 +58,10 @@ impl Readers {
     }
 }
 
-/// What a read found.
+/// The result of a read: a slice of whole batches, and the aborted transactions among them.
 #[derive(Clone, Debug)]
 pub struct FetchDataInfo<L> {
-    /// Where the read began: the start of the batch that holds the offset asked for.
+    /// The requested offset, with the position of the batch that holds it.
     pub fetch_offset: LogOffsetMetadata,
     /// Whole batches; `None` when there are none to be seen, or the first one is larger than
     /// `max_bytes`.
@@ -73,7 +73,7 @@ pub struct FetchDataInfo<L> {
     /// For `TxnCommitted`: the transactions aborted among these records, in the order of their
     /// first offsets.
     pub aborted_transactions: Vec<AbortedTxn>,
-    /// For the next read in sequence.
+    /// The hint for the next sequential read.
     pub next: Option<ReadHint>,
 }
 
@@ -151,7 +151,7 @@ impl<S: LogStore> Log<S> {
         })
     }
 
-    /// The first offset that `isolation` hides, and where it is.
+    /// Returns the first offset that `isolation` hides, with its position.
     pub fn upper_bound(
         &mut self,
         store: &mut S,
@@ -180,7 +180,8 @@ impl<S: LogStore> Log<S> {
         Ok(metadata)
     }
 
-    /// Where `offset` is. An offset at the end of a segment is at the start of the next.
+    /// Looks up the position of `offset`. An offset at the end of a segment is at the start of the
+    /// next.
     ///
     /// Errors: [`LogError::OffsetOutOfRange`].
     pub fn offset_metadata(&mut self, store: &mut S, offset: i64) -> Result<LogOffsetMetadata, LogError> {
@@ -202,7 +203,7 @@ impl<S: LogStore> Log<S> {
         }
     }
 
-    /// Bytes from one position to a later one; what `fetch.min.bytes` counts.
+    /// Returns the bytes from one position to a later one, as `fetch.min.bytes` counts them.
     pub fn bytes_between(&self, from: SegmentPosition, to: SegmentPosition) -> u64 {
         if from.segment_base_offset == to.segment_base_offset {
             return to.position.saturating_sub(from.position);
@@ -226,7 +227,8 @@ impl<S: LogStore> Log<S> {
         })
     }
 
-    /// The batch that holds `offset`, or the first after it: its segment (by index) and position.
+    /// Finds the batch that holds `offset`, or the next one. Returns its segment's index and its
+    /// position; `None` if there is no such batch.
     fn find_start(
         &self,
         store: &mut S,
@@ -271,7 +273,8 @@ impl<S: LogStore> Log<S> {
         Ok(None)
     }
 
-    /// Where a read of at most `max_bytes` ends; `None` if it may not have even one batch.
+    /// Finds the end of a read of at most `max_bytes`; `None` if not even one batch may be
+    /// returned.
     fn stop_within(
         &self,
         store: &mut S,
@@ -297,7 +300,8 @@ impl<S: LogStore> Log<S> {
         Ok(Some(Stop { position: boundary.position, next_offset: boundary.next_offset, slot: boundary.slot }))
     }
 
-    /// The next read begins where this one stopped, in this segment or in the next.
+    /// Returns the hint for a read that continues at `stop`, in this segment or the next; `None` if
+    /// the next offset is unknown.
     fn hint(
         &self,
         segment: &Segment<S::File>,
@@ -331,7 +335,8 @@ impl<S: LogStore> Log<S> {
         self.aborted_between(store, index, read.fetch_offset.offset, end)
     }
 
-    /// The transactions aborted among the records of `from..to`, from the segment at `index` on.
+    /// Returns the aborted transactions that overlap the offsets `from..to`, searching from the
+    /// segment at `index` on.
     #[doc(hidden)]
     pub fn aborted_between(
         &self,
@@ -358,18 +363,21 @@ impl<S: LogStore> Log<S> {
     }
 }
 
+/// The position at which a read begins, with its index slot and, if already read, its first batch.
 struct Start {
     position: u64,
     slot: u32,
     first: Option<BatchAt>,
 }
 
+/// The position at which a read ends, with its index slot and, if known, the next offset.
 struct Stop {
     position: u64,
     next_offset: Option<i64>,
     slot: u32,
 }
 
+/// Returns a read result without records.
 fn nothing<L>(fetch_offset: LogOffsetMetadata) -> FetchDataInfo<L> {
     FetchDataInfo {
         fetch_offset,

@@ -1,13 +1,16 @@
-//! Opening a log: batches past the recovery point are checked in steps, and a torn tail is cut.
+//! Recovery: opens a log, checks the batches past its recovery point, and cuts a torn tail.
 //!
-//! After a clean shutdown only the last few batches are looked at, and so they are without one
-//! where the log ends at its recovery point: it was synced as it is. Otherwise every segment from
-//! the one that holds the recovery point on is read whole: checksums are verified, the indexes, the
-//! leader epochs and the index of aborted transactions are rebuilt, the first batch that is not
-//! whole ends the log. Below the recovery point it does so only if nothing valid follows: a hole in
-//! the middle is an error, for the operator to look at. Segments below are believed; one whose
-//! index is missing or impossible is read whole too, and must be sound. Producer state comes from
-//! the newest snapshot and the batches after it.
+//! Everything below the recovery point was synced, so a crash can only have torn what follows.
+//! After a clean shutdown, or if the log still ends at its recovery point, only the last few
+//! batches are read. Otherwise every segment from the one that holds the recovery point on is read
+//! whole: checksums are verified, and the indexes, leader epochs and aborted transactions are
+//! rebuilt. Earlier segments are trusted; one whose index is missing or impossible is read whole
+//! too, and must be sound. Producer state comes from the newest snapshot and the batches after it.
+//!
+//! A torn batch past the recovery point ends the log, which is safe because it was never known to
+//! be on disk. Below the recovery point, a sole replica cuts at a bad batch only if nothing valid
+//! follows: a hole in the middle is an error for the operator. Before any cut a marker file is
+//! created, so that a crash during recovery makes the next one distrust the checkpoint.
 //!
 //! Damage among records that are both synced and committed is neither cut nor an error, since other
 //! replicas may be damaged elsewhere. Recovery marks the log, and begins again. It then checks each
@@ -37,44 +40,43 @@ mod outcomes;
 mod returned;
 mod short_files;
 
-/// What a log is opened with.
+/// The options for opening a log: its directory, configuration and checkpointed offsets.
 #[derive(Clone, Debug)]
 pub struct OpenLog {
     /// The partition's directory; created if it is not there.
     pub dir: String,
-    /// What the log acts on.
     pub config: LogConfig,
-    /// From `log-start-offset-checkpoint`; 0 without an entry.
+    /// The log's entry in `log-start-offset-checkpoint`; 0 without one.
     pub log_start_offset: i64,
-    /// From `recovery-point-offset-checkpoint`; 0 without an entry.
+    /// The log's entry in `recovery-point-offset-checkpoint`; 0 without one.
     pub recovery_point: i64,
-    /// From `replication-offset-checkpoint`; 0 without an entry.
+    /// The log's entry in `replication-offset-checkpoint`; 0 without one.
     pub high_watermark: i64,
-    /// `.kafka_cleanshutdown` was in the log directory. It is believed of a log that ends at its
-    /// recovery point: a power loss can bring the file back.
+    /// True if `.kafka_cleanshutdown` was in the log directory. It is trusted only for a log that
+    /// ends at its recovery point, since a power loss can bring the file back.
     pub clean_shutdown: bool,
     /// Other brokers have replicas, so damaged records can be copied again. A sole replica must not
     /// drop records below its recovery point.
     pub has_others: bool,
 }
 
-/// What was found and done.
+/// The outcome of a log's recovery: its end, and the cuts and rebuilds that were needed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
-    /// The end of the log now.
+    /// The log end offset after recovery.
     pub log_end_offset: i64,
     /// Bytes read and checked.
     pub scanned_bytes: u64,
-    /// Where the log was cut, if it was.
+    /// The torn tail that was cut off, if any.
     pub truncation: Option<Truncation>,
-    /// Segments whose indexes were rebuilt though the log is believed there.
+    /// The base offsets of otherwise trusted segments whose indexes had to be rebuilt.
     pub rebuilt_indexes: Vec<i64>,
     /// The start of a gap that may be either loss or compaction. Recovery cannot tell which, but
     /// the leader has any lost records.
     pub doubtful_from: Option<i64>,
 }
 
-/// A torn tail.
+/// A torn tail that recovery has cut off.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Truncation {
     /// The file that was cut.
@@ -86,7 +88,10 @@ pub struct Truncation {
     pub bytes: u64,
 }
 
-/// A log on its way to being open. Step it until it is done.
+/// A log recovery in progress, done in bounded steps so that other work can run in between.
+///
+/// Call [`Recovery::start`], then [`Recovery::step`] until it returns true, then
+/// [`Recovery::finish`], which returns the open log and a report.
 #[derive(Clone, Debug)]
 pub struct Recovery<S: LogStore> {
     log: Log<S>,
@@ -95,7 +100,7 @@ pub struct Recovery<S: LogStore> {
     /// For each segment: whether it is read whole.
     whole: Vec<bool>,
     producers: ProducerState,
-    /// The segment being walked, and how far that has come.
+    /// The index of the segment being walked.
     current: usize,
     scan: Option<Scan>,
     /// The offset after the last batch walked over.
@@ -141,7 +146,8 @@ impl<S: LogStore> Recovery<S> {
         Self::start_tiered(store, now, options, false)
     }
 
-    /// The same for a log that may start below its first segment.
+    /// Starts recovery like [`Recovery::start`]. With `is_tiered`, the log start offset may lie
+    /// below the first local segment.
     #[doc(hidden)]
     pub fn start_tiered(
         store: &mut S,
@@ -193,7 +199,7 @@ impl<S: LogStore> Recovery<S> {
         if options.config.planted.is(Mutation::LogStartForgotten) {
             options.log_start_offset = 0;
         }
-        // Without records there is nothing to read them from.
+        // An empty log has no batches to rebuild the epochs from.
         let epochs_broken = epochs_broken && segments.iter().any(|segment| segment.size > 0);
         let is_last_sound = whole.last().is_some_and(|whole| !whole);
         whole.iter_mut().for_each(|whole| *whole |= epochs_broken);
@@ -322,8 +328,8 @@ impl<S: LogStore> Recovery<S> {
         self.keeps.missing_tail = true;
     }
 
-    /// Walks over about `budget` bytes. True when there is nothing left to do but
-    /// [`Recovery::finish`].
+    /// Checks about `budget` bytes of batches. Returns true when only [`Recovery::finish`] is left
+    /// to call.
     ///
     /// Errors: [`LogError::Corrupt`] for damage below the recovery point, [`LogError::Store`].
     pub fn step(&mut self, store: &mut S, budget: u64) -> Result<bool, LogError> {
@@ -375,7 +381,8 @@ impl<S: LogStore> Recovery<S> {
         Ok(false)
     }
 
-    /// The log, open.
+    /// Completes recovery once [`Recovery::step`] has returned true. Returns the open log and the
+    /// report.
     pub fn finish(mut self, store: &mut S, now: Now) -> Result<(Log<S>, RecoveryReport), LogError> {
         let log = &mut self.log;
         let last_is_whole = self.whole.last().copied().unwrap_or(false);
@@ -430,20 +437,21 @@ impl<S: LogStore> Recovery<S> {
         Ok((self.log, self.report))
     }
 
-    /// Bytes walked so far.
+    /// Returns the number of bytes scanned so far.
     pub fn walked_bytes(&self) -> u64 {
         self.report.scanned_bytes
     }
 
-    /// Bytes still to be walked, about.
+    /// Estimates the number of bytes that remain to be scanned.
     pub fn remaining_bytes(&self) -> u64 {
         let sizes = self.log.segments.iter().skip(self.current).map(|segment| segment.size);
         let walked = self.scan.as_ref().map_or(0, |scan| scan.position);
         sizes.fold(0_u64, u64::saturating_add).saturating_sub(walked)
     }
 
-    /// The end of the previous segment, if offsets are missing between it and the next. Above the
-    /// recovery point, the cause is compaction or a power loss that took the segment's tail.
+    /// Returns the end offset of the previous segment, if offsets are missing between it and the
+    /// current one. Above the recovery point, the cause is compaction or a power loss that took the
+    /// segment's tail.
     fn gap(&self) -> Option<i64> {
         let before = self.current.checked_sub(1)?;
         let next = self.log.segments.get(self.current)?;
@@ -456,7 +464,7 @@ impl<S: LogStore> Recovery<S> {
         is_gap.then_some(self.next_offset)
     }
 
-    /// False when no segment is left.
+    /// Prepares the scan of the current segment. Returns false when no segment is left.
     fn begin_segment(&mut self, store: &mut S) -> Result<bool, LogError> {
         let gap = self.gap();
         if self.options.config.compact {
@@ -518,7 +526,7 @@ impl<S: LogStore> Recovery<S> {
         Ok(true)
     }
 
-    /// One batch, or the end of the segment. Returns the bytes walked over.
+    /// Processes the next batch, or the end of the segment. Returns the bytes walked over.
     fn walk(&mut self, store: &mut S) -> Result<u64, LogError> {
         let whole = self.whole.get(self.current).copied().unwrap_or(false);
         let is_last = self.current.saturating_add(1) == self.log.segments.len();
@@ -620,8 +628,8 @@ impl<S: LogStore> Recovery<S> {
         }
     }
 
-    /// Whether the damage at `position` is in the middle of the log. If so, recovery must not drop
-    /// the later records as a torn tail.
+    /// Tells whether the damage at `position` is in the middle of the log. If so, recovery must not
+    /// drop the later records as a torn tail.
     fn continues_after(&self, store: &mut S, position: u64) -> Result<bool, LogError> {
         let mut from_here = self.log.segments.iter().skip(self.current);
         let Some(segment) = from_here.next() else { return Ok(false) };
@@ -638,7 +646,8 @@ impl<S: LogStore> Recovery<S> {
         }
     }
 
-    /// A batch is sound: indexes, leader epochs and producers hear of it.
+    /// Applies a valid batch to the producer state and, if its segment is read `whole`, to the
+    /// indexes and leader epochs.
     fn take_in(&mut self, store: &mut S, scanned: &Scanned, whole: bool) -> Result<(), LogError> {
         let header = &scanned.batch.header;
         let Some(segment) = self.log.segments.get_mut(self.current) else { return Ok(()) };
@@ -656,8 +665,8 @@ impl<S: LogStore> Recovery<S> {
             if self.log.epochs.latest_epoch().is_none_or(|latest| epoch > latest)
                 && self.log.epochs.assign(epoch, header.base_offset)
             {
-                // Written at the end: an opening that does not get there leaves no file with a part
-                // of them to be believed.
+                // The file is written at the end, so that an interrupted recovery leaves no partial
+                // list of epochs for the next one to trust.
                 self.log.epochs_unwritten.get_or_insert(header.base_offset);
             }
         }
@@ -675,7 +684,8 @@ impl<S: LogStore> Recovery<S> {
         Ok(())
     }
 
-    /// The log ends here: what follows was never known to be on the disk.
+    /// Truncates the current segment at `position`, deletes all later segments, and reports the
+    /// cut.
     fn cut(&mut self, store: &mut S, position: u64, reason: String) -> Result<(), LogError> {
         self.log.unsettle(store, self.options.recovery_point)?;
         let Some(segment) = self.log.segments.get_mut(self.current) else { return Ok(()) };
@@ -730,8 +740,8 @@ pub(super) fn replay_producers<S: LogStore>(
     }
 }
 
-/// Producer state from which the walk begins: the newest snapshot below the first segment that is
-/// read whole. Snapshots above speak of records that may turn out not to be there.
+/// Loads the producer state that the scan starts from: the newest snapshot up to the first segment
+/// that is read whole. Later snapshots are removed, since their records may turn out to be missing.
 fn load_producers<S: LogStore>(
     store: &mut S,
     log: &mut Log<S>,
@@ -756,7 +766,7 @@ fn load_producers<S: LogStore>(
     log.load_snapshot(store, end)
 }
 
-/// What serves the next opening only can do without, on a disk that is full.
+/// Ignores a full disk, for a write that only speeds up the next recovery.
 fn room_or_later(written: Result<(), LogError>) -> Result<(), LogError> {
     match written {
         Err(LogError::Store(StoreError::NoSpace)) => Ok(()),
@@ -764,6 +774,7 @@ fn room_or_later(written: Result<(), LogError>) -> Result<(), LogError> {
     }
 }
 
+/// Tells whether a batch begins at or after `next_offset`, and its offsets fit the segment.
 fn follows<F: Clone>(scanned: &Scanned, segment: &Segment<F>, next_offset: i64) -> bool {
     let header = &scanned.batch.header;
     header.base_offset >= next_offset && segment.fits(header.last_offset())

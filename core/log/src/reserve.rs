@@ -1,28 +1,28 @@
-//! The reserve of a log directory: room that is given back when the disk is full, so that deletion,
-//! checkpoints, group commits under way and compaction have some. Whether it can be taken again
-//! tells that there is room.
+//! A log directory's reserve: a file that is deleted when the disk is full, to free space for
+//! deletions, checkpoints, pending group commits and compaction. The disk has space again once the
+//! reserve can be recreated.
 
 use std::io::IoSlice;
 
 use super::store::{LogStore, StoreError};
 
-/// A file in the directory; Apache Kafka passes over files there that it does not know.
+/// The name of the reserve file. Apache Kafka ignores unknown files in a log directory.
 pub const RESERVE_FILE: &str = ".ottla_reserve";
 
 /// Bytes that are written at a time.
 const STEP_BYTES: usize = 64 * 1024;
 
-/// More than the reserve has to be free before a full disk counts as one with room, or it would be
-/// full again at once.
+/// The least free space in bytes, beyond the reserve, for a full disk to count as usable again.
+/// With less, it would be full again at once.
 const SPARE_BYTES_MIN: u64 = 64 * 1024;
 
-/// Sees to it that the directory has `bytes` in reserve. An error, which may be
-/// [`StoreError::NoSpace`], leaves none.
+/// Grows the directory's reserve to `bytes`, or deletes it for 0. A failed write, such as
+/// [`StoreError::NoSpace`], leaves no reserve.
 pub fn take<S: LogStore>(store: &mut S, directory: &str, bytes: u64) -> Result<(), StoreError> {
     if bytes == 0 { give_back(store, directory) } else { grow(store, directory, bytes) }
 }
 
-/// [`take`] for a disk that was full: there has to be as much room besides.
+/// Takes the reserve on a disk that was full. Fails unless as much space again is free.
 pub fn take_with_spare<S: LogStore>(store: &mut S, directory: &str, bytes: u64) -> Result<(), StoreError> {
     grow(store, directory, bytes.saturating_add(bytes.max(SPARE_BYTES_MIN)))?;
     let file = store.open(&path(directory))?;
@@ -50,7 +50,7 @@ fn grow<S: LogStore>(store: &mut S, directory: &str, bytes: u64) -> Result<(), S
     Ok(())
 }
 
-/// Gives the room back.
+/// Deletes the reserve file, to free its space.
 pub fn give_back<S: LogStore>(store: &mut S, directory: &str) -> Result<(), StoreError> {
     match store.remove(&path(directory)) {
         Ok(()) | Err(StoreError::NotFound) => Ok(()),

@@ -9,8 +9,8 @@ use super::segment::Segment;
 use super::store::LogStore;
 
 impl<S: LogStore> Log<S> {
-    /// DeleteRecords: records below `log_start_offset` are gone, their segments go with
-    /// [`Log::delete_old_segments`]. False if it was that far already.
+    /// Raises the log start offset, as for DeleteRecords; [`Log::delete_old_segments`] later
+    /// deletes the segments below it. Returns false if the start was already that high.
     ///
     /// Errors: [`LogError::OffsetOutOfRange`] above the high watermark.
     pub fn increment_log_start_offset(
@@ -67,8 +67,8 @@ impl<S: LogStore> Log<S> {
         Ok(deleted)
     }
 
-    /// How many of the oldest segments `may_go`, which is told the segment, the offset after it and
-    /// the log start offset.
+    /// Counts the oldest segments below the high watermark that `may_go` accepts. The predicate
+    /// gets the segment, the offset after it and the log start offset.
     pub(super) fn deletable(&self, mut may_go: impl FnMut(&Segment<S::File>, i64, i64) -> bool) -> usize {
         let nexts = self.segments.iter().skip(1).map(|next| next.base_offset).chain([self.log_end_offset]);
         let last = self.segments.len().saturating_sub(1);
@@ -103,8 +103,8 @@ impl<S: LogStore> Log<S> {
         Ok(count)
     }
 
-    /// Files of segments that are out of the log, producer snapshots at their base offsets
-    /// included.
+    /// Schedules the deletion of the files of segments that have left the log, including the
+    /// producer snapshots at their base offsets.
     pub(super) fn delete_segments(
         &mut self,
         store: &mut S,

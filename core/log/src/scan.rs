@@ -16,25 +16,25 @@ const CRC_START: usize = 21;
 /// In a legacy message, offset, size and checksum come first; the checksum covers the rest.
 const LEGACY_CRC_START: usize = 16;
 
-/// A walk over a segment's batches.
+/// A buffered, sequential reader of a segment's batches.
 #[derive(Clone, Debug)]
 pub struct Scan {
-    /// Where the next batch begins.
+    /// The byte position of the next batch.
     pub position: u64,
     buffer: Vec<u8>,
     buffer_position: u64,
 }
 
-/// A batch that was walked over.
+/// A batch that a [`Scan`] has read.
 #[derive(Clone, Copy, Debug)]
 pub struct Scanned {
-    /// Its header and place.
+    /// The batch's header and position.
     pub batch: BatchAt,
-    /// What a control batch holds.
+    /// The transaction marker, if this is a control batch that holds one.
     pub marker: Option<Marker>,
 }
 
-/// Why a walk stopped before the end of the file.
+/// The reason why a scan stopped before the end of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScanError {
     /// Storage failed.
@@ -53,13 +53,13 @@ impl From<StoreError> for ScanError {
 }
 
 impl Scan {
-    /// A walk that begins at `position`.
+    /// Creates a scan that begins at byte `position`.
     pub fn starting_at(position: u64) -> Self {
         Self { position, buffer: Vec::new(), buffer_position: 0 }
     }
 
-    /// The next batch; `None` at the end. With `check` its checksum is computed; without, only
-    /// headers are read.
+    /// Returns the next batch; `None` at the end of the segment. Verifies its checksum only with
+    /// `check`.
     pub fn next<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -119,7 +119,7 @@ impl Scan {
         Ok(())
     }
 
-    /// Checksum of a range of an entry that is larger than the buffer.
+    /// Computes the checksum of the bytes `from..to` of a batch that is larger than the buffer.
     fn digest<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -144,8 +144,8 @@ impl Scan {
         Ok(digest.finalize())
     }
 
-    /// The bytes at the position: at least `wanted` (no more than the buffer holds) unless the file
-    /// ends before.
+    /// Returns the buffered bytes at the position: at least `wanted`, unless the file ends first or
+    /// the buffer is smaller.
     fn fill<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -177,8 +177,8 @@ pub(crate) fn checksummed_part(header: &BatchHeader) -> (CrcAlgorithm, usize) {
     }
 }
 
-/// Whether a valid batch with an offset from `next_offset` on follows the damage at `position`, so
-/// that the log does not end there. Scans every byte: use it only on damaged logs.
+/// Tells whether a valid batch at or after `next_offset` follows the damage at `position`, so that
+/// the log does not end there. Scans every byte: use it only on damaged logs.
 pub fn continues_after<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,
@@ -213,7 +213,7 @@ pub fn continues_after<S: LogStore>(
 }
 
 impl ScanError {
-    /// As an error of the log, for a segment that must be whole.
+    /// Converts this to a [`LogError`] that names the segment's file and `position`.
     pub fn at<F: Clone>(self, segment: &Segment<F>, position: u64) -> LogError {
         let reason = match self {
             Self::Store(error) => return error.into(),

@@ -20,7 +20,8 @@ use crate::record::{BATCH_HEADER_SIZE, BatchError, BatchHeader};
 /// Offsets of a segment are within this of its base offset, so that indexes can hold them.
 const RELATIVE_OFFSET_MAX: i64 = i32::MAX as i64;
 
-/// One segment. `F` is the store's file handle.
+/// A log segment: one `.log` file with its offset, time and transaction indexes. `F` is the store's
+/// file handle.
 #[derive(Clone, Debug)]
 pub struct Segment<F> {
     /// The offset in the file names: no record is below it.
@@ -34,7 +35,8 @@ pub struct Segment<F> {
     /// one.
     pub(super) newest: TimestampOffset,
     pub(super) bytes_since_last_index_entry: u64,
-    /// Wall clock: when the first record's timestamp is not known, `segment.ms` counts from here.
+    /// The wall-clock time of creation or opening. `segment.ms` counts from it if the first
+    /// record's timestamp is unknown.
     created_ms: Timestamp,
     /// Wall clock of the last append, or of opening.
     last_modified_ms: Timestamp,
@@ -50,17 +52,16 @@ pub struct Segment<F> {
     pub(super) is_gap_accepted: bool,
 }
 
-/// A batch and where it begins.
+/// A batch's header and its byte position in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchAt {
     /// Bytes from the start of the segment.
     pub position: u64,
-    /// The batch's header.
     pub header: BatchHeader,
 }
 
 impl BatchAt {
-    /// The position after the batch.
+    /// Returns the byte position after the batch.
     pub fn end(&self) -> u64 {
         self.position.saturating_add(self.header.size_in_bytes() as u64)
     }
@@ -71,12 +72,12 @@ impl BatchAt {
 pub struct RollParams {
     /// Bytes to append.
     pub size: u64,
-    /// The largest timestamp in them; −1 for none.
+    /// The largest timestamp in the batches to append; −1 for none.
     pub max_timestamp: Timestamp,
     pub last_offset: i64,
     /// The wall clock.
     pub now_ms: Timestamp,
-    /// Taken off `segment.ms`.
+    /// The milliseconds to subtract from `segment.ms`.
     pub jitter_ms: i64,
 }
 
@@ -91,7 +92,7 @@ impl<F: Clone> Segment<F> {
         Self::create_as(store, dir, base_offset, "", now_ms)
     }
 
-    /// [`Segment::create`] for the cleaner: files whose names end with `.cleaned`.
+    /// Creates a segment for the cleaner, whose file names end with `.cleaned`.
     pub(super) fn create_cleaned<S: LogStore<File = F>>(
         store: &mut S,
         dir: &str,
@@ -189,12 +190,12 @@ impl<F: Clone> Segment<F> {
         })
     }
 
-    /// Bytes of records.
+    /// Returns the size of the `.log` file in bytes.
     pub fn size(&self) -> u64 {
         self.size
     }
 
-    /// Bytes of records, of the offset index and of the time index.
+    /// Returns the sizes in bytes of the records, the offset index and the time index.
     pub fn sizes(&self) -> [u64; 3] {
         let bytes = |entries: u32, size: usize| u64::from(entries).saturating_mul(size as u64);
         [
@@ -204,17 +205,17 @@ impl<F: Clone> Segment<F> {
         ]
     }
 
-    /// The time of the last append.
+    /// Returns the time of the last append.
     pub(super) fn last_modified_ms(&self) -> Timestamp {
         self.last_modified_ms
     }
 
-    /// The newest timestamp; the time of the last append if no record has one.
+    /// Returns the largest record timestamp, or the time of the last append if no record has one.
     pub fn largest_timestamp(&self) -> Timestamp {
         if self.newest.timestamp >= 0 { self.newest.timestamp } else { self.last_modified_ms }
     }
 
-    /// The largest timestamp of the first batch; `None` without one.
+    /// Returns the largest timestamp of the first batch; `None` without a batch or a timestamp.
     pub(super) fn first_batch_timestamp<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -226,12 +227,12 @@ impl<F: Clone> Segment<F> {
         Ok(self.rolling_based_timestamp)
     }
 
-    /// Takes over the age of a segment that this one stands for.
+    /// Copies the modification time of the segment that this one replaces.
     pub(super) fn as_old_as(&mut self, original: &Self) {
         self.last_modified_ms = original.last_modified_ms;
     }
 
-    /// Whether the next batches belong into a new segment.
+    /// Tells whether the pending append must go into a new segment.
     pub fn should_roll(&self, config: &LogConfig, append: RollParams) -> bool {
         let waited = match self.rolling_based_timestamp {
             Some(first) if append.max_timestamp >= 0 => append.max_timestamp.saturating_sub(first),
@@ -245,7 +246,7 @@ impl<F: Clone> Segment<F> {
             || !self.fits(append.last_offset)
     }
 
-    /// Whether the indexes can hold `offset`.
+    /// Tells whether `offset` is within the range that this segment's indexes can hold.
     pub fn fits(&self, offset: i64) -> bool {
         (0..=RELATIVE_OFFSET_MAX).contains(&offset.saturating_sub(self.base_offset))
     }
@@ -292,8 +293,8 @@ impl<F: Clone> Segment<F> {
             self.bytes_since_last_index_entry.saturating_add(header.size_in_bytes() as u64);
     }
 
-    /// Writes what the indexes hold back; with `closing`, the newest timestamp gets its entry
-    /// first. False if they held nothing back.
+    /// Writes the buffered index entries to their files. With `closing`, the newest timestamp gets
+    /// an entry first. Returns false if nothing was buffered.
     pub fn write_out_indexes<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -330,7 +331,7 @@ impl<F: Clone> Segment<F> {
         Ok(Some(batch))
     }
 
-    /// The first batch, from `position` on, whose last offset is not below `offset`.
+    /// Returns the first batch, from `position` on, whose last offset is at least `offset`.
     pub fn find_from<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -346,7 +347,7 @@ impl<F: Clone> Segment<F> {
         Ok(None)
     }
 
-    /// The first batch whose last offset is not below `offset`, by way of the index.
+    /// Returns the first batch whose last offset is at least `offset`, using the offset index.
     pub fn find<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -356,9 +357,8 @@ impl<F: Clone> Segment<F> {
         self.find_from(store, start.position, offset)
     }
 
-    /// The largest position up to `end` at which a batch ends, at or after `start`, which is such a
-    /// position too. `slot` is an index slot at or before `start`; the slot returned serves the
-    /// next call.
+    /// Finds the last batch boundary in `start..=end`; `start` must be a boundary itself. `slot` is
+    /// an index slot at or before `start`, and the returned slot serves the next call.
     pub fn batch_boundary<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -379,8 +379,8 @@ impl<F: Clone> Segment<F> {
         Ok(boundary)
     }
 
-    /// Reads the batches after the last index entry: the offset after the last batch is returned,
-    /// the newest timestamp and the distance from the index entry are brought up to date.
+    /// Reads the batches after the last index entry, to update the newest timestamp and the
+    /// distance from that entry. Returns the offset after the last batch.
     pub fn load_tail<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<i64, LogError> {
         Ok(self.walk_tail(store)?.next_offset)
     }
@@ -420,14 +420,14 @@ impl<F: Clone> Segment<F> {
         Ok(tail)
     }
 
-    /// Whether the indexes are as the completion of the segment has left them: entries rise, and
-    /// that of the newest timestamp is the last. An offset index that ends early is as good.
+    /// Tells whether the indexes are valid for a closed segment: entries rise, and the time index
+    /// ends with the newest timestamp. An offset index that ends early is accepted.
     pub(super) fn has_whole_indexes<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, LogError> {
         self.has_indexes_of(store, self.size)
     }
 
-    /// Whether the indexes are as they are while the segment grows up to `end`, and the aborted
-    /// transactions, too.
+    /// Tells whether the offset, time and transaction indexes are valid for an active segment that
+    /// ends at offset `end`.
     pub(super) fn has_sound_indexes<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -440,8 +440,8 @@ impl<F: Clone> Segment<F> {
         self.has_sound_txn_index(store, end)
     }
 
-    /// Whether the indexes are not as the completion of the segment has left them, though nothing
-    /// is wrong with its batches.
+    /// Tells whether a closed segment's indexes are incomplete or wrong. Returns false if the check
+    /// meets a corrupt batch.
     pub(super) fn lacks_index_entries<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, LogError> {
         match self.check_indexes(store, self.size) {
             Err(LogError::Corrupt { .. }) => Ok(false),
@@ -449,6 +449,8 @@ impl<F: Clone> Segment<F> {
         }
     }
 
+    /// Tells whether the indexes are valid for the batches below `position`. Returns false if the
+    /// check meets a corrupt batch.
     fn has_indexes_of<S: LogStore<File = F>>(&self, store: &mut S, position: u64) -> Result<bool, LogError> {
         match self.check_indexes(store, position) {
             Err(LogError::Corrupt { .. }) => Ok(false),
@@ -456,10 +458,10 @@ impl<F: Clone> Segment<F> {
         }
     }
 
-    /// Whether the entries of the indexes rise, and no batch that begins below `position` is newer
+    /// Tells whether the index entries rise, and no batch that begins below `position` is newer
     /// than the time index says.
     ///
-    /// Errors: [`LogError::Corrupt`] for a batch on the way that is none.
+    /// Errors: [`LogError::Corrupt`] if it meets an invalid batch.
     fn check_indexes<S: LogStore<File = F>>(&self, store: &mut S, position: u64) -> Result<bool, LogError> {
         if !self.offset_index.rises(store)? || !self.time_index.rises(store)? {
             return Ok(false);
@@ -519,8 +521,7 @@ impl<F: Clone> Segment<F> {
         Ok(())
     }
 
-    /// The batch that an entry of the time index leads to: the first, from `position` on, that has
-    /// a record as new as `timestamp`.
+    /// Returns the first batch, from `position` on, that has a record at or after `timestamp`.
     pub fn find_by_timestamp<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -536,7 +537,8 @@ impl<F: Clone> Segment<F> {
         Ok(None)
     }
 
-    /// Where a search by time starts: the newest index entry that cannot be too late.
+    /// Returns the byte position at which a search for `timestamp` starts, according to the
+    /// indexes.
     pub fn time_search_position<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -547,7 +549,7 @@ impl<F: Clone> Segment<F> {
         Ok(self.offset_index.lookup(store, entry.offset.max(starting_offset))?.position)
     }
 
-    /// The bytes of a batch.
+    /// Reads the bytes of a batch, with its header.
     pub fn read_batch<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -559,7 +561,7 @@ impl<F: Clone> Segment<F> {
         Ok(bytes)
     }
 
-    /// A slice of the records.
+    /// Returns a slice of the `.log` file, by byte positions.
     pub fn slice<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -586,7 +588,7 @@ impl<F: Clone> Segment<F> {
         txn_index::append(store, &file, aborted)
     }
 
-    /// The segment's aborted transactions.
+    /// Reads the segment's index of aborted transactions.
     pub fn aborted<S: LogStore<File = F>>(&self, store: &mut S) -> Result<Vec<AbortedTxn>, LogError> {
         let Some(file) = &self.txn_index else { return Ok(Vec::new()) };
         txn_index::read_all(store, file)?.ok_or_else(|| LogError::Corrupt {
@@ -596,13 +598,13 @@ impl<F: Clone> Segment<F> {
         })
     }
 
-    /// Whether the newest record of the time index is one of a segment that ends at `end`.
+    /// Tells whether the time index is empty or its last entry's offset is below `end`.
     pub(super) fn times_end_below(&self, end: i64) -> bool {
         self.time_index.entries() == 0 || self.time_index.last().offset < end
     }
 
-    /// Whether the index of aborted transactions is one of a segment that ends at `end`: what was
-    /// not synced of it may be torn, or zeros.
+    /// Tells whether the index of aborted transactions is valid for a segment that ends at `end`.
+    /// Its unsynced part may be torn, or zeros.
     pub(super) fn has_sound_txn_index<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -635,13 +637,13 @@ impl<F: Clone> Segment<F> {
         Ok(())
     }
 
-    /// The files of this segment that have to be synced.
+    /// Returns the segment's files, for a sync.
     pub fn files(&self) -> impl Iterator<Item = F> {
         let files = [self.log.clone(), self.offset_index.file().clone(), self.time_index.file().clone()];
         files.into_iter().chain(self.txn_index.clone())
     }
 
-    /// The names of the files that a segment may have.
+    /// Returns the names of the files that a segment may have.
     pub fn file_names(base_offset: i64) -> [String; 4] {
         [LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX]
             .map(|suffix| file_names::with_offset(base_offset, suffix))
@@ -659,16 +661,16 @@ impl<F: Clone> Segment<F> {
 /// The batches after the last index entry.
 struct Tail {
     next_offset: i64,
-    /// Each begins past the one before it.
+    /// True if each batch begins after the last offset of the one before it.
     rises: bool,
 }
 
-/// Where a read ends.
+/// The batch boundary at which a read ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Boundary {
     /// The end of the last whole batch.
     pub position: u64,
-    /// What a reader who has read so far asks for next, where that is known.
+    /// The offset of the next sequential read, if it is known.
     pub next_offset: Option<i64>,
     /// An index slot at or before `position`.
     pub slot: u32,

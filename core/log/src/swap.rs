@@ -1,9 +1,10 @@
 //! Crash-safe replacement of segments by their cleaned version.
 //!
-//! Its files are written as `.cleaned` and synced, renamed to `.swap` when they are whole, and to
-//! their plain names when what they replace is renamed to `.deleted`. The renames reach the disk in
-//! their order. What has reached `.swap` as a whole is finished when the log is opened; a
-//! `.cleaned` file at or below shows that it has not, and that the old segments are all there.
+//! The new segment's files are written as `.cleaned` and synced, then renamed to `.swap`. The old
+//! segments are renamed to `.deleted`, and then the new files get their plain names. The renames
+//! reach the disk in that order. Opening a log finishes a swap whose files have all reached
+//! `.swap`. A `.cleaned` file at the same or a lower offset shows that they have not, and that the
+//! old segments are all there.
 
 use ottla_base::time::Now;
 
@@ -36,7 +37,7 @@ impl<S: LogStore> Log<S> {
         }
         let mut old: Vec<_> =
             replaced.iter().flat_map(|base| Segment::<S::File>::file_names(*base)).collect();
-        // The producers at the beginning of a segment that is none any more.
+        // Producer snapshots at base offsets that no longer begin a segment are deleted too.
         let gone = |offset: &i64| *offset != base_offset && replaced.binary_search(offset).is_ok();
         old.extend(
             replaced
@@ -69,8 +70,8 @@ impl<S: LogStore> Log<S> {
     }
 }
 
-/// Finishes or undoes what an interrupted cleaner (Apache Kafka's too) left. True if there was
-/// something to finish.
+/// Finishes or undoes a swap that an interrupted cleaner (Apache Kafka's too) left. Returns true if
+/// it finished one.
 pub fn finish<S: LogStore>(store: &mut S, dir: &str) -> Result<bool, LogError> {
     let names: Vec<_> =
         store.list(dir)?.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect();
@@ -105,7 +106,7 @@ pub fn finish<S: LogStore>(store: &mut S, dir: &str) -> Result<bool, LogError> {
     Ok(!swaps.is_empty())
 }
 
-/// The offset in the plain name of one of a segment's files.
+/// Parses the base offset from the plain name of one of a segment's files.
 fn offset(name: &str) -> Option<i64> {
     [
         file_names::LOG_SUFFIX,
@@ -125,7 +126,7 @@ fn remove<S: LogStore>(store: &mut S, dir: &str, name: &str) -> Result<(), LogEr
     }
 }
 
-/// The offset after the last batch of a file.
+/// Returns the offset after the last batch of a `.log` file.
 fn end_offset<S: LogStore>(store: &mut S, path: &str, base_offset: i64) -> Result<i64, LogError> {
     let file = store.open(path)?;
     let len = store.len(&file)?;

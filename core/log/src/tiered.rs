@@ -12,7 +12,7 @@ use super::{LeaderEpochs, Log, LogError, LogStore, ProducerState, Segment, Store
 #[derive(Clone, Debug)]
 pub struct SegmentFiles<L> {
     pub records: L,
-    /// Offsets, times, producers, leader epochs and aborted transactions.
+    /// The offset index, time index, producer snapshot, leader epochs and aborted transactions.
     pub indexes: [Bytes; 5],
 }
 
@@ -24,7 +24,8 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// A test for the segments of a log of `total` bytes, by their sizes and ages, oldest first.
+    /// Returns a predicate that tells whether a segment of a log of `total` bytes has expired. Call
+    /// it with each segment's size and age in milliseconds, oldest first.
     pub fn expiry(self, mut total: u64) -> impl FnMut(u64, i64) -> bool {
         move |size, age_ms| {
             total = total.saturating_sub(size);
@@ -35,7 +36,8 @@ impl Retention {
 
 #[doc(hidden)]
 impl<F: Clone> Segment<F> {
-    /// Its age for local retention. A timestamp in the future must not fill the disk.
+    /// Returns the segment's age for local retention. It is at least the time since the last
+    /// append, so that a timestamp in the future cannot fill the disk.
     pub fn local_age_ms(&self, now: Timestamp) -> i64 {
         now.saturating_sub(self.largest_timestamp().min(self.last_modified_ms()))
     }
@@ -47,7 +49,7 @@ impl<S: LogStore> Log<S> {
         self.is_tiered
     }
 
-    /// A log that is no longer tiered starts with its local records.
+    /// Turns tiering on or off. A log that is no longer tiered starts with its local records.
     pub fn set_tiered(&mut self, is_tiered: bool) {
         if self.is_tiered && !is_tiered {
             self.log_start_offset = self.local_log_start_offset();
@@ -62,7 +64,7 @@ impl<S: LogStore> Log<S> {
             .map_or(self.log_start_offset, |first| first.base_offset.max(self.log_start_offset))
     }
 
-    /// All segments but the active one, with their offsets.
+    /// Returns all segments but the active one, each with its range of offsets.
     pub fn closed_segments(&self) -> impl Iterator<Item = (Range<i64>, &Segment<S::File>)> {
         self.segments
             .iter()
@@ -70,7 +72,8 @@ impl<S: LogStore> Log<S> {
             .map(|(it, next)| (it.base_offset..next.base_offset, it))
     }
 
-    /// The files of the closed segment that has these offsets.
+    /// Collects the records and indexes of the closed segment that has these offsets, for an
+    /// upload.
     pub fn segment_files(
         &mut self,
         store: &mut S,
@@ -155,7 +158,7 @@ impl<S: LogStore> Log<S> {
         Ok(())
     }
 
-    /// Learns the leader epochs below those that it has.
+    /// Adds the leader epochs that precede the log's own, and writes the epoch file.
     pub fn prepend_epochs(&mut self, store: &mut S, mut epochs: LeaderEpochs) -> Result<(), LogError> {
         epochs.truncate_from_end(self.log_end_offset);
         for entry in self.epochs.entries() {
@@ -166,7 +169,8 @@ impl<S: LogStore> Log<S> {
         self.write_epochs(store)
     }
 
-    /// The producers at a segment's base offset. A missing or broken snapshot is written anew.
+    /// Returns the producer state at a segment's base offset. Rewrites a missing or broken
+    /// snapshot.
     pub(super) fn producers_at(&mut self, store: &mut S, offset: i64) -> Result<ProducerState, LogError> {
         let newest = self.last_snapshot_offset;
         let mut producers = self.load_snapshot(store, offset)?;

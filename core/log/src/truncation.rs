@@ -11,9 +11,8 @@ use super::segment::Segment;
 use super::store::{LogStore, StoreError};
 
 impl<S: LogStore> Log<S> {
-    /// Drops the records from `offset` on, and those that share a batch with it. False if the log
-    /// ends there or before: then it is a reign without records that goes, and the file has not
-    /// heard of that.
+    /// Drops the records from `offset` on, and those that share a batch with it. Returns false if
+    /// the log ends at or before `offset`; then only leader epochs without records are dropped.
     pub fn truncate_to(&mut self, store: &mut S, now: Now, offset: i64) -> Result<bool, LogError> {
         if offset >= self.log_end_offset {
             if self.epochs.truncate_from_end(self.log_end_offset)
@@ -82,8 +81,8 @@ impl<S: LogStore> Log<S> {
         }
     }
 
-    /// Drops everything; the next record will be at `offset`. A follower that fell behind its
-    /// leader's log start offset, or a replica that begins with a snapshot.
+    /// Drops all records, and restarts the log at `offset`. Used by a follower that fell behind its
+    /// leader's log start offset, and by a replica that begins with a snapshot.
     pub fn truncate_fully_and_start_at(
         &mut self,
         store: &mut S,
@@ -109,6 +108,8 @@ impl<S: LogStore> Log<S> {
         self.remove_snapshots(store, |_| true)
     }
 
+    /// Sets the log end offset after a truncation, lowers the offsets that depend on it, and voids
+    /// read hints and pending flushes and cleanings.
     pub(super) fn ends_at(&mut self, offset: i64) {
         self.log_end_offset = offset;
         self.last_expiry.1 = self.last_expiry.1.min(offset);
@@ -123,7 +124,7 @@ impl<S: LogStore> Log<S> {
         self.directory_changed = true;
     }
 
-    /// Producer state as of the log's end, from the newest snapshot and the batches after it.
+    /// Rebuilds the producer state at the log's end from the newest snapshot and the later batches.
     fn reload_producers(&mut self, store: &mut S) -> Result<(), LogError> {
         let end = self.log_end_offset;
         let start = self.log_start_offset;
@@ -145,8 +146,8 @@ impl<S: LogStore> Log<S> {
         self.take_producer_snapshot(store)
     }
 
-    /// The state in the newest snapshot up to `end` that can be read; broken ones are removed.
-    /// Without one, an empty state at the log start offset.
+    /// Loads the newest readable producer snapshot up to `end`, and removes broken ones. Without
+    /// one, returns an empty state at the log start offset.
     pub(super) fn load_snapshot(&mut self, store: &mut S, end: i64) -> Result<ProducerState, LogError> {
         let candidates: Vec<_> =
             self.snapshots.iter().copied().filter(|offset| *offset <= end).rev().collect();

@@ -10,20 +10,20 @@ use crate::store::LogStore;
 /// The part of a log that can be cleaned.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct LogToClean {
-    /// Everything below was cleaned before.
+    /// The offset below which the log is already compacted.
     pub first_dirty_offset: i64,
-    /// Nothing from here on may be cleaned; the beginning of a segment.
+    /// The offset at which cleaning must stop: a segment's base offset.
     pub first_uncleanable_offset: i64,
     /// Bytes of the segments below the first dirty offset.
     pub clean_bytes: u64,
-    /// Bytes of the segments between.
+    /// Bytes of the segments between the first dirty and the first uncleanable offset.
     pub cleanable_bytes: u64,
-    /// By how much `max.compaction.lag.ms` is exceeded, in ms; 0 if it is not.
+    /// The milliseconds by which `max.compaction.lag.ms` is exceeded; 0 if it is not.
     pub max_compaction_delay_ms: i64,
 }
 
 impl LogToClean {
-    /// Cleanable bytes as a share of clean plus cleanable bytes; 0 if there are none.
+    /// Returns cleanable bytes as a share of clean plus cleanable bytes; 0 if there are none.
     pub fn dirty_ratio(&self) -> f64 {
         match self.clean_bytes.saturating_add(self.cleanable_bytes) {
             0 => 0.0,
@@ -31,7 +31,7 @@ impl LogToClean {
         }
     }
 
-    /// Whether the log is dirty enough, or has waited long enough.
+    /// Tells whether the log needs cleaning: it is dirty enough, or past `max.compaction.lag.ms`.
     pub fn is_due(&self, min_cleanable_dirty_ratio: f64) -> bool {
         self.cleanable_bytes > 0
             && (self.max_compaction_delay_ms > 0 || self.dirty_ratio() > min_cleanable_dirty_ratio)
@@ -39,10 +39,11 @@ impl LogToClean {
 }
 
 impl<S: LogStore> Log<S> {
-    /// What can be cleaned now: below the active segment, the last stable offset (and so the high
-    /// watermark), and the first segment with a record younger than `min.compaction.lag.ms`; and
-    /// below `durable`, or a power loss could take the newer record for which the older one was
-    /// removed. A checkpoint that does not fit the log is set back to the log start offset.
+    /// Returns the range that can be cleaned now. It ends below the active segment, the last stable
+    /// offset (and so the high watermark), and the first segment with a record younger than
+    /// `min.compaction.lag.ms`. It also ends below `durable`, or a power loss could take the newer
+    /// record for which an older one was removed. A checkpoint that does not fit the log is reset
+    /// to the log start offset.
     ///
     /// Errors: those of reading the first batch of a segment, which is only looked at under
     /// `max.compaction.lag.ms`.
@@ -82,6 +83,7 @@ impl<S: LogStore> Log<S> {
         })
     }
 
+    /// Returns the base offset of the first dirty segment within `min.compaction.lag.ms`, if any.
     fn first_too_young(&self, from: i64, now_ms: Timestamp) -> Option<i64> {
         let min_lag_ms = self.config.min_compaction_lag_ms;
         if min_lag_ms <= 0 {
@@ -112,7 +114,7 @@ impl<S: LogStore> Log<S> {
         Ok(bound.saturating_sub(oldest).max(0))
     }
 
-    /// The segments but the active one, from the one that holds `from` on.
+    /// Returns the inactive segments, starting with the one that holds `from`.
     fn inactive_segments_from(&self, from: i64) -> &[Segment<S::File>] {
         match self.segments.split_last() {
             Some((active, inactive)) if from < active.base_offset => {

@@ -21,18 +21,19 @@ pub(super) struct Filter<'a> {
     pub now_ms: Timestamp,
     /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
-    /// Nothing from here on is cleaned. The batch before it stays, so that the offset it ends with
-    /// is not lost.
+    /// The offset at which cleaning stops. The batch before it stays, so that its last offset is
+    /// not lost.
     pub first_uncleanable_offset: i64,
     pub removals: &'a mut Removals,
 }
 
-/// What becomes of a batch.
+/// The result of filtering one batch.
 #[derive(Debug)]
 pub(super) struct Cleaned {
     /// The batch, as it was or without some of its records; `None` if it goes.
     pub batch: Option<Bytes>,
-    /// For the index of aborted transactions: one that ended with this batch and has records left.
+    /// The aborted transaction that this batch ends, if it still had batches and so needs an entry
+    /// in the new index.
     pub aborted: Option<AbortedTxn>,
 }
 
@@ -89,8 +90,8 @@ impl Filter<'_> {
         Ok(Cleaned { batch, aborted })
     }
 
-    /// The last record of its key stays, unless it is a tombstone whose time is over. What the map
-    /// does not reach stays.
+    /// Tells whether a record survives: it is the last of its key and not a removable tombstone, or
+    /// it lies beyond the offset map's range.
     fn keeps(&mut self, header: &BatchHeader, record: &RecordView<'_>, stats: &mut CleaningStats) -> bool {
         let offset = record.offset(header);
         if offset > self.map.latest_offset() {
@@ -109,8 +110,8 @@ impl Filter<'_> {
         delete_horizon_ms.is_some_and(|horizon| horizon <= self.now_ms)
     }
 
-    /// Whether an active producer's last sequence, or where there is none its epoch, is known by
-    /// this batch.
+    /// Tells whether this batch carries an active producer's last sequence or, if the producer has
+    /// no data batch, its epoch.
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         if !header.has_producer_id() {
             return false;
@@ -122,7 +123,7 @@ impl Filter<'_> {
     }
 }
 
-/// What a control batch says.
+/// Reads the transaction marker of a control batch; `None` if it holds none.
 pub(super) fn read_marker(batch: &Batch) -> Option<Marker> {
     Marker::read(batch.header(), batch.view().body())
 }

@@ -14,10 +14,10 @@ use crate::record::{Batch, Compressors, RecordError, record_views};
 use crate::segment::Segment;
 use crate::store::LogStore;
 
-/// A walk over the dirty segments.
+/// The first pass of a cleaning, which fills the offset map from the dirty segments.
 #[derive(Clone, Debug)]
 pub(super) struct Indexing {
-    /// Records below are compacted.
+    /// The first dirty offset.
     from: i64,
     /// The segments to walk over: base offset, and where the next one begins.
     ahead: VecDeque<(i64, i64)>,
@@ -26,7 +26,7 @@ pub(super) struct Indexing {
 }
 
 impl Indexing {
-    /// A walk over the segments that hold `from..to`; `to` is the beginning of one.
+    /// Starts a pass over the segments that hold `from..to`. `to` is a segment's base offset.
     pub fn start<S: LogStore>(store: &mut S, log: &Log<S>, from: i64, to: i64) -> Result<Self, LogError> {
         let segments = log.segments_between(from, to);
         let ends = segments.iter().skip(1).map(|segment| segment.base_offset).chain([to]);
@@ -37,7 +37,8 @@ impl Indexing {
         Ok(Self { from, ahead, reader: None, transactions })
     }
 
-    /// Walks on until the budget is spent. True at the end, which is also where the map is full.
+    /// Adds keys until the step's budget is spent. Returns true when the range is read or the map
+    /// is full.
     pub fn step<S: LogStore>(
         &mut self,
         work: &mut Work<'_, S>,
@@ -56,7 +57,7 @@ impl Indexing {
             };
             let position = reader.position();
             let Some(batch) = work.next_batch(reader, segment)? else {
-                // Offsets that no batch has are no news.
+                // A gap at the segment's end has no keys, so the map covers it.
                 map.set_latest_offset(end.saturating_sub(1));
                 self.reader = None;
                 self.ahead.pop_front();
@@ -83,7 +84,7 @@ impl Indexing {
         Ok(false)
     }
 
-    /// Puts the keys of a batch into the map. False if it is full.
+    /// Puts the keys of a batch into the map. Returns false if the map is full.
     fn add(
         &mut self,
         batch: &Batch,
@@ -111,15 +112,14 @@ impl Indexing {
 }
 
 impl<S: LogStore> Log<S> {
-    /// The segments from the one that would hold `from` on, up to those that begin at `to` or
-    /// later.
+    /// Returns the segments that overlap the offsets `from..to`.
     pub(super) fn segments_between(&self, from: i64, to: i64) -> &[Segment<S::File>] {
         let first = self.segment_index(from).unwrap_or(0);
         let end = self.segments.partition_point(|segment| segment.base_offset < to);
         if from < to { self.segments.get(first..end).unwrap_or_default() } else { &[] }
     }
 
-    /// The segment with this base offset.
+    /// Returns the segment with exactly this base offset, if there is one.
     pub(super) fn segment_at(&self, base_offset: i64) -> Option<&Segment<S::File>> {
         let index = self.segments.binary_search_by_key(&base_offset, |segment| segment.base_offset).ok()?;
         self.segments.get(index)

@@ -1,15 +1,17 @@
-//! Compaction: of every key the last record stays.
+//! Log compaction: keeps the last record of every key.
 //!
-//! A [`Cleaning`] takes one log through two passes. The first reads the dirty part and notes the
-//! last offset of each key, as many keys as memory allows. The second writes all segments up to
-//! there anew, without what has a later record, without what was aborted, without tombstones and
-//! markers whose time is over; several small segments become one. Offsets, timestamps, headers and
-//! compression stay what they were. The active segment, and all that is not replicated or not
-//! decided, is not touched.
+//! A [`Cleaning`] takes one log through two passes. The first reads the dirty part and maps each
+//! key to its last offset, for as many keys as memory allows. The second rewrites all segments up
+//! to that point, and merges small ones. It drops superseded records, aborted records, and expired
+//! tombstones and markers. Offsets, timestamps, headers and compression are preserved.
 //!
-//! A cleaning does no IO of its own and never waits: its owner steps it, does something else in
-//! between (appends and reads go on), and has synced what it asks to be synced. It may be dropped
-//! at any time.
+//! Only synced records below the last stable offset and the active segment are cleaned, so a power
+//! loss cannot take the record that superseded a removed one. A new segment is written as
+//! `.cleaned` files and synced before renames swap it in, so a crash leaves either the old segments
+//! or the new one (see `swap.rs`).
+//!
+//! A cleaning never syncs and never waits. Its owner calls it step by step, performs the syncs that
+//! it asks for, and serves appends and reads in between. It may be dropped at any time.
 
 mod choice;
 mod filter;
@@ -44,19 +46,19 @@ use super::segment::Segment;
 use super::store::{LogStore, StoreError};
 use crate::record::{Batch, Compressors, RecordError};
 
-/// What a compressed byte weighs in the budget of a step, against one that is only copied.
+/// The cost of a compressed byte in a step's budget; an uncompressed byte costs 1.
 const COMPRESSED_BYTE_COST: u64 = 16;
-/// Bytes that are read at once whatever the configuration says.
+/// The smallest read size in bytes, whatever the configuration says.
 const CHUNK_BYTES_MIN: usize = 1 << 10;
-/// What a step may take at most: well under a millisecond.
+/// The largest budget of a step in bytes, which takes well under a millisecond.
 const STEP_BYTES_MAX: usize = 128 << 10;
 
-/// How much a cleaner may take.
+/// The limits on one cleaner's memory and on the size of its steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanerLimits {
-    /// Its memory, in entries of [`ENTRY_BYTES`].
+    /// The size of the offset map, in slots of [`ENTRY_BYTES`].
     pub slots: usize,
-    /// How many of them keys may take.
+    /// The largest number of keys in the offset map.
     pub keys_max: usize,
     /// Bytes read at once.
     pub chunk_bytes: usize,
@@ -65,8 +67,9 @@ pub struct CleanerLimits {
 }
 
 impl CleanerLimits {
-    /// From `log.cleaner.dedupe.buffer.size`, `log.cleaner.io.buffer.load.factor` and
-    /// `log.cleaner.io.buffer.size`, which `cleaners` share.
+    /// Computes one cleaner's limits from `log.cleaner.dedupe.buffer.size`,
+    /// `log.cleaner.io.buffer.load.factor` and `log.cleaner.io.buffer.size`. The buffers are
+    /// divided among `cleaners`.
     pub fn new(dedupe_buffer_bytes: i64, load_factor: f64, io_buffer_bytes: i32, cleaners: u16) -> Self {
         let cleaners = u64::from(cleaners.max(1));
         let share = |bytes: u64| bytes.checked_div(cleaners).unwrap_or(0);
@@ -85,21 +88,21 @@ impl CleanerLimits {
     }
 }
 
-/// What a step came to.
+/// The outcome of one step of a cleaning.
 #[derive(Clone, Debug)]
 pub enum Step<F> {
-    /// There is more to do; so many bytes were read and written.
+    /// The step made progress, and there is more to do.
     Worked {
-        /// For the throttle.
+        /// The bytes read and written, for the throttle.
         io_bytes: u64,
     },
-    /// The next step may only be taken when these are durable.
+    /// The owner must sync these files and the directory before the next step.
     Sync {
         /// New files; none if it is only the directory.
         files: Vec<F>,
         /// The log's directory.
         directory: String,
-        /// For the throttle.
+        /// The bytes read and written, for the throttle.
         io_bytes: u64,
     },
     /// The log is clean up to [`Log::cleaned_up_to`].
@@ -108,28 +111,32 @@ pub enum Step<F> {
     Abandoned,
 }
 
-/// What a cleaning did.
+/// The statistics of one cleaning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleaningStats {
     /// The start of the dirty range when the cleaning began.
     pub first_dirty_offset: i64,
-    /// Where the next one begins.
+    /// The offset at which the next cleaning begins.
     pub next_dirty_offset: i64,
-    /// Bytes of the segments before.
+    /// The size of the rewritten segments before the cleaning, in bytes.
     pub bytes_read: u64,
-    /// Bytes of the segments now.
+    /// The size of the new segments in bytes.
     pub bytes_written: u64,
-    /// Records before; those of batches that went as a whole included.
+    /// The number of records read, including those of batches that were dropped whole.
     pub records_read: u64,
-    /// Records now.
+    /// The number of records in the new segments.
     pub records_kept: u64,
-    /// Records that went because they had no key.
+    /// The number of records dropped because they had no key.
     pub records_without_key: u64,
-    /// Keys in memory.
+    /// The number of keys in the offset map.
     pub keys: usize,
 }
 
-/// One log on its way to being clean.
+/// A compaction of one log, in progress.
+///
+/// Pass the range from [`Log::to_clean`] to [`Cleaning::start`], then call [`Cleaning::step`] until
+/// it returns [`Step::Done`] or [`Step::Abandoned`]. Complete each [`Step::Sync`] before the next
+/// step, and call [`Cleaning::abandon`] after an error.
 #[derive(Clone, Debug)]
 pub struct Cleaning<S: LogStore> {
     first_uncleanable_offset: i64,
@@ -151,16 +158,17 @@ enum Phase<F> {
     /// Segments are written anew.
     Rewriting {
         transactions: Transactions,
-        /// Not begun.
+        /// The groups of segments whose rewrite has not begun.
         ahead: VecDeque<Group>,
         current: Option<Rewrite<F>>,
-        /// The current one is whole.
+        /// True if the current group's new segment is fully written, and waits to be swapped in.
         is_written: bool,
     },
 }
 
 impl<S: LogStore> Cleaning<S> {
-    /// Begins. Only the indexes of aborted transactions are read. `hash_key` is random.
+    /// Starts a cleaning. Reads only the indexes of aborted transactions. `hash_key` must be
+    /// random.
     pub fn start(
         store: &mut S,
         log: &Log<S>,
@@ -172,7 +180,7 @@ impl<S: LogStore> Cleaning<S> {
         let (from, to) = (to_clean.first_dirty_offset, to_clean.first_uncleanable_offset);
         let offsets = usize::try_from(to.saturating_sub(from).max(0)).unwrap_or(usize::MAX);
         let mut map = OffsetMap::new(hash_key, limits.slots, limits.keys_max, offsets);
-        // No key below is a later one of its like.
+        // The part below `from` is compacted, so none of its records supersedes another.
         map.set_latest_offset(from.saturating_sub(1));
         Ok(Self {
             first_uncleanable_offset: to,
@@ -205,7 +213,7 @@ impl<S: LogStore> Cleaning<S> {
         self.proceed(store, compressors, log, now).map_err(|error| error.in_dir(log.dir()))
     }
 
-    /// Whether the segments being rewritten are still part of the log.
+    /// Tells whether the segments being rewritten are still part of the log.
     fn has_its_segments(&self, log: &Log<S>) -> bool {
         match &self.phase {
             Phase::Rewriting { current: Some(rewrite), .. } => {
@@ -316,7 +324,7 @@ impl<S: LogStore> Cleaning<S> {
     }
 }
 
-/// What a step is lent, and how much it has done.
+/// The context of one cleaning step: its store and codecs, and the budget that it has spent.
 struct Work<'a, S: LogStore> {
     store: &'a mut S,
     compressors: &'a Compressors,
@@ -331,6 +339,7 @@ impl<'a, S: LogStore> Work<'a, S> {
         Self { store, compressors, limits, io_bytes: 0, spent: 0 }
     }
 
+    /// Tells whether the step's budget is spent.
     fn is_done(&self) -> bool {
         self.spent >= self.limits.step_bytes
     }
@@ -351,7 +360,7 @@ impl<'a, S: LogStore> Work<'a, S> {
     }
 }
 
-/// An error in the records of a batch, as one of its segment.
+/// Converts an error in a batch's records to a corruption error that names the segment.
 fn in_batch<F: Clone>(segment: &Segment<F>, position: u64, error: &RecordError) -> LogError {
     let path = with_offset(segment.base_offset, LOG_SUFFIX);
     LogError::Corrupt { path, position, reason: error.to_string() }

@@ -14,7 +14,7 @@ pub const ENTRY_BYTES: u64 = 24;
 /// Two halves of a hash, and the offset plus one: 0 there marks a free slot.
 type Slot = [u64; 3];
 
-/// Key → last offset.
+/// A hash table from each record key to its last offset, with a fixed capacity.
 #[derive(Clone)]
 pub(super) struct OffsetMap {
     hasher: SipHasher13,
@@ -25,8 +25,8 @@ pub(super) struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// A map for `entries_max` keys in at most `slots_max` slots. Where at most `records` will be
-    /// put, it takes no more room than those need.
+    /// Creates a map for `entries_max` keys in at most `slots_max` slots. It allocates no more than
+    /// `records` keys need.
     pub fn new([k0, k1]: [u64; 2], slots_max: usize, entries_max: usize, records: usize) -> Self {
         let slots_max = slots_max.max(1);
         let entries_max = entries_max.min(records).clamp(1, slots_max);
@@ -41,17 +41,17 @@ impl OffsetMap {
         }
     }
 
-    /// Whether nothing more may be put: not even a key that is there, as in Kafka.
+    /// Tells whether the map is full. As in Kafka, not even a known key may be put then.
     pub fn is_full(&self) -> bool {
         self.entries >= self.entries_max
     }
 
-    /// Keys in the map.
+    /// Returns the number of keys.
     pub fn len(&self) -> usize {
         self.entries
     }
 
-    /// Notes the offset of a key; later ones come later.
+    /// Sets the last offset of a key. Calls must come in offset order.
     pub fn put(&mut self, key: &[u8], offset: i64) {
         let [high, low] = self.hash(key);
         let taken = [high, low, u64::try_from(offset).unwrap_or(0).saturating_add(1)];
@@ -67,19 +67,19 @@ impl OffsetMap {
         self.latest_offset = offset;
     }
 
-    /// The last offset of a key.
+    /// Returns the last offset of a key; `None` if the key is not in the map.
     pub fn get(&self, key: &[u8]) -> Option<i64> {
         let [high, low] = self.hash(key);
         let [.., found] = self.find(high, low).and_then(|index| self.slots.get(index))?;
         found.checked_sub(1).and_then(|offset| i64::try_from(offset).ok())
     }
 
-    /// Everything up to here is in the map; −1 at the beginning.
+    /// Returns the last offset that the map covers; initially −1.
     pub fn latest_offset(&self) -> i64 {
         self.latest_offset
     }
 
-    /// What was read went up to `offset`, whether or not it had keys.
+    /// Notes that the map covers the log up to and including `offset`, with or without keys.
     pub fn set_latest_offset(&mut self, offset: i64) {
         self.latest_offset = offset;
     }
@@ -91,7 +91,8 @@ impl OffsetMap {
         [hash.h1, hash.h2]
     }
 
-    /// The slot of a hash, or the free one where it belongs; `None` if there is neither.
+    /// Returns the index of a hash's slot, or of the free slot where it belongs; `None` if there is
+    /// neither.
     fn find(&self, high: u64, low: u64) -> Option<usize> {
         let home = usize::try_from(high.checked_rem(self.slots.len() as u64)?).ok()?;
         let (before, from_home) = self.slots.split_at_checked(home)?;

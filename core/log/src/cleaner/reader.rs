@@ -11,30 +11,30 @@ use crate::record::{BATCH_HEADER_SIZE, Batch, BatchError, BatchHeader};
 use crate::segment::Segment;
 use crate::store::LogStore;
 
-/// A walk over a segment's batches.
+/// A buffered reader of a segment's batches, which checks their checksums and offsets.
 #[derive(Clone, Debug)]
 pub(super) struct BatchReader {
     position: u64,
-    /// What has been read and not been walked over.
+    /// The bytes that were read from the file but not yet returned.
     buffer: Bytes,
     /// The offsets that the remaining batches may have. No checksum covers a base offset.
     offsets: Range<i64>,
 }
 
 impl BatchReader {
-    /// A walk that begins at `position`, where a batch begins.
+    /// Creates a reader at `position`, which must be the start of a batch.
     pub fn new<S: LogStore>(log: &Log<S>, segment: &Segment<S::File>, position: u64) -> Self {
         let end = log.segment_end(log.segment_index(segment.base_offset).unwrap_or(0));
         Self { position, buffer: Bytes::new(), offsets: segment.base_offset..end }
     }
 
-    /// Where the next batch begins.
+    /// Returns the byte position of the next batch.
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// The next batch; `None` at the end of the segment. Reads `chunk_bytes` at once, or a batch
-    /// that is larger.
+    /// Returns the next batch; `None` at the end of the segment. Reads `chunk_bytes` at once, or
+    /// one batch if that is larger.
     ///
     /// Errors: [`LogError::Corrupt`] for an incomplete batch or a wrong checksum, which a rewrite
     /// would otherwise replace with a valid one.

@@ -22,11 +22,12 @@ pub struct Removals {
 }
 
 impl Removals {
-    /// No other replica has to be waited for.
+    /// The limits of a log that has no other replica to wait for.
     pub const UNLIMITED: Self = Self::new(i64::MAX, 0);
 
-    /// All other replicas have compacted up to `cleaned_everywhere`. The transactions whose markers
-    /// have expired were emptied by records below `emptied_below`.
+    /// Creates the limits for a log whose other replicas have all compacted up to
+    /// `cleaned_everywhere`. The transactions whose markers have expired were emptied by records
+    /// below `emptied_below`.
     pub const fn new(cleaned_everywhere: i64, emptied_below: i64) -> Self {
         Self { cleaned_everywhere, emptied_below, held_back: 0, awaited_offset: 0 }
     }

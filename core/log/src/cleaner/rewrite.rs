@@ -62,12 +62,12 @@ pub(super) fn groups<S: LogStore>(log: &Log<S>, end: i64, first_uncleanable_offs
     groups
 }
 
-/// A group on its way into one segment.
+/// The rewrite of one group of segments into one cleaned segment.
 #[derive(Clone, Debug)]
 pub(super) struct Rewrite<F> {
-    /// All of it.
+    /// The base offsets of all segments in the group.
     pub sources: Group,
-    /// Not walked over yet; the first is being.
+    /// The base offsets of the segments that remain to be read, starting with the current one.
     ahead: Group,
     reader: Option<BatchReader>,
     pub target: Segment<F>,
@@ -87,8 +87,8 @@ impl<F: Clone> Rewrite<F> {
         Ok(Self { ahead: sources.clone(), sources, reader: None, target })
     }
 
-    /// Writes on until the budget is spent. True when the new segment is whole, but for being
-    /// durable.
+    /// Copies surviving records until the step's budget is spent. Returns true when the new segment
+    /// is complete and only needs a sync.
     pub fn step<S: LogStore<File = F>>(
         &mut self,
         work: &mut Work<'_, S>,
@@ -164,7 +164,7 @@ impl<F: Clone> Rewrite<F> {
     }
 }
 
-/// What a step adds to the new segment.
+/// The batches and aborted transactions that one step adds to the new segment.
 #[derive(Default)]
 struct Output {
     bytes: Vec<u8>,
@@ -181,7 +181,7 @@ pub(super) fn discard<S: LogStore>(store: &mut S, log: &Log<S>, base_offset: i64
 }
 
 impl<S: LogStore> Log<S> {
-    /// The transactions aborted among the records of a segment.
+    /// Returns the aborted transactions that overlap the segment at `base_offset`.
     fn aborted_in(&self, store: &mut S, base_offset: i64) -> Result<Vec<AbortedTxn>, LogError> {
         let Some(index) = self.segment_index(base_offset) else { return Ok(Vec::new()) };
         self.aborted_between(store, index, base_offset, self.segment_end(index))

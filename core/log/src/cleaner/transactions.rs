@@ -9,18 +9,19 @@ use crate::producer_state::Marker;
 use crate::record::BatchHeader;
 use crate::txn_index::AbortedTxn;
 
-/// Transactions, by the batches walked over so far.
+/// The state of transactions at the cleaner's position in the log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Transactions {
-    /// Aborted, and not reached yet; by first offset.
+    /// The aborted transactions that have not been reached yet, by first offset.
     ahead: BTreeMap<i64, AbortedTxn>,
-    /// Aborted and begun, by producer; and whether a batch of theirs was seen.
+    /// The aborted transactions that have begun, by producer id. The bool is true once one of the
+    /// transaction's batches was seen.
     aborted: BTreeMap<i64, (AbortedTxn, bool)>,
     /// Producers whose batches were seen and whose transaction was not aborted.
     committed: BTreeSet<i64>,
 }
 
-/// What a marker ended.
+/// The state of the transaction that a marker ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ended {
     /// The transaction still had batches, so its marker stays. If aborted, it belongs in the new
@@ -36,7 +37,7 @@ impl Transactions {
         self.ahead.extend(aborted.into_iter().map(|aborted| (aborted.first_offset, aborted)));
     }
 
-    /// Walks over a batch with records. True if they were aborted.
+    /// Notes a data batch. Returns true if it belongs to an aborted transaction.
     pub fn saw_batch(&mut self, header: &BatchHeader) -> bool {
         self.begin_up_to(header.last_offset());
         if !header.is_transactional() {
@@ -62,8 +63,8 @@ impl Transactions {
         }
     }
 
-    /// Walks over a control batch. `marker` is `None` if it is empty, or something else than the
-    /// end of a transaction.
+    /// Notes a control batch, and returns whether its transaction still had batches. `marker` is
+    /// `None` if the batch is empty, or does not end a transaction.
     pub fn saw_control(&mut self, header: &BatchHeader, marker: Option<&Marker>) -> Ended {
         self.begin_up_to(header.last_offset());
         let Some(marker) = marker else {

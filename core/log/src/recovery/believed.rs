@@ -9,7 +9,7 @@ use crate::segment::Segment;
 use crate::store::{Entry, LogStore, StoreError};
 use crate::time_index::TIME_INDEX_ENTRY_SIZE;
 
-/// Whether the log is as a clean stop leaves it.
+/// Tells whether the log ends at its recovery point with plausible indexes, as after a clean stop.
 pub(super) fn ends_at_recovery_point<S: LogStore>(
     store: &mut S,
     segments: &mut [Segment<S::File>],
@@ -24,7 +24,7 @@ pub(super) fn ends_at_recovery_point<S: LogStore>(
         && last.has_sound_txn_index(store, end)?)
 }
 
-/// Whether the log is unchanged since its last sync, despite an unclean stop: it ends at its
+/// Tells whether the log is unchanged since its last sync, despite an unclean stop: it ends at its
 /// recovery point, and no later write reached its indexes. The ends of the indexes in `segments`
 /// must already be sound.
 pub(super) fn is_as_synced<S: LogStore>(
@@ -44,8 +44,8 @@ pub(super) fn is_as_synced<S: LogStore>(
         && last.has_sound_indexes(store, options.recovery_point)?)
 }
 
-/// The leader epochs, and whether they have to be read from the batches: the file is broken, or a
-/// power loss took it.
+/// Reads the leader epoch file. The bool is true if the epochs must be rebuilt from the batches,
+/// because the file is broken or was lost in an unclean stop.
 pub(super) fn load_epochs<S: LogStore>(
     store: &mut S,
     dir: &str,
@@ -70,8 +70,8 @@ pub(super) fn has_index_files(entries: &[Entry], base_offset: i64) -> bool {
         && whole(file_names::TIME_INDEX_SUFFIX, TIME_INDEX_ENTRY_SIZE)
 }
 
-/// Whether the last entries of the indexes can be right: that of the offset index names the batch
-/// that is there.
+/// Tells whether the last entries of a segment's indexes are plausible. The last offset index entry
+/// must name the batch at its position.
 pub(super) fn index_is_possible<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,

@@ -7,16 +7,16 @@ use crate::file_names::{self, CLEANED_SUFFIX, DELETED_SUFFIX, LOG_SUFFIX, SWAP_S
 use crate::store::{Entry, LogStore};
 use crate::swap;
 
-/// A partition's directory.
+/// The state of a partition's directory after leftover files are removed.
 #[derive(Debug)]
 pub(super) struct Found {
     /// The files that stay.
     pub entries: Vec<Entry>,
-    /// Others have been removed, or have got other names.
+    /// True if files were removed or renamed.
     pub has_changed: bool,
-    /// An earlier life was interrupted while it changed what the log is made of.
+    /// True if an earlier run was interrupted while it changed the log's set of files.
     pub was_interrupted: bool,
-    /// Its recovery was: the disk may not have what that has done.
+    /// True if the marker file says that an earlier cut or index rebuild may not be synced.
     pub is_unsettled: bool,
 }
 
@@ -57,7 +57,7 @@ pub(super) fn remove<S: LogStore>(store: &mut S, dir: &str, planted: Planted) ->
     Ok(found)
 }
 
-/// The planted bugs of interrupted swaps.
+/// Applies the planted bugs that mishandle an interrupted swap.
 fn misplace_swaps<S: LogStore>(store: &mut S, dir: &str, planted: Planted) -> Result<(), LogError> {
     let renames = [
         (Mutation::CleanedTakenForWhole, CLEANED_SUFFIX, SWAP_SUFFIX),
@@ -74,7 +74,7 @@ fn misplace_swaps<S: LogStore>(store: &mut S, dir: &str, planted: Planted) -> Re
     Ok(())
 }
 
-/// The offsets in the names that end with `suffix`, rising.
+/// Returns the offsets in the file names that end with `suffix`, in ascending order.
 pub(super) fn offsets(entries: &[Entry], suffix: &str) -> Vec<i64> {
     let mut offsets: Vec<_> = entries
         .iter()

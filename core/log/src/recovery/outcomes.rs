@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use crate::{AbortedTxn, Log, LogError, LogStore, ProducerState, producer_snapshot};
 
-/// The files as recovery has found them.
+/// The evidence of transaction outcomes on disk, saved before recovery rebuilds those files.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Outcomes {
     /// The newest snapshot of synced records.

@@ -1,4 +1,4 @@
-//! The leader epochs of records that were deleted and are back.
+//! Restores the leader epochs of deleted records that a crash has brought back.
 
 use crate::error::LogError;
 use crate::leader_epochs::LeaderEpochs;
@@ -29,7 +29,7 @@ pub(super) fn learn_epochs<S: LogStore>(store: &mut S, log: &mut Log<S>) -> Resu
     Ok(has_news)
 }
 
-/// The epochs of the records from the log's start on that begin below `end`.
+/// Finds, by binary search, the leader epochs of the batches from the log start offset up to `end`.
 fn epochs_below<S: LogStore>(store: &mut S, log: &Log<S>, end: i64) -> Result<LeaderEpochs, LogError> {
     let mut epochs = LeaderEpochs::default();
     let mut next = log.log_start_offset;
@@ -52,7 +52,7 @@ fn epochs_below<S: LogStore>(store: &mut S, log: &Log<S>, end: i64) -> Result<Le
     Ok(epochs)
 }
 
-/// The batch that holds `offset`, or the first after it, if it begins below `end`.
+/// Returns the header of the batch that holds `offset`, or of the next, if it begins below `end`.
 fn batch_from<S: LogStore>(
     store: &mut S,
     log: &Log<S>,
