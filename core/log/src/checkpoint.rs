@@ -11,13 +11,13 @@ use ottla_protocol::Uuid;
 
 use crate::{LogStore, StoreError};
 
-/// Where every log is known to be on the disk up to.
+/// The file with each log's recovery point: the offset below which it is synced.
 pub const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";
 /// High watermarks.
 pub const REPLICATION_OFFSET_CHECKPOINT: &str = "replication-offset-checkpoint";
 /// Log start offsets that DeleteRecords moved into the middle of a segment.
 pub const LOG_START_OFFSET_CHECKPOINT: &str = "log-start-offset-checkpoint";
-/// Up to where compacted logs have been cleaned.
+/// The file with the offset up to which each compacted log has been cleaned.
 pub const CLEANER_OFFSET_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 /// The id of the topic that each line of the four offset checkpoints describes. Apache Kafka has no
 /// such file.

@@ -2,7 +2,7 @@
 
 use ottla_base::planted::Planted;
 
-/// A log's share of the topic configs, with Kafka's defaults.
+/// The topic configs that a log uses, with Kafka's defaults.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogConfig {
     /// `segment.bytes`.

@@ -7,11 +7,11 @@ use super::store::StoreError;
 /// Errors of a log's operations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogError {
-    /// Storage failed. The state in memory no longer vouches for the files: the directory goes
+    /// Storage failed, so the state in memory may not match the files. The log directory goes
     /// offline (KAFKA_STORAGE_ERROR).
     Store(StoreError),
-    /// Storage failed half-way: the state in memory no longer vouches for this log's files,
-    /// whatever becomes of the directory (KAFKA_STORAGE_ERROR).
+    /// Storage failed in the middle of an operation, so this log's state in memory may not match
+    /// its files, even if the log directory stays online (KAFKA_STORAGE_ERROR).
     HalfDone(StoreError),
     /// A file does not hold what its format promises, below the recovery point
     /// (KAFKA_STORAGE_ERROR).
@@ -25,7 +25,7 @@ pub enum LogError {
     OffsetOutOfRange {
         /// The offset asked for.
         offset: i64,
-        /// The first that there is.
+        /// The first offset of the log.
         log_start_offset: i64,
         /// The bound that was exceeded.
         upper_bound: i64,
@@ -44,7 +44,7 @@ pub enum LogError {
     UnexpectedOffset {
         /// The batch's first offset.
         first_offset: i64,
-        /// What the log expects at least.
+        /// The lowest offset that the log accepts.
         log_end_offset: i64,
     },
     /// OUT_OF_ORDER_SEQUENCE_NUMBER.
@@ -68,7 +68,7 @@ pub enum LogError {
         producer_id: i64,
         /// The marker's coordinator epoch.
         coordinator_epoch: i32,
-        /// The newest one in the log.
+        /// The newest coordinator epoch in the log.
         current_epoch: i32,
     },
     /// A plain batch while the producer has a transaction open (INVALID_TXN_STATE).

@@ -12,18 +12,18 @@ pub const TIME_INDEX_SUFFIX: &str = ".timeindex";
 pub const TXN_INDEX_SUFFIX: &str = ".txnindex";
 /// Producer state up to the offset in the name.
 pub const SNAPSHOT_SUFFIX: &str = ".snapshot";
-/// Renamed, and removed after `file.delete.delay.ms`.
+/// The suffix of a file that is removed after `file.delete.delay.ms`.
 pub const DELETED_SUFFIX: &str = ".deleted";
-/// Being written by the cleaner.
+/// The suffix of a file that the cleaner is still writing.
 pub const CLEANED_SUFFIX: &str = ".cleaned";
-/// Finished by the cleaner, about to replace segments.
+/// The suffix of a finished file of the cleaner, which is about to replace segments.
 pub const SWAP_SUFFIX: &str = ".swap";
 /// Leader epochs with their start offsets.
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 /// The topic's id.
 pub const PARTITION_METADATA: &str = "partition.metadata";
-/// Says that recovery has changed what was durable, and has not been followed by a sync yet. Apache
-/// Kafka passes over it.
+/// The marker file that exists while a change to durable data, such as a truncation, is not yet
+/// synced. Apache Kafka ignores it.
 pub const UNSETTLED_FILE: &str = ".ottla_unsettled";
 /// Holds a replica's log start offset.
 pub(crate) const LOG_START_FILE: &str = ".ottla_log_start";
@@ -41,42 +41,43 @@ pub const STRAY_DIR_SUFFIX: &str = "-stray";
 /// A directory name is at most this long, in bytes.
 const DIR_NAME_MAX: usize = 255;
 
-/// `<20 digits><suffix>`.
+/// Returns the file name `<20 digits><suffix>` for an offset.
 pub fn with_offset(offset: i64, suffix: &str) -> String {
     format!("{offset:020}{suffix}")
 }
 
-/// The offset in a name that is 20 digits and `suffix`.
+/// Parses the offset from a file name; `None` unless the name is 20 digits and `suffix`.
 pub fn offset_of(name: &str, suffix: &str) -> Option<i64> {
     let digits = name.strip_suffix(suffix)?;
     (digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit())).then(|| digits.parse().ok())?
 }
 
-/// `<topic>-<partition>`.
+/// Returns a partition's directory name, `<topic>-<partition>`.
 pub fn partition_dir(topic: &str, partition: i32) -> String {
     format!("{topic}-{partition}")
 }
 
-/// `<topic>-<partition>.<id in 32 hex digits>-delete`, the topic cut short where the name would be
-/// too long.
+/// Returns the name `<topic>-<partition>.<id in 32 hex digits>-delete`. The topic is shortened if
+/// the name would be too long.
 pub fn delete_dir(topic: &str, partition: i32, unique: Uuid) -> String {
     dir_with_suffix(topic, partition, unique, DELETE_DIR_SUFFIX)
 }
 
-/// `<topic>-<partition>.<id in 32 hex digits>-future`. A name that would be too long is not cut:
-/// see [`can_move`].
+/// Returns the name `<topic>-<partition>.<id in 32 hex digits>-future`. Check with [`can_move`]
+/// first that the topic's whole name fits.
 pub fn future_dir(topic: &str, partition: i32, unique: Uuid) -> String {
     dir_with_suffix(topic, partition, unique, FUTURE_DIR_SUFFIX)
 }
 
-/// Whether a replica's directory has a name on its way to another log directory.
+/// Tells whether the `-future` directory name of a replica fits in 255 bytes, as a move to another
+/// log directory requires.
 pub fn can_move(topic: &str, partition: i32) -> bool {
     let name = [partition_dir(topic, partition).len(), 1, 32, FUTURE_DIR_SUFFIX.len()];
     name.into_iter().sum::<usize>() <= DIR_NAME_MAX
 }
 
-/// `<topic>-<partition>.<id in 32 hex digits>-stray`, the topic cut short where the name would be
-/// too long.
+/// Returns the name `<topic>-<partition>.<id in 32 hex digits>-stray`. The topic is shortened if
+/// the name would be too long.
 pub fn stray_dir(topic: &str, partition: i32, unique: Uuid) -> String {
     dir_with_suffix(topic, partition, unique, STRAY_DIR_SUFFIX)
 }
@@ -87,7 +88,7 @@ fn dir_with_suffix(topic: &str, partition: i32, unique: Uuid, suffix: &str) -> S
     format!("{}{suffix}", topic.get(..keep).unwrap_or(topic))
 }
 
-/// What a directory in `log.dirs` is, by its name.
+/// The kind of a folder in a log directory, according to its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DirName {
     /// A replica.
@@ -97,7 +98,7 @@ pub enum DirName {
         /// The partition's index.
         partition: i32,
     },
-    /// To be removed.
+    /// A deleted replica that waits to be removed.
     Delete,
     /// A replica on its way from another log directory.
     Future {
@@ -106,9 +107,9 @@ pub enum DirName {
         /// The partition's index.
         partition: i32,
     },
-    /// Not in the metadata when the broker last looked.
+    /// A replica that was not in the metadata when the broker last looked.
     Stray,
-    /// None of Kafka's.
+    /// A folder whose name is not one of Kafka's.
     Other,
 }
 

@@ -15,29 +15,29 @@ const TAIL_BYTES_MAX: usize = 4_096;
 /// Bytes that the last step of a search reads at once.
 const BLOCK_BYTES: usize = 4_096;
 
-/// Entries of `N` bytes.
+/// An index file of sorted `N`-byte entries, with a write buffer.
 #[derive(Clone, Debug)]
 pub struct IndexFile<F, const N: usize> {
     file: F,
     /// Entries in the file.
     written: u32,
-    /// Entries after those, not in the file yet.
+    /// The newest entries, which are not in the file yet.
     tail: Vec<[u8; N]>,
 }
 
 impl<F: Clone, const N: usize> IndexFile<F, N> {
-    /// An index over a file that holds `len` bytes; a last, torn entry is not counted.
+    /// Wraps a file of `len` bytes. A torn last entry is not counted.
     pub fn new(file: F, len: u64) -> Self {
         let written = u32::try_from(len.checked_div(N as u64).unwrap_or(0)).unwrap_or(u32::MAX);
         Self { file, written, tail: Vec::new() }
     }
 
-    /// The file, to be synced once [`IndexFile::write_out`] has been called.
+    /// Returns the file. Call [`IndexFile::write_out`] before syncing it.
     pub fn file(&self) -> &F {
         &self.file
     }
 
-    /// How many entries there are.
+    /// Returns the number of entries, including buffered ones.
     pub fn entries(&self) -> u32 {
         self.written.saturating_add(u32::try_from(self.tail.len()).unwrap_or(u32::MAX))
     }
@@ -55,7 +55,8 @@ impl<F: Clone, const N: usize> IndexFile<F, N> {
         self.tail.push(entry);
     }
 
-    /// Writes the tail to the file and gives its memory back. False if there was none.
+    /// Writes the buffered entries to the file, and frees the buffer. Returns false if it was
+    /// empty.
     pub fn write_out<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<bool, StoreError> {
         if self.tail.is_empty() {
             return Ok(false);
@@ -66,7 +67,7 @@ impl<F: Clone, const N: usize> IndexFile<F, N> {
         Ok(true)
     }
 
-    /// The entry at `index`, counted from 0.
+    /// Returns the entry at `index`, counted from 0; `None` past the end.
     pub fn entry<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -81,7 +82,7 @@ impl<F: Clone, const N: usize> IndexFile<F, N> {
         Ok((read == N).then_some(entry))
     }
 
-    /// The newest entry.
+    /// Returns the last entry; `None` if the index is empty.
     pub fn last<S: LogStore<File = F>>(&self, store: &mut S) -> Result<Option<[u8; N]>, StoreError> {
         match self.entries().checked_sub(1) {
             Some(last) => self.entry(store, last),
@@ -89,8 +90,8 @@ impl<F: Clone, const N: usize> IndexFile<F, N> {
         }
     }
 
-    /// How many entries, from `from` on, come before the first one for which `before` is false.
-    /// `before` is true for a prefix of the entries.
+    /// Returns the index of the first entry for which `before` is false, searching from `from` on.
+    /// `before` must be true for a prefix of the entries.
     pub fn partition_point<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -129,7 +130,7 @@ impl<F: Clone, const N: usize> IndexFile<F, N> {
         Ok(low.saturating_add(u32::try_from(found).unwrap_or(u32::MAX)))
     }
 
-    /// Whether each entry may follow the one before it.
+    /// Tells whether `follows` holds for every pair of neighbouring entries.
     pub fn rises<S: LogStore<File = F>>(
         &self,
         store: &mut S,

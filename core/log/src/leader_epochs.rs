@@ -2,17 +2,16 @@
 
 use super::checkpoint::{CheckpointError, format_epochs, parse_epochs};
 
-/// "No epoch" in requests and answers.
+/// The value for "no epoch" in requests and responses.
 pub const UNDEFINED_EPOCH: i32 = -1;
-/// "No offset" in answers.
+/// The value for "no offset" in responses.
 pub const UNDEFINED_EPOCH_OFFSET: i64 = -1;
 
-/// One leader's reign.
+/// A leader epoch and the offset at which it begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEntry {
-    /// The leader epoch.
     pub epoch: i32,
-    /// The offset of its first record.
+    /// The offset of the epoch's first record.
     pub start_offset: i64,
 }
 
@@ -32,13 +31,13 @@ impl LeaderEpochs {
         Ok(epochs)
     }
 
-    /// The text of the checkpoint file.
+    /// Returns the text of the checkpoint file.
     pub fn to_text(&self) -> String {
         format_epochs(self.entries.iter().map(|entry| (entry.epoch, entry.start_offset)))
     }
 
-    /// Notes that `epoch` begins at `start_offset`, dropping entries that contradict it. True if
-    /// the file has to be written.
+    /// Notes that `epoch` begins at `start_offset`, and drops entries that contradict it. Returns
+    /// true if the file has to be written.
     pub fn assign(&mut self, epoch: i32, start_offset: i64) -> bool {
         if epoch < 0 || start_offset < 0 {
             return false;
@@ -61,35 +60,34 @@ impl LeaderEpochs {
         news
     }
 
-    /// All entries, oldest first.
+    /// Returns all entries, oldest first.
     pub fn entries(&self) -> &[EpochEntry] {
         &self.entries
     }
 
-    /// The oldest.
+    /// Returns the oldest entry, if there is one.
     pub fn earliest(&self) -> Option<EpochEntry> {
         self.entries.first().copied()
     }
 
-    /// The newest.
+    /// Returns the newest entry, if there is one.
     pub fn latest(&self) -> Option<EpochEntry> {
         self.entries.last().copied()
     }
 
-    /// The newest epoch.
     pub fn latest_epoch(&self) -> Option<i32> {
         self.latest().map(|entry| entry.epoch)
     }
 
-    /// The epoch in which the record at `offset` was written.
+    /// Returns the epoch in which the record at `offset` was written; `None` below the first entry.
     pub fn epoch_for_offset(&self, offset: i64) -> Option<i32> {
         let after = self.entries.partition_point(|entry| entry.start_offset <= offset);
         self.entries.get(after.checked_sub(1)?).map(|entry| entry.epoch)
     }
 
-    /// The answer to OffsetForLeaderEpoch: the largest epoch not above `requested`, and where it
-    /// ended. For the newest epoch that is `log_end_offset`; (−1, −1) when this log has not heard
-    /// of `requested` yet.
+    /// Returns the largest epoch not above `requested` and its end offset, for
+    /// OffsetForLeaderEpoch. The newest epoch ends at `log_end_offset`. Returns (−1, −1) if this
+    /// log has not seen `requested` yet.
     pub fn end_offset_for(&self, requested: i32, log_end_offset: i64) -> (i32, i64) {
         const UNDEFINED: (i32, i64) = (UNDEFINED_EPOCH, UNDEFINED_EPOCH_OFFSET);
         if requested == UNDEFINED_EPOCH {
@@ -104,7 +102,8 @@ impl LeaderEpochs {
         (floor.map_or(requested, |entry| entry.epoch), end.start_offset)
     }
 
-    /// The log now ends at `end_offset`. True if the file has to be written.
+    /// Drops the epochs that begin at or after `end_offset`. Returns true if the file has to be
+    /// written.
     pub fn truncate_from_end(&mut self, end_offset: i64) -> bool {
         let keep = self.entries.partition_point(|entry| entry.start_offset < end_offset);
         let shorter = keep < self.entries.len();
@@ -112,7 +111,8 @@ impl LeaderEpochs {
         shorter
     }
 
-    /// The log now starts at `start_offset`. True if the file has to be written.
+    /// Drops the epochs that end at or before `start_offset`, and starts the first remaining one
+    /// there. Returns true if the file has to be written.
     pub fn truncate_from_start(&mut self, start_offset: i64) -> bool {
         let passed = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
         let Some(current) = passed.checked_sub(1) else { return false };

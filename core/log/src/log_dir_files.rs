@@ -1,4 +1,4 @@
-//! The files at the top of a log directory, and what they say when a node starts.
+//! Reads the files and folders at the top of a log directory when a node starts.
 
 use ottla_base::tree::BTreeSet;
 use ottla_protocol::Uuid;
@@ -16,18 +16,19 @@ use super::store::{LogStore, StoreError};
 /// Says that the last stop was clean. It is removed before anything is written.
 pub const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
 
-/// A log directory as it was found.
+/// The replicas and checkpoints found in a log directory at startup.
 #[derive(Clone, Debug, Default)]
 pub struct LogDirContents {
     /// Whether the last stop was clean.
     pub clean_shutdown: bool,
-    /// From `meta.properties`.
+    /// The directory's id from `meta.properties`.
     pub directory_id: Option<Uuid>,
-    /// The replicas in it.
+    /// The replicas in the directory.
     pub partitions: Vec<FoundPartition>,
-    /// Replicas that were on their way here from other directories: they begin again.
+    /// The replicas whose move into this directory was interrupted, and must start over.
     pub arriving: Vec<(String, i32)>,
-    /// Replicas that have records by the checkpoints, and no folder or an emptied one.
+    /// The replicas that have records according to the checkpoints, but a missing or emptied
+    /// folder.
     pub absent: Vec<(String, i32)>,
     /// The `-stray` folders: topic id, partition and path.
     pub strays: Vec<(Uuid, i32, String)>,
@@ -45,14 +46,14 @@ pub struct LogDirContents {
     pub broken: Vec<String>,
 }
 
-/// A replica that was found.
+/// A replica's folder that was found in a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundPartition {
     /// The topic's name.
     pub topic: String,
     /// The partition's index.
     pub partition: i32,
-    /// From `partition.metadata`, if it is there and can be read.
+    /// The topic id from `partition.metadata`, if that file exists and can be read.
     pub topic_id: Option<Uuid>,
 }
 
@@ -123,8 +124,9 @@ pub fn open<S: LogStore>(store: &mut S, path: &str) -> Result<LogDirContents, Lo
     Ok(contents)
 }
 
-/// Goes by the recovery points, which are written anew as soon as a partition is deleted. A folder
-/// that was never synced may be empty after a power loss, whatever its high watermark.
+/// Lists as absent the replicas whose records are missing. It relies on the recovery points, which
+/// are rewritten as soon as a partition is deleted. A folder that was never synced may be empty
+/// after a power loss, whatever its high watermark.
 fn note_absent<S: LogStore>(
     store: &mut S,
     path: &str,
@@ -149,14 +151,15 @@ fn note_absent<S: LogStore>(
     }
 }
 
-/// The first segment mostly begins at the log start offset, which spares a listing.
+/// Tells whether a folder has a segment. It first tries the file at the log start offset, which
+/// usually saves a listing.
 fn has_segment<S: LogStore>(store: &mut S, folder: &str, log_start_offset: i64) -> bool {
     let first = format!("{folder}/{}", file_names::with_offset(log_start_offset, LOG_SUFFIX));
     store.modified_ms(&first).is_some()
         || store.list(folder).map_or(true, |files| files.iter().any(|file| file.name.contains(LOG_SUFFIX)))
 }
 
-/// The partition whose folder got a `-delete` or `-stray` name.
+/// Parses the topic and partition from a `-delete` or `-stray` folder name.
 fn renamed_from(name: &str) -> Option<(String, i32)> {
     match DirName::parse(name.rsplit_once('.')?.0) {
         DirName::Partition { topic, partition } => Some((topic, partition)),
@@ -171,7 +174,7 @@ fn is_of_a_log(name: &str) -> bool {
     file_names::offset_of(stem, "").is_some() || fixed.iter().any(|fixed| name.starts_with(fixed))
 }
 
-/// The broker's epoch in a directory's clean-shutdown file, if that is there and names one.
+/// Reads the broker epoch from a directory's clean-shutdown file; `None` if it is missing.
 #[doc(hidden)]
 pub fn clean_shutdown_epoch<S: LogStore>(store: &mut S, path: &str) -> Option<i64> {
     let text = store.read(&format!("{path}/{CLEAN_SHUTDOWN_FILE}")).ok()?;
@@ -181,7 +184,7 @@ pub fn clean_shutdown_epoch<S: LogStore>(store: &mut S, path: &str) -> Option<i6
     number.get(..end)?.parse().ok()
 }
 
-/// The text of the clean-shutdown file. `broker_epoch` is −1 when it is not known.
+/// Returns the text of the clean-shutdown file. `broker_epoch` is −1 when it is not known.
 pub fn clean_shutdown_text(broker_epoch: i64) -> String {
     format!(r#"{{"version":0,"brokerEpoch":{broker_epoch}}}"#)
 }

@@ -6,7 +6,7 @@ use super::error::LogError;
 use super::store::LogStore;
 use crate::record::{BATCH_HEADER_SIZE, Batch, BatchError, BatchHeader};
 
-/// A walk over the batches of a file.
+/// A sequential reader of the batches in one `.log` file, without its log or indexes.
 #[derive(Clone, Debug)]
 pub struct LogFile<F> {
     path: String,
@@ -23,22 +23,21 @@ impl<F: Clone> LogFile<F> {
         Ok(Self { path: path.to_owned(), file, len, position: 0 })
     }
 
-    /// Bytes in the file.
+    /// Returns the size of the file in bytes.
     pub fn len(&self) -> u64 {
         self.len
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Where the next batch begins.
+    /// Returns the byte position of the next batch.
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// The next batch and its position; `None` at the end. The checksum is the caller's to check.
+    /// Returns the next batch and its position; `None` at the end. Does not verify the checksum.
     ///
     /// Errors: [`LogError::Corrupt`] where no whole batch is; asking again gives the same error.
     pub fn next<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<Option<(u64, Batch)>, LogError> {

@@ -28,12 +28,12 @@ pub struct Inode(pub u64);
 pub struct MemoryStore {
     nodes: RedBlackTreeMapSync<Arc<str>, Node>,
     files: RedBlackTreeMapSync<u64, Content>,
-    /// What of them outlives a loss of power.
+    /// The content of each file that survives a power loss.
     kept: RedBlackTreeMapSync<u64, Content>,
     next_inode: u64,
 }
 
-/// What a path names.
+/// The directory or file at a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Node {
     Directory,
@@ -55,29 +55,28 @@ pub struct MemorySlice {
 }
 
 impl Content {
-    /// A file of these bytes.
+    /// Creates the content of a file with these bytes.
     pub fn from_bytes(bytes: &[u8]) -> Self {
         let mut content = Self::default();
         content.append(bytes);
         content
     }
 
-    /// Bytes in all.
+    /// Returns the size in bytes.
     pub fn len(&self) -> u64 {
         self.len
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The page at `index`, counted from 0.
+    /// Returns the page at `index`, counted from 0; `None` past the end.
     pub fn page(&self, index: usize) -> Option<&Bytes> {
         self.pages.get(index)
     }
 
-    /// How many pages there are.
+    /// Returns the number of pages.
     pub fn pages(&self) -> usize {
         self.pages.len()
     }
@@ -161,7 +160,7 @@ impl Content {
         filled
     }
 
-    /// A copy of a range; shorter where the file ends.
+    /// Copies a range of bytes, or as much of it as the file has.
     pub fn bytes(&self, range: Range<u64>) -> Bytes {
         let end = range.end.min(self.len);
         let len = usize::try_from(end.saturating_sub(range.start)).unwrap_or(0);
@@ -172,51 +171,50 @@ impl Content {
     }
 }
 
-/// The page that a position is on, and where on it.
+/// Returns the index of the page that holds `position`, and the position within that page.
 fn page_of(position: u64) -> (usize, usize) {
     let (page, within) = (position.div_euclid(4096), position.rem_euclid(4096));
     (usize::try_from(page).unwrap_or(usize::MAX), usize::try_from(within).unwrap_or(0))
 }
 
 impl MemorySlice {
-    /// Its bytes, copied out of the pages.
+    /// Copies the slice's bytes out of the pages.
     pub fn bytes(&self) -> Bytes {
         self.content.bytes(self.range.clone())
     }
 
-    /// How many there are.
+    /// Returns the size in bytes.
     pub fn len(&self) -> u64 {
         self.range.end.saturating_sub(self.range.start)
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.range.is_empty()
     }
 }
 
 impl MemoryStore {
-    /// An empty file system.
+    /// Creates an empty file system.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Every path with what it names, sorted.
+    /// Returns every path with its directory or file, sorted by path.
     pub fn nodes(&self) -> impl Iterator<Item = (&str, Node)> {
         self.nodes.iter().map(|(path, node)| (&**path, *node))
     }
 
-    /// What a path names.
+    /// Returns the directory or file at `path`, if there is one.
     pub fn node(&self, path: &str) -> Option<Node> {
         self.nodes.get(path).copied()
     }
 
-    /// A file's present content.
+    /// Returns a file's current content; `None` if it was removed.
     pub fn content(&self, inode: Inode) -> Option<&Content> {
         self.files.get(&inode.0)
     }
 
-    /// A file's present content, by path.
+    /// Returns the current content of the file at `path`, if there is one.
     pub fn content_at(&self, path: &str) -> Option<&Content> {
         match self.nodes.get(path)? {
             Node::File(inode) => self.content(*inode),
@@ -224,7 +222,7 @@ impl MemoryStore {
         }
     }
 
-    /// An empty store whose files will be others than all there were (for simulated disks).
+    /// Returns an empty store that reuses none of this store's inodes (for simulated disks).
     pub fn emptied(&self) -> Self {
         Self { next_inode: self.next_inode, ..Self::default() }
     }
@@ -235,7 +233,7 @@ impl MemoryStore {
         self.next_inode = self.next_inode.max(inode.0.saturating_add(1));
     }
 
-    /// Makes a path name something (for simulated disks).
+    /// Sets the directory or file at `path`, or removes the name for `None` (for simulated disks).
     pub fn set_node(&mut self, path: &str, node: Option<Node>) {
         match node {
             Some(node) => self.nodes.insert_mut(path.into(), node),
@@ -245,7 +243,7 @@ impl MemoryStore {
         }
     }
 
-    /// The files below a directory.
+    /// Returns the files below a directory, at any depth.
     pub fn files_below(&self, directory: &str) -> impl Iterator<Item = Inode> {
         self.below(directory).filter_map(|(_, node)| match node {
             Node::File(inode) => Some(*inode),
@@ -253,15 +251,15 @@ impl MemoryStore {
         })
     }
 
-    /// From now on this much of a file outlives a loss of power.
+    /// Records `content` as the version of a file that survives a power loss.
     pub fn keep(&mut self, inode: Inode, content: Content) {
         if self.files.contains_key(&inode.0) {
             self.kept.insert_mut(inode.0, content);
         }
     }
 
-    /// The power is lost: there is what was [kept](Self::keep). How many files have another length
-    /// now.
+    /// Simulates a power loss: resets every file to the content that was [kept](Self::keep).
+    /// Returns the number of files whose length changed.
     pub fn forget(&mut self) -> u64 {
         let kept = |inode: &u64| self.kept.get(inode).cloned().unwrap_or_default();
         let files: Vec<_> = self.files.iter().map(|(inode, was)| (*inode, was.len(), kept(inode))).collect();

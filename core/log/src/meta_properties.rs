@@ -11,7 +11,7 @@ use super::store::{LogStore, StoreError};
 /// The file's name.
 pub const META_PROPERTIES: &str = "meta.properties";
 
-/// What the file says.
+/// The contents of a log directory's `meta.properties`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
     /// `cluster.id`.
@@ -23,7 +23,7 @@ pub struct MetaProperties {
 }
 
 impl MetaProperties {
-    /// The file's text, as version 1.
+    /// Returns the file's text, in version 1.
     pub fn to_text(&self) -> String {
         let mut text = format!("cluster.id={}\n", self.cluster_id);
         if let Some(directory_id) = self.directory_id {

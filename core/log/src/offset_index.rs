@@ -1,7 +1,7 @@
 //! `.index`: offset → position, one entry about every `index.interval.bytes`.
 //!
-//! An entry is 8 bytes: the offset relative to the segment's base offset and the position of the
-//! batch that it is the last offset of, both unsigned for what they mean and `i32` on the disk.
+//! An entry is 8 bytes: a batch's last offset relative to the segment's base offset, and the
+//! batch's byte position. Both are `i32` on disk, and never negative.
 
 use super::index_file::IndexFile;
 use super::store::{LogStore, StoreError};
@@ -12,7 +12,7 @@ pub const OFFSET_INDEX_ENTRY_SIZE: usize = 8;
 /// An entry: the batch at `position` ends with `offset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetPosition {
-    /// Absolute.
+    /// The batch's last offset: absolute, not relative to the segment.
     pub offset: i64,
     /// Bytes from the start of the segment.
     pub position: u64,
@@ -26,7 +26,7 @@ pub struct OffsetIndex<F> {
 }
 
 impl<F: Clone> OffsetIndex<F> {
-    /// An index over a file that holds `len` bytes; its entries are believed.
+    /// Opens an index over a file of `len` bytes, without checking its entries.
     pub fn open<S: LogStore<File = F>>(
         store: &mut S,
         file: F,
@@ -42,12 +42,12 @@ impl<F: Clone> OffsetIndex<F> {
         self.entries.file()
     }
 
-    /// How many entries there are.
+    /// Returns the number of entries, including buffered ones.
     pub fn entries(&self) -> u32 {
         self.entries.entries()
     }
 
-    /// Whether no entry fits below `segment.index.bytes`.
+    /// Tells whether another entry would exceed `segment.index.bytes`.
     pub fn is_full(&self, segment_index_bytes: u64) -> bool {
         u64::from(self.entries())
             >= segment_index_bytes.checked_div(OFFSET_INDEX_ENTRY_SIZE as u64).unwrap_or(0)
@@ -58,7 +58,7 @@ impl<F: Clone> OffsetIndex<F> {
         self.entries.reserve(store)
     }
 
-    /// Adds an entry; one that does not rise is left out.
+    /// Adds an entry, unless its offset is not above the last entry's.
     pub fn push(&mut self, offset: i64, position: u64) {
         let relative = u32::try_from(offset.saturating_sub(self.base_offset));
         let (Ok(relative), Ok(position)) = (relative, u32::try_from(position)) else { return };
@@ -71,17 +71,17 @@ impl<F: Clone> OffsetIndex<F> {
         self.last_offset = offset;
     }
 
-    /// Brings the file up to date. False if it was.
+    /// Writes the buffered entries to the file. Returns false if there were none.
     pub fn write_out<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<bool, StoreError> {
         self.entries.write_out(store)
     }
 
-    /// The newest entry.
+    /// Returns the last entry; `None` if the index is empty.
     pub fn last<S: LogStore<File = F>>(&self, store: &mut S) -> Result<Option<OffsetPosition>, StoreError> {
         Ok(self.entries.last(store)?.map(|entry| self.parse(entry)))
     }
 
-    /// The entry at `slot`, counted from 0.
+    /// Returns the entry at `slot`, counted from 0; `None` past the end.
     pub fn entry<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -90,8 +90,8 @@ impl<F: Clone> OffsetIndex<F> {
         Ok(self.entries.entry(store, slot)?.map(|entry| self.parse(entry)))
     }
 
-    /// Where to start looking for `offset`: the last entry at or below it, or the start of the
-    /// segment.
+    /// Returns the last entry at or below `offset`, or else the start of the segment. A search for
+    /// `offset` starts there.
     pub fn lookup<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -101,8 +101,8 @@ impl<F: Clone> OffsetIndex<F> {
         self.before(store, after)
     }
 
-    /// The last entry whose batch begins at or below `position`, and its slot; or the start of the
-    /// segment. `from` is a slot that is known to lie below.
+    /// Returns the slot and the entry of the last indexed batch that begins at or below `position`,
+    /// or else the start of the segment. `from` is a slot that is known to lie below.
     pub fn lookup_position<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -114,7 +114,7 @@ impl<F: Clone> OffsetIndex<F> {
         Ok((after.saturating_sub(1), self.before(store, after)?))
     }
 
-    /// Whether every entry is above the one before it.
+    /// Tells whether offsets and positions strictly increase from entry to entry.
     pub fn rises<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, StoreError> {
         self.entries.rises(store, |before, after| {
             let (before, after) = (self.parse(*before), self.parse(*after));
@@ -154,8 +154,8 @@ impl<F: Clone> OffsetIndex<F> {
     }
 }
 
-/// The entries in the bytes of an index file; a last, torn entry is left out. `base_offset` is in
-/// the file's name.
+/// Parses the entries of an index file, and ignores a torn last one. `base_offset` comes from the
+/// file's name.
 pub fn entries(bytes: &[u8], base_offset: i64) -> impl Iterator<Item = OffsetPosition> {
     bytes.as_chunks().0.iter().map(move |entry| parse(base_offset, *entry))
 }

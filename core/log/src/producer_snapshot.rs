@@ -17,14 +17,14 @@ use crate::{Log, LogStore};
 const VERSION: i16 = 1;
 const ENTRY_SIZE: usize = 46;
 
-/// The file's bytes, as Apache Kafka writes them.
+/// Encodes a snapshot as Apache Kafka does, with each producer's last batch only.
 pub fn encode(state: &ProducerState) -> Vec<u8> {
     encode_entries(state, false)
 }
 
 impl<S: LogStore> Log<S> {
-    /// Compaction and tiering can take a batch out of the local segments before its retry arrives,
-    /// so the snapshots of such logs have all the batches that may be in flight.
+    /// Encodes a snapshot for this log. A compacted or tiered log includes all batches that may be
+    /// in flight, since it can lose a batch from its local segments before the retry arrives.
     pub(crate) fn encode_snapshot(&self, state: &ProducerState) -> Vec<u8> {
         encode_entries(state, self.config.compact || self.is_tiered)
     }
@@ -62,7 +62,7 @@ fn encode_entries(state: &ProducerState, with_earlier_batches: bool) -> Vec<u8> 
     bytes
 }
 
-/// Why a file is no snapshot; shown in Apache Kafka's words.
+/// The reason why a snapshot file is invalid, displayed in Apache Kafka's words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SnapshotError {
     UnknownVersion(i16),
@@ -103,7 +103,7 @@ pub fn decode(bytes: &[u8], offset: i64) -> Option<ProducerState> {
     Some(state)
 }
 
-/// The producers in a file, in its order.
+/// Parses a snapshot file into producer ids and their entries, in the file's order.
 pub fn read(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, SnapshotError> {
     let (version, rest) = bytes.split_first_chunk::<2>().ok_or(SnapshotError::Malformed)?;
     let version = i16::from_be_bytes(*version);
@@ -129,7 +129,7 @@ pub fn read(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, SnapshotError> {
     entries.iter().map(|entry| producer(entry).ok_or(SnapshotError::Malformed)).collect()
 }
 
-/// Where the entries of a file begin, in bytes.
+/// Returns the byte positions at which a snapshot file's entries begin, without end.
 pub fn positions() -> impl Iterator<Item = u64> {
     // After version, checksum and count.
     (10_u64..).step_by(ENTRY_SIZE)

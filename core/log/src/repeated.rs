@@ -10,11 +10,12 @@ use super::producer_state::{BATCHES_MAX, BatchMetadata};
 use super::store::LogStore;
 use crate::record::{BatchHeader, decrement_sequence};
 
-/// Batches that one search reads, so that a sequence which is nowhere holds up no one for long.
+/// The most batches that one search reads, so that an unknown sequence cannot stall the shard.
 const SEARCHED_MAX: usize = 4_096;
 
 impl<S: LogStore> Log<S> {
-    /// The batch in the log that `header` repeats, if it is older than those that are remembered.
+    /// Searches the log for the batch that `header` repeats, among those older than the producer
+    /// state remembers. Returns `None` if it finds none.
     pub(super) fn find_repeated(
         &self,
         store: &mut S,

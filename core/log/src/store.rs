@@ -12,7 +12,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-/// Why a store refused. The partition or directory concerned decides what that costs.
+/// The error of a store operation. The partition or log directory decides on its consequences.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreError {
     /// No such file or directory.
@@ -25,23 +25,22 @@ pub enum StoreError {
     Io(String),
 }
 
-/// What [`LogStore::list`] says of an entry.
+/// A file or directory in the result of [`LogStore::list`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
     /// Name within its directory.
     pub name: String,
-    /// Whether it is itself a directory.
     pub is_dir: bool,
     /// Bytes; 0 for a directory.
     pub len: u64,
 }
 
-/// What a file system has, in bytes.
+/// The size and free space of a file system, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Volume {
-    /// All of it.
+    /// The total size in bytes.
     pub total: u64,
-    /// What this process may still take.
+    /// The free bytes that this process may use.
     pub usable: u64,
 }
 
@@ -50,54 +49,53 @@ pub trait LogStore: Debug {
     /// A logical handle: cheap, opened on demand through a bounded cache, following the file
     /// through renames.
     type File: Clone + Debug;
-    /// (inode, range): bytes of a file that stay readable when the file is truncated, renamed or
-    /// removed.
+    /// A range of a file, whose bytes stay readable when the file is truncated, renamed or removed.
     type Slice: Clone + Debug;
 
     /// Creates a directory and its parents; one that exists is fine.
     fn create_dir(&mut self, path: &str) -> Result<(), StoreError>;
-    /// The entries of a directory, sorted by name.
+    /// Lists the entries of a directory, sorted by name.
     fn list(&mut self, path: &str) -> Result<Vec<Entry>, StoreError>;
     /// Creates an empty file.
     fn create(&mut self, path: &str) -> Result<Self::File, StoreError>;
     /// Opens an existing file.
     fn open(&mut self, path: &str) -> Result<Self::File, StoreError>;
-    /// Bytes in the file.
+    /// Returns the size of the file in bytes.
     fn len(&mut self, file: &Self::File) -> Result<u64, StoreError>;
     /// Appends all parts or nothing: a short write is cut back before the error returns.
     fn append(&mut self, file: &Self::File, parts: &[IoSlice<'_>]) -> Result<(), StoreError>;
     /// Reads up to `into.len()` bytes at `at`; fewer only at the end of the file.
     fn read_at(&mut self, file: &Self::File, at: u64, into: &mut [u8]) -> Result<usize, StoreError>;
-    /// A slice of the file; `range` lies within its present length.
+    /// Returns a slice of the file. `range` must lie within its present length.
     fn slice(&mut self, file: &Self::File, range: Range<u64>) -> Result<Self::Slice, StoreError>;
-    /// The bytes of a slice, for transports that cannot send from a file (WebSocket, TLS, the
+    /// Reads the bytes of a slice, for transports that cannot send from a file (WebSocket, TLS, the
     /// simulated network).
     fn read_slice(&mut self, slice: &Self::Slice) -> Result<Bytes, StoreError>;
-    /// Cuts the file to `len`. Slices that are out keep their bytes.
+    /// Cuts the file to `len` bytes. Existing slices keep their bytes.
     fn truncate(&mut self, file: &Self::File, len: u64) -> Result<(), StoreError>;
     /// Renames a file or directory, replacing a file that is there.
     fn rename(&mut self, from: &str, to: &str) -> Result<(), StoreError>;
-    /// Removes a file, or a directory with all it holds. Slices that are out keep their bytes.
+    /// Removes a file, or a directory with all it holds. Existing slices keep their bytes.
     fn remove(&mut self, path: &str) -> Result<(), StoreError>;
 
-    /// As `remove`, but it may return sooner. The name must never be used again, and must be one
-    /// that the next start removes.
+    /// Removes a file or directory, but may return before it is gone. The name must never be used
+    /// again, and must be one that the next start removes.
     #[doc(hidden)]
     fn remove_in_background(&mut self, path: &str) -> Result<(), StoreError> {
         self.remove(path)
     }
 
-    /// The size and free space of a directory's volume; `None` if unknown.
+    /// Returns the size and free space of a directory's volume; `None` if unknown.
     fn volume(&self, _path: &str) -> Option<Volume> {
         None
     }
 
-    /// When a file was last written, in ms since 1970; `None` if unknown.
+    /// Returns a file's modification time in ms since 1970; `None` if unknown.
     fn modified_ms(&self, _path: &str) -> Option<i64> {
         None
     }
 
-    /// The whole of a small file (checkpoints, `meta.properties`).
+    /// Reads the whole of a small file (checkpoints, `meta.properties`).
     fn read(&mut self, path: &str) -> Result<Vec<u8>, StoreError> {
         let file = self.open(path)?;
         let len = usize::try_from(self.len(&file)?).map_err(|_| StoreError::Io("file too large".into()))?;
@@ -134,7 +132,7 @@ impl std::fmt::Display for StoreError {
 
 impl std::error::Error for StoreError {}
 
-/// Something to be made durable.
+/// A file or directory to sync.
 #[derive(Clone, Debug)]
 pub enum SyncTarget<S: LogStore> {
     /// A file's bytes.
@@ -147,7 +145,7 @@ pub enum SyncTarget<S: LogStore> {
     Tree(String),
 }
 
-/// How a sync ended.
+/// The result of a sync.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SyncOutcome {
     /// Everything asked for is on the disk.

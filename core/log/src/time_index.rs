@@ -12,9 +12,9 @@ pub const TIME_INDEX_ENTRY_SIZE: usize = 12;
 /// A timestamp in ms (−1: none) and an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampOffset {
-    /// ms since the epoch.
+    /// The timestamp in milliseconds since the epoch.
     pub timestamp: i64,
-    /// Absolute.
+    /// The offset: absolute, not relative to the segment.
     pub offset: i64,
 }
 
@@ -26,7 +26,7 @@ pub struct TimeIndex<F> {
 }
 
 impl<F: Clone> TimeIndex<F> {
-    /// An index over a file that holds `len` bytes; its entries are believed.
+    /// Opens an index over a file of `len` bytes, without checking its entries.
     pub fn open<S: LogStore<File = F>>(
         store: &mut S,
         file: F,
@@ -43,17 +43,17 @@ impl<F: Clone> TimeIndex<F> {
         self.entries.file()
     }
 
-    /// How many entries there are.
+    /// Returns the number of entries, including buffered ones.
     pub fn entries(&self) -> u32 {
         self.entries.entries()
     }
 
-    /// The newest entry; timestamp −1 when there is none.
+    /// Returns the last entry; its timestamp is −1 if the index is empty.
     pub fn last(&self) -> TimestampOffset {
         self.last
     }
 
-    /// Whether `segment.index.bytes` leaves room for the closing entry only.
+    /// Tells whether `segment.index.bytes` leaves room only for the entry that closes the segment.
     pub fn is_full(&self, segment_index_bytes: u64) -> bool {
         u64::from(self.entries()).saturating_add(1)
             >= segment_index_bytes.checked_div(TIME_INDEX_ENTRY_SIZE as u64).unwrap_or(0)
@@ -76,12 +76,12 @@ impl<F: Clone> TimeIndex<F> {
         self.last = entry;
     }
 
-    /// Brings the file up to date. False if it was.
+    /// Writes the buffered entries to the file. Returns false if there were none.
     pub fn write_out<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<bool, StoreError> {
         self.entries.write_out(store)
     }
 
-    /// The entry at `slot`, counted from 0.
+    /// Returns the entry at `slot`, counted from 0; `None` past the end.
     pub fn entry<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -90,7 +90,7 @@ impl<F: Clone> TimeIndex<F> {
         Ok(self.entries.entry(store, slot)?.map(|entry| self.parse(entry)))
     }
 
-    /// The last entry that is not newer than `timestamp`; (−1, base offset) when there is none.
+    /// Returns the last entry at or before `timestamp`; (−1, base offset) if there is none.
     pub fn lookup<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -105,7 +105,7 @@ impl<F: Clone> TimeIndex<F> {
         Ok(found.unwrap_or(TimestampOffset { timestamp: -1, offset: self.base_offset }))
     }
 
-    /// Whether every entry is newer than the one before it, and none goes back.
+    /// Tells whether timestamps strictly increase from entry to entry, and offsets never decrease.
     pub fn rises<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, StoreError> {
         self.entries.rises(store, |before, after| {
             let (before, after) = (self.parse(*before), self.parse(*after));
@@ -142,8 +142,8 @@ impl<F: Clone> TimeIndex<F> {
     }
 }
 
-/// The entries in the bytes of an index file; a last, torn entry is left out. `base_offset` is in
-/// the file's name.
+/// Parses the entries of an index file, and ignores a torn last one. `base_offset` comes from the
+/// file's name.
 pub fn entries(bytes: &[u8], base_offset: i64) -> impl Iterator<Item = TimestampOffset> {
     bytes.as_chunks().0.iter().map(move |entry| parse(base_offset, *entry))
 }

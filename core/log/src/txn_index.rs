@@ -15,16 +15,16 @@ pub const TXN_INDEX_ENTRY_SIZE: usize = 34;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTxn {
     pub producer_id: i64,
-    /// Its first record.
+    /// The offset of the transaction's first record.
     pub first_offset: i64,
-    /// Its marker.
+    /// The offset of the abort marker.
     pub last_offset: i64,
-    /// The last stable offset once it had ended.
+    /// The last stable offset just after the abort.
     pub last_stable_offset: i64,
 }
 
 impl AbortedTxn {
-    /// The entry's bytes.
+    /// Encodes the index entry.
     pub fn to_array(self) -> [u8; TXN_INDEX_ENTRY_SIZE] {
         let numbers = [self.producer_id, self.first_offset, self.last_offset, self.last_stable_offset];
         let mut entry = [0; TXN_INDEX_ENTRY_SIZE];
@@ -54,7 +54,7 @@ pub fn append<S: LogStore>(store: &mut S, file: &S::File, aborted: AbortedTxn) -
     store.append(file, &[IoSlice::new(&aborted.to_array())])
 }
 
-/// All entries, in the order of their markers; `None` if the file is not made of entries.
+/// Reads all entries, in the order of their markers; `None` if the file is malformed.
 pub fn read_all<S: LogStore>(store: &mut S, file: &S::File) -> Result<Option<Vec<AbortedTxn>>, StoreError> {
     let len = usize::try_from(store.len(file)?).unwrap_or(usize::MAX);
     let mut bytes = vec![0; len];
@@ -62,7 +62,7 @@ pub fn read_all<S: LogStore>(store: &mut S, file: &S::File) -> Result<Option<Vec
     Ok(entries(bytes.get(..read).unwrap_or_default()))
 }
 
-/// The entries in the bytes of an index file; `None` if they are not entries of a known version.
+/// Parses the entries of an index file; `None` for a torn entry or an unknown version.
 pub fn entries(bytes: &[u8]) -> Option<Vec<AbortedTxn>> {
     let (entries, rest) = bytes.as_chunks::<TXN_INDEX_ENTRY_SIZE>();
     rest.is_empty().then(|| entries.iter().map(AbortedTxn::from_array).collect())?

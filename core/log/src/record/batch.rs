@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::header::{ATTRIBUTES_OFFSET, BATCH_HEADER_SIZE, BatchHeader, crc32c};
 
-/// Why bytes are not a batch. All of them are CORRUPT_MESSAGE on the wire, except that an
+/// The reason why bytes are not a valid batch. Each is CORRUPT_MESSAGE on the wire, except that an
 /// incomplete batch at the end of a fetched buffer is normal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BatchError {
@@ -65,22 +65,22 @@ impl<'a> BatchView<'a> {
         &self.header
     }
 
-    /// The whole batch.
+    /// Returns the whole batch, with its header.
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
-    /// What follows the header: the records, compressed or not.
+    /// Returns the bytes after the header: the records, compressed or not.
     pub fn body(&self) -> &'a [u8] {
         self.bytes.get(BATCH_HEADER_SIZE..).unwrap_or_default()
     }
 
-    /// CRC-32C of the bytes that it covers.
+    /// Computes the batch's CRC-32C, from the attributes to the end.
     pub fn compute_crc(&self) -> u32 {
         crc32c(self.bytes.get(ATTRIBUTES_OFFSET..).unwrap_or_default())
     }
 
-    /// One pass over the bytes.
+    /// Verifies the stored checksum, in one pass over the bytes.
     pub fn check_crc(&self) -> Result<(), BatchError> {
         let computed = self.compute_crc();
         if computed == self.header.crc {
@@ -132,7 +132,7 @@ impl Batch {
         self.bytes
     }
 
-    /// What follows the header: the records, compressed or not.
+    /// Returns the bytes after the header: the records, compressed or not.
     pub fn body(&self) -> Bytes {
         self.bytes.slice(BATCH_HEADER_SIZE.min(self.bytes.len())..)
     }
@@ -141,7 +141,7 @@ impl Batch {
         BatchView { header: self.header, bytes: &self.bytes }
     }
 
-    /// One pass over the bytes.
+    /// Verifies the stored checksum, in one pass over the bytes.
     pub fn check_crc(&self) -> Result<(), BatchError> {
         self.view().check_crc()
     }
@@ -161,18 +161,18 @@ impl fmt::Debug for Batch {
     }
 }
 
-/// The batches of a buffer, in order, legacy messages converted. Ends after the first error; a
-/// batch that the buffer cuts off is [`BatchError::Incomplete`], which a fetch ignores.
+/// Iterates over the batches of a buffer, and converts legacy messages. Ends after the first error;
+/// a batch that the buffer cuts off is [`BatchError::Incomplete`], which a fetch ignores.
 pub fn batches(bytes: &Bytes) -> Batches {
     Batches { rest: bytes.clone() }
 }
 
-/// The batches of a borrowed buffer, in order; ends like [`batches`].
+/// Iterates over the batches of a borrowed buffer, in format v2 only. Ends after the first error.
 pub fn batch_views(bytes: &[u8]) -> BatchViews<'_> {
     BatchViews { rest: bytes }
 }
 
-/// See [`batches`].
+/// An iterator over the batches of a shared buffer; see [`batches`].
 #[derive(Clone, Debug)]
 pub struct Batches {
     rest: Bytes,
@@ -191,7 +191,7 @@ impl Iterator for Batches {
     }
 }
 
-/// See [`batch_views`].
+/// An iterator over the batches of a borrowed buffer; see [`batch_views`].
 #[derive(Clone, Debug)]
 pub struct BatchViews<'a> {
     rest: &'a [u8],

@@ -18,21 +18,21 @@ const RECORD_OVERHEAD_MAX: usize = 21;
 /// A header of a record that is appended: key and value.
 pub type HeaderRef<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// What all records of a batch share.
+/// The header fields and the compression of a batch that is being built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchOptions {
     pub base_offset: i64,
     pub partition_leader_epoch: i32,
     pub compression: Compression,
     pub timestamp_type: TimestampType,
-    /// ms; the largest timestamp of the batch if the type is LogAppendTime.
+    /// The append time in ms, which is the batch's largest timestamp under LogAppendTime.
     pub log_append_time: i64,
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub base_sequence: i32,
     pub is_transactional: bool,
     pub is_control: bool,
-    /// ms; takes the place of the base timestamp (KIP-534).
+    /// The delete horizon in ms, which takes the place of the base timestamp (KIP-534).
     pub delete_horizon_ms: Option<i64>,
 }
 
@@ -68,7 +68,7 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// What an estimate is multiplied with, since the real ratio may be worse.
+    /// The safety factor on a compressed size estimate, since the real ratio may be worse.
     const COMPRESSION_RATIO_MARGIN: f32 = 1.05;
 
     pub fn new(options: BatchOptions) -> Self {
@@ -90,7 +90,7 @@ impl BatchBuilder {
         Self { records: self.records, ..Self::new(options) }
     }
 
-    /// Appends a record at the next offset and answers that offset. `timestamp` is in ms.
+    /// Appends a record at the next offset and returns that offset. `timestamp` is in ms.
     pub fn append(
         &mut self,
         timestamp: i64,
@@ -106,7 +106,7 @@ impl BatchBuilder {
     /// Appends a record at an offset, which must be past all before it: compaction leaves gaps.
     ///
     /// # Panics
-    /// If the offset is not.
+    /// If `offset` is not above the batch's last offset.
     pub fn append_at<'h>(
         &mut self,
         offset: i64,
@@ -145,22 +145,22 @@ impl BatchBuilder {
         self.records_count
     }
 
-    /// The offset of the next record.
+    /// Returns the offset of the next record.
     pub fn next_offset(&self) -> i64 {
         self.last_offset.saturating_add(1)
     }
 
-    /// ms; [`NO_TIMESTAMP`] while there are no records.
+    /// Returns the largest timestamp in ms; [`NO_TIMESTAMP`] while there are no records.
     pub fn max_timestamp(&self) -> i64 {
         self.max_timestamp
     }
 
-    /// What its records are compressed with.
+    /// Returns the codec and level that the records will be compressed with.
     pub fn compression(&self) -> Compression {
         self.options.compression
     }
 
-    /// Bytes of the records before compression.
+    /// Returns the size of the records before compression.
     pub fn uncompressed_bytes(&self) -> usize {
         self.records.len()
     }
@@ -186,12 +186,13 @@ impl BatchBuilder {
         self.last_offset = last_offset;
     }
 
-    /// Output over input bytes that the producer has seen on this topic with this codec.
+    /// Sets the expected ratio of compressed to uncompressed bytes, as the producer has seen it on
+    /// this topic with this codec.
     pub fn set_estimated_compression_ratio(&mut self, ratio: f32) {
         self.compression_ratio = ratio;
     }
 
-    /// The size of the batch, exact without compression and an estimate with it.
+    /// Returns the size of the batch: exact without compression, and an estimate with it.
     pub fn estimated_size_in_bytes(&self) -> usize {
         let records = if self.options.compression.kind == CompressionType::None {
             self.records.len()
@@ -201,8 +202,8 @@ impl BatchBuilder {
         BATCH_HEADER_SIZE.saturating_add(records)
     }
 
-    /// Whether the batch, with this record, is estimated at no more than `batch_bytes_max`. An
-    /// empty batch takes any record.
+    /// Tells whether the batch, with this record, is estimated at no more than `batch_bytes_max`.
+    /// An empty batch takes any record.
     pub fn has_room_for(
         &self,
         batch_bytes_max: usize,
@@ -224,7 +225,7 @@ impl BatchBuilder {
         self.is_empty() || self.estimated_size_in_bytes().saturating_add(record) <= batch_bytes_max
     }
 
-    /// The header that the batch would have uncompressed, without length and checksum.
+    /// Returns the batch's header, without length and checksum.
     fn header(&self) -> BatchHeader {
         let options = &self.options;
         let attributes = Attributes::new(options.compression.kind, options.timestamp_type)
@@ -251,7 +252,7 @@ impl BatchBuilder {
         }
     }
 
-    /// The batch; no bytes if there are no records.
+    /// Compresses and encodes the batch. Returns no bytes if there are no records.
     ///
     /// # Panics
     /// If the batch has 2 GiB or more.
@@ -266,12 +267,12 @@ impl BatchBuilder {
     }
 }
 
-/// A batch of its header alone.
+/// Encodes a batch with this header and no records.
 pub(super) fn empty_batch(header: &BatchHeader) -> Bytes {
     seal(*header, vec![0; BATCH_HEADER_SIZE])
 }
 
-/// The most bytes that a batch of this one record can take, before compression.
+/// Returns the most bytes that a batch of this one record can take, before compression.
 pub fn estimate_size_upper_bound(
     key: Option<&[u8]>,
     value: Option<&[u8]>,
@@ -298,7 +299,7 @@ fn put_header(batch: &mut [u8], header: &BatchHeader) {
     }
 }
 
-/// A record without its length field.
+/// Returns the encoded size of a record without its length field.
 fn body_size<'h>(
     timestamp_delta: i64,
     offset_delta: i32,

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::builder::{BatchBuilder, BatchOptions};
 use super::compression::Compressors;
 
-/// What a control record says: the second number of its key.
+/// The type of a control record: the second number of its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ControlRecordType {
     /// A transaction was aborted (KIP-98).
@@ -52,7 +52,7 @@ impl ControlRecordType {
         })
     }
 
-    /// The key of a control record: version and type.
+    /// Encodes the key of a control record: version and type.
     pub fn key(self) -> [u8; 4] {
         let [a, b] = Self::KEY_VERSION.to_be_bytes();
         let [c, d] = self.id().to_be_bytes();
@@ -81,7 +81,7 @@ impl EndTxnMarker {
         if self.is_commit { ControlRecordType::Commit } else { ControlRecordType::Abort }
     }
 
-    /// The value of the record: version and coordinator epoch.
+    /// Encodes the value of the marker's record: version and coordinator epoch.
     pub fn value(&self) -> [u8; 6] {
         let [a, b] = Self::VALUE_VERSION.to_be_bytes();
         let [c, d, e, f] = self.coordinator_epoch.to_be_bytes();
@@ -100,7 +100,7 @@ impl EndTxnMarker {
         is_readable.then_some(Self { is_commit, coordinator_epoch: i32::from_be_bytes([c, d, e, f]) })
     }
 
-    /// A batch of this marker alone; `timestamp` is in ms.
+    /// Builds a control batch that holds only this marker. `timestamp` is in ms.
     pub fn batch(
         &self,
         producer_id: i64,
@@ -122,14 +122,14 @@ impl EndTxnMarker {
 }
 
 impl BatchBuilder {
-    /// An empty batch for control records of the quorum.
+    /// Starts an empty batch for control records of the quorum.
     pub fn control(base_offset: i64, partition_leader_epoch: i32) -> Self {
         let options =
             BatchOptions { base_offset, partition_leader_epoch, is_control: true, ..BatchOptions::default() };
         Self::new(options)
     }
 
-    /// Appends a control record and answers its offset. The value is the encoded message with its
+    /// Appends a control record and returns its offset. The value is the encoded message with its
     /// version before it.
     pub fn append_control(&mut self, timestamp: i64, kind: ControlRecordType, value: &[u8]) -> i64 {
         self.append(timestamp, Some(&kind.key()), Some(value), &[])

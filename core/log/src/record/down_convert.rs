@@ -13,9 +13,9 @@ use crate::crc::{CrcAlgorithm, checksum};
 /// Bytes of a message beside its key and value, at most.
 const OVERHEAD_MAX: usize = 34;
 
-/// The records from `offset` on as plain messages of this magic. They end before the one that would
-/// exceed `bytes_max`. The first is whole, and is compressed again if it fits only that way.
-/// Headers, which these formats do not have, are left out, and so are control batches.
+/// Converts the records from `offset` on to uncompressed messages of this magic, up to `bytes_max`.
+/// The first message is always whole, and is compressed again if it fits only that way. Drops
+/// control batches, and headers, which these formats do not have.
 pub fn down_convert(
     log: &Bytes,
     magic: i8,
@@ -29,7 +29,7 @@ pub fn down_convert(
             Ok(batch) if batch.is_control() => continue,
             Ok(batch) => batch,
             Err(BatchError::Incomplete { .. }) => break,
-            // An empty answer would have the consumer ask again for ever, without a word.
+            // With an empty response the consumer would retry for ever, and show no error.
             Err(_) if set.is_empty() => return Err(RecordError::Malformed { index: 0 }),
             Err(_) => break,
         };
@@ -56,7 +56,7 @@ pub fn down_convert(
     Ok(set.into())
 }
 
-/// One record in a wrapper, with the codec that every old client has.
+/// Encodes one record in a gzip wrapper, the codec that every old client has.
 fn wrapped(magic: i8, timestamp_type: TimestampType, record: Record, compressors: &Compressors) -> Vec<u8> {
     let (mut inner, mut packed, mut set) = (Vec::new(), Vec::new(), Vec::new());
     let offset = if magic == MAGIC_V0 { record.offset } else { 0 };

@@ -14,7 +14,7 @@ pub struct Entry {
     pub size: usize,
     /// The version of its format.
     pub magic: i8,
-    /// Of a batch; a legacy message has none that matter here.
+    /// The attributes of a batch; 0 for a legacy message.
     pub attributes: Attributes,
 }
 
@@ -23,12 +23,12 @@ pub struct Entry {
 pub enum CorruptEntry {
     /// Shorter than the smallest message.
     TooShort { size: i32 },
-    /// A format that there is not.
+    /// An unknown format version.
     Magic { magic: i8 },
 }
 
 impl fmt::Display for CorruptEntry {
-    /// In Kafka's words: clients see them.
+    /// Formats the error in Kafka's words, since clients see it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::TooShort { size } => {
@@ -39,12 +39,12 @@ impl fmt::Display for CorruptEntry {
     }
 }
 
-/// The entries of a buffer, in order. A truncated entry at the end is ignored.
+/// Iterates over the batches and legacy messages of a buffer. Ignores a truncated last one.
 pub fn entries(bytes: &[u8]) -> Entries<'_> {
     Entries { rest: bytes }
 }
 
-/// See [`entries`].
+/// An iterator over the batches and legacy messages of a buffer; see [`entries`].
 #[derive(Clone, Debug)]
 pub struct Entries<'a> {
     rest: &'a [u8],

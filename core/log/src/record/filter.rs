@@ -11,7 +11,7 @@ use super::records::{RecordError, RecordView, record_views};
 /// The result of filtering a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FilteredBatch {
-    /// All records stay, and the batch with its bytes.
+    /// All records stay, so the original bytes can be kept.
     Unchanged,
     /// Some records stay, or a delete horizon was set. Offsets stay what they were, gaps included.
     Rewritten(Bytes),
@@ -20,18 +20,19 @@ pub enum FilteredBatch {
     Empty(Bytes),
 }
 
-/// From when on the tombstones and markers of a batch may go (KIP-534).
+/// The rule for setting a batch's delete horizon: the time from which its tombstones and markers
+/// may be removed (KIP-534).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeleteHorizon {
-    /// ms; what to set in a batch that has none and keeps a tombstone.
+    /// The horizon in ms to set in a batch that has none and keeps a tombstone.
     pub new_ms: Option<i64>,
     /// The batch is a marker whose transaction has no records left: it gets a horizon too.
     pub is_marker_of_empty_transaction: bool,
 }
 
 impl Batch {
-    /// The batch with those of its records that `keep` wants. Records whose offsets do not rise, or
-    /// leave the batch, are malformed.
+    /// Filters the batch down to the records that `keep` accepts. Records whose offsets do not
+    /// rise, or lie outside the batch, are malformed.
     pub fn filter(
         &self,
         horizon: DeleteHorizon,
@@ -77,15 +78,15 @@ impl Batch {
 }
 
 impl Batch {
-    /// The batch without its records: what keeps a producer's last sequence and epoch, and the last
-    /// offset.
+    /// Returns an empty batch that preserves this one's last offset, and its producer's last
+    /// sequence and epoch.
     pub fn without_records(&self) -> Bytes {
         empty_batch(&without_records(self.header()))
     }
 }
 
 impl BatchOptions {
-    /// What a batch with this header was built with.
+    /// Returns the options that build a batch with this header.
     fn like(header: &BatchHeader) -> Self {
         let compression: CompressionType = header.compression().unwrap_or_default();
         Self {

@@ -6,11 +6,11 @@ use super::batch::BatchError;
 use super::compression::CompressionType;
 use crate::crc::{CrcAlgorithm, checksum};
 
-/// Base offset and length: what precedes the bytes that `batch_length` counts.
+/// The bytes of a batch's base offset and length, which `batch_length` does not count.
 pub const LOG_OVERHEAD: usize = 12;
-/// Where the magic is, in every version of the format.
+/// The byte position of the magic, in every version of the format.
 pub const MAGIC_OFFSET: usize = 16;
-/// A batch of format v2 without its records.
+/// The size in bytes of a batch of format v2 without its records.
 pub const BATCH_HEADER_SIZE: usize = 61;
 /// Everything before this byte is outside the checksum.
 pub(super) const ATTRIBUTES_OFFSET: usize = 21;
@@ -25,7 +25,7 @@ pub const NO_SEQUENCE: i32 = -1;
 pub const NO_TIMESTAMP: i64 = -1;
 pub const NO_PARTITION_LEADER_EPOCH: i32 = -1;
 
-/// What the timestamps of a batch mean: `message.timestamp.type`.
+/// The meaning of a batch's timestamps: `message.timestamp.type`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TimestampType {
     #[default]
@@ -48,7 +48,7 @@ impl Attributes {
         Self(compression.id()).with_timestamp_type(timestamp_type)
     }
 
-    /// `None` if the bits name no codec.
+    /// Returns the codec; `None` if the bits name an unknown one.
     pub const fn compression(self) -> Option<CompressionType> {
         CompressionType::from_id(self.0 & Self::COMPRESSION)
     }
@@ -69,8 +69,8 @@ impl Attributes {
         self.0 & Self::CONTROL != 0
     }
 
-    /// The base timestamp is the time from which tombstones and markers in the batch may be removed
-    /// (KIP-534).
+    /// Tells whether the base timestamp is a delete horizon: the time from which the batch's
+    /// tombstones and markers may be removed (KIP-534).
     pub const fn has_delete_horizon(self) -> bool {
         self.0 & Self::DELETE_HORIZON != 0
     }
@@ -123,9 +123,9 @@ pub struct BatchHeader {
     pub crc: u32,
     pub attributes: Attributes,
     pub last_offset_delta: i32,
-    /// ms; of the first record, or the delete horizon.
+    /// The first record's timestamp, or the delete horizon, in ms.
     pub base_timestamp: i64,
-    /// ms; the append time if the timestamp type is LogAppendTime.
+    /// The largest timestamp in ms; the append time under LogAppendTime.
     pub max_timestamp: i64,
     pub producer_id: i64,
     pub producer_epoch: i16,
@@ -174,7 +174,7 @@ impl BatchHeader {
         }
     }
 
-    /// The bytes of this header, with the checksum as it stands.
+    /// Encodes this header, without recomputing the checksum.
     pub fn to_array(&self) -> [u8; BATCH_HEADER_SIZE] {
         let mut h = [0; BATCH_HEADER_SIZE];
         h[0..8].copy_from_slice(&self.base_offset.to_be_bytes());
@@ -193,7 +193,7 @@ impl BatchHeader {
         h
     }
 
-    /// Header and records, log overhead included.
+    /// Returns the size of the whole batch, including its offset and length fields.
     pub fn size_in_bytes(&self) -> usize {
         LOG_OVERHEAD.saturating_add(usize::try_from(self.batch_length).unwrap_or(0))
     }
@@ -202,12 +202,12 @@ impl BatchHeader {
         self.base_offset.saturating_add(i64::from(self.last_offset_delta))
     }
 
-    /// The offset after the batch.
+    /// Returns the offset after the batch.
     pub fn next_offset(&self) -> i64 {
         self.last_offset().saturating_add(1)
     }
 
-    /// `None` if the bits name no codec.
+    /// Returns the codec; `None` if the attributes name an unknown one.
     pub fn compression(&self) -> Option<CompressionType> {
         self.attributes.compression()
     }
@@ -232,7 +232,7 @@ impl BatchHeader {
         self.producer_id > NO_PRODUCER_ID
     }
 
-    /// The sequence of the last record; [`NO_SEQUENCE`] if there is none.
+    /// Returns the sequence of the last record; [`NO_SEQUENCE`] if there is none.
     pub fn last_sequence(&self) -> i32 {
         if self.base_sequence == NO_SEQUENCE {
             NO_SEQUENCE
@@ -241,27 +241,27 @@ impl BatchHeader {
         }
     }
 
-    /// Time from which tombstones and markers in the batch may be removed, in ms, if the cleaner
-    /// has set one (KIP-534).
+    /// Returns the time in ms from which the batch's tombstones and markers may be removed, if the
+    /// cleaner has set one (KIP-534).
     pub fn delete_horizon_ms(&self) -> Option<i64> {
         self.attributes.has_delete_horizon().then_some(self.base_timestamp)
     }
 }
 
-/// Sequences wrap from the largest `i32` to 0.
+/// Adds to a sequence, wrapping from the largest `i32` to 0.
 pub fn increment_sequence(sequence: i32, increment: i32) -> i32 {
     const MODULUS: i64 = i32::MAX as i64 + 1;
     i64::from(sequence).saturating_add(i64::from(increment)).rem_euclid(MODULUS) as i32
 }
 
-/// The inverse of [`increment_sequence`].
+/// Subtracts from a sequence, wrapping from 0 to the largest `i32`.
 pub fn decrement_sequence(sequence: i32, decrement: i32) -> i32 {
     const MODULUS: i64 = i32::MAX as i64 + 1;
     i64::from(sequence).saturating_sub(i64::from(decrement)).rem_euclid(MODULUS) as i32
 }
 
-/// Size and, if it is there, magic of the entry at the start of `bytes`, of whatever version;
-/// `None` if not even the length is there.
+/// Reads the size and, if present, the magic of the entry at the start of `bytes`, in any format.
+/// Returns `None` if the bytes end before the length field does.
 fn log_entry_size(bytes: &[u8]) -> Result<Option<(usize, Option<i8>)>, BatchError> {
     let Some(&[.., a, b, c, d]) = bytes.first_chunk::<LOG_OVERHEAD>() else { return Ok(None) };
     let batch_length = i32::from_be_bytes([a, b, c, d]);

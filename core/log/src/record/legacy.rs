@@ -24,7 +24,7 @@ use super::validate::ValidationError;
 use super::varint::Cursor;
 use crate::crc::{CrcAlgorithm, checksum};
 
-/// Messages in one wrapper. Each takes 80 bytes of memory, and next to none compressed.
+/// The most messages in one wrapper. Each takes 80 bytes of memory, but almost none compressed.
 const WRAPPED_MAX: usize = 250_000;
 const COMPRESSION_MASK: u8 = 0x07;
 pub(super) const LOG_APPEND_TIME: u8 = 0x08;
@@ -33,7 +33,7 @@ pub(super) const LOG_APPEND_TIME: u8 = 0x08;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LegacyRecord {
     pub offset: i64,
-    /// ms; [`NO_TIMESTAMP`] in v0.
+    /// The timestamp in ms; [`NO_TIMESTAMP`] in v0.
     pub timestamp: i64,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
@@ -49,7 +49,7 @@ pub struct MessageSet {
     pub timestamp_type: TimestampType,
 }
 
-/// Why bytes are not a legacy message set.
+/// The reason why bytes are not a valid legacy message set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LegacyError {
     /// A size, a length or the magic is impossible.
@@ -86,8 +86,8 @@ pub fn message_set(bytes: &Bytes, compressors: &Compressors) -> Result<MessageSe
     read_set(bytes, Inner::SameFormat, compressors)
 }
 
-/// [`message_set`] for an entry of a log. An early cleaner of Kafka's could put messages into
-/// a wrapper of the other format (KAFKA-4298).
+/// Reads a stored entry like [`message_set`], but accepts messages in a wrapper of the other
+/// format, which an early cleaner of Kafka's could write (KAFKA-4298).
 pub(super) fn stored_set(bytes: &Bytes, compressors: &Compressors) -> Result<MessageSet, LegacyError> {
     read_set(bytes, Inner::EitherFormat, compressors)
 }
@@ -176,7 +176,7 @@ struct Message {
 }
 
 impl Message {
-    /// `None` if the bytes end before the message does.
+    /// Reads one message; `None` if the bytes end before it does.
     fn read(bytes: &Bytes) -> Result<Option<Self>, LegacyError> {
         let mut cursor = Cursor::new(bytes);
         let (Some(offset), Some(size)) = (cursor.array(), cursor.array()) else { return Ok(None) };

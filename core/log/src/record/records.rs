@@ -15,7 +15,7 @@ use super::{Batch, BatchHeader, HeaderRef, TimestampType};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
     pub offset: i64,
-    /// ms; the append time of the batch if its timestamp type is LogAppendTime.
+    /// The timestamp in ms; the batch's append time under LogAppendTime.
     pub timestamp: i64,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
@@ -31,13 +31,13 @@ pub struct Header {
 }
 
 impl Header {
-    /// The key as clients see it.
+    /// Returns the key as text, with invalid UTF-8 replaced.
     pub fn key_text(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.key)
     }
 }
 
-/// Why the body of a batch is not what its header says.
+/// The reason why the records of a batch cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordError {
     /// A record, its key, value or a header runs over the end of what holds it, or a number is too
@@ -132,12 +132,12 @@ impl<'a> RecordView<'a> {
         })
     }
 
-    /// The offset, given the header of the batch.
+    /// Returns the record's absolute offset, given its batch's header.
     pub fn offset(&self, header: &BatchHeader) -> i64 {
         header.base_offset.saturating_add(i64::from(self.offset_delta))
     }
 
-    /// The timestamp in ms, given the header of the batch.
+    /// Returns the record's timestamp in ms, given its batch's header.
     pub fn timestamp(&self, header: &BatchHeader) -> i64 {
         match header.timestamp_type() {
             TimestampType::LogAppendTime => header.max_timestamp,
@@ -146,14 +146,14 @@ impl<'a> RecordView<'a> {
     }
 }
 
-/// The records of an uncompressed body, as many as `records_count` says; after them the body must
-/// be over. Ends after the first error.
+/// Iterates over the records of an uncompressed body, which must hold exactly `records_count`. Ends
+/// after the first error.
 pub fn record_views(body: &[u8], records_count: i32) -> RecordViews<'_> {
     RecordViews { cursor: Cursor::new(body), declared: records_count, found: 0, ended: false }
 }
 
-/// The index of the first record that is malformed, of a body that breaks off: what breaks off with
-/// it is none.
+/// Returns the index of the first malformed record in a truncated body, if any. The record that is
+/// cut off does not count.
 pub(super) fn malformed_record(body: &[u8]) -> Option<u32> {
     let mut cursor = Cursor::new(body);
     for index in 0.. {
@@ -169,7 +169,7 @@ pub(super) fn malformed_record(body: &[u8]) -> Option<u32> {
     None
 }
 
-/// See [`record_views`].
+/// An iterator over the borrowed records of a batch's body; see [`record_views`].
 #[derive(Clone, Debug)]
 pub struct RecordViews<'a> {
     cursor: Cursor<'a>,
@@ -207,12 +207,12 @@ impl<'a> Iterator for RecordViews<'a> {
 }
 
 impl Batch {
-    /// The body as records: itself, or decompressed within the compressors' bounds.
+    /// Returns the encoded records, decompressed if necessary within the compressors' limits.
     pub fn uncompressed_body(&self, compressors: &Compressors) -> Result<Bytes, RecordError> {
         uncompressed_body(self.header(), &self.body(), compressors)
     }
 
-    /// The records, in order. Ends after the first error. The checksum is the caller's to check.
+    /// Iterates over the records, and ends after the first error. Does not verify the checksum.
     pub fn records(&self, compressors: &Compressors) -> Result<Records, RecordError> {
         let body = self.uncompressed_body(compressors)?;
         Ok(Records { header: *self.header(), body, position: 0, found: 0, ended: false })

@@ -4,15 +4,15 @@
 use super::header::{ATTRIBUTES_OFFSET, BATCH_HEADER_SIZE, BatchHeader, TimestampType, crc32c};
 
 impl BatchHeader {
-    /// The bytes of the header with the offset and the epoch that the leader assigns. Both are
-    /// outside the checksum.
+    /// Encodes the header with the offset and the epoch that the leader assigns. Both are outside
+    /// the checksum.
     pub fn stamped(&self, base_offset: i64, partition_leader_epoch: i32) -> [u8; BATCH_HEADER_SIZE] {
         Self { base_offset, partition_leader_epoch, ..*self }.to_array()
     }
 
-    /// The header with another timestamp type and largest timestamp (ms), and with the checksum
-    /// that the batch then has. The body is not read: a change in the first bytes moves a CRC by
-    /// what it does to those bytes, shifted by the length of the rest.
+    /// Returns the header with another timestamp type and largest timestamp (ms), and the matching
+    /// checksum. The body is not read: a CRC is linear, so the new one follows from the header's
+    /// change and the body's length.
     #[must_use]
     pub fn with_max_timestamp(&self, timestamp_type: TimestampType, max_timestamp: i64) -> Self {
         let attributes = self.attributes.with_timestamp_type(timestamp_type);
@@ -26,7 +26,7 @@ impl BatchHeader {
     }
 }
 
-/// Checksum of the part of the header that the batch's checksum covers.
+/// Computes the CRC-32C of the part of the header that the batch's checksum covers.
 fn header_crc(header: &BatchHeader) -> u32 {
     crc32c(&header.to_array()[ATTRIBUTES_OFFSET..])
 }
@@ -51,13 +51,14 @@ const BYTE_POWERS: [u32; 64] = {
     powers
 };
 
-/// What a difference between two checksums becomes when both are continued over the same bytes.
+/// Returns the XOR of two checksums after both are continued over the same `bytes` bytes, given
+/// their XOR before.
 fn followed_by_zeros(difference: u32, bytes: u64) -> u32 {
     let powers = BYTE_POWERS.iter().enumerate().filter(|(index, _)| bytes >> index & 1 != 0);
     powers.fold(difference, |product, (_, &power)| multiply(power, product))
 }
 
-/// The product of two polynomials over GF(2), modulo CRC-32C's.
+/// Multiplies two polynomials over GF(2), modulo CRC-32C's polynomial.
 const fn multiply(left: u32, mut right: u32) -> u32 {
     let mut product = 0;
     let mut bit = ONE;

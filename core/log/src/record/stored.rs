@@ -14,13 +14,13 @@ use super::{
 const MESSAGE_ATTRIBUTES: u8 = 0x0f;
 
 impl BatchHeader {
-    /// [`BatchHeader::read`] that also reads the head of a legacy message, as a batch of one
-    /// record. A compressed one names its last offset only: the records before it look like a gap.
+    /// Reads a batch's header, or a legacy message's as a batch of one record. A compressed message
+    /// names only its last offset, so the records before it look like a gap.
     pub fn read_stored(bytes: &[u8]) -> Result<Self, BatchError> {
         Self::read(bytes).or_else(|error| message_header(bytes).ok_or(error))
     }
 
-    /// Whether it is the head of a message of format v0 or v1.
+    /// Tells whether this header is of a message of format v0 or v1.
     pub fn is_legacy(&self) -> bool {
         self.magic < MAGIC_V2
     }
@@ -67,7 +67,8 @@ fn message_header(bytes: &[u8]) -> Option<BatchHeader> {
 }
 
 impl Batch {
-    /// [`Batch::read`] that converts a legacy message, and says how many bytes the entry took.
+    /// Reads a batch, or converts a legacy message to one. Also returns the entry's stored size in
+    /// bytes.
     pub fn read_stored(bytes: &Bytes) -> Result<(Self, usize), BatchError> {
         let error = match Self::read(bytes) {
             Ok(batch) => {
@@ -85,7 +86,8 @@ impl Batch {
     }
 }
 
-/// One message, or one wrapper, as a batch with the same offsets, timestamps and codec.
+/// Converts one message or wrapper to a batch with the same offsets, timestamps and codec. Returns
+/// `None` if it is malformed.
 fn convert(message: &Bytes) -> Option<Batch> {
     let compressors = Compressors::default();
     let set = legacy::stored_set(message, &compressors).ok()?;
@@ -108,7 +110,7 @@ fn convert(message: &Bytes) -> Option<Batch> {
     Batch::read(&builder.build(&compressors)).ok()
 }
 
-/// A piece of a log with its legacy messages converted; `None` if it has none.
+/// Converts the legacy messages in a piece of a log to batches; `None` if it has none.
 pub fn up_convert(log: &[u8]) -> Result<Option<Vec<u8>>, BatchError> {
     if entries(log).map_while(Result::ok).all(|entry| entry.magic == MAGIC_V2) {
         return Ok(None);

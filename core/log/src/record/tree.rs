@@ -24,8 +24,8 @@ const HEADER: [(&str, usize); 13] = [
     ("recordsCount", 4),
 ];
 
-/// The batches in a range of a frame, as far as they are whole. Of compressed ones the records stay
-/// as they are.
+/// Returns a tree of fields for each whole batch in a range of a frame. Compressed records are not
+/// decoded.
 pub fn batch_tree(frame: &[u8], range: Range<usize>) -> Vec<Node> {
     let mut nodes = Vec::new();
     let mut at = range.start;
@@ -60,13 +60,13 @@ fn fields(batch: &BatchView<'_>, mut at: usize) -> Vec<Node> {
     nodes
 }
 
-/// Big-endian, with its sign.
+/// Decodes a signed big-endian number.
 fn number(bytes: &[u8]) -> i64 {
     let is_negative = bytes.first().is_some_and(|first| first & 0x80 != 0);
     bytes.iter().fold(if is_negative { -1 } else { 0 }, |number, byte| number << 8 | i64::from(*byte))
 }
 
-/// The record that begins at `at`, where the cursor stands.
+/// Reads the record at the cursor as a tree. `at` is its position in the frame.
 fn record(cursor: &mut Cursor<'_>, at: usize) -> Option<Node> {
     let mut reader = Reader { before: cursor.rest().len(), at, cursor: *cursor, nodes: Vec::new() };
     reader.read("length", |cursor| cursor.varint().map(|length| length.to_string()))?;
@@ -89,7 +89,7 @@ fn record(cursor: &mut Cursor<'_>, at: usize) -> Option<Node> {
     Some(Node { name: "record".to_owned(), range, value: String::new(), children: reader.nodes })
 }
 
-/// Bytes behind their length.
+/// Reads length-prefixed bytes as quoted text, or as `null`.
 fn text(cursor: &mut Cursor<'_>) -> Option<String> {
     let bytes = cursor.nullable_bytes()?;
     Some(bytes.map_or_else(|| "null".to_owned(), |bytes| format!("{:?}", String::from_utf8_lossy(bytes))))

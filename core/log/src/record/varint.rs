@@ -6,7 +6,7 @@ const VARINT_BYTES_MAX: u32 = 5;
 /// The most bytes that a varint of 64 bits takes.
 const VARLONG_BYTES_MAX: u32 = 10;
 
-/// A cursor over borrowed bytes. Every read answers `None` when the bytes end or a number is too
+/// A cursor over borrowed bytes. Every read returns `None` when the bytes end or a number is too
 /// long.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cursor<'a> {
@@ -45,13 +45,13 @@ impl<'a> Cursor<'a> {
         Some(byte)
     }
 
-    /// A length that the remaining bytes can hold.
+    /// Reads a varint length; `None` if it is negative or exceeds the remaining bytes.
     #[inline]
     pub fn length(&mut self) -> Option<usize> {
         usize::try_from(self.varint()?).ok().filter(|&length| length <= self.rest.len())
     }
 
-    /// Bytes after their length; a negative length is null.
+    /// Reads a varint length and that many bytes. A negative length gives `Some(None)`, for null.
     #[inline]
     pub fn nullable_bytes(&mut self) -> Option<Option<&'a [u8]>> {
         match usize::try_from(self.varint()?) {
@@ -94,7 +94,7 @@ pub(super) fn put_varlong(into: &mut Vec<u8>, value: i64) {
     put_unsigned(into, (value.wrapping_shl(1) ^ (value >> 63)) as u64);
 }
 
-/// Length and bytes; -1 for null.
+/// Writes a varint length and the bytes; the length is -1 for null.
 pub(super) fn put_nullable_bytes(into: &mut Vec<u8>, bytes: Option<&[u8]>) {
     match bytes {
         Some(bytes) => {
@@ -117,8 +117,8 @@ pub(super) fn nullable_bytes_len(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(1, |bytes| varint_len(length_i32(bytes)).saturating_add(bytes.len()))
 }
 
-/// Nothing of 2 GiB or more fits into a batch, whose own length is an `i32`: such a length is cut
-/// here and the batch refused by its size.
+/// Returns the length, capped at `i32::MAX`. A batch with anything that large is refused for its
+/// size anyway.
 pub(super) fn length_i32(bytes: &[u8]) -> i32 {
     i32::try_from(bytes.len()).unwrap_or(i32::MAX)
 }

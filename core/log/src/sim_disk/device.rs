@@ -18,7 +18,7 @@ use crate::store::Entry;
 use crate::store::SyncTarget;
 use crate::{LogStore, StoreError};
 
-/// What a power loss did.
+/// The numbers of files and directory changes that a power loss affected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Losses {
     /// Files that ended up with other bytes than were written last.
@@ -37,7 +37,7 @@ impl std::ops::AddAssign for Losses {
 /// A directory by identity: it stays the same directory through renames. 0 is the root.
 type DirectoryId = u64;
 
-/// What a name in a directory stands for.
+/// The file or directory that a name in a directory refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Child {
     File(Inode),
@@ -65,7 +65,7 @@ pub struct Device {
     durable_directories: BTreeMap<DirectoryId, BTreeMap<String, Child>>,
     /// Each file's durable content, with the number of the sync that wrote it.
     durable_files: BTreeMap<u64, (u64, Content)>,
-    /// What failed syncs were to write.
+    /// The content that failed syncs should have written, by inode. Later syncs skip those pages.
     forsaken: BTreeMap<u64, Content>,
 }
 
@@ -78,19 +78,19 @@ pub struct PendingSync {
 }
 
 impl PendingSync {
-    /// Whether it covers files.
+    /// Tells whether the sync covers any file.
     pub fn has_files(&self) -> bool {
         !self.files.is_empty()
     }
 
-    /// Whether it covers directories.
+    /// Tells whether the sync covers any directory.
     pub fn has_directories(&self) -> bool {
         !self.directories.is_empty()
     }
 }
 
 impl Device {
-    /// An empty device.
+    /// Creates an empty device.
     pub fn new() -> Self {
         Self { next_directory: 1, ..Self::default() }
     }
@@ -100,7 +100,7 @@ impl Device {
         Self { cache: self.cache.clone(), ..Self::new() }
     }
 
-    /// An empty device on which a directory was made long ago.
+    /// Creates a device that holds one empty, durable directory.
     pub fn with_directory(path: &str) -> Self {
         let mut disk = Self::new();
         // The path names no file: there are none.
@@ -142,8 +142,8 @@ impl Device {
         }
     }
 
-    /// Applies the changes that `keep` lets through, in order, and forgets the others that `drop`
-    /// names.
+    /// Makes the directory changes that `durable` accepts durable, in order. The others stay in the
+    /// journal.
     fn settle(&mut self, mut durable: impl FnMut(u64, DirectoryId) -> bool) {
         let journal = std::mem::take(&mut self.journal);
         for (number, directory, change) in journal {
@@ -185,7 +185,7 @@ impl Device {
         pending
     }
 
-    /// A sync has ended: what it covered is durable.
+    /// Completes a sync, which makes the writes that it covered durable.
     pub fn make_durable(&mut self, pending: PendingSync) {
         let PendingSync { number, files, directories } = pending;
         for (inode, mut content) in files {
@@ -200,7 +200,7 @@ impl Device {
         self.settle(|changed, directory| changed < number && directories.contains(&directory));
     }
 
-    /// What a file holds after the power has come back.
+    /// Draws the content that a file has after a power loss.
     fn survives(&self, inode: Inode, rng: &mut Rng) -> Content {
         let durable =
             self.durable_files.get(&inode.0).map(|(_, content)| content.clone()).unwrap_or_default();
@@ -251,7 +251,7 @@ struct Rebuilt {
     damaged: u64,
 }
 
-/// `new` without the pages that are as in `forsaken`: those are as in `old`.
+/// Returns `new`, with each page that equals `forsaken`'s replaced by `old`'s.
 fn without(new: &Content, forsaken: &Content, old: &Content) -> Content {
     let mut kept = new.clone();
     for index in (0..new.pages()).filter(|index| new.page(*index) == forsaken.page(*index)) {
@@ -263,7 +263,7 @@ fn without(new: &Content, forsaken: &Content, old: &Content) -> Content {
     kept
 }
 
-/// A file's content after a power loss, given its durable (`old`) and cached (`new`) content.
+/// Draws a file's content after a power loss, given its durable (`old`) and cached (`new`) content.
 fn torn(old: &Content, new: &Content, rng: &mut Rng) -> Content {
     if new.len() <= old.len() {
         return if rng.chance(1, 2) { new.clone() } else { old.clone() };
@@ -290,7 +290,7 @@ fn torn(old: &Content, new: &Content, rng: &mut Rng) -> Content {
 }
 
 impl Device {
-    /// The power was lost: what was not synced is gone, or torn.
+    /// Simulates a power loss: unsynced data is kept, lost or torn at random.
     pub fn power_loss(&mut self, rng: &mut Rng) -> Losses {
         self.next_number += 1;
         // Of each directory's changes the first few have reached the disk.
@@ -321,22 +321,22 @@ impl Device {
         Losses { files: damaged, entries }
     }
 
-    /// A sync has failed: what it was to write counts as clean, and is never written.
+    /// Fails a sync: its pages count as clean, and are never written.
     pub fn forsake(&mut self, pending: PendingSync) {
         self.forsaken.extend(pending.files.into_iter().map(|(inode, content)| (inode.0, content)));
     }
 
-    /// Bytes in a file.
+    /// Returns a file's size in bytes.
     pub fn len_of(&self, inode: Inode) -> u64 {
         self.cache.content(inode).map_or(0, Content::len)
     }
 
-    /// Bytes in a file, or in all the files of a directory.
+    /// Returns the size in bytes of a file, or of all the files below a directory.
     pub fn len_at(&self, path: &str) -> u64 {
         self.files_at(path).map(|inode| self.len_of(inode)).sum()
     }
 
-    /// The file of a path, or all the files below it.
+    /// Returns the file at a path, or all the files below it.
     fn files_at(&self, path: &str) -> impl Iterator<Item = Inode> {
         let file = match self.cache.node(path) {
             Some(Node::File(inode)) => Some(inode),
@@ -345,7 +345,7 @@ impl Device {
         file.into_iter().chain(self.cache.files_below(path))
     }
 
-    /// Turns a bit over, in the cache and on the disk.
+    /// Flips a bit of a file, in the cache and on the disk.
     pub fn flip(&mut self, inode: Inode, position: u64, bit: u8) {
         let turned = |content: &Content| {
             let index = usize::try_from(position / PAGE_SIZE as u64).unwrap_or(usize::MAX);

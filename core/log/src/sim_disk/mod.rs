@@ -18,7 +18,7 @@ use crate::memory::{Inode, MemorySlice};
 use crate::store::{Entry, SyncOutcome, SyncTarget};
 use crate::{LogStore, StoreError};
 
-/// What a process asks of a disk that changes it.
+/// A kind of disk operation during which a process can be killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DiskOp {
     /// A file is created.
@@ -40,7 +40,7 @@ pub enum DiskOp {
 }
 
 impl DiskOp {
-    /// All of them.
+    /// All kinds of operation.
     pub const ALL: [Self; 8] = [
         Self::Create,
         Self::CreateDirectory,
@@ -53,22 +53,22 @@ impl DiskOp {
     ];
 }
 
-/// What befalls a device.
+/// A fault that is injected into a device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// It has room for so many bytes more.
+    /// The device has space for only this many more bytes.
     Full(u64),
-    /// It fails to read once, after so many more reads.
+    /// One read fails, after this many successful ones.
     ReadFails(u64),
-    /// It fails to write once, after so many more writes.
+    /// One write fails, after this many successful ones.
     WriteFails(u64),
-    /// It fails to sync once: what was to be synced is lost.
+    /// One sync fails, and the data that it covered is lost.
     SyncFails,
-    /// It fails whatever it is asked for.
+    /// Every operation fails.
     Dead,
 }
 
-/// A machine's devices.
+/// The simulated storage of one node: a device for each log directory, with injectable faults.
 #[derive(Clone, Debug)]
 pub struct SimDisk {
     devices: Vec<Slot>,
@@ -76,24 +76,25 @@ pub struct SimDisk {
     planted: Planted,
 }
 
+/// A device with its mount point and its current fault.
 #[derive(Clone, Debug)]
 struct Slot {
-    /// Where it is mounted.
+    /// The device's mount point.
     path: String,
     device: Device,
     trouble: Option<Trouble>,
-    /// How often it has refused something.
+    /// The number of operations that the device has failed since its fault was set.
     refusals: u64,
 }
 
-/// When the process dies in the middle of an operation.
+/// A planned kill of the process in the middle of a disk operation.
 #[derive(Clone, Debug, Default)]
 enum Fuse {
     #[default]
     None,
-    /// At the one after so many more of this kind.
+    /// The kill is planned for an operation of this kind, after this many more of them.
     Lit(DiskOp, u64),
-    /// It has: the disk as it was then.
+    /// The kill has happened, and left the disk in this state.
     Blown(Box<SimDisk>),
 }
 
@@ -105,12 +106,12 @@ pub struct DiskFile {
 }
 
 impl SimDisk {
-    /// A device on which a directory was made long ago.
+    /// Creates a disk with one device, which holds this empty, durable directory.
     pub fn with_directory(path: &str) -> Self {
         Self::with_directories(&[path])
     }
 
-    /// A device for each directory, all made long ago.
+    /// Creates a disk with one device for each of these empty, durable directories.
     pub fn with_directories(paths: &[&str]) -> Self {
         let slot = |path: &&str| Slot {
             path: (*path).to_owned(),
@@ -121,17 +122,17 @@ impl SimDisk {
         Self { devices: paths.iter().map(slot).collect(), fuse: Fuse::None, planted: Planted::default() }
     }
 
-    /// It has this bug.
+    /// Plants a bug in this disk, for the simulator's checkers to find.
     pub fn plant(&mut self, planted: Planted) {
         self.planted = planted;
     }
 
-    /// How many devices there are.
+    /// Returns the number of devices.
     pub fn devices(&self) -> usize {
         self.devices.len()
     }
 
-    /// The same with nothing that befalls it.
+    /// Returns a copy of the disk without faults or a planned kill.
     pub fn untroubled(&self) -> Self {
         let mut disk = self.clone();
         disk.fuse = Fuse::None;
@@ -154,7 +155,7 @@ impl SimDisk {
         Self { devices: self.devices.iter().map(copy).collect(), fuse: Fuse::None, planted: self.planted }
     }
 
-    /// Something befalls a device, or is over.
+    /// Injects a fault into a device, or ends its fault with `None`.
     pub fn trouble(&mut self, device: usize, trouble: Option<Trouble>) {
         if let Some(slot) = self.devices.get_mut(device) {
             slot.trouble = trouble;
@@ -162,30 +163,30 @@ impl SimDisk {
         }
     }
 
-    /// How often a device has refused something since its trouble began.
+    /// Returns the number of operations that a device has failed since its fault was set.
     pub fn refusals(&self, device: usize) -> u64 {
         self.devices.get(device).map_or(0, |slot| slot.refusals)
     }
 
-    /// A device comes back after its failure: what was not synced is gone, or torn.
+    /// Ends a device's fault and remounts it. Unsynced data may be lost or torn.
     pub fn remount(&mut self, device: usize, rng: &mut Rng) -> Losses {
         self.trouble(device, None);
         self.devices.get_mut(device).map(|slot| slot.device.power_loss(rng)).unwrap_or_default()
     }
 
-    /// Turns a bit of a file over.
+    /// Flips a bit of a file.
     pub fn flip(&mut self, file: &DiskFile, position: u64, bit: u8) {
         if let Some(slot) = self.devices.get_mut(file.device) {
             slot.device.flip(file.inode, position, bit);
         }
     }
 
-    /// The process dies in the middle of an operation of this kind, after so many more of them.
+    /// Plans a kill of the process during an operation of this kind, after `after` more of them.
     pub fn die_at(&mut self, op: DiskOp, after: u64) {
         self.fuse = Fuse::Lit(op, after);
     }
 
-    /// No death is planned any more. True if one was, and has not happened.
+    /// Cancels the planned kill. Returns true if one was planned and had not happened.
     pub fn live_on(&mut self) -> bool {
         matches!(std::mem::take(&mut self.fuse), Fuse::Lit(..))
     }
@@ -212,7 +213,7 @@ impl SimDisk {
         self.devices.iter().position(is_in).unwrap_or(0)
     }
 
-    /// The device, for something that changes it or looks at its directories.
+    /// Returns the device at `index`, or an IO error if it is dead.
     fn device(&mut self, index: usize) -> Result<&mut Device, StoreError> {
         let slot = self.devices.get_mut(index).ok_or(StoreError::NotFound)?;
         if slot.trouble == Some(Trouble::Dead) {
@@ -226,7 +227,7 @@ impl SimDisk {
         self.device(index)
     }
 
-    /// Gives room back.
+    /// Adds freed bytes to the remaining space of a full device.
     fn freed(&mut self, index: usize, bytes: u64) {
         if let Some(Slot { trouble: Some(Trouble::Full(room)), .. }) = self.devices.get_mut(index) {
             *room = room.saturating_add(bytes);
@@ -259,7 +260,7 @@ impl Slot {
         StoreError::Io("input/output error".to_owned())
     }
 
-    /// Whether a single failure is due; `left` counts down to it.
+    /// Counts down to a one-time fault, and returns its error when `left` is 0.
     fn fails(&mut self, left: u64, next: impl FnOnce(u64) -> Trouble) -> Result<(), StoreError> {
         match left.checked_sub(1) {
             Some(left) => {
@@ -294,7 +295,7 @@ impl Slot {
 
 /// Syncs and power.
 impl SimDisk {
-    /// A sync begins: it covers the bytes that are written by now.
+    /// Begins a sync, which covers the bytes written so far.
     pub fn begin_sync(&mut self, targets: &[SyncTarget<Self>]) -> Vec<PendingSync> {
         for (index, target) in targets.iter().enumerate() {
             let op = match target {
@@ -310,7 +311,8 @@ impl SimDisk {
         self.split(targets)
     }
 
-    /// That sync ends.
+    /// Completes a sync from [`SimDisk::begin_sync`]. It fails if a device that it covers is dead
+    /// or has a sync fault.
     pub fn synced(&mut self, pending: Vec<PendingSync>) -> SyncOutcome {
         for (op, is_meant) in [
             (DiskOp::Sync, pending.iter().any(PendingSync::has_files)),
@@ -335,7 +337,7 @@ impl SimDisk {
         outcome
     }
 
-    /// The power goes, and takes some of the unsynced bytes with it.
+    /// Simulates a power loss on all devices, which takes some of the unsynced bytes.
     pub fn power_loss(&mut self, rng: &mut Rng) -> Losses {
         let mut losses = Losses::default();
         for slot in &mut self.devices {
@@ -344,7 +346,7 @@ impl SimDisk {
         losses
     }
 
-    /// The disk as a process left it that died in the middle of an operation.
+    /// Returns the disk as the planned kill left it; `None` if no kill has happened.
     pub fn take_remains(&mut self) -> Option<Self> {
         match std::mem::take(&mut self.fuse) {
             Fuse::Blown(remains) => Some(*remains),

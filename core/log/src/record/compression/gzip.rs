@@ -45,7 +45,7 @@ pub(super) fn decompress(
     decompress_with(&mut Decompress::new(false), input, output_max, output)
 }
 
-/// With a context that the caller keeps.
+/// Decompresses gzip members with a context that the caller reuses.
 pub fn decompress_with(
     context: &mut Decompress,
     input: &[u8],
@@ -77,7 +77,7 @@ pub fn decompress_with(
     }
 }
 
-/// Gives what follows the deflated bytes.
+/// Inflates one deflate stream into `output`, and returns the input after it.
 fn inflate<'a>(
     context: &mut Decompress,
     deflated: &'a [u8],
@@ -115,7 +115,7 @@ fn trailer(plain: &[u8]) -> [u8; TRAILER_BYTES] {
     [a, b, c, d, e, f, g, h]
 }
 
-/// What follows the header of a member, if there is a whole one.
+/// Returns the bytes after a gzip member's header; `None` if the header is incomplete or invalid.
 fn after_header(member: &[u8]) -> Option<&[u8]> {
     let (fixed, mut rest) = member.split_at_checked(10)?;
     let flags = *fixed.strip_prefix(&MAGIC)?.first()?;

@@ -57,7 +57,7 @@ pub(super) fn compress(input: &[u8], level: Option<i32>, output: &mut Vec<u8>) {
     compress_with(|block, compressed| compress_block(block, &mut table, compressed), input, output);
 }
 
-/// With the caller's compressor of blocks, which is given an empty buffer.
+/// Writes an lz4 frame with the caller's block compressor, which is given an empty buffer.
 pub fn compress_with(
     mut compress_block: impl FnMut(&[u8], &mut Vec<u8>),
     input: &[u8],
@@ -113,8 +113,8 @@ pub(in crate::record) fn with_valid_header(frame: &Bytes) -> Bytes {
     frame.into()
 }
 
-/// Whether all of Kafka's clients read this framing: one frame of independent blocks, none of them
-/// empty or too long, and no reserved bit.
+/// Tells whether all of Kafka's clients read this framing: one frame of independent blocks, none of
+/// them empty or too long, and no reserved bit.
 pub(in crate::record) fn is_portable(input: &[u8]) -> bool {
     after_portable_frame(&mut Cursor::new(input)).is_some_and(|rest| !begins_frame(rest))
 }
@@ -142,7 +142,7 @@ fn begins_frame(input: &[u8]) -> bool {
         .is_ok_and(|magic| magic == MAGIC || magic & SKIPPABLE_MASK == SKIPPABLE_MAGIC)
 }
 
-/// The byte after the descriptor: the second of its hash.
+/// Computes a frame's header checksum: the second byte of the descriptor's hash.
 fn header_checksum(descriptor: &[u8]) -> u8 {
     (XxHash32::oneshot(0, descriptor) >> 8) as u8
 }
@@ -192,7 +192,7 @@ fn frame(cursor: &mut Cursor<'_>, bound: &Bound, output: &mut Vec<u8>) -> Result
     Ok(())
 }
 
-/// The largest block, by the descriptor's code.
+/// Returns the largest block size that a descriptor allows; `None` for an invalid code.
 fn block_bytes(descriptor: u8) -> Option<usize> {
     match descriptor >> 4 & 7 {
         4 => Some(64 << 10),
@@ -222,7 +222,7 @@ fn decompress_block(input: &[u8], window: &mut Window<'_>) -> Result<(), Stop> {
     window.decode(usual, decode).or_else(|_| window.decode(most, decode))
 }
 
-/// Blocks are at most 64 KiB, so that a position fits 16 bits.
+/// Compresses one block greedily. Blocks are at most 64 KiB, so that a position fits 16 bits.
 fn compress_block(input: &[u8], table: &mut [u16; 1 << HASH_BITS], output: &mut Vec<u8>) {
     table.fill(0);
     let mut literals_start = 0usize;
@@ -287,7 +287,8 @@ fn hash_chains(input: &[u8]) -> Vec<Option<u16>> {
     (0..input.len()).map(|at| last.get_mut(hash(word_at(input, at)?))?.replace(at as u16)).collect()
 }
 
-/// Literals, then a match of a distance and a length beyond the shortest.
+/// Writes one lz4 sequence: the literals, then the match, if any. `found` is its distance, and its
+/// length beyond the minimum.
 fn put_sequence(literals: &[u8], found: Option<(usize, usize)>, output: &mut Vec<u8>) {
     let length = found.map_or(0, |(_, length)| length);
     output.push((literals.len().min(0xf) << 4 | length.min(0xf)) as u8);

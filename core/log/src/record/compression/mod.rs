@@ -15,7 +15,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
-/// What batches become when they are decompressed, more or less: room for so much is made at once.
+/// The typical ratio of decompressed to compressed size, for which output is allocated up front.
 const USUAL_RATIO: usize = 6;
 
 /// Compresses all of `input` and appends the result to `output`. The level is the codec's own
@@ -34,12 +34,14 @@ pub struct Codec {
     pub decompress: Decompress,
 }
 
-/// How much a compressed batch may become: `min(bytes_max, max(bytes_free, ratio_max × its size))`.
+/// The limit on a batch's decompressed size: `min(bytes_max, max(bytes_free, ratio_max × its
+/// size))`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DecompressionLimits {
     /// Bytes that no batch may exceed.
     pub bytes_max: usize,
-    /// Bytes allowed at any ratio: small batches of repeated text compress without measure.
+    /// The bytes allowed at any ratio, since small batches of repeated text compress extremely
+    /// well.
     pub bytes_free: usize,
     /// Output bytes per input byte.
     pub ratio_max: usize,
@@ -61,12 +63,12 @@ impl Default for DecompressionLimits {
     }
 }
 
-/// Why bytes could not be decompressed.
+/// The reason why bytes could not be decompressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecompressError {
-    /// They are not what the codec writes, end too early, or a checksum of theirs is wrong.
+    /// The input is malformed or truncated, or its checksum is wrong.
     Corrupt,
-    /// They would become more than this many bytes.
+    /// The output would exceed this many bytes.
     TooLarge { bytes_max: usize },
 }
 
@@ -92,7 +94,8 @@ pub struct Compressors {
 }
 
 impl Default for Compressors {
-    /// Pure Rust, the same bytes on every target. Inlined, it links only the functions in use.
+    /// Returns the pure Rust codecs, which give the same bytes on every target. Inlined, so that
+    /// only the functions in use are linked.
     #[inline]
     fn default() -> Self {
         Self {
@@ -114,11 +117,11 @@ impl Compressors {
         }
     }
 
-    /// All of `input`, decompressed, within the limits.
+    /// Decompresses all of `input`, within the limits.
     pub fn decompress(&self, kind: CompressionType, input: &Bytes) -> Result<Bytes, DecompressError> {
         let Some(codec) = self.codec(kind) else { return Ok(input.clone()) };
         if kind == CompressionType::Zstd && input.is_empty() {
-            // No frames are no bytes, to this codec alone.
+            // Only zstd accepts empty input, as zero frames.
             return Ok(Bytes::new());
         }
         let mut output = Vec::with_capacity(input.len().saturating_mul(USUAL_RATIO));
@@ -126,11 +129,11 @@ impl Compressors {
         Ok(output.into())
     }
 
-    /// What can be decompressed of `input` before it proves corrupt, within the limits.
+    /// Returns the bytes that can be decompressed before `input` proves corrupt, within the limits.
     pub fn readable_part(&self, kind: CompressionType, input: &[u8]) -> Vec<u8> {
         let mut output = Vec::new();
         if let Some(codec) = self.codec(kind) {
-            // However it ends.
+            // The output so far is wanted even after an error.
             let _ = (codec.decompress)(input, self.limits.output_max(input.len()), &mut output);
         }
         output
@@ -181,7 +184,7 @@ pub enum CompressionType {
 impl CompressionType {
     pub const ALL: [CompressionType; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// The number in the attributes of a batch.
+    /// Returns the codec's number in the attributes of a batch.
     pub const fn id(self) -> i16 {
         match self {
             Self::None => 0,
@@ -192,7 +195,7 @@ impl CompressionType {
         }
     }
 
-    /// `None` for the three numbers that no codec has.
+    /// Returns the codec with this number; `None` if there is none.
     pub const fn from_id(id: i16) -> Option<Self> {
         match id {
             0 => Some(Self::None),
@@ -204,7 +207,7 @@ impl CompressionType {
         }
     }
 
-    /// The name in `compression.type`; a topic says `uncompressed` where a producer says `none`.
+    /// Returns the name in a producer's `compression.type`. A topic says `uncompressed` for `none`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::None => "none",

@@ -46,7 +46,7 @@ pub(super) fn decompress(
     Ok(())
 }
 
-/// Appends one block and answers the room that is left.
+/// Decompresses one block onto `output`, and returns how many more bytes may be written.
 fn block(
     input: &[u8],
     room: usize,

@@ -2,7 +2,7 @@
 
 use super::DecompressError;
 
-/// Why a block stops.
+/// The reason why the decoding of a block failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stop {
     Corrupt,
@@ -21,8 +21,7 @@ impl<T> OrCorrupt<T> for Option<T> {
     }
 }
 
-/// The bound on the output of one call: where the output must end at the latest, and the bytes that
-/// this is.
+/// The limit on the output of one decompression, as an end position and as a number of bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bound {
     pub end: usize,
@@ -41,8 +40,8 @@ impl Bound {
         }
     }
 
-    /// Runs the decoder of one block, which by its format makes at most `block_max` bytes: more is
-    /// corrupt, unless it is the bound that is in the way.
+    /// Runs the decoder of one block, whose format allows at most `block_max` bytes. More output is
+    /// corruption, unless this bound is reached first.
     pub fn block(
         &self,
         output: &mut Vec<u8>,
@@ -57,10 +56,11 @@ impl Bound {
     }
 }
 
-/// So much is copied at once where there is so much: most pieces are shorter, and it costs less
-/// than a copy of any length.
+/// The size of the fixed copy for short matches. Most matches are shorter, and a fixed copy is
+/// cheaper than one of variable length.
 const STEP_BYTES: usize = 16;
 
+/// A decoder's output buffer. Matches may reach back to `start`, and output may grow up to `end`.
 #[derive(Debug)]
 pub(super) struct Window<'a> {
     output: &'a mut Vec<u8>,
@@ -89,7 +89,8 @@ impl Window<'_> {
         Ok(())
     }
 
-    /// Lends a decoder the bytes that it may refer to, and room. It says how much it has filled.
+    /// Calls `decode` with the earlier output that it may refer to, and up to `room_max` bytes to
+    /// fill. `decode` returns the number of bytes that it wrote.
     pub fn decode(
         &mut self,
         room_max: usize,

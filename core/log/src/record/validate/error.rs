@@ -12,7 +12,7 @@ use crate::record::records::RecordError;
 /// The most rejected records that are listed; one is enough to refuse the batch.
 pub const REJECTED_RECORDS_MAX: usize = 1_000;
 
-/// Why a produced batch is refused.
+/// The reason why a produced batch is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ValidationError {
     /// There is no whole batch.
@@ -33,7 +33,7 @@ pub enum ValidationError {
     UnsupportedCompression,
     /// The attributes name no codec.
     UnknownCompression,
-    /// A client's offsets begin at 0.
+    /// A client's batch has a base offset other than 0.
     BaseOffset {
         base_offset: i64,
     },
@@ -42,8 +42,8 @@ pub enum ValidationError {
         records_count: i32,
         last_offset_delta: i32,
     },
-    /// Offset deltas are 0, 1, 2 … (Kafka lets gaps pass in uncompressed batches, and fails on them
-    /// in others.)
+    /// The offset deltas are not 0, 1, 2 … (Kafka lets gaps pass in uncompressed batches, and fails
+    /// on them in others.)
     OffsetDelta {
         batch_index: i32,
         offset_delta: i32,
@@ -78,14 +78,16 @@ impl RejectedRecord {
 pub enum RejectionReason {
     /// A compacted topic needs keys.
     NoKey,
-    /// ms; not within `[earliest, latest]`.
+    /// The record's timestamp is outside `[earliest, latest]`, all in ms.
     TimestampOutOfRange { timestamp: i64, earliest: i64, latest: i64 },
-    /// LogAppendTime is the broker's to set. ms, and the sizes that tell the record.
+    /// The producer set LogAppendTime, which only the broker may. The timestamp (ms) and sizes
+    /// identify the record in the error message.
     TimestampType { timestamp: i64, key_bytes: usize, value_bytes: usize },
 }
 
 impl RejectedRecord {
-    /// In Kafka's words: producers show them. `partition` is `topic-index`.
+    /// Returns the error message in Kafka's words, which producers show. `partition` is
+    /// `topic-index`.
     pub fn sentence(&self, partition: &dyn fmt::Display) -> String {
         let index = self.batch_index;
         match self.reason {
@@ -157,13 +159,13 @@ impl From<CorruptEntry> for ValidationError {
 }
 
 impl ValidationError {
-    /// What the Produce response says.
+    /// Returns the error code for the Produce response.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::Corrupt => ErrorCode::CorruptMessage,
             Self::TooLarge { .. } => ErrorCode::MessageTooLarge,
             Self::UnsupportedCompression => ErrorCode::UnsupportedCompressionType,
-            // Kafka falls over these.
+            // Kafka fails on these with an unexpected exception.
             Self::UnknownCompression | Self::Records(RecordError::Decompress(_)) => {
                 ErrorCode::UnknownServerError
             }
@@ -183,8 +185,8 @@ impl ValidationError {
         }
     }
 
-    /// What goes into `record_errors` of the Produce response; empty unless single records are to
-    /// blame.
+    /// Returns the records for `record_errors` of the Produce response; empty unless single records
+    /// are to blame.
     pub fn rejected_records(&self) -> &[RejectedRecord] {
         match self {
             Self::Rejected(records) => records,

@@ -31,7 +31,7 @@ const PRODUCE_VERSION_ZSTD: i16 = 7;
 const LEGACY_SHRINK_MAX: usize = 4;
 /// The bytes of a message of format 1 besides its key and value.
 const LEGACY_OVERHEAD: usize = 22;
-/// Kafka takes a record above the limit for a malformed one, and does not say which it is.
+/// The error for a record above the size limit. Kafka reports it as malformed, without its index.
 const RECORD_TOO_LARGE: ValidationError = ValidationError::Records(RecordError::Malformed { index: 0 });
 
 /// The topic's configuration, as far as batches are concerned.
@@ -82,22 +82,24 @@ pub struct ValidatedBatch {
     /// The first record with the largest timestamp, as an offset delta; under LogAppendTime the
     /// last record.
     pub max_timestamp_offset_delta: i32,
-    /// The bytes are not the producer's: codec or format were converted.
+    /// True if the batch was re-encoded in another codec or format.
     pub is_rebuilt: bool,
 }
 
 impl ValidatedBatch {
-    /// Final but for base offset and leader epoch; the base offset is 0.
+    /// Returns the header, which is final except for leader epoch and base offset (still 0).
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// What follows the header. A slice of the request's frame unless the batch was rebuilt.
+    /// Returns the bytes after the header: a slice of the request's frame unless the batch was
+    /// rebuilt.
     pub fn body(&self) -> &Bytes {
         &self.body
     }
 
-    /// The header to append before [`ValidatedBatch::body`].
+    /// Encodes the header with its offset and epoch, to be appended before
+    /// [`ValidatedBatch::body`].
     pub fn stamped(&self, base_offset: i64, partition_leader_epoch: i32) -> [u8; BATCH_HEADER_SIZE] {
         self.header.stamped(base_offset, partition_leader_epoch)
     }
@@ -107,8 +109,8 @@ impl ValidatedBatch {
     }
 }
 
-/// Validates the records of one partition of a Produce request. `now_ms` is the wall clock. What
-/// follows the first batch must be less than a batch, and is dropped.
+/// Validates the records of one partition of a Produce request. `now_ms` is the wall clock. A
+/// second whole batch is an error; a partial one is dropped.
 pub fn validate(
     records: &Bytes,
     origin: AppendOrigin,
@@ -119,8 +121,9 @@ pub fn validate(
     validate_walked((records, None), origin, (rules, i32::MAX), now_ms, compressors)
 }
 
-/// The same for records that may come with their [`Walk`]. Beside the rules stands
-/// `max.decompressed.message.bytes`, which bounds each record of a compressed batch.
+/// Validates produced records like [`validate`], and reuses their [`Walk`] if one is given.
+/// `record_bytes_max` is `max.decompressed.message.bytes`, which bounds each record of a compressed
+/// batch.
 pub fn validate_walked(
     (records, walk): (&Bytes, Option<Walk>),
     origin: AppendOrigin,
@@ -154,7 +157,7 @@ pub fn validate_walked(
     Validation { rules, record_bytes_max, now_ms, compressors }.in_place(&batch, walk)
 }
 
-/// The checks before a batch's contents are trusted: base offset, size, checksum and codec.
+/// Checks a batch's base offset, size, checksum and codec, before its contents are trusted.
 fn check_envelope(batch: &Batch, origin: AppendOrigin, rules: &BatchRules) -> Result<(), ValidationError> {
     let &BatchHeader { base_offset, attributes, .. } = batch.header();
     if base_offset != 0 && matches!(origin, AppendOrigin::Client { .. }) {
@@ -192,12 +195,13 @@ struct Validation<'a> {
     compressors: &'a Compressors,
 }
 
-/// What the walk over the records of a batch found.
+/// A summary of a batch's records for validation: timestamp range, largest record, and whether all
+/// have keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Walk {
     min_timestamp: i64,
     has_all_keys: bool,
-    /// Of the largest record, its length included.
+    /// The size in bytes of the largest record, including its length field.
     record_bytes: usize,
     max_timestamp: i64,
     max_timestamp_offset_delta: i32,
@@ -212,8 +216,9 @@ impl Walk {
         max_timestamp_offset_delta: 0,
     };
 
-    /// The costly part of a validation, which needs nothing of the partition and so can run on any
-    /// thread. `None` leaves it to the validation to say what is wrong.
+    /// Decompresses and summarises a batch ahead of its validation. This costly part needs no
+    /// partition state, so it can run on any thread. Returns `None` on any problem; the validation
+    /// then finds the error.
     pub fn ahead(records: &Bytes, compressors: &Compressors) -> Option<Self> {
         let rules = &BatchRules { timestamp_after_max_ms: i64::MAX, ..BatchRules::default() };
         let batch = Batch::read(records).ok().filter(|it| it.size_in_bytes() <= rules.batch_bytes_max)?;
@@ -258,13 +263,15 @@ impl Validation<'_> {
         })
     }
 
-    /// The limit does not count the length before a record.
+    /// Tells whether the largest record is within `max.decompressed.message.bytes`. The limit
+    /// applies only to compressed batches, and excludes a record's length field.
     fn fits(&self, header: &BatchHeader, walk: &Walk) -> bool {
         header.compression() == Some(CompressionType::None)
             || walk.record_bytes.saturating_sub(varint_len(self.record_bytes_max))
                 <= self.record_bytes_max as usize
     }
 
+    /// Tells whether a summary made in advance proves that the topic's rules accept every record.
     fn rejects_none(&self, header: &BatchHeader, walk: &Walk) -> bool {
         let key = walk.has_all_keys.then_some([].as_slice());
         self.fits(header, walk)
@@ -333,7 +340,7 @@ impl Validation<'_> {
         })
     }
 
-    /// The same records in the codec of the topic.
+    /// Re-encodes a batch's records in the topic's codec.
     fn rebuild(
         &self,
         header: &BatchHeader,
@@ -359,7 +366,7 @@ impl Validation<'_> {
         self.finish(&builder, walk)
     }
 
-    /// A legacy message set (Produce 0 to 2) as a batch.
+    /// Validates a legacy message set (Produce 0 to 2), and converts it to a batch.
     fn convert(&self, records: &Bytes) -> Result<ValidatedBatch, ValidationError> {
         let rules = self.rules;
         let size_in_bytes = records.len();
@@ -439,8 +446,8 @@ impl Validation<'_> {
         }
     }
 
-    /// Kafka reads record by record, so it reports a malformed record before a later decompression
-    /// error.
+    /// Returns the error for a body that cannot be decompressed. Kafka reads record by record, so
+    /// it reports a malformed record before a later decompression error.
     fn unreadable(&self, batch: &Batch, source: CompressionType, error: RecordError) -> ValidationError {
         if error == RecordError::Decompress(DecompressError::Corrupt) {
             let part = self.compressors.readable_part(source, &batch.body());

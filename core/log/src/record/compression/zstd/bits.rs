@@ -20,7 +20,7 @@ impl<'a> ReverseBits<'a> {
         Some(Self { bytes, left, is_overrun: false })
     }
 
-    /// The next bits without reading them, at most [`READ_BITS_MAX`]; zeros follow the last.
+    /// Returns the next bits without consuming them, at most [`READ_BITS_MAX`]. Pads with zeros.
     #[inline]
     pub fn peek(&self, bits: u32) -> u64 {
         debug_assert!(bits <= READ_BITS_MAX);
@@ -53,12 +53,12 @@ impl<'a> ReverseBits<'a> {
         value
     }
 
-    /// More was read than there was.
+    /// Tells whether more bits were consumed than the stream has.
     pub fn is_overrun(&self) -> bool {
         self.is_overrun
     }
 
-    /// All was read, and nothing more.
+    /// Tells whether exactly all bits were consumed.
     pub fn is_exhausted(&self) -> bool {
         self.left == 0 && !self.is_overrun
     }
@@ -76,7 +76,7 @@ impl<'a> ForwardBits<'a> {
         Self { bytes, position: 0 }
     }
 
-    /// At most 16 bits.
+    /// Reads at most 16 bits; `None` past the end.
     pub fn read(&mut self, bits: u32) -> Option<u32> {
         let first = self.position >> 3;
         let mut word = 0u32;
@@ -95,7 +95,7 @@ impl<'a> ForwardBits<'a> {
         self.position = self.position.saturating_sub(bits);
     }
 
-    /// What follows the byte of the last bit.
+    /// Returns the bytes after the one that holds the last bit read.
     pub fn rest(&self) -> &'a [u8] {
         self.bytes.get(self.position.div_ceil(8)..).unwrap_or_default()
     }

@@ -19,12 +19,13 @@ pub(super) struct FseTable {
 }
 
 impl FseTable {
-    /// A table that always gives this symbol.
+    /// Creates a table that always decodes to this symbol.
     pub fn of_symbol(symbol: u8) -> Self {
         Self { cells: vec![Cell { symbol, bits: 0, baseline: 0 }], accuracy_log: 0 }
     }
 
-    /// Reads a description and answers the bytes after it.
+    /// Reads a table's description. Returns the table and the bytes after it; `None` if it is
+    /// corrupt.
     pub fn read(bytes: &[u8], accuracy_log_max: u32, symbol_max: u8) -> Option<(Self, &[u8])> {
         let mut bits = ForwardBits::new(bytes);
         let accuracy_log = bits.read(4)?.saturating_add(5);
@@ -53,8 +54,8 @@ impl FseTable {
         Some((Self::of_counts(&counts, accuracy_log)?, bits.rest()))
     }
 
-    /// The counts must add up to the number of states. A count of -1 stands for a probability of
-    /// less than one state.
+    /// Builds a table from symbol counts, which must add up to the number of states. A count of -1
+    /// stands for a probability of less than one state.
     pub fn of_counts(counts: &[i16], accuracy_log: u32) -> Option<Self> {
         let size = 1usize << accuracy_log;
         let mut cells = vec![Cell::default(); size];
@@ -109,7 +110,8 @@ impl FseTable {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FseState(usize);
 
-/// A count takes as many bits as `remaining` demands, and one less if it is small.
+/// Reads one symbol count. It takes as many bits as `remaining` demands, or one less if it is
+/// small.
 fn read_count(bits: &mut ForwardBits<'_>, remaining: u32) -> Option<i16> {
     let range = remaining.saturating_add(1);
     let width = range.checked_ilog2()?.saturating_add(1);

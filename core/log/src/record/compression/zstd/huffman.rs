@@ -22,7 +22,8 @@ pub(super) struct HuffmanTable {
 }
 
 impl HuffmanTable {
-    /// Reads a description and answers the bytes after it.
+    /// Reads a table's description. Returns the table and the bytes after it; `None` if it is
+    /// corrupt.
     pub fn read(bytes: &[u8]) -> Option<(Self, &[u8])> {
         let (&header, bytes) = bytes.split_first()?;
         let mut weights = Vec::with_capacity(WEIGHTS_MAX.saturating_add(1));
@@ -42,7 +43,8 @@ impl HuffmanTable {
         Some((Self::of_weights(weights)?, rest))
     }
 
-    /// The last weight is left out of a description: it completes the tree.
+    /// Builds a table from a description's weights, and adds the last one, which completes the
+    /// tree.
     fn of_weights(mut weights: Vec<u8>) -> Option<Self> {
         if weights.iter().any(|&weight| weight > WEIGHT_MAX) {
             return None;
@@ -78,7 +80,7 @@ impl HuffmanTable {
     }
 }
 
-/// Weights coded by two states that take turns, until the bits are used up.
+/// Decodes Huffman weights with two alternating FSE states, until the bits are used up.
 fn read_weights(bytes: &[u8], weights: &mut Vec<u8>) -> Option<()> {
     let (table, stream) = FseTable::read(bytes, WEIGHTS_ACCURACY_LOG_MAX, WEIGHT_MAX)?;
     let mut bits = ReverseBits::new(stream)?;

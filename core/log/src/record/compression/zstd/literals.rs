@@ -15,7 +15,8 @@ impl LiteralsDecoder {
         &self.bytes
     }
 
-    /// Decodes the literals of a block and answers the sections after them.
+    /// Decodes the literals of a block. Returns the sections after them; `None` if they are
+    /// corrupt.
     pub fn read<'a>(&mut self, block: &'a [u8], literals_max: usize) -> Option<&'a [u8]> {
         let first = *block.first()?;
         let (kind, format) = (first & 3, first >> 2 & 3);

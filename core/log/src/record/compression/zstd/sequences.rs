@@ -5,7 +5,7 @@ use super::fse::FseTable;
 use crate::record::compression::window::{OrCorrupt, Stop, Window};
 use crate::record::varint::Cursor;
 
-/// What one of the three numbers of a sequence is coded with.
+/// The FSE parameters for one field of a sequence: literal length, offset or match length.
 struct Coding {
     accuracy_log_max: u32,
     symbol_max: u8,
@@ -42,8 +42,8 @@ const MATCH_LENGTHS: Coding = Coding {
     default_accuracy_log: 6,
 };
 
-/// Codes below 16 are the length itself; from here on: the first length, and how many bits are
-/// added to it.
+/// The base length and number of extra bits for literal length codes from 16 on. A lower code is
+/// the length itself.
 const LITERAL_LENGTH_CODES: [(u32, u32); 20] = [
     (16, 1),
     (18, 1),
@@ -67,7 +67,8 @@ const LITERAL_LENGTH_CODES: [(u32, u32); 20] = [
     (65_536, 16),
 ];
 
-/// Codes below 32 are the length less 3; from here on as above.
+/// The base length and number of extra bits for match length codes from 32 on. A lower code is the
+/// length less 3.
 const MATCH_LENGTH_CODES: [(u32, u32); 21] = [
     (35, 1),
     (37, 1),
@@ -217,8 +218,9 @@ fn length(
     }
 }
 
-/// The values 1 to 3 stand for recent offsets; without literals they stand for one further, and 3
-/// for the last less 1.
+/// Converts an offset value to a match distance, and updates the recent offsets. The values 1 to 3
+/// select a recent offset. Without literals they select the next one, and 3 means the latest less
+/// 1.
 #[inline]
 fn distance(recent: &mut [usize; 3], value: usize, is_without_literals: bool) -> Option<usize> {
     let [first, second, third] = *recent;
