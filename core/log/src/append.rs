@@ -69,7 +69,8 @@ impl<S: LogStore> Log<S> {
     /// appended. If one is a duplicate, nothing is written and its original offsets are returned (a
     /// client sends one batch for each partition).
     ///
-    /// Errors: see [`LogError`]; unless it is [`LogError::Store`], nothing has changed.
+    /// Errors: see [`LogError`]. Nothing has changed unless it is [`LogError::Store`] or
+    /// [`LogError::HalfDone`].
     pub fn append_as_leader(
         &mut self,
         store: &mut S,
