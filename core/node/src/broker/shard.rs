@@ -57,7 +57,7 @@ use crate::replication::pacing::Pacing;
 /// The resource type of broker configurations in metadata.
 const BROKER_CONFIG: i8 = 4;
 
-/// Replicas, and groups, of a shard that a survey tells of at most.
+/// The most replicas, and the most groups, that a shard traces for a new subscriber.
 const SURVEY_MAX: usize = 1000;
 
 /// The most idle partitions synced at once: enough for progress, too few to slow clients.
@@ -66,20 +66,20 @@ const RESTING_MAX: usize = 2;
 /// The partitions that are open. Boxed: the nodes of a map keep room for twice as many.
 pub(super) type Partitions<S> = BTreeMap<TopicIdPartition, Box<Partition<S>>>;
 
-/// The machine of one shard.
+/// The state machine that owns a subset of the node's partitions, and the coordinators on them.
 ///
 /// In: [`ShardEvent`]s, such as metadata, requests for its partitions and coordinators, and
-/// finished syncs. Out: effects that answer connections, sync files and talk to other brokers.
+/// finished syncs. Out: effects that respond to connections, sync files and talk to other brokers.
 ///
 /// After [`Shard::new`], pass each event to [`Machine::handle`], perform the effects in order and
 /// send a tick at [`Machine::deadline`]. Partitions open once both the metadata and the contents of
-/// the log directories have arrived.
+/// the log directories have arrived. After `Stop`, all events but finished syncs are ignored.
 #[derive(Clone, Debug)]
 pub struct Shard<S: LogStore> {
     id: ShardId,
     shards: u16,
     config: Arc<BrokerConfig>,
-    /// `config` with what was set dynamically: what topics inherit.
+    /// `config` with the dynamic settings applied. Topics inherit from this.
     in_force: Arc<BrokerConfig>,
     published: Arc<Published>,
     checkpoints: Arc<Checkpoints>,
@@ -87,15 +87,15 @@ pub struct Shard<S: LogStore> {
     is_waiting: bool,
     partitions: Partitions<S>,
     openings: Openings<S>,
-    /// The last topic that was asked for: its partitions come together, and share it.
+    /// The configuration of the topic last looked up, cached since its partitions come together.
     topic_config: Option<(Str, Arc<TopicConfig>)>,
     /// The deadlines of those partitions that have one.
     due: Due,
-    /// When partitions that have records to be synced have been idle for long enough.
+    /// The times at which partitions with unsynced records count as idle, and are synced.
     resting: Due,
-    /// How many of them are being synced.
+    /// The number of idle partitions being synced.
     rests: usize,
-    /// The partitions that something has happened to since the checkpoints heard of them.
+    /// The partitions that have changed since their offsets were last sent for checkpointing.
     touched: BTreeSet<TopicIdPartition>,
     coordinators: Coordinators,
     internal_requests: InternalRequests,
@@ -109,48 +109,48 @@ pub struct Shard<S: LogStore> {
     replicas: Replicas,
     throttles: Throttles,
     pacing: Pacing,
-    /// Partitions that could not be created, and the directory that refused: KAFKA_STORAGE_ERROR,
-    /// until there is room.
+    /// Partitions that could not be created, each with the directory that failed. They get
+    /// KAFKA_STORAGE_ERROR until it has room.
     not_created: BTreeMap<TopicIdPartition, LogDirId>,
     /// Replicas whose records are missing, and which no leader can supply: KAFKA_STORAGE_ERROR.
     missing: BTreeMap<TopicIdPartition, TopicPartition>,
-    /// New partitions whose directory an earlier topic of their name still has: since when, and
-    /// when to look again.
+    /// New partitions whose directory still belongs to a deleted topic of the same name, each with
+    /// the start of the wait and the time of the next check.
     occupied: BTreeMap<TopicIdPartition, (Instant, Instant)>,
-    /// What the log directories can take, where that has changed.
+    /// The states of the log directories that have changed since startup.
     log_dirs: SmallMap<LogDirId, LogDirState>,
-    /// When the directories of deleted partitions go.
+    /// The directories of deleted partitions: the time of removal, the log directory and the path.
     doomed: Vec<(Instant, LogDirId, String)>,
     /// Syncs under way.
     syncs: SmallMap<u64, Purpose>,
     next_sync: u64,
     chores: Chores,
-    /// What was done with replicas that are not here any more.
+    /// The summed counters of replicas that have been removed from this shard.
     retired: Meters,
     stopping: bool,
     rng: Rng,
 }
 
-/// What a sync is for.
+/// The purpose of a sync, which decides what continues when it completes.
 #[derive(Clone, Copy, Debug)]
 enum Purpose {
     /// A flush that was due.
     Flush(syncing::Flush),
     /// The flush of a partition that is idle.
     Rest(syncing::Flush),
-    /// The cleaner goes on.
+    /// A sync that the cleaner waits for.
     Cleaning(TopicIdPartition),
-    /// The repair of a damaged segment goes on.
+    /// A sync that the repair of a damaged segment waits for.
     Repair(TopicIdPartition),
-    /// Partitions of a directory can be served.
+    /// A sync that opened partitions of this log directory wait for before they are served.
     Opening(LogDirId),
-    /// A copy in another directory is durable so far.
+    /// The sync of a future replica, with the offset and generation that it reaches.
     Moving(TopicIdPartition, (i64, u32)),
-    /// A replica is durably in another directory.
+    /// The sync of the rename that completes a move between log directories.
     Moved(TopicIdPartition),
 }
 
-/// When the periodic chores are due.
+/// The times of the next retention check and the next checkpoint.
 #[derive(Clone, Copy, Debug)]
 struct Chores {
     retention: Instant,
@@ -158,8 +158,8 @@ struct Chores {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// A shard without partitions; they come with the first metadata, once it is known what the log
-    /// directories hold.
+    /// Creates a shard without partitions. They come with the first metadata, once the contents of
+    /// the log directories are known.
     pub fn new(
         id: ShardId,
         shards: u16,
@@ -215,28 +215,27 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// The partitions of this shard, for views and checkers.
+    /// Returns the partitions of this shard, for views and checkers.
     pub fn partitions(&self) -> impl Iterator<Item = &Partition<S>> {
         self.partitions.values().map(|partition| &**partition)
     }
 
-    /// The group coordinators of this shard, for views and checkers.
+    /// Returns the group coordinators of this shard, for views and checkers.
     pub fn coordinators(&self) -> &GroupCoordinators {
         &self.coordinators.groups
     }
 
-    /// The cleaner of this shard, for views and metrics.
+    /// Returns the cleaner of this shard, for views and metrics.
     pub fn cleaner(&self) -> &Cleaner<S> {
         &self.cleaner
     }
 
-    /// Where every partition stands, for the checkpoint files.
+    /// Returns the offsets of every partition, for the checkpoint files.
     pub fn offsets(&self) -> Vec<PartitionOffsets> {
         self.partitions().map(Partition::offsets).collect()
     }
 
-    /// Something has happened to a partition: it may have another deadline, and news for the
-    /// checkpoints.
+    /// Updates a changed partition's deadline, and marks it for the next checkpoint.
     fn mark_changed(&mut self, id: TopicIdPartition) {
         self.due.set(id, self.partitions.get(&id).and_then(|partition| partition.deadline()));
         self.touched.insert(id);
@@ -343,7 +342,8 @@ impl<S: LogStore> Shard<S> {
         self.send_answers(cx);
     }
 
-    /// Hands a request to the coordinator of one kind beside `partition` of its topic.
+    /// Submits a request to the coordinator of this `kind` that owns `partition` of its internal
+    /// topic.
     fn coordinate<C: PartitionCoordinator>(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -359,7 +359,7 @@ impl<S: LogStore> Shard<S> {
         self.send_answers(cx);
     }
 
-    /// Sends the coordinators' ready actions and answers, and wakes fetches on their topics.
+    /// Sends the coordinators' ready actions and responses, and wakes fetches on their topics.
     fn send_answers(&mut self, cx: &mut Cx<'_, S>) {
         for (from, action) in self.coordinators.take_actions::<S>() {
             self.act(cx, from, action);
@@ -373,7 +373,8 @@ impl<S: LogStore> Shard<S> {
     }
 }
 
-/// A topic's settings over the broker's; `last` is the one that was asked for before.
+/// Returns a topic's configuration, with the broker's as defaults. `last` caches the previous
+/// result.
 fn topic_config(
     last: &mut Option<(Str, Arc<TopicConfig>)>,
     broker: &BrokerConfig,

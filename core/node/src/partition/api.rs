@@ -1,5 +1,4 @@
-//! The data path between connections and shards: partitions of a request, and what a shard says of
-//! them.
+//! The requests that connections send to shards about partitions, and the shards' responses.
 
 use bytes::Bytes;
 use ottla_base::ids::{LogDirId, TopicIdPartition};
@@ -13,8 +12,9 @@ use crate::request::ApiError;
 /// Partitions of one request that one shard owns.
 #[derive(Clone, Debug)]
 pub enum DataRequest {
-    /// Append a batch to each partition; with acks=all the answer waits for the in-sync replicas,
-    /// at most `timeout_ms`. A broker that leaves may pass on what others lead.
+    /// Appends a batch to each partition. With acks=all the response waits for the in-sync
+    /// replicas, at most `timeout_ms`. With `may_pass_on`, a broker that is shutting down may
+    /// forward batches to the new leaders.
     Produce { version: i16, acks: i16, timeout_ms: i32, may_pass_on: bool, parts: Vec<ProducePart> },
     /// Report how much is readable, now and whenever it grows, until `Unwatch` or `Read`. A
     /// follower's watch also tells the leader its progress.
@@ -25,11 +25,12 @@ pub enum DataRequest {
     Read { parts: Vec<WatchPart>, reader: Reader, max_bytes: u64, first_batch_whole: bool },
     /// Look up offsets by timestamp.
     ListOffsets { parts: Vec<ListOffsetsPart>, isolation: Isolation },
-    /// Where segments begin, each part with how many of them: ListOffsets v0.
+    /// Lists the base offsets of segments (ListOffsets v0). Each part comes with the maximum number
+    /// of offsets.
     OffsetsBefore { parts: Vec<(ListOffsetsPart, i32)>, isolation: Isolation },
-    /// Where an epoch ended.
+    /// Looks up the end offset of a leader epoch.
     OffsetForLeaderEpoch { parts: Vec<EpochPart> },
-    /// Move the log start offset up; the answer waits until all replicas have, at most
+    /// Advances the log start offset. The response waits until all replicas have done so, at most
     /// `timeout_ms`.
     DeleteRecords { timeout_ms: i32, parts: Vec<DeleteRecordsPart> },
     /// End a transaction in each partition.
@@ -38,12 +39,12 @@ pub enum DataRequest {
     DescribeProducers { parts: Vec<Part> },
     /// The size and lag of every log of this shard.
     DescribeLogs,
-    /// Move replicas to other log directories; the answer does not wait for that.
+    /// Starts moving replicas to other log directories. The response does not wait for the moves.
     MoveReplicas { parts: Vec<MovePart> },
 }
 
 impl DataRequest {
-    /// The partitions that it names.
+    /// Returns the partitions that the request names.
     pub fn partitions(&self) -> Vec<TopicIdPartition> {
         match self {
             Self::Produce { parts, .. } => parts.iter().map(|part| part.partition).collect(),
@@ -62,33 +63,34 @@ impl DataRequest {
     }
 }
 
-/// What a shard answers; part by part, in the order asked.
+/// A shard's response to a [`DataRequest`]. Results are in request order, and a `usize` is the
+/// part's index in the request.
 #[derive(Clone, Debug)]
 pub enum DataResponse<S: LogStore> {
-    /// To `Produce`.
+    /// The response to `Produce`.
     Produced(Vec<(usize, Result<Produced, ProduceError>)>),
-    /// To `Watch`, first of all parts, then of those that changed.
+    /// A response to `Watch`. The first covers all parts, later ones those that changed.
     Watched(Vec<(usize, Result<Readable, ErrorCode>)>),
-    /// To `Read`.
+    /// The response to `Read`.
     Read(Vec<(usize, Result<Fetched<S>, ErrorCode>)>),
-    /// To a share consumer: the partitions that have records or an error, and the room that is
-    /// left.
+    /// The response to a share consumer: the partitions that have records or an error, and the
+    /// remaining limits of its fetch.
     Acquired(Vec<(TopicIdPartition, Result<Acquired<S>, ApiError>)>, Appetite),
-    /// To `ListOffsets`.
+    /// The response to `ListOffsets`.
     Offsets(Vec<(usize, Result<ListedOffset, ErrorCode>)>),
-    /// To `OffsetsBefore`.
+    /// The response to `OffsetsBefore`.
     OffsetsBefore(Vec<(usize, Result<Vec<i64>, ErrorCode>)>),
-    /// To `OffsetForLeaderEpoch`: (epoch, its end offset).
+    /// The response to `OffsetForLeaderEpoch`: each epoch and its end offset.
     EpochEnds(Vec<(usize, Result<(i32, i64), ErrorCode>)>),
-    /// To `DeleteRecords`: the low watermark.
+    /// The response to `DeleteRecords`: each partition's low watermark.
     Deleted(Vec<(usize, Result<i64, ErrorCode>)>),
-    /// To `WriteTxnMarkers`.
+    /// The response to `WriteTxnMarkers`.
     Marked(Vec<(usize, Result<(), ErrorCode>)>),
-    /// To `DescribeProducers`.
+    /// The response to `DescribeProducers`.
     Producers(Vec<(usize, Result<Vec<ActiveProducer>, ErrorCode>)>),
-    /// To `DescribeLogs`.
+    /// The response to `DescribeLogs`.
     Logs(DescribedLogs),
-    /// To `MoveReplicas`.
+    /// The response to `MoveReplicas`.
     Moving(Vec<(usize, Result<(), ErrorCode>)>),
 }
 
@@ -108,13 +110,14 @@ pub enum Isolation {
 pub struct Reader {
     /// Selects the offset up to which records are visible.
     pub isolation: Isolation,
-    /// A replica on another broker.
+    /// The follower that fetches; `None` for other readers.
     pub replica: Option<Replica>,
-    /// Followers do not serve it: a replica, or a consumer from before KIP-392.
+    /// Whether only the leader may serve the reader: a follower, or a consumer from before KIP-392.
     pub leader_only: bool,
-    /// Where a consumer is that had better be sent to a replica nearby, if the broker does that.
+    /// The consumer's location, if the broker redirects consumers to a replica in their rack.
     pub place: Option<Place>,
-    /// It is another replica that reads this one without following it; see [`PeerRecords`].
+    /// Whether the reader is a replica that reads this one without following it; see
+    /// [`PeerRecords`].
     #[doc(hidden)]
     pub is_peer: bool,
 }
@@ -145,18 +148,18 @@ pub struct PeerRecords {
 /// A replica that fetches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replica {
-    /// Its broker.
+    /// The follower's broker id.
     pub broker: i32,
-    /// The epoch of its broker, −1 when it does not say.
+    /// The follower's broker epoch; −1 if the request has none.
     pub broker_epoch: i64,
 }
 
-/// Where a consumer is.
+/// A consumer's location, for choosing a preferred read replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     /// `client.rack`
     pub rack: Str,
-    /// The listener that it came by.
+    /// The listener that the consumer connected to.
     pub listener: Str,
 }
 
@@ -168,12 +171,12 @@ pub struct Part {
     pub partition: TopicIdPartition,
 }
 
-/// When a Produce request is answered.
+/// The settings of a Produce request that decide when its response is sent.
 #[derive(Clone, Copy, Debug)]
 pub struct Acks {
     /// `acks`: −1 waits for the in-sync replicas.
     pub required: i16,
-    /// The longest wait for them.
+    /// The longest wait for the in-sync replicas, in ms.
     pub timeout_ms: i32,
     /// A broker that shuts down may forward batches to their next leader.
     pub may_pass_on: bool,
@@ -187,17 +190,17 @@ pub struct ProducePart {
     pub partition: TopicIdPartition,
     /// The batch as the client sent it.
     pub records: Bytes,
-    /// The shell may have walked over them already.
+    /// The result of scanning the records, if the shell has already done that.
     #[doc(hidden)]
     pub walk: Option<ottla_log::record::Walk>,
 }
 
-/// Where a produced batch went.
+/// The result of a successful append of a produced batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Produced {
     /// Offset of its first record.
     pub base_offset: i64,
-    /// ms, or −1 when the topic keeps the producer's time.
+    /// The log append time in ms, or −1 if the topic keeps the producer's timestamps.
     pub log_append_time: i64,
     /// The partition's log start offset.
     pub log_start_offset: i64,
@@ -208,17 +211,18 @@ pub struct Produced {
 pub struct ProduceError {
     /// Kafka's code.
     pub code: ErrorCode,
-    /// A sentence for people.
+    /// The error message for the client.
     pub message: Option<Str>,
-    /// (index in the batch, sentence) of each offending record.
+    /// The index in the batch and the error message of each rejected record.
     pub records: Vec<(i32, Option<Str>)>,
-    /// The log start offset where the answer carries it.
+    /// The log start offset, or −1 if the response omits it for this error.
     pub log_start_offset: i64,
-    /// Where the batch went all the same: only its replication failed, or took too long.
+    /// The result of the append, if the batch was appended and only its replication failed or timed
+    /// out.
     pub appended: Option<Produced>,
 }
 
-/// One partition of a Fetch, as far as waiting is concerned.
+/// One partition of a Fetch request.
 #[derive(Clone, Debug)]
 pub struct WatchPart {
     /// Place in the request.
@@ -226,22 +230,24 @@ pub struct WatchPart {
     pub partition: TopicIdPartition,
     /// First offset wanted.
     pub fetch_offset: i64,
-    /// What the client believes; −1 when it does not say.
+    /// The leader epoch that the client knows; −1 if it sent none.
     pub current_leader_epoch: i32,
     /// Epoch of the last record the client has; −1 when it does not say.
     pub last_fetched_epoch: i32,
-    /// The first offset that a replica has; −1 of others.
+    /// The follower's log start offset; −1 for other readers.
     pub log_start_offset: i64,
-    /// Bytes wanted at most; Kafka fails on a number below zero, where there is something to read.
+    /// The most bytes to return. As in Kafka, a negative value is an error if there are records to
+    /// read.
     pub max_bytes: i64,
 }
 
-/// What could be read now.
+/// The amount of data that a fetch of one partition would find now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Readable {
     /// Bytes from the fetch offset to the bound of the isolation level.
     pub bytes: u64,
-    /// Answer at once, whatever the bytes: the log diverged, or an older segment is to be read.
+    /// Whether to respond without waiting for more bytes, as when the log has diverged or the fetch
+    /// offset is in an older segment.
     pub at_once: bool,
     /// The records have yet to come from the remote store.
     #[doc(hidden)]
@@ -261,18 +267,18 @@ pub struct Bounds {
     pub last_stable_offset: i64,
 }
 
-/// What was read of one partition.
+/// The result of reading one partition.
 #[derive(Clone, Debug)]
 pub struct Fetched<S: LogStore> {
     /// The partition's offsets.
     pub bounds: Bounds,
-    /// The bytes, in order; whole batches.
+    /// The whole batches that were read, and their size in bytes.
     pub records: Option<(S::Slice, u32)>,
     /// (producer id, first offset) of each aborted transaction in range.
     pub aborted: Option<Vec<(i64, i64)>>,
     /// (epoch, end offset) where the client's log diverges from ours.
     pub diverging: Option<(i32, i64)>,
-    /// The replica that the consumer had better read from.
+    /// The broker that the consumer should fetch from instead (KIP-392).
     pub preferred_read_replica: Option<i32>,
     #[doc(hidden)]
     pub tiered: Option<Tiered>,
@@ -288,7 +294,7 @@ pub enum Tiered {
 }
 
 impl<S: LogStore> Fetched<S> {
-    /// No records.
+    /// Returns a result with the partition's offsets and no records.
     pub fn nothing(bounds: Bounds) -> Self {
         Self {
             bounds,
@@ -315,20 +321,20 @@ pub struct ListOffsetsPart {
     /// Place in the request.
     pub index: usize,
     pub partition: TopicIdPartition,
-    /// What the client believes; −1 when it does not say.
+    /// The leader epoch that the client knows; −1 if it sent none.
     pub current_leader_epoch: i32,
-    /// ms, or one of Kafka's negative names.
+    /// The target time in ms, or one of Kafka's negative constants such as earliest and latest.
     pub timestamp: i64,
 }
 
 /// An offset found by time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListedOffset {
-    /// −1 when there is none.
+    /// The offset found; −1 if there is none.
     pub offset: i64,
-    /// ms, −1 when the request named no time.
+    /// The record's timestamp in ms; −1 if the request named no time.
     pub timestamp: i64,
-    /// −1 when unknown.
+    /// The leader epoch at the offset; −1 if unknown.
     pub leader_epoch: i32,
 }
 
@@ -338,7 +344,7 @@ pub struct EpochPart {
     /// Place in the request.
     pub index: usize,
     pub partition: TopicIdPartition,
-    /// What the client believes; −1 when it does not say.
+    /// The leader epoch that the client knows; −1 if it sent none.
     pub current_leader_epoch: i32,
     /// The epoch whose end is asked for.
     pub leader_epoch: i32,
@@ -350,7 +356,7 @@ pub struct DeleteRecordsPart {
     /// Place in the request.
     pub index: usize,
     pub partition: TopicIdPartition,
-    /// Delete below this; −1 for the high watermark.
+    /// The offset below which records are deleted; −1 means the high watermark.
     pub offset: i64,
 }
 
@@ -390,24 +396,24 @@ pub struct TxnEnd {
 /// A producer that a partition knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveProducer {
-    /// Its id.
+    /// The producer's id.
     pub producer_id: i64,
-    /// Its epoch.
+    /// The producer's current epoch.
     pub producer_epoch: i16,
     /// Last sequence number, −1 without one.
     pub last_sequence: i32,
-    /// ms of its last append.
+    /// The timestamp of the producer's last append, in ms.
     pub last_timestamp: i64,
-    /// −1 outside transactions.
+    /// The epoch of the producer's transaction coordinator; −1 outside transactions.
     pub coordinator_epoch: i32,
     /// First offset of its open transaction, −1 without one.
     pub current_txn_start_offset: i64,
 }
 
-/// What a shard says of the log directories.
+/// A shard's part of a DescribeLogDirs response.
 #[derive(Clone, Debug, Default)]
 pub struct DescribedLogs {
-    /// Its logs.
+    /// The shard's logs.
     pub logs: Vec<DescribedLog>,
     /// The directories that are offline.
     pub offline: Vec<LogDirId>,
@@ -427,13 +433,13 @@ pub struct DescribedLog {
     pub log_dir: LogDirId,
     /// Bytes on disk.
     pub size: u64,
-    /// Of a copy that is to take the place of a log in another directory: how many offsets it
-    /// lacks.
+    /// The number of offsets by which a future replica lags the log that it will replace; `None`
+    /// for a current log.
     pub offset_lag: Option<i64>,
 }
 
 impl ProduceError {
-    /// A refusal without details.
+    /// Returns an error with only a code.
     pub fn of(code: ErrorCode) -> Self {
         Self { code, message: None, records: Vec::new(), log_start_offset: -1, appended: None }
     }

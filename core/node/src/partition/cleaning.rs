@@ -8,10 +8,10 @@ use super::Partition;
 use crate::effect::Cx;
 use crate::partition::log_dir::Told;
 
-/// Why a cleaning did not go on.
+/// The reason why a compaction stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotCleaned {
-    /// The disk is full: later, perhaps.
+    /// The disk is full. A later attempt may succeed.
     NoSpace,
     /// Storage failed, and the partition does not serve any more.
     Failed,
@@ -20,7 +20,7 @@ pub enum NotCleaned {
 }
 
 impl<S: LogStore> Partition<S> {
-    /// `cleanup.policy` contains `compact`.
+    /// Tells whether `cleanup.policy` contains `compact`.
     pub fn is_compacted(&self) -> bool {
         self.log.config().compact
     }
@@ -31,7 +31,7 @@ impl<S: LogStore> Partition<S> {
         (self.log.segments().first().map_or(0, |first| first.base_offset), self.log.layout())
     }
 
-    /// What there is to clean, if it is worth it.
+    /// Returns the part of the log to compact, or `None` if no compaction is due.
     pub fn to_clean(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<Option<LogToClean>, NotCleaned> {
         if self.failure.is_some() {
             return Ok(None);
@@ -45,7 +45,7 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Begins to clean.
+    /// Starts a compaction, which [`Partition::step_cleaning`] then advances.
     pub fn start_cleaning(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -59,7 +59,7 @@ impl<S: LogStore> Partition<S> {
         Ok(cleaning)
     }
 
-    /// Cleans on.
+    /// Runs the next step of a compaction. An error abandons the compaction.
     pub fn step_cleaning(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -88,7 +88,8 @@ impl<S: LogStore> Partition<S> {
         Ok(step)
     }
 
-    /// Removes what a cleaning has begun. What cannot be removed is when the log is opened.
+    /// Removes the files of an unfinished compaction. Any that cannot be removed now are removed
+    /// when the log is next opened.
     pub fn abandon_cleaning(&mut self, cx: &mut Cx<'_, S, impl Told>, cleaning: &mut Cleaning<S>) {
         if let Err(error) = cleaning.abandon(cx.store, &self.log) {
             self.failed(cx, &error);

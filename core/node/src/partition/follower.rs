@@ -1,5 +1,18 @@
-//! Following a partition's leader: copies its records unchanged, and its offsets as far as the
-//! local log reaches.
+//! The follower's side of replication: appends the leader's batches unchanged, and adopts the
+//! leader's high watermark and log start offset as far as the local log reaches.
+//!
+//! A follower's log may end in uncommitted records that the new leader never had. Each fetch
+//! therefore carries the epoch of the follower's last batch. If the logs diverge, the leader
+//! returns no records, but its largest epoch not above that one and the epoch's end offset
+//! (KIP-101, 279, 595). The follower truncates to the end of that epoch in its own log or the
+//! leader's, whichever is lower, and fetches again until the logs match. This is safe because one
+//! leader wrote all records of an epoch, and a cleanly elected leader has all committed records.
+//! Truncating to the follower's own high watermark would not be: it lags the leader's.
+//!
+//! The leader cannot report a divergence in epochs that it has lost to retention or compaction. If
+//! an uncommitted tail of an older epoch ends at the leader's log start, the follower empties its
+//! log. If such a tail of a compacted log ends below the leader's high watermark, the follower
+//! truncates to its own high watermark. It does so too if its log has no epochs.
 
 use bytes::Bytes;
 use ottla_base::planted::Mutation;
@@ -13,7 +26,7 @@ use crate::metrics::count;
 use crate::partition::log_dir::Told;
 use crate::replication::FetchPosition;
 
-/// What a leader answered to a fetch of this replica.
+/// The leader's response to this replica's fetch.
 #[derive(Clone, Debug)]
 pub struct LeaderData {
     /// Whole batches, but for the last, which may be cut off.
@@ -22,24 +35,25 @@ pub struct LeaderData {
     pub high_watermark: i64,
     /// The leader's first offset.
     pub log_start_offset: i64,
-    /// (epoch, its end offset) where the logs part.
+    /// The diverging epoch and its end offset on the leader, if the logs diverge.
     pub diverging: Option<(i32, i64)>,
 }
 
-/// What a follower made of what its leader said.
+/// The outcome of applying a fetch response on a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Followed {
-    /// It fetches on. True if consumers may read more than before.
+    /// The follower keeps fetching. `has_committed` is true if its high watermark advanced.
     On { has_committed: bool },
-    /// It could not be understood: the same is asked for again, later.
+    /// The records were not appended, as when they are invalid or the disk is full. The fetch is
+    /// retried later.
     Again,
     /// The replica does not serve any more.
     Failed,
 }
 
 impl<S: LogStore> Partition<S> {
-    /// Follows from now on. True if that begins with a leader epoch; an older state of the metadata
-    /// changes nothing.
+    /// Makes this replica a follower, unless the metadata is stale. Returns true if a new leader
+    /// epoch begins.
     pub fn become_follower(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -54,8 +68,8 @@ impl<S: LogStore> Partition<S> {
         if is_new_epoch {
             self.leader_epoch = registration.leader_epoch;
             if self.log.latest_epoch() < 0 {
-                // A log of before there were epochs: only what was committed is known to be the
-                // leader's, too.
+                // The log has no leader epochs, so only its committed records are known to match
+                // the leader's.
                 let high_watermark = self.log.high_watermark();
                 self.truncate(cx, high_watermark);
             }
@@ -76,8 +90,9 @@ impl<S: LogStore> Partition<S> {
         is_new_epoch
     }
 
-    /// Where it goes on fetching; `None` while it does not follow, or while what it has is not as
-    /// durable as is asked for: a fetch vouches for everything below.
+    /// Returns the position of the next fetch. Returns `None` if the replica is not following, has
+    /// failed or has a full disk, or awaits a required sync: a fetch acknowledges all records below
+    /// its offset.
     pub fn fetch_position(&self) -> Option<FetchPosition> {
         let is_following = matches!(self.role, Role::Follower) && self.failure.is_none() && self.has_room;
         (is_following && self.unsynced().is_none()).then(|| FetchPosition {
@@ -92,7 +107,8 @@ impl<S: LogStore> Partition<S> {
         })
     }
 
-    /// Takes what the leader answered.
+    /// Applies the leader's fetch response: truncates if the logs diverge, and otherwise appends
+    /// the records and adopts the leader's offsets.
     pub fn follow(&mut self, cx: &mut Cx<'_, S, impl Told>, data: &LeaderData) -> Followed {
         if let Some(diverging) = data.diverging {
             let end = self.common_end(diverging);
@@ -121,7 +137,7 @@ impl<S: LogStore> Partition<S> {
                 Err(LogError::InvalidRecords(_)) => return Followed::Again,
                 Err(error) => {
                     self.failed(cx, &error);
-                    // A disk without room is waited for.
+                    // After a full disk the fetch is retried.
                     return if self.failure.is_none() { Followed::Again } else { Followed::Failed };
                 }
             }
@@ -144,29 +160,30 @@ impl<S: LogStore> Partition<S> {
         Followed::On { has_committed: after > before }
     }
 
-    /// Whether this log ends in records of earlier epochs not known to be committed.
+    /// Tells whether this log ends in records of earlier epochs that are not known to be committed.
     fn has_old_tail(&self) -> bool {
         self.log.high_watermark() < self.log.log_end_offset() && self.log.latest_epoch() < self.leader_epoch
     }
 
-    /// Whether an old tail ends exactly at the leader's log start. The leader has forgotten those
-    /// epochs and cannot report a divergence; above its log start it can, and this replica has
-    /// vouched for those records.
+    /// Tells whether an uncommitted tail of an older epoch ends exactly at the leader's log start.
+    /// The leader has forgotten those epochs and cannot report a divergence. Above its log start it
+    /// can, and this replica has acknowledged those records.
     fn has_unknown_tail(&self, leader_start_offset: i64) -> bool {
         self.has_old_tail() && self.log.log_end_offset() == leader_start_offset
     }
 
-    /// Whether an old tail lies where the leader's log may be compacted. A leader that copied such
-    /// a log missed the first batches of an epoch, takes the one before for longer than it was, and
-    /// reports no divergence. A replica that ends below the leader's commit is not in sync, so no
-    /// commit rests on its tail.
+    /// Tells whether an uncommitted tail of an older epoch lies where the leader's log may be
+    /// compacted. A leader that copied a compacted log may have missed the first batches of an
+    /// epoch. It then overestimates the end of the previous epoch, and reports no divergence.
+    /// Dropping the tail is safe: a replica that ends below the leader's high watermark is not in
+    /// sync, so no commit depends on it.
     fn has_tail_among_cleaned(&self, leader_high_watermark: i64) -> bool {
         self.is_compacted() && self.has_old_tail() && self.log.log_end_offset() < leader_high_watermark
     }
 
-    /// The offset up to which this log is known to match the leader's, given the leader's largest
-    /// epoch not above the requested one and its end offset (KIP-101, 279). An epoch unknown here
-    /// takes another round.
+    /// Returns the offset to truncate to, given the leader's largest epoch not above the requested
+    /// one and its end offset (KIP-101, 279). If this log lacks that epoch, another fetch narrows
+    /// it down.
     fn common_end(&self, (leader_epoch, leader_end_offset): (i32, i64)) -> i64 {
         let own_end = self.log.log_end_offset();
         if leader_end_offset < 0 {
@@ -179,7 +196,7 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Drops the records from `offset` on. False if the replica does not serve any more.
+    /// Removes the records from `offset` on. Returns false if that fails the replica.
     pub fn truncate(&mut self, cx: &mut Cx<'_, S, impl Told>, offset: i64) -> bool {
         debug_assert!(
             !self.is_leader(),
@@ -189,12 +206,15 @@ impl<S: LogStore> Partition<S> {
         self.shortened(cx, truncated.map(|_| ()))
     }
 
-    /// Drops everything: the leader's log begins at `offset`, beyond the end of this one.
+    /// Empties the log and restarts it at `offset`, the leader's log start offset. Returns false if
+    /// that fails the replica.
     pub fn start_at(&mut self, cx: &mut Cx<'_, S, impl Told>, offset: i64) -> bool {
         let emptied = self.log.truncate_fully_and_start_at(cx.store, cx.now, offset);
         self.shortened(cx, emptied)
     }
 
+    /// Updates the replica after a truncation. Returns false, and fails the replica, if `outcome`
+    /// is an error.
     pub(super) fn shortened(&mut self, cx: &mut Cx<'_, S, impl Told>, outcome: Result<(), LogError>) -> bool {
         self.hint = None;
         match outcome {
@@ -210,19 +230,19 @@ impl<S: LogStore> Partition<S> {
             }
             Err(error) => {
                 self.failed(cx, &error);
-                // The log stands as it was, or not at all.
+                // The log may be unchanged or half truncated, so even a full disk fails the
+                // replica.
                 self.fail(error.to_string());
                 false
             }
         }
     }
 
-    /// Where the log ends.
     pub fn log_end_offset(&self) -> i64 {
         self.log.log_end_offset()
     }
 
-    /// This replica may be read from by those whom a follower serves.
+    /// Checks that the replica has a role, as leader or follower, and so may serve reads.
     pub(super) fn holds(&self) -> Result<(), ErrorCode> {
         match self.role {
             Role::Idle => Err(ErrorCode::NotLeaderOrFollower),

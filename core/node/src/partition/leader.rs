@@ -1,9 +1,17 @@
-//! Leading a partition: the followers' progress, the ISR and the high watermark (KIP-497, 841, 903,
-//! 966).
+//! The leader's side of replication: the followers' progress, the ISR and the high watermark
+//! (KIP-497, 841, 903, 966).
 //!
-//! The leader never changes the in-sync replicas by itself. It proposes, one change at a time, and
-//! until the controller has answered counts on the larger of both sets: a proposal that was
-//! accepted while its answer got lost has then committed nothing too early.
+//! A follower's fetch offset acknowledges all records below it. The high watermark is the lowest
+//! such offset in the ISR, the leader's own log included, and it does not advance while the ISR is
+//! below `min.insync.replicas`. So every replica in the ISR has all committed records.
+//!
+//! A follower leaves the ISR when it has not caught up for `replica.lag.time.max.ms`. It may join
+//! once it has reached both the high watermark and the start of the leader epoch, if its broker is
+//! unfenced, is not shutting down and has the broker epoch that the metadata names.
+//!
+//! The leader never changes the ISR by itself. It proposes one change at a time to the controller,
+//! and until the result is known it waits for the larger of the old and the proposed ISR. If a
+//! proposal is accepted but the response is lost, no record has then been committed too early.
 
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::time::Instant;
@@ -15,29 +23,29 @@ use crate::replication::{AlteredIsr, IsrProposal};
 
 /// An offset that is not known yet.
 const UNKNOWN_OFFSET: i64 = -1;
-/// What a follower says that does not tell the epoch of its broker (Fetch before version 15).
+/// The broker epoch of a follower whose Fetch has none (before version 15).
 const UNKNOWN_BROKER_EPOCH: i64 = -1;
 
-/// What a leader knows of the partition's other replicas.
+/// A leader's state for one partition: the ISR and each follower's progress.
 #[derive(Clone, Debug)]
 pub struct Leadership {
     node_id: i32,
     /// The log's end when the leader epoch began.
     epoch_start_offset: i64,
-    /// As the controller has it.
+    /// The ISR that the controller has committed.
     isr: Vec<i32>,
     change: Option<Change>,
     followers: Vec<Follower>,
-    /// The replicas, but for one that a reassignment adds: producers do not wait for its first
-    /// copy.
+    /// The replication factor. It excludes a single replica that a reassignment is adding, so that
+    /// producers do not wait for its first copy.
     factor: usize,
-    /// To be handed to the controller.
+    /// The ISR change that has yet to be sent to the controller.
     proposal: Option<IsrProposal>,
     /// `replica.lag.time.max.ms`
     lag_time_max_ms: i64,
 }
 
-/// A change of the in-sync replicas that the controller has not answered.
+/// A proposed ISR change whose result is not known yet.
 #[derive(Clone, Debug)]
 struct Change {
     /// The follower being added to the ISR. Followers being removed count until the change is done.
@@ -45,48 +53,49 @@ struct Change {
     proposal: IsrProposal,
 }
 
-/// A replica that follows.
+/// The leader's view of one follower.
 #[derive(Clone, Copy, Debug)]
 pub struct Follower {
-    /// Its broker.
+    /// The follower's broker id.
     pub broker: i32,
-    /// The first offset that it has; −1 before its first fetch.
+    /// The follower's log start offset; −1 before its first fetch.
     pub log_start_offset: i64,
-    /// The offset that it fetched last, and so has everything below; −1 before its first fetch.
+    /// The follower's last fetch offset, below which it has all records; −1 before its first fetch.
     pub log_end_offset: i64,
-    /// Where the leader's log ended when it last fetched.
+    /// The leader's log end offset at the follower's last fetch.
     leader_end_offset: i64,
     /// The offset from which it was last sent records.
     sent_from: i64,
     last_fetch: Option<Instant>,
     last_caught_up: Option<Instant>,
-    /// The epoch of the broker, as its last fetch named it.
+    /// The broker epoch in the follower's last fetch.
     broker_epoch: Option<i64>,
-    /// The epoch of the broker, as the metadata names it, unless that is fenced.
+    /// The broker epoch in the metadata; `None` if the broker is fenced or unknown.
     alive_epoch: Option<i64>,
-    /// Where it is, as the metadata says.
+    /// The follower's log directory, according to the metadata.
     directory: Uuid,
-    /// Its broker is about to stop, or its directory is offline.
+    /// Whether the follower's broker is in controlled shutdown, or its directory is offline.
     is_leaving: bool,
 }
 
-/// A follower's fetch: what it tells of itself.
+/// The progress that a follower reports in a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFetch {
-    /// Its broker.
+    /// The follower's broker id.
     pub broker: i32,
-    /// The epoch of its broker; −1 when it does not say.
+    /// The follower's broker epoch; −1 if the request has none.
     pub broker_epoch: i64,
-    /// It has everything below.
+    /// The offset below which the follower has all records.
     pub fetch_offset: i64,
-    /// The first offset that it has.
+    /// The follower's log start offset.
     pub log_start_offset: i64,
-    /// Where the leader's log ends now.
+    /// The leader's current log end offset.
     pub leader_end_offset: i64,
 }
 
 impl Leadership {
-    /// A leadership that has just begun, or is the first with followers.
+    /// Creates the state for a new leader, or for a sole replica that gets followers. Followers in
+    /// the ISR count as caught up at `now`.
     pub fn new(
         now: Instant,
         registration: &PartitionRegistration,
@@ -112,14 +121,14 @@ impl Leadership {
         leadership
     }
 
-    /// Takes over the in-sync replicas that the controller has decided on, whatever was proposed.
+    /// Adopts the ISR from the metadata, and drops any pending proposal.
     pub fn overrule(&mut self, isr: &[i32]) {
         self.isr = isr.to_vec();
         (self.change, self.proposal) = (None, None);
     }
 
-    /// Takes over who the replicas are. One that is none any more is not waited for: the controller
-    /// lets it in no more.
+    /// Adopts the replica assignment. Drops a pending proposal to add a replica that is no longer
+    /// assigned, since the controller would refuse it.
     pub fn assign(&mut self, registration: &PartitionRegistration, image: &MetadataImage) {
         let joining = self.change.as_ref().and_then(|change| change.joining);
         if joining.is_some_and(|broker| !registration.replicas.contains(&broker)) {
@@ -139,7 +148,7 @@ impl Leadership {
         self.brokers_changed(image);
     }
 
-    /// The same leader goes on in another epoch.
+    /// Starts a new leader epoch under the same leader.
     pub fn begin_epoch(&mut self, now: Instant, start_offset: i64) {
         self.epoch_start_offset = start_offset;
         for follower in &mut self.followers {
@@ -150,8 +159,8 @@ impl Leadership {
         }
     }
 
-    /// Brokers were fenced or unfenced, began to shut down or lost a directory: that says who may
-    /// join.
+    /// Updates which followers may join the ISR, after brokers were fenced or unfenced, began to
+    /// shut down or lost a directory.
     pub fn brokers_changed(&mut self, image: &MetadataImage) {
         for follower in &mut self.followers {
             let broker = image.broker(follower.broker);
@@ -163,33 +172,34 @@ impl Leadership {
         }
     }
 
-    /// Where the log ended when the leader epoch began.
+    /// Returns the log end offset at which the leader epoch began.
     pub fn epoch_start_offset(&self) -> i64 {
         self.epoch_start_offset
     }
 
-    /// The in-sync replicas, as the controller has them.
+    /// Returns the ISR that the controller has committed.
     pub fn isr(&self) -> &[i32] {
         &self.isr
     }
 
-    /// The other replicas.
+    /// Returns the state of the other replicas.
     pub fn followers(&self) -> &[Follower] {
         &self.followers
     }
 
-    /// Fewer replicas are in sync than `min.insync.replicas`, or than there are when that is more.
+    /// Tells whether the ISR is smaller than `min.insync.replicas`, capped at the replication
+    /// factor.
     pub fn is_under_min_isr(&self, min_insync_replicas: i32) -> bool {
         self.isr.len() < self.effective_min_isr(min_insync_replicas)
     }
 
-    /// Whether the ISR is below its minimum even when a joining follower is counted.
+    /// Tells whether the ISR is below its minimum even when a joining follower is counted.
     pub fn is_maximal_isr_too_small(&self, min_insync_replicas: i32) -> bool {
         let joining = usize::from(self.change.as_ref().is_some_and(|change| change.joining.is_some()));
         self.isr.len().saturating_add(joining) < self.effective_min_isr(min_insync_replicas)
     }
 
-    /// With one fewer in sync there would be too few.
+    /// Tells whether the ISR is exactly at its minimum size.
     pub fn is_at_min_isr(&self, min_insync_replicas: i32) -> bool {
         self.isr.len() == self.effective_min_isr(min_insync_replicas)
     }
@@ -198,9 +208,10 @@ impl Leadership {
         usize::try_from(min_insync_replicas).unwrap_or(0).min(self.factor)
     }
 
-    /// The offset that the replicas' progress commits, or `None` while too few are in sync; the
-    /// leader counts with `own_end_offset`, and its log ends at `log_end_offset`. A caught-up
-    /// follower that may join counts too, since it must have all committed records once it joins.
+    /// Returns the offset to which the high watermark may advance, or `None` while the ISR is below
+    /// its minimum. The leader itself counts with `own_end_offset`, and its log ends at
+    /// `log_end_offset`. A caught-up follower that may join counts too, since it must have all
+    /// committed records once it joins.
     pub fn committed_offset(
         &self,
         now: Instant,
@@ -221,14 +232,15 @@ impl Leadership {
         Some(ends.fold(own_end_offset, i64::min))
     }
 
-    /// A follower that the partition is not assigned to is none.
+    /// Tells whether `broker` is assigned to the partition as a follower.
     pub fn has_follower(&self, broker: i32) -> bool {
         self.followers.iter().any(|follower| follower.broker == broker)
     }
 
-    /// Notes what a follower's fetch says of it; true if it has more than before.
+    /// Records a follower's progress from its fetch. Returns true if its fetch offset has changed.
     ///
-    /// Errors: NOT_LEADER_OR_FOLLOWER when the broker has started again since.
+    /// Errors: NOT_LEADER_OR_FOLLOWER if the broker is no follower, or has restarted since the
+    /// fetch.
     pub fn fetched(&mut self, now: Instant, fetch: &FollowerFetch) -> Result<bool, ErrorCode> {
         let follower = self.followers.iter_mut().find(|follower| follower.broker == fetch.broker);
         let follower = follower.ok_or(ErrorCode::NotLeaderOrFollower)?;
@@ -240,7 +252,8 @@ impl Leadership {
         if fetch.fetch_offset >= fetch.leader_end_offset {
             follower.last_caught_up = follower.last_caught_up.max(Some(now));
         } else if fetch.fetch_offset >= follower.leader_end_offset {
-            // It has what there was at its last fetch: that is how far it lags.
+            // The follower has reached the leader's log end as of its previous fetch, so it was
+            // caught up at that time.
             follower.last_caught_up = follower.last_caught_up.max(follower.last_fetch);
         }
         let has_moved = follower.log_end_offset != fetch.fetch_offset;
@@ -258,8 +271,8 @@ impl Leadership {
         follower.is_some_and(|follower| std::mem::replace(&mut follower.sent_from, offset) == offset)
     }
 
-    /// Proposes that a follower joins, if it has caught up with everything committed and with the
-    /// start of the epoch.
+    /// Proposes adding a follower to the ISR, if it has reached the high watermark and the start of
+    /// the leader epoch.
     pub fn maybe_expand(&mut self, context: ProposalContext, broker: i32, high_watermark: i64) {
         let Some(follower) = self.followers.iter().find(|follower| follower.broker == broker) else { return };
         if self.change.is_some()
@@ -273,7 +286,8 @@ impl Leadership {
         self.propose(context, isr, Some(broker));
     }
 
-    /// Proposes that those leave who have not caught up for `replica.lag.time.max.ms`.
+    /// Proposes removing from the ISR the followers that have not caught up for
+    /// `replica.lag.time.max.ms`.
     pub fn maybe_shrink(&mut self, now: Instant, context: ProposalContext, log_end_offset: i64) {
         let lags = |broker: &&i32| {
             let follower = self.followers.iter().find(|follower| follower.broker == **broker);
@@ -287,7 +301,7 @@ impl Leadership {
         self.propose(context, isr, None);
     }
 
-    /// The planted bug that does not ask.
+    /// Shrinks the ISR without waiting for the controller. This is a planted bug for the simulator.
     pub fn shrink_alone(&mut self) {
         if let Some(Change { joining: None, proposal }) = &self.change {
             self.isr = proposal.isr.iter().map(|(broker, _)| *broker).collect();
@@ -322,12 +336,12 @@ impl Leadership {
         self.proposal.take()
     }
 
-    /// The controller answered the proposal that was made in `partition_epoch`. The partition's
-    /// epoch from now on, if it agreed.
+    /// Handles the controller's response to the proposal made in `partition_epoch`. Returns the new
+    /// partition epoch if the proposal was accepted.
     ///
-    /// A replica that may not join leaves everything as it was; after any other refusal the
-    /// metadata is behind, and what was proposed counts until it has come. A failure that says
-    /// nothing is asked again.
+    /// After INELIGIBLE_REPLICA or OPERATION_NOT_ATTEMPTED the proposal is dropped. After any other
+    /// refusal the local metadata is stale, and the proposal stays pending until newer metadata
+    /// arrives. After an error that leaves the outcome unknown, the proposal is sent again.
     pub fn answered(
         &mut self,
         leader_epoch: i32,
@@ -368,9 +382,9 @@ impl Leadership {
         }
     }
 
-    /// The follower that a consumer should read from, as `RackAwareReplicaSelector` chooses it
-    /// (KIP-392): the most advanced in-sync one in its rack that has the offset. `None` means the
-    /// leader: it is in the rack, or no follower qualifies.
+    /// Returns the follower that a consumer should read from, as `RackAwareReplicaSelector` chooses
+    /// it (KIP-392): the most advanced in-sync one in its rack that has the offset. `None` means
+    /// the leader: it is in the rack, or no follower qualifies.
     pub fn preferred_read_replica(
         &self,
         now: Instant,
@@ -396,13 +410,13 @@ impl Leadership {
     }
 }
 
-/// What a proposal says of its partition.
+/// The partition and the epochs that an ISR proposal carries.
 #[derive(Clone, Copy, Debug)]
 pub struct ProposalContext {
     pub partition: TopicIdPartition,
-    /// Its leader epoch.
+    /// The partition's current leader epoch.
     pub leader_epoch: i32,
-    /// Its epoch.
+    /// The partition epoch that the proposal is based on.
     pub partition_epoch: i32,
     /// The epoch of this broker.
     pub broker_epoch: i64,
@@ -430,7 +444,8 @@ impl Follower {
             || self.last_caught_up.is_some_and(|at| now.ms_since(at) <= lag_time_max_ms)
     }
 
-    /// Its broker is the one that the metadata knows, alive and here to stay.
+    /// Tells whether the follower is eligible for the ISR: its broker is unfenced, is not shutting
+    /// down, has its directory online and fetches with its current broker epoch.
     fn may_join(&self) -> bool {
         let (Some(fetched), Some(alive)) = (self.broker_epoch, self.alive_epoch) else { return false };
         !self.is_leaving && (fetched == UNKNOWN_BROKER_EPOCH || fetched == alive)

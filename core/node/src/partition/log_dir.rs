@@ -1,4 +1,4 @@
-//! What a partition and the keeper of its log directory say to each other.
+//! The types that partitions exchange with the manager of the log directories.
 
 use ottla_base::ids::{LogDirId, TopicPartition};
 use ottla_log::{LogStore, StoreError};
@@ -6,45 +6,45 @@ use ottla_protocol::Uuid;
 
 use crate::effect::Cx;
 
-/// Storage has refused something in a directory.
+/// A storage error that affects a whole log directory.
 #[derive(Clone, Debug)]
 pub struct StorageRefusal {
     pub log_dir: LogDirId,
     pub error: StoreError,
 }
 
-/// Messages that can carry what a partition has to say.
+/// A message type that can carry a partition's [`StorageRefusal`].
 pub trait Told: From<StorageRefusal> {}
 
 impl<M: From<StorageRefusal>> Told for M {}
 
-/// What a log directory can take.
+/// The availability of a log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogDirState {
-    /// Everything.
+    /// The directory serves reads and writes.
     Online,
-    /// Reads, and what makes room.
+    /// The disk is full. The directory serves reads, and operations that free space.
     Full,
-    /// Nothing.
+    /// The directory serves nothing.
     Offline,
 }
 
-/// The offsets of a partition.
+/// The offsets of a partition that the checkpoint files store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionOffsets {
     pub partition: TopicPartition,
     /// The topic that the offsets belong to; `None` if no file names it.
     #[doc(hidden)]
     pub topic_id: Option<Uuid>,
-    /// Its directory.
+    /// The log directory that holds the partition.
     pub log_dir: LogDirId,
-    /// For `recovery-point-offset-checkpoint`.
+    /// The offset for `recovery-point-offset-checkpoint`.
     pub recovery_point: i64,
-    /// For `replication-offset-checkpoint`.
+    /// The offset for `replication-offset-checkpoint`.
     pub high_watermark: i64,
-    /// For `log-start-offset-checkpoint`.
+    /// The offset for `log-start-offset-checkpoint`.
     pub log_start_offset: i64,
-    /// For `cleaner-offset-checkpoint`; `None` if it was never compacted.
+    /// The offset for `cleaner-offset-checkpoint`; `None` if the log was never compacted.
     pub cleaned_up_to: Option<i64>,
 }
 

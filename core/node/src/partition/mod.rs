@@ -1,4 +1,4 @@
-//! A partition: its log, its leadership, and what clients are told of it.
+//! A partition's replica on this node: its log, its role in replication and its error codes.
 
 pub mod api;
 mod cleaning;
@@ -44,7 +44,7 @@ use crate::partition::api::{ActiveProducer, Bounds};
 use crate::partition::log_dir::Told;
 use crate::partition::log_dir::{LogDirState, PartitionOffsets};
 
-/// What a log says, one record at a time.
+/// One record of a log, as it is replayed.
 #[derive(Clone, Copy, Debug)]
 pub enum LogRecord<'a> {
     /// A record of a client or coordinator.
@@ -53,7 +53,18 @@ pub enum LogRecord<'a> {
     EndTxn { is_commit: bool },
 }
 
-/// A replica on this node.
+/// A partition's replica on this node: its log, and its role as leader or follower.
+///
+/// In: metadata, produced batches, reads, the leader's fetch responses and finished syncs. Out:
+/// results or Kafka's error codes, files to sync and ISR proposals. Files are reached only through
+/// the store in `Cx`, and the owning shard talks to other machines.
+///
+/// [`Opening`] creates a partition without a role. Call [`Partition::become_leader`] or
+/// [`Partition::become_follower`] whenever its metadata changes, and [`Partition::tick`] at
+/// [`Partition::deadline`]. After a write, sync the files from [`Partition::to_sync`] and report
+/// the result to [`Partition::synced`] or [`Partition::sync_failed`]. On a leader, send each
+/// [`Partition::take_proposal`] to the controller and pass the response to
+/// [`Partition::isr_answered`]. Call [`Partition::close`] before a clean shutdown.
 #[derive(Clone, Debug)]
 pub struct Partition<S: LogStore> {
     id: TopicIdPartition,
@@ -63,7 +74,7 @@ pub struct Partition<S: LogStore> {
     config: Arc<TopicConfig>,
     rules: BatchRules,
     leader_epoch: i32,
-    /// Counts the changes that the controller made.
+    /// The version of the partition's metadata, which the controller bumps with each change.
     partition_epoch: i32,
     role: Role,
     /// The brokers of the other assigned replicas.
@@ -71,17 +82,18 @@ pub struct Partition<S: LogStore> {
     peer_cleaning: PeerCleaning,
     repairing: Option<Box<Repairing<S>>>,
     remote_damage: RemoteDamage,
-    /// Records may be missing from here on: it has them from its leader, if it finds one.
+    /// The offset from which records may be missing or stale. The replica truncates to it once it
+    /// follows a leader.
     doubtful_from: Option<i64>,
-    /// Where the last sequential reader stands.
+    /// The position at which the last sequential read ended.
     hint: Option<ReadHint>,
-    /// Nothing is committed before it is durable (`ottla.log.sync=batch`).
+    /// Whether records must be synced before they are committed (`ottla.log.sync=batch`).
     syncs_first: bool,
     /// The log start offset as of the last completed sync.
     durable_start: i64,
-    /// Its directory takes writes.
+    /// Whether the log directory accepts writes.
     has_room: bool,
-    /// Why it does not serve, when it does not.
+    /// The reason why the replica has failed; `None` while it serves.
     failure: Option<String>,
     meters: Meters,
 }
@@ -91,7 +103,7 @@ pub struct Partition<S: LogStore> {
 enum Role {
     /// No role has been assigned.
     Idle,
-    /// It leads, and there is no other replica: what it has is committed.
+    /// The replica leads and has no followers, so it commits records alone.
     Sole,
     /// The replica leads and has followers.
     Leader(Box<Leadership>),
@@ -100,57 +112,57 @@ enum Role {
 }
 
 impl<S: LogStore> Partition<S> {
-    /// Its topic's id and its index.
+    /// Returns the topic id and the partition index.
     pub fn id(&self) -> TopicIdPartition {
         self.id
     }
 
-    /// Its topic's name and its index.
+    /// Returns the topic name and the partition index.
     pub fn name(&self) -> &TopicPartition {
         &self.name
     }
 
-    /// The directory that holds it.
+    /// Returns the log directory that holds the replica.
     pub fn log_dir(&self) -> LogDirId {
         self.log_dir
     }
 
-    /// Bytes on disk.
+    /// Returns the log's size on disk, in bytes.
     pub fn size(&self) -> u64 {
         self.log.size()
     }
 
-    /// The log itself, for views and checkers.
+    /// Returns the log, for views and checkers.
     pub fn log(&self) -> &Log<S> {
         &self.log
     }
 
-    /// Its leader epoch.
+    /// Returns the current leader epoch; −1 before a role is assigned.
     pub fn leader_epoch(&self) -> i32 {
         self.leader_epoch
     }
 
-    /// Of the metadata that it acts upon.
+    /// Returns the partition epoch of the metadata that the replica has applied.
     pub fn partition_epoch(&self) -> i32 {
         self.partition_epoch
     }
 
-    /// The first offset kept.
+    /// Returns the first offset that is retained.
     pub fn log_start_offset(&self) -> i64 {
         self.log.log_start_offset()
     }
 
-    /// The first offset that consumers may not read.
+    /// Returns the first offset that consumers may not read.
     pub fn high_watermark(&self) -> i64 {
         self.log.high_watermark()
     }
 
-    /// How long its files outlive it, in ms.
+    /// Returns how long the files of a deleted replica are kept, in ms.
     pub fn file_delete_delay_ms(&self) -> i64 {
         self.config.file_delete_delay_ms
     }
 
-    /// For the checkpoint files.
+    /// Returns the offsets for the checkpoint files.
     pub fn offsets(&self) -> PartitionOffsets {
         PartitionOffsets {
             partition: self.name.clone(),
@@ -183,7 +195,7 @@ impl<S: LogStore> Partition<S> {
         });
     }
 
-    /// The replica's current metrics.
+    /// Returns the replica's current metrics.
     pub fn measure(&self) -> MeasuredReplica {
         let (is_leader, leadership) = (self.is_leader(), self.leadership());
         let is_at_min_isr = |it: &Leadership| it.is_at_min_isr(self.config.min_insync_replicas);
@@ -205,12 +217,12 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// What was done with its records since it was opened.
+    /// Returns the replica's counters of requests, records and bytes since it was opened.
     pub fn meters(&self) -> &Meters {
         &self.meters
     }
 
-    /// Acts on another configuration from now on.
+    /// Applies a new topic configuration.
     pub fn reconfigure(&mut self, broker: &BrokerConfig, config: Arc<TopicConfig>) {
         self.log.set_config(log_config(broker, &config, self.syncs_first, self.log.config().planted));
         self.log.set_tiered(config.remote_storage_enable);
@@ -218,18 +230,18 @@ impl<S: LogStore> Partition<S> {
         self.config = config;
     }
 
-    /// Storage failed, or the log cannot be understood: it answers `KAFKA_STORAGE_ERROR` from now
-    /// on.
+    /// Marks the replica as failed, after a storage error or an unreadable log. Requests get
+    /// `KAFKA_STORAGE_ERROR` from now on.
     pub fn fail(&mut self, reason: String) {
         self.failure.get_or_insert(reason);
     }
 
-    /// Why it does not serve, when it does not.
+    /// Returns the reason why the replica has failed, or `None` while it serves.
     pub fn failure(&self) -> Option<&str> {
         self.failure.as_deref()
     }
 
-    /// What its directory can take has changed.
+    /// Applies a new state of the log directory. An offline directory fails the replica.
     pub fn log_dir_changed(&mut self, state: LogDirState) {
         self.has_room = state == LogDirState::Online;
         if state == LogDirState::Offline {
@@ -250,6 +262,7 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
+    /// Checks that the replica has not failed.
     fn serving(&self) -> Result<(), ErrorCode> {
         if self.failure.is_some() { Err(ErrorCode::KafkaStorageError) } else { Ok(()) }
     }
@@ -258,7 +271,7 @@ impl<S: LogStore> Partition<S> {
         if self.has_room { self.serving() } else { Err(ErrorCode::KafkaStorageError) }
     }
 
-    /// Compares what a client believes with the leader epoch (KIP-320); −1 believes nothing.
+    /// Checks a client's leader epoch against the current one (KIP-320); −1 skips the check.
     fn check_epoch(&self, current_leader_epoch: i32) -> Result<(), ErrorCode> {
         match current_leader_epoch {
             -1 => Ok(()),
@@ -268,7 +281,7 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// A failed log operation: what clients are told, and whether the partition goes on.
+    /// Returns the error code for a failed log operation, and handles a storage failure or damage.
     fn log_error(&mut self, cx: &mut Cx<'_, S, impl Told>, error: &LogError) -> ErrorCode {
         match error {
             LogError::Store(_) | LogError::HalfDone(_) | LogError::Corrupt { .. } => {
@@ -286,7 +299,7 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Deletes what lies below `offset` (−1: below the high watermark); answers the log start
+    /// Deletes the records below `offset` (−1: below the high watermark). Returns the new log start
     /// offset.
     pub fn delete_records(&mut self, cx: &mut Cx<'_, S, impl Told>, offset: i64) -> Result<i64, ErrorCode> {
         self.leading()?;
@@ -332,8 +345,8 @@ impl<S: LogStore> Partition<S> {
             .emit(|| TraceEvent::LogStartOffsetAdvanced { partition: partition.clone(), log_start_offset });
     }
 
-    /// Deletes segments that retention no longer covers, forgets producers that were silent for
-    /// long. A compacted log's segments are the cleaner's to delete, which works on them.
+    /// Deletes segments past retention, and expires idle producers. Leaves the segments of a
+    /// compacted log to the cleaner, which may be working on them.
     pub fn retain(&mut self, cx: &mut Cx<'_, S, impl Told>) {
         if self.failure.is_some() {
             return;
@@ -358,7 +371,7 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// The idempotent producers whose sequences are remembered.
+    /// Returns the idempotent producers whose sequences the log tracks.
     pub fn producers(&self) -> Vec<ActiveProducer> {
         let active =
             |(producer_id, entry): (i64, &ottla_log::producer_state::ProducerEntry)| ActiveProducer {
@@ -372,7 +385,8 @@ impl<S: LogStore> Partition<S> {
         self.log.producers().producers().map(active).collect()
     }
 
-    /// When [`Partition::tick`] has something to do.
+    /// Returns the time at which the next file deletion, sync, repair step or request to a peer is
+    /// due.
     pub fn deadline(&self) -> Option<Instant> {
         let deadlines = [
             self.log.deadline(),
@@ -383,15 +397,15 @@ impl<S: LogStore> Partition<S> {
         deadlines.into_iter().flatten().min().filter(|_| self.failure.is_none())
     }
 
-    /// Removes files whose time has come.
+    /// Removes the files whose deletion delay has passed.
     pub fn tick(&mut self, cx: &mut Cx<'_, S, impl Told>) {
         if let Err(error) = self.log.tick(cx.store, cx.now) {
             self.failed(cx, &error);
         }
     }
 
-    /// What has to be synced now, with the offset and generation to report in
-    /// [`Partition::synced`].
+    /// Returns the files and directories to sync now, with the offset and generation to report to
+    /// [`Partition::synced`]. Returns `None` if no sync is due.
     pub fn to_sync(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Option<(Vec<SyncTarget<S>>, (i64, u32))> {
         if self.writable().is_ok() {
             // This covers a start that a truncation has moved, or that a full disk could not take.
@@ -402,6 +416,8 @@ impl<S: LogStore> Partition<S> {
         self.planned(cx, plan)
     }
 
+    /// Turns a flush plan into sync targets, with the offset and generation that the sync reaches.
+    /// Returns `None` if the plan is empty or has failed.
     fn planned(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -433,7 +449,7 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// A sync ended well. True if more is committed than before.
+    /// Records a successful sync. Returns true if the high watermark advanced.
     pub fn synced(&mut self, cx: &mut Cx<'_, S, impl Told>, (up_to, generation): (i64, u32)) -> bool {
         if self.failure.is_some() {
             // After a sync that failed, one that succeeds proves nothing: the pages may be gone
@@ -447,13 +463,15 @@ impl<S: LogStore> Partition<S> {
         self.commit(cx)
     }
 
-    /// What an acknowledgement of everything appended waits for: `None` if it need not wait.
+    /// Returns the offset that must be synced before the appends so far are acknowledged, or `None`
+    /// if they need not wait.
     pub fn unsynced(&self) -> Option<i64> {
         let end = self.log.log_end_offset();
         (self.syncs_first && self.log.recovery_point() < end).then_some(end)
     }
 
-    /// What an acknowledgement by all in-sync replicas waits for: `None` if it need not wait.
+    /// Returns the offset that the high watermark must reach before the appends so far are
+    /// acknowledged with acks=all, or `None` if they need not wait.
     pub fn uncommitted(&self) -> Option<i64> {
         let end = self.log.log_end_offset();
         if self.log.config().planted.is(Mutation::AcknowledgedTooEarly) {
@@ -462,18 +480,19 @@ impl<S: LogStore> Partition<S> {
         (self.log.high_watermark() < end).then_some(end)
     }
 
-    /// Everything below is durable.
+    /// Returns the offset below which all records are durable.
     pub fn recovery_point(&self) -> i64 {
         self.log.recovery_point()
     }
 
-    /// A sync failed: what it was to make durable may be gone from the page cache, so nothing is
-    /// tried again.
+    /// Fails the replica after a failed sync. The sync is never retried, since the data may be gone
+    /// from the page cache.
     pub fn sync_failed(&mut self, cx: &mut Cx<'_, S, impl Told>, reason: &str) {
         self.failed(cx, &LogError::Store(StoreError::Io(reason.to_owned())));
     }
 
-    /// It has been idle for a while: what was written is to be synced.
+    /// Plans the sync of an idle partition's unflushed records. Returns what [`Partition::to_sync`]
+    /// does.
     pub fn rest(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Option<(Vec<SyncTarget<S>>, (i64, u32))> {
         if self.failure.is_some() || !self.has_room || !self.is_unflushed() {
             return None;
@@ -482,12 +501,13 @@ impl<S: LogStore> Partition<S> {
         self.planned(cx, plan)
     }
 
-    /// A power loss may take records of it.
+    /// Tells whether the log has unsynced records, which a power loss could take.
     pub fn is_unflushed(&self) -> bool {
         self.log.unflushed_messages() > 0
     }
 
-    /// Before a clean stop: what memory holds back goes to the files, which are then to be synced.
+    /// Writes the log's buffered state to its files before a clean shutdown. Returns the files to
+    /// sync, as [`Partition::to_sync`] does.
     pub fn close(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Option<(Vec<SyncTarget<S>>, (i64, u32))> {
         if self.failure.is_some() {
             return None;
@@ -499,8 +519,8 @@ impl<S: LogStore> Partition<S> {
         self.planned(cx, plan)
     }
 
-    /// Replays records from `from` up to `end`, whole batches, at least one, about `bytes_max` in
-    /// all; answers where to go on.
+    /// Replays the records from `from` towards `end` in whole batches: at least one, and about
+    /// `bytes_max` in all. Returns the offset at which to continue.
     pub fn for_each_record(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -560,7 +580,7 @@ impl<S: LogStore> Partition<S> {
     }
 }
 
-/// A log's share of the configuration.
+/// Builds a log's settings from the broker's and the topic's configuration.
 fn log_config(broker: &BrokerConfig, config: &TopicConfig, syncs_first: bool, planted: Planted) -> LogConfig {
     let bytes = |value: i32| u64::try_from(value).unwrap_or(0);
     LogConfig {
@@ -586,7 +606,7 @@ fn log_config(broker: &BrokerConfig, config: &TopicConfig, syncs_first: bool, pl
     }
 }
 
-/// A batch's share of the configuration.
+/// Builds the rules for validating produced batches from the topic's configuration.
 fn rules(config: &TopicConfig) -> BatchRules {
     use crate::config::{CompressionType as Configured, TimestampType as Stamp};
     let compression = |kind, level| Some(Compression { kind, level });

@@ -1,4 +1,4 @@
-//! A replica on its way to another log directory of this node (KIP-113).
+//! Moves a replica to another log directory of this node (KIP-113).
 
 use ottla_base::ids::LogDirId;
 use ottla_log::{FlushScope, Log, LogError, LogStore, file_names, partition_metadata};
@@ -10,23 +10,24 @@ use crate::effect::{Cx, SyncTarget};
 use crate::partition::log_dir;
 use crate::partition::log_dir::Told;
 
-/// The copy that is to take a log's place.
+/// A future replica: the copy in another log directory that will replace the current log.
 #[derive(Clone, Debug)]
 pub struct Moving<S: LogStore> {
     log_dir: LogDirId,
     log: Log<S>,
-    /// Of the log that is copied.
+    /// The source log's generation. If it changes, the copy starts again.
     generation: u32,
 }
 
-/// How far a copy has come.
+/// The outcome of one step of a move between log directories.
 #[derive(Clone, Debug)]
 pub enum Moved<S: LogStore> {
-    /// So many bytes were copied, and there may be more.
+    /// This many bytes were copied, and more may remain.
     Copied(u64),
-    /// What it has is to be made durable, then [`Moving::synced`].
+    /// The copy must be synced; then call [`Moving::synced`].
     Sync(Vec<SyncTarget<S>>, (i64, u32)),
-    /// It has taken the log's place. What was there, at this path, can go once `entry` is synced.
+    /// The copy has replaced the log. The old directory, `before`, may be removed once `entry` is
+    /// synced.
     Done { before: String, entry: SyncTarget<S> },
 }
 
@@ -36,12 +37,12 @@ impl<S: LogStore> Moving<S> {
         self.log_dir
     }
 
-    /// Where the copy is.
+    /// Returns the path of the copy's directory.
     pub fn dir(&self) -> &str {
         self.log.dir()
     }
 
-    /// Bytes that it has.
+    /// Returns the copy's size in bytes.
     pub fn size(&self) -> u64 {
         self.log.size()
     }
@@ -50,13 +51,13 @@ impl<S: LogStore> Moving<S> {
         self.log.log_end_offset()
     }
 
-    /// What [`Moved::Sync`] asked for is durable.
+    /// Records that the sync requested by [`Moved::Sync`] has succeeded.
     pub fn synced(&mut self, (up_to, generation): (i64, u32)) {
         self.log.flushed_up_to(up_to, generation);
     }
 
-    /// A log operation on the copy failed: its directory is told, if that is the directory's
-    /// affair.
+    /// Returns the error message for a failed operation on the copy, and reports the error if it
+    /// affects the whole log directory.
     fn failed(&self, cx: &mut Cx<'_, S, impl Told>, error: &LogError) -> String {
         if let LogError::Store(error) = error {
             log_dir::refused(cx, self.log_dir, error);
@@ -66,7 +67,7 @@ impl<S: LogStore> Moving<S> {
 }
 
 impl<S: LogStore> Partition<S> {
-    /// Begins to copy the log to another directory. The error is a sentence for the log.
+    /// Starts copying the log to another directory. The error is a message for the server's log.
     pub fn start_moving(
         &self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -92,8 +93,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Copies on, about `bytes_max` bytes; once the copy has everything, and on the disk whatever
-    /// of this log is, it takes its place.
+    /// Copies about `bytes_max` more bytes. The copy replaces the log once it is complete and
+    /// synced at least as far as the log is.
     pub fn step_moving(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,

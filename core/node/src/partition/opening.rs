@@ -1,5 +1,4 @@
-//! A partition on its way to being served: its log is opened, and recovered where need be, in
-//! steps.
+//! Opens a partition's log in steps, and recovers it if needed.
 
 use std::sync::Arc;
 
@@ -34,8 +33,8 @@ pub struct Opening<S: LogStore> {
 }
 
 impl<S: LogStore> Opening<S> {
-    /// Opens the files that are at `place`, or creates them; reads no records. The error is a
-    /// sentence for the log.
+    /// Opens or creates the partition's files in the directory of `place`, without reading records.
+    /// The error is a message for the server's log.
     pub fn start(
         cx: &mut Cx<'_, S, impl Told>,
         id: TopicIdPartition,
@@ -46,7 +45,8 @@ impl<S: LogStore> Opening<S> {
         has_others: bool,
     ) -> Result<Self, String> {
         let PartitionOffsets { partition: name, log_dir, cleaned_up_to, .. } = place;
-        // Local segments are deleted on the word of that topic, so no power loss may take it back.
+        // Local segments are deleted based on the remote metadata topic, so its records must
+        // survive a power loss.
         let syncs_first = broker.syncs_batches() || name.topic == METADATA_TOPIC;
         let dir = dir(broker, log_dir, &name).ok_or("there is no log directory")?;
         let log_start_offset = match cx.traces.planted().is(Mutation::CheckpointOfDeletedTopicKept) {
@@ -81,8 +81,8 @@ impl<S: LogStore> Opening<S> {
         self.recovery.keep_missing_tail();
     }
 
-    /// Reads and checks about `budget` bytes, which it takes off. True when there is nothing left
-    /// to do but [`Opening::finish`].
+    /// Recovers about `budget` bytes, and subtracts them from it. Returns true when only
+    /// [`Opening::finish`] remains.
     pub fn step(&mut self, cx: &mut Cx<'_, S, impl Told>, budget: &mut u64) -> Result<bool, String> {
         let before = self.recovery.walked_bytes();
         let done = self.recovery.step(cx.store, *budget);
@@ -92,13 +92,14 @@ impl<S: LogStore> Opening<S> {
         Ok(done)
     }
 
-    /// The partition, open, however much there is to read: for one that is new.
+    /// Runs all remaining steps at once and returns the open partition. Meant for a new partition.
     pub fn finish_now(mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<Partition<S>, String> {
         while !self.step(cx, &mut { u64::MAX })? {}
         self.finish(cx)
     }
 
-    /// The partition, open.
+    /// Returns the open partition, once [`Opening::step`] has returned true. Fails if the directory
+    /// belongs to another topic id.
     pub fn finish(self, cx: &mut Cx<'_, S, impl Told>) -> Result<Partition<S>, String> {
         let Self { id, name, log_dir, config, cleaned_up_to, durable_start, syncs_first, recovery } = self;
         let recovered = recovery.finish(cx.store, cx.now);
@@ -145,14 +146,14 @@ impl<S: LogStore> Opening<S> {
     }
 }
 
-/// Where a partition's files are.
+/// Returns the path of a partition's directory, or `None` if `log_dir` is not configured.
 pub fn dir(broker: &BrokerConfig, log_dir: LogDirId, name: &TopicPartition) -> Option<String> {
     let parent = broker.log_dirs.get(usize::from(log_dir.0))?;
     Some(format!("{parent}/{}", file_names::partition_dir(&name.topic, name.partition)))
 }
 
-/// Renames a partition's directory so that a new topic of this name has no trouble with it; answers
-/// its new path.
+/// Renames a partition's directory for deletion, so that a new topic can reuse the name. Returns
+/// the new path.
 pub fn rename_for_deletion<S: LogStore>(
     cx: &mut Cx<'_, S, impl Told>,
     dir: &str,
@@ -165,7 +166,8 @@ pub fn rename_for_deletion<S: LogStore>(
     Ok(path)
 }
 
-/// A log cannot be opened. A directory that refuses is told of to its keeper.
+/// Returns the error message for a log that cannot be opened, and reports the error if it affects
+/// the whole log directory.
 fn refused<S: LogStore>(
     cx: &mut Cx<'_, S, impl Told>,
     log_dir: LogDirId,

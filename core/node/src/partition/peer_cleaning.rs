@@ -38,7 +38,8 @@ impl<S: LogStore> Partition<S> {
         self.log.cleaned_up_to().unwrap_or(0).min(self.log.high_watermark()).max(self.log.log_start_offset())
     }
 
-    /// Returns the offset below which all other replicas are known to have done so.
+    /// Returns the offset below which all other replicas are known to have compacted or deleted
+    /// their logs.
     fn cleaned_by_peers(&self) -> i64 {
         if self.is_planted(Mutation::CompactionIgnoresAbsentReplica) {
             return i64::MAX;
@@ -89,7 +90,7 @@ impl<S: LogStore> Partition<S> {
         behind.into_iter().map(|broker| (broker, offset)).collect()
     }
 
-    /// Takes a broker's cleaned offset, or `None` if the request has failed.
+    /// Records a broker's cleaned offset; `None` means that the request has failed.
     pub(crate) fn peer_has_cleaned(&mut self, broker: i32, offset: Option<i64>) {
         let high_watermark = self.log.high_watermark();
         let state = &mut self.peer_cleaning;

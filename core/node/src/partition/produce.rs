@@ -11,11 +11,11 @@ use crate::metrics::count;
 use crate::partition::api::{ProduceError, ProducePart, Produced, TxnEnd};
 use crate::partition::log_dir::Told;
 
-/// Rejected records that the sentence about their batch names.
+/// The most rejected records that a batch's error message lists.
 const SHOWN_RECORDS_MAX: usize = 3;
 
 impl<S: LogStore> Partition<S> {
-    /// Appends a client's batch. A batch that is there already answers as it did the first time.
+    /// Appends a client's batch. A duplicate batch gets the result of its first append.
     pub fn produce(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -26,6 +26,8 @@ impl<S: LogStore> Partition<S> {
         self.produce_walked(cx, produce_version, acks, (records, None))
     }
 
+    /// Appends a client's batch like [`Partition::produce`], reusing an earlier scan of its records
+    /// if there is one.
     pub(crate) fn produce_walked(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -39,8 +41,8 @@ impl<S: LogStore> Partition<S> {
         produced
     }
 
-    /// Appends batches by one write, each with the version of its request. With `None` nothing has
-    /// changed: one of them needs an answer of its own.
+    /// Appends several batches in one write; each comes with its request's version. Returns a
+    /// result per batch, or `None`, with nothing changed, if they must be produced one by one.
     pub(crate) fn produce_together<'a>(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -112,8 +114,7 @@ impl<S: LogStore> Partition<S> {
         })
     }
 
-    /// Appends a batch of the node itself (a coordinator's records), as with acks=all; answers its
-    /// base offset.
+    /// Appends a coordinator's batch, with the ISR check of acks=all. Returns its base offset.
     pub fn append(&mut self, cx: &mut Cx<'_, S, impl Told>, records: &Bytes) -> Result<i64, ErrorCode> {
         self.leading().and_then(|()| self.writable())?;
         if self.has_too_few_in_sync() {
@@ -125,7 +126,7 @@ impl<S: LogStore> Partition<S> {
         info.map(|info| info.first_offset).map_err(|error| self.log_error(cx, &error))
     }
 
-    /// Ends a transaction with a marker; answers its offset.
+    /// Appends the marker that ends a transaction. Returns its offset.
     pub fn write_txn_marker(&mut self, cx: &mut Cx<'_, S, impl Told>, end: TxnEnd) -> Result<i64, ErrorCode> {
         let TxnEnd { producer_id, producer_epoch, marker, transaction_version } = end;
         self.leading()?;
@@ -138,8 +139,8 @@ impl<S: LogStore> Partition<S> {
         self.append(cx, &marker.batch(producer_id, producer_epoch, cx.now.wall, self.leader_epoch))
     }
 
-    /// Since KIP-890 a transaction ends with an epoch above that of its records; a repeated marker,
-    /// or one of the last epoch there is, has the same.
+    /// Tells whether a marker's producer epoch is valid. Since KIP-890 it must be above that of the
+    /// transaction's records. It may be equal for a repeated marker, or at the maximum epoch.
     fn may_end(&self, producer_id: i64, producer_epoch: i16) -> bool {
         let Some(producer) = self.log.producers().producer(producer_id) else { return true };
         let is_repeated = producer.current_txn_first_offset.is_none() || producer_epoch == i16::MAX;
@@ -164,8 +165,8 @@ impl<S: LogStore> Partition<S> {
         Ok(info)
     }
 
-    /// A refusal, with the log's start where Kafka tells it: not of a batch or a log that cannot be
-    /// read.
+    /// Builds a produce error. As in Kafka, it carries the log start offset unless the batch is too
+    /// large or corrupt, or storage has failed.
     fn refused(&self, code: ErrorCode) -> ProduceError {
         let tells_start = !matches!(
             code,
@@ -191,7 +192,7 @@ impl<S: LogStore> Partition<S> {
     }
 }
 
-/// What Kafka says of a batch with rejected records.
+/// Returns Kafka's error message for a batch with rejected records.
 fn rejection(code: ErrorCode, records: &[(i32, Option<Str>)]) -> Str {
     if code == ErrorCode::InvalidTimestamp {
         return "One or more records have been rejected due to invalid timestamp".into();

@@ -26,7 +26,7 @@ impl From<Isolation> for FetchIsolation {
 }
 
 impl<S: LogStore> Partition<S> {
-    /// How many bytes a fetch would find.
+    /// Returns how many bytes a fetch would find, and whether it should respond at once.
     pub fn readable(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -167,13 +167,13 @@ impl<S: LogStore> Partition<S> {
             && (leadership.is_repeated_read(replica.broker, offset) || offset < self.log.high_watermark())
     }
 
-    /// Where it stands, for a consumer that is sent to another replica.
+    /// Returns a response without records that redirects a consumer to `replica`.
     pub fn elsewhere(&self, part: &WatchPart, replica: i32) -> Result<Fetched<S>, ErrorCode> {
         self.may_read(part, false)?;
         Ok(Fetched { preferred_read_replica: Some(replica), ..Fetched::nothing(self.bounds()) })
     }
 
-    /// An offset by time.
+    /// Looks up an offset by timestamp in the local log.
     pub fn list_offset(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -183,7 +183,7 @@ impl<S: LogStore> Partition<S> {
         self.list_offset_or(cx, part, isolation, None)
     }
 
-    /// The same, unless the remote store has given the answer.
+    /// Looks up an offset by timestamp. Uses `remote`, the remote store's result, if there is one.
     pub(super) fn list_offset_or(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -199,7 +199,7 @@ impl<S: LogStore> Partition<S> {
             Isolation::ReadCommitted => self.log.last_stable_offset(),
             Isolation::LogEnd => self.log.log_end_offset(),
         };
-        // A new leader does not know yet how far its predecessor had come.
+        // A new leader's high watermark may still be below its predecessor's.
         let is_behind = isolation != Isolation::LogEnd
             && self.leadership().map(Leadership::epoch_start_offset) > Some(self.log.high_watermark());
         let unknown = if is_behind { Err(ErrorCode::OffsetNotAvailable) } else { Ok(()) };
@@ -215,7 +215,7 @@ impl<S: LogStore> Partition<S> {
             found => Ok(found),
         };
         match found.map_err(|error| self.log_error(cx, &error))? {
-            // What was found and is not visible yet is not there.
+            // An offset that is not visible yet counts as not found.
             Some(found) if is_earliest || found.offset < visible => Ok(ListedOffset {
                 offset: found.offset,
                 timestamp: found.timestamp,
@@ -225,7 +225,7 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// At most `count` offsets for ListOffsets v0, none beyond what the reader may see.
+    /// Returns at most `count` offsets for ListOffsets v0, none beyond what the reader may see.
     pub fn offsets_before(
         &self,
         timestamp: i64,
@@ -243,7 +243,7 @@ impl<S: LogStore> Partition<S> {
         Ok(offsets)
     }
 
-    /// Where an epoch ended: (epoch, end offset).
+    /// Returns the largest epoch not above `leader_epoch`, and its end offset.
     pub fn epoch_end(&self, current_leader_epoch: i32, leader_epoch: i32) -> Result<(i32, i64), ErrorCode> {
         self.serving()?;
         self.check_epoch(current_leader_epoch)?;
@@ -253,7 +253,7 @@ impl<S: LogStore> Partition<S> {
 
     pub(super) fn may_read(&self, part: &WatchPart, leader_only: bool) -> Result<(), ErrorCode> {
         self.serving()?;
-        // A fetch says nothing with any number below zero, other requests with −1 alone.
+        // In a fetch any negative epoch means none; in other requests only −1 does.
         self.check_epoch(part.current_leader_epoch.max(-1))?;
         if leader_only { self.leading() } else { self.holds() }
     }
@@ -265,8 +265,9 @@ impl<S: LogStore> Partition<S> {
         Err(ErrorCode::OffsetOutOfRange)
     }
 
-    /// Where the reader's log and this one part, if they do (KIP-595). An epoch that this log never
-    /// saw has no such place.
+    /// Returns the diverging epoch and its end offset if the reader's log diverges from this one
+    /// (KIP-595). Fails with OFFSET_OUT_OF_RANGE if this log has no end offset for the reader's
+    /// epoch, or starts above the fetch offset.
     pub(super) fn diverging(&self, part: &WatchPart) -> Result<Option<(i32, i64)>, ErrorCode> {
         if part.last_fetched_epoch < 0 {
             return Ok(None);

@@ -32,7 +32,7 @@ pub(super) struct Repairing<S: LogStore> {
     due: Option<Instant>,
     /// The brokers that could not supply the needed offset, and whether each one has said so.
     asked: Vec<(i32, bool)>,
-    /// The damaged offsets that the server's log has been told of.
+    /// The damaged offsets that have been logged.
     reported: Vec<Damage>,
 }
 
@@ -68,7 +68,7 @@ impl<S: LogStore> Partition<S> {
         self.damage().any(|damage| !damage.has_no_copy || damage.offsets.end > self.log.high_watermark())
     }
 
-    /// Has the segments with these offsets checked.
+    /// Marks the segments with these offsets as suspect, so that a repair checks them.
     pub(crate) fn suspect(&mut self, now: Instant, offsets: Range<i64>) {
         self.log.suspect_offsets(offsets);
         self.maybe_begin_repair(now);
@@ -164,7 +164,7 @@ impl<S: LogStore> Partition<S> {
         Ok(None)
     }
 
-    /// Takes a broker's response to [`RepairAction::Fetch`].
+    /// Handles a broker's response to [`RepairAction::Fetch`].
     pub(crate) fn supply_repair(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,

@@ -14,8 +14,8 @@ use crate::partition::log_dir::Told;
 use crate::replication::{AlteredIsr, IsrProposal};
 
 impl<S: LogStore> Partition<S> {
-    /// Leads from now on with the epoch of the metadata. True if more is committed than before; an
-    /// older state of the metadata changes nothing.
+    /// Makes this replica the leader, unless the metadata is stale. Returns true if the high
+    /// watermark advanced.
     ///
     /// A new epoch begins in memory only. Its first record puts it in the log, and no request needs
     /// it earlier.
@@ -39,7 +39,7 @@ impl<S: LogStore> Partition<S> {
         );
         let (now, end) = (cx.now.monotonic, self.log.log_end_offset());
         let is_new_epoch = registration.leader_epoch > self.leader_epoch;
-        // In an epoch between, the followers may have cut their logs for another leader.
+        // If an epoch was skipped, the followers may have truncated for another leader in it.
         let has_led_throughout = registration.leader_epoch <= self.leader_epoch.saturating_add(1);
         if is_new_epoch {
             self.leader_epoch = registration.leader_epoch;
@@ -48,8 +48,8 @@ impl<S: LogStore> Partition<S> {
         match &mut self.role {
             _ if registration.replicas.len() <= 1 => self.role = Role::Sole,
             Role::Leader(leadership) if has_led_throughout => {
-                // The answer to a proposal was here before: what has been proposed since counts
-                // until it is decided.
+                // If the controller's response already brought this partition epoch, a proposal
+                // made since then stays pending.
                 if !is_known {
                     leadership.overrule(&registration.isr);
                 }
@@ -83,7 +83,7 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Where the present epoch began.
+    /// Returns the offset at which the current leader epoch began.
     fn epoch_start_offset(&self) -> i64 {
         let latest = self.log.leader_epochs().latest().filter(|latest| latest.epoch == self.leader_epoch);
         latest.map_or(self.log.log_end_offset(), |latest| latest.start_offset)
@@ -97,7 +97,8 @@ impl<S: LogStore> Partition<S> {
         matches!(self.role, Role::Follower)
     }
 
-    /// The state of the followers, if this replica leads any.
+    /// Returns the state of the followers, or `None` unless this replica is a leader with
+    /// followers.
     pub fn leadership(&self) -> Option<&Leadership> {
         match &self.role {
             Role::Leader(leadership) => Some(leadership),
@@ -105,21 +106,22 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
+    /// Checks that the replica is the leader and has not failed.
     pub(super) fn leading(&self) -> Result<(), ErrorCode> {
         self.serving()?;
         if self.is_leader() { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
     }
 
-    /// Brokers came, went, are about to go, or lost a directory: who may not join any more is not
-    /// waited for. True if more is committed than before.
+    /// Applies changes of brokers, so that commits stop waiting for followers that can no longer
+    /// join the ISR. Returns true if the high watermark advanced.
     pub fn brokers_changed(&mut self, cx: &mut Cx<'_, S, impl Told>, image: &MetadataImage) -> bool {
         let Role::Leader(leadership) = &mut self.role else { return false };
         leadership.brokers_changed(image);
         self.commit(cx)
     }
 
-    /// Commits the records that all in-sync replicas have, on disk if so configured. True if the
-    /// high watermark advanced.
+    /// Commits the records that all in-sync replicas have, on disk if so configured. Returns true
+    /// if the high watermark advanced.
     pub(crate) fn commit(&mut self, cx: &mut Cx<'_, S, impl Told>) -> bool {
         let log_end_offset = self.log.log_end_offset();
         let own_end_offset = if self.syncs_first { self.log.recovery_point() } else { log_end_offset };
@@ -170,13 +172,13 @@ impl<S: LogStore> Partition<S> {
         });
     }
 
-    /// Fewer replicas are in sync than a write with acks=all asks for.
+    /// Tells whether the ISR is too small for a write with acks=all.
     pub(super) fn has_too_few_in_sync(&self) -> bool {
         self.leadership().is_some_and(|it| it.is_under_min_isr(self.config.min_insync_replicas))
     }
 
-    /// What a write with acks=all is told that was appended when enough replicas were in sync, and
-    /// is committed when they are not any more.
+    /// Returns NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR is now below its minimum. This is the
+    /// error for an acks=all write that was appended before the ISR shrank.
     pub fn error_after_append(&self) -> Option<ErrorCode> {
         let min_insync_replicas = self.config.min_insync_replicas;
         let leadership = self.leadership()?;
@@ -185,11 +187,11 @@ impl<S: LogStore> Partition<S> {
             .then_some(ErrorCode::NotEnoughReplicasAfterAppend)
     }
 
-    /// A follower's fetch came: what that says of the follower. True if more is committed than
-    /// before.
+    /// Records a follower's progress from its fetch, and may propose adding it to the ISR. Returns
+    /// true if the high watermark advanced.
     ///
-    /// Errors: of the read; for a replica that is not assigned UNKNOWN_LEADER_EPOCH where it named
-    /// the epoch, so that it asks again.
+    /// Errors: those of a read. A replica that is not assigned gets UNKNOWN_LEADER_EPOCH if it sent
+    /// an epoch, so that it retries.
     pub fn follower_fetched(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -236,8 +238,8 @@ impl<S: LogStore> Partition<S> {
         Ok(has_moved && self.commit(cx))
     }
 
-    /// Whether a follower that ends where this log begins has records below, of an epoch that is
-    /// forgotten here: they may never have been committed.
+    /// Tells whether a follower that ends at this log's start has earlier records of an epoch that
+    /// this log has forgotten. They may never have been committed.
     fn may_hold_unknown(&self, part: &WatchPart) -> bool {
         let start = self.log.log_start_offset();
         let is_forgotten =
@@ -245,7 +247,7 @@ impl<S: LogStore> Partition<S> {
         part.fetch_offset == start && part.log_start_offset < start && is_forgotten(part.last_fetched_epoch)
     }
 
-    /// Proposes that replicas leave the ISR that have not caught up for too long.
+    /// Proposes removing from the ISR the followers that have lagged for too long.
     pub fn shrink_isr(&mut self, cx: &mut Cx<'_, S, impl Told>, broker_epoch: i64) {
         let context = self.proposal_context(broker_epoch);
         let log_end_offset = self.log.log_end_offset();
@@ -278,7 +280,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// The controller answered. True if more is committed than before.
+    /// Handles the controller's response to an ISR proposal. Returns true if the high watermark
+    /// advanced.
     pub fn isr_answered(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,

@@ -24,12 +24,12 @@ use crate::metrics::count;
 use crate::partition::log_dir::Told;
 use crate::remote::reader::Extent;
 
-/// The room that a ShareFetch has left.
+/// The remaining limits of a ShareFetch, in records and bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Appetite {
     pub records: i64,
     pub bytes: u64,
-    /// A partition with fewer bytes to read is left alone.
+    /// The fewest readable bytes for which a partition is read.
     pub min_bytes: u64,
     /// `records` is a limit even within a batch (KIP-1206).
     pub is_exact: bool,
@@ -40,16 +40,16 @@ pub struct Appetite {
 /// The records that a member has acquired in one partition.
 #[derive(Clone, Debug)]
 pub struct Acquired<S: LogStore> {
-    /// Whole batches, and their bytes.
+    /// The whole batches that hold the records, and their size in bytes.
     pub records: (S::Slice, u32),
-    /// Ascending, each with its delivery count.
+    /// The acquired offset ranges in ascending order, each with its delivery count.
     pub ranges: Vec<(Range<i64>, i16)>,
     /// Batches from the remote store. The slice is empty then.
     #[doc(hidden)]
     pub remote: Option<Bytes>,
 }
 
-/// One member's turn at one partition.
+/// The inputs of one member's attempt to acquire records of one partition.
 #[derive(Debug)]
 pub struct Acquisition<'a> {
     pub window: &'a mut InFlight,
@@ -59,7 +59,7 @@ pub struct Acquisition<'a> {
 }
 
 impl<S: LogStore> Partition<S> {
-    /// Where a share group begins that has no start offset.
+    /// Returns the offset at which a share group without a start offset begins.
     pub fn reset_offset(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -77,7 +77,8 @@ impl<S: LogStore> Partition<S> {
             .map_or(high_watermark, |it| it.offset.min(high_watermark)))
     }
 
-    /// The same in both tiers. A member retries while the remote store is asked.
+    /// Returns a share group's first offset, searching both tiers. Fails with
+    /// NOT_LEADER_OR_FOLLOWER while the remote store is being read, so that the member retries.
     pub(crate) fn reset_tiered_offset(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -92,7 +93,7 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Locks records for a member; `None` if there are none to be had now.
+    /// Locks records for a member. Returns `None` if none are available now.
     pub fn acquire(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -135,7 +136,8 @@ impl<S: LogStore> Partition<S> {
         Ok(Some(Acquired { records: (slice, size.try_into().unwrap_or(u32::MAX)), ranges, remote: None }))
     }
 
-    /// [`Partition::acquire`] in both tiers.
+    /// Locks records for a member like [`Partition::acquire`], in the local log or the remote
+    /// store.
     pub(crate) fn acquire_tiered(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -181,7 +183,7 @@ impl<S: LogStore> Partition<S> {
 struct Wanted {
     records: i64,
     is_exact: bool,
-    /// A portion of records that keep coming back was begun.
+    /// Whether the fetch has taken a reduced portion of repeatedly delivered records.
     is_throttled: bool,
 }
 
@@ -194,7 +196,8 @@ impl Acquisition<'_> {
         }
     }
 
-    /// Acquires records of the batches at `positions`. Returns the positions that hold them too.
+    /// Acquires records of the batches at `positions`. Returns the byte range that holds them and
+    /// the offset ranges with their delivery counts, or `None` if none were acquired.
     fn take_batches(
         &mut self,
         now: Instant,
@@ -233,7 +236,7 @@ impl Acquisition<'_> {
         Ok(Some((held, ranges)))
     }
 
-    /// Acquires the available records of one batch; false if there are none.
+    /// Acquires the available records of one batch. Returns false if there are none.
     fn take(
         &mut self,
         batch: Range<i64>,
@@ -256,7 +259,8 @@ impl Acquisition<'_> {
                 };
                 *wanted = Wanted { records: records.min(wanted.records), is_exact: true, is_throttled: true };
             } else if wanted.is_throttled && deliveries == 0 {
-                // Fresh records would lose a delivery beside one that kills its consumer.
+                // New records would waste a delivery attempt beside a record that crashes its
+                // consumer.
                 wanted.records = 0;
             }
             let end = match wanted.is_exact {
@@ -279,8 +283,9 @@ impl Acquisition<'_> {
         from > batch.start
     }
 
-    /// Records that keep coming back go out in ever smaller portions, and alone the last time.
-    /// One that kills its consumer then does not take its neighbours to the archive.
+    /// Returns how many often redelivered records may go out together, or `None` for no limit. The
+    /// portion halves with each delivery and is one record for the last, so that a record that
+    /// crashes its consumer does not get its neighbours archived.
     fn portion(&self, deliveries: i16, neighbours: i64) -> Option<i64> {
         let (deliveries, limit) = (i32::from(deliveries), self.config.delivery_count_limit);
         let halvings = u32::try_from(deliveries - ((limit + 1) / 2).max(2)).ok()? + 1;

@@ -27,9 +27,10 @@ const FOLLOWER_ROUNDS: i64 = 3;
 /// The pause before another upload doubles with each rejected copy, up to this many times.
 const DOUBLINGS_MAX: usize = 7;
 
-/// A shard lends this for a read. After `Poll::Pending` it repeats the read when there is news.
+/// The remote metadata and the cache that a shard lends for a read. After `Poll::Pending` the shard
+/// repeats the read when data arrives.
 pub(crate) struct Remote<'a> {
-    /// `None` until the metadata is read.
+    /// The partition's remote segments; `None` until the metadata is read.
     pub log: Option<&'a RemoteLog>,
     pub cache: &'a mut Cache,
 }
@@ -98,7 +99,7 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// `None` if the next records are local.
+    /// Reads records from the remote store. Yields `None` if the next records are local.
     pub(super) fn remote_records(
         &self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -108,7 +109,8 @@ impl<S: LogStore> Partition<S> {
         self.with_reader(cx, remote, |mut reader, store| reader.read(store, extent))
     }
 
-    /// A failure shows only in the read, after the fetch's wait: Java's consumer retries at once.
+    /// Returns how many bytes a fetch would find in the remote store. A remote failure is reported
+    /// only by the read, after the fetch's wait, because Java's consumer retries at once.
     pub(crate) fn readable_remotely(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -166,7 +168,8 @@ impl<S: LogStore> Partition<S> {
         WatchPart { fetch_offset: self.log.local_log_start_offset(), last_fetched_epoch: -1, ..*part }
     }
 
-    /// An offset by time, in both tiers. `from` keeps the progress of the remote search.
+    /// Looks up an offset by timestamp in both tiers. `from` keeps the progress of the remote
+    /// search.
     pub(crate) fn list_tiered_offset(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -211,7 +214,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// A follower continues behind a remote segment, with that segment's epochs and producers.
+    /// Restarts a follower's log at the end of a remote segment, with that segment's leader epochs
+    /// and producer state.
     pub(crate) fn restore(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -233,7 +237,8 @@ impl<S: LogStore> Partition<S> {
         Poll::Ready(self.shortened(cx, restored).then_some(()).ok_or(ErrorCode::KafkaStorageError))
     }
 
-    /// Applies both retentions, right after the metadata was read to its end.
+    /// Applies the total and the local retention. Call it right after the remote metadata has been
+    /// read to its end.
     pub(crate) fn retain_tiered(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -357,7 +362,9 @@ impl<S: LogStore> Partition<S> {
             .then_some((offsets, segment))
     }
 
-    /// The next segment to copy. Its transactions are decided, so that its readers can tell how.
+    /// Returns the metadata and the files of the next segment to upload, or `None` if none is
+    /// ready. The segment must end at or below the last stable offset, so that readers can tell
+    /// which of its transactions were aborted.
     pub(crate) fn begin_copy(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,

@@ -16,9 +16,9 @@ use crate::metadata::topics::{DIRECTORY_LOST, NO_LEADER};
 use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration};
 
 impl<S: LogStore> Shard<S> {
-    /// Whether a replica that was not found may begin empty. One that had records may only if
-    /// another broker leads, or the operator has given them up: else its offsets would be used
-    /// again, and its followers would cut their logs.
+    /// Tells whether a replica that was not found on disk may be created empty. One that had
+    /// records may only if another broker leads, or the operator has given them up. Otherwise its
+    /// offsets would be reused, and its followers would truncate their logs.
     pub(super) fn may_create(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -53,7 +53,7 @@ impl<S: LogStore> Shard<S> {
         false
     }
 
-    /// The checkpoints stop naming a replica whose folder was gone.
+    /// Removes from the checkpoints a replica whose directory is missing.
     pub(super) fn forget_missing(&mut self, cx: &mut Cx<'_, S>, name: TopicPartition) {
         if self.checkpoints.is_checkpointed_only(&name) {
             Arc::make_mut(&mut self.checkpoints).forget(&name);
@@ -61,8 +61,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Has the controller told where a replica is, if the metadata says otherwise. Of directories
-    /// that are offline heartbeats tell.
+    /// Reports a replica's log directory to the controller, if the metadata differs. Offline
+    /// directories are reported by heartbeats instead.
     ///
     /// A replica whose directory is full, or whose log is broken or damaged, is reported as lost
     /// while others are in sync. The controller then elects one of those, and keeps this one out of
@@ -117,7 +117,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// The same for a replica as the newest metadata has it.
+    /// Reports a replica's log directory to the controller, if the newest metadata differs.
     pub(super) fn report_directory_of(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let published = self.published.clone();
         let registration = published.image.partition(id.topic_id, id.partition);
@@ -126,7 +126,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// The same for all replicas of a directory.
+    /// Reports the log directory of each replica in `log_dir`, and of those still opening, where
+    /// the metadata differs.
     pub(super) fn report_directories_in(&mut self, cx: &mut Cx<'_, S>, log_dir: LogDirId) {
         let open = self.partitions.iter().filter(|(_, partition)| partition.log_dir() == log_dir);
         let ids: Vec<_> = open.map(|(id, _)| *id).chain(self.openings.ids()).collect();

@@ -24,7 +24,7 @@ use crate::coordinator::{Action, Token};
 use crate::machine::Cx;
 use crate::partition::api::{DataRequest, MarkerPart, ProducePart, TxnEnd};
 
-/// For news to a coordinator, which has no answer.
+/// The token for a notification to a coordinator, which gets no response.
 const UNANSWERED: Token = Token { connection: ConnectionId::BROKER, request: 0 };
 
 /// The internal requests under way, by number.
@@ -35,7 +35,8 @@ pub(super) struct InternalRequests {
     next: u64,
 }
 
-/// The purpose of an answer. `coordinator` is a partition of `__transaction_state`.
+/// The context for handling an internal request's response. `coordinator` is a partition of
+/// `__transaction_state`.
 #[derive(Clone, Debug)]
 pub(super) enum InternalRequest {
     Markers {
@@ -56,7 +57,7 @@ pub(super) enum InternalRequest {
     DeadLetters(ShareKey),
     /// A read of this partition of `__remote_log_metadata`.
     RemoteMetadata(TopicIdPartition),
-    /// A write to that topic, for a job.
+    /// A write to `__remote_log_metadata` for this tiering job.
     RemoteJob(u64),
     RemoteMetadataTopic,
     /// A fetch from this broker, for a replica's repair.
@@ -65,7 +66,7 @@ pub(super) enum InternalRequest {
     CleanedOffset(TopicIdPartition, i32),
 }
 
-/// The place where a partition is led.
+/// The location of a partition's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Leader {
     Here(ShardId),
@@ -78,7 +79,7 @@ impl InternalRequests {
         Self { shard, open: BTreeMap::new(), next: 0 }
     }
 
-    /// The token under which the answer to an internal request comes back.
+    /// Registers an internal request. Returns the token that its response will carry.
     pub fn begin(&mut self, internal_request: InternalRequest) -> Token {
         self.next += 1;
         self.open.insert(self.next, internal_request);
@@ -134,7 +135,7 @@ impl<S: LogStore> Shard<S> {
         }));
     }
 
-    /// Carries out an action of the coordinator beside partition `from`.
+    /// Carries out an action of the coordinator that owns partition `from`.
     pub(super) fn act(&mut self, cx: &mut Cx<'_, S>, from: TopicIdPartition, action: Action) {
         match action {
             Action::WriteMarkers(markers) => self.send_markers(cx, from, &markers),

@@ -1,4 +1,4 @@
-//! Replicas on their way from one log directory to another (KIP-113).
+//! Moves a shard's replicas between log directories (KIP-113).
 
 use std::sync::Arc;
 
@@ -16,19 +16,19 @@ use crate::machine::{Cx, SyncOutcome};
 use crate::partition::api::DescribedLog;
 use crate::partition::{self, Moved, Moving};
 
-/// Bytes that are copied before others have their turn.
+/// The bytes copied in one step, before the shard does other work.
 const STEP_BYTES: u64 = 1 << 20;
-/// Rest between two steps, for everybody else.
+/// The shortest pause between two steps, in microseconds.
 const REST_US: u64 = 1_000;
-/// A log that ends in a gap, which compaction has left, has everything copied once something is
-/// appended to it.
+/// The pause after a step that copied nothing. A log that ends in a gap left by compaction can be
+/// copied completely only after its next append.
 const LOOK_AGAIN_MS: i64 = 1_000;
 
-/// What moves in a shard.
+/// A shard's moves of replicas between log directories.
 #[derive(Clone, Debug)]
 pub(super) struct Moves<S: LogStore> {
     under_way: SmallMap<TopicIdPartition, Move<S>>,
-    /// What replicas have left behind, which goes once the disk knows where they are.
+    /// The old directories of moved replicas. Each is removed once the move is durable.
     left: SmallMap<TopicIdPartition, Left>,
 }
 
@@ -37,10 +37,11 @@ struct Move<S: LogStore> {
     copy: Moving<S>,
     /// The time of the next step.
     due: Instant,
-    /// The sync that it waits for.
+    /// The token of the sync that the move waits for.
     syncing: Option<u64>,
 }
 
+/// The old directory of a replica that has moved.
 #[derive(Clone, Debug)]
 struct Left {
     name: TopicPartition,
@@ -57,7 +58,7 @@ impl<S: LogStore> Moves<S> {
         self.under_way.contains_key(&id)
     }
 
-    /// Those that can go on, and when.
+    /// Lists the moves that are not waiting for a sync, each with the time of its next step.
     fn waiting(&self) -> impl Iterator<Item = (Instant, TopicIdPartition)> {
         let waiting = self.under_way.iter().filter(|(_, it)| it.syncing.is_none());
         waiting.filter(|(id, _)| !self.left.contains_key(*id)).map(|(id, it)| (it.due, *id))
@@ -69,7 +70,7 @@ impl<S: LogStore> Moves<S> {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Has a replica move to another directory.
+    /// Starts moving a replica to another log directory, and abandons its move to a different one.
     pub(super) fn move_replica(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -84,7 +85,7 @@ impl<S: LogStore> Shard<S> {
         }
         let absent = self.absent(id);
         let Some(partition) = self.partitions.get(&id) else {
-            // One that is not here yet is asked for again.
+            // The client retries for a replica that is not here yet.
             return Err(match absent {
                 ErrorCode::KafkaStorageError => absent,
                 _ => ErrorCode::ReplicaNotAvailable,
@@ -109,7 +110,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Copies on, if it is time.
+    /// Runs one step of the move that is due first, if any is due.
     pub(super) fn move_some(&mut self, cx: &mut Cx<'_, S>) {
         let now = cx.now.monotonic;
         let Some((_, id)) = self.moves.waiting().min().filter(|(due, _)| *due <= now) else { return };
@@ -154,7 +155,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// A copy is on the disk as far as was asked for.
+    /// Continues a move after its copy was synced, or abandons it if the sync failed.
     pub(super) fn copy_synced(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -177,7 +178,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// The disk knows a replica in its new directory: what it has left goes.
+    /// Removes a moved replica's old directory once the move is durable, or fails the replica if
+    /// the sync failed.
     pub(super) fn moved(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, outcome: &SyncOutcome) {
         let Some(Left { name, log_dir, dir }) = self.moves.left.remove(&id) else { return };
         match outcome {
@@ -186,7 +188,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// A replica stays where it is, or is gone: its copy goes.
+    /// Cancels a replica's move, and removes the copy.
     pub(super) fn abandon_move(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let Some(Move { copy, .. }) = self.moves.under_way.remove(&id) else { return };
         if let Some(partition) = self.partitions.get(&id)
@@ -204,7 +206,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// The copies, for DescribeLogDirs.
+    /// Lists the future replicas, for DescribeLogDirs.
     pub(super) fn copies(&self) -> impl Iterator<Item = DescribedLog> {
         self.moves.under_way.iter().map(|(id, Move { copy, .. })| {
             let end = self.partitions.get(id).map_or(0, |partition| partition.log_end_offset());

@@ -9,7 +9,8 @@ use crate::broker::openings::{OpenWith, Opened, STEP_BYTES, STEP_PARTITIONS, nam
 use crate::machine::Cx;
 
 impl<S: LogStore> Shard<S> {
-    /// Opens what a client asks for, as far as that is soon done; the rest of it comes next.
+    /// Moves the partitions that a client asks for to the front of the opening queue. Opens those
+    /// that were shut down cleanly at once, within one step's budget.
     pub(super) fn open_first(&mut self, cx: &mut Cx<'_, S>, asked: &[TopicIdPartition]) {
         let mut budget = STEP_BYTES;
         for id in asked {
@@ -21,7 +22,7 @@ impl<S: LogStore> Shard<S> {
         self.sync_opened(cx);
     }
 
-    /// The name of a partition that was found, and the directory that it is in.
+    /// Returns the name and the log directory of a partition that was found on disk.
     pub(super) fn found(&self, id: TopicIdPartition) -> Option<(TopicPartition, LogDirId)> {
         let name = name_of(&self.published.image, id)?;
         let log_dir = self.checkpoints.of(&name, id.topic_id, None)?.log_dir;
@@ -69,7 +70,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// A partition that had waited is open: the metadata may have changed meanwhile.
+    /// Applies the current metadata to a partition that has just opened, since it may have changed
+    /// during the wait.
     pub(super) fn opened(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let published = self.published.clone();
         let Some(partition) = self.partitions.get_mut(&id) else { return };
@@ -87,12 +89,14 @@ impl<S: LogStore> Shard<S> {
         self.report_directory_of(cx, id);
         let name = self.partitions.get(&id).map(|partition| partition.name());
         if let Some(log_dir) = name.and_then(|name| self.checkpoints.moves_to(name)) {
-            // It was on its way when the node stopped. Why it cannot be is a fault that was traced.
+            // Resumes a move that a shutdown interrupted. `move_replica` traces a failure to start
+            // the copy.
             let _ = self.move_replica(cx, id, log_dir);
         }
     }
 
-    /// Opens all that waits, without waiting for the disk: for checkers, on a copy.
+    /// Opens all waiting partitions without waiting for syncs. Checkers call this on a copy of the
+    /// shard.
     pub fn open_all(&mut self, cx: &mut Cx<'_, S>) {
         while let Some(id) = self.openings.first() {
             self.open_step(cx, id, &mut { u64::MAX });

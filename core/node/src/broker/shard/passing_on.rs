@@ -26,7 +26,7 @@ use crate::partition::api::{ProduceError, ProducePart, Produced};
 
 /// The Produce versions for forwarding. The older ones name topics, for brokers without topic ids.
 const PRODUCE_VERSIONS: (i16, i16) = (9, 13);
-/// How long a leader that has not heard yet that it is one is left alone, ms.
+/// The pause before a retry to a new leader that does not know of its election yet, in ms.
 const RETRY_MS: i64 = 2;
 
 /// Batches being forwarded to the new leaders: in order, one at a time per partition.
@@ -42,19 +42,19 @@ struct Batch {
     number: i64,
     acks: i16,
     records: Bytes,
-    /// When the producer stops waiting for the batch.
+    /// The time at which the producer's request times out.
     until: Instant,
-    /// When it is sent; `None` while the answer is awaited.
+    /// The time at which to send the batch; `None` while the response is awaited.
     due: Option<Instant>,
 }
 
 impl PassedOn {
-    /// Whether there is nothing to be passed on.
+    /// Tells whether no batch is being forwarded.
     pub(super) fn is_empty(&self) -> bool {
         self.batches.is_empty()
     }
 
-    /// When a batch is due.
+    /// Returns the time at which the next batch is due to be sent.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.batches.values().filter_map(|batches| batches.front()?.due).min()
     }
@@ -70,7 +70,8 @@ impl PassedOn {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Who leads a partition instead of this broker, which leaves.
+    /// Returns the address of a partition's new leader if this broker is in controlled shutdown.
+    /// Returns `None` for internal topics.
     pub(super) fn next_leader(&self, id: TopicIdPartition) -> Option<Target> {
         self.next_leader_in(&self.published.image, id)
     }
@@ -78,14 +79,14 @@ impl<S: LogStore> Shard<S> {
     fn next_leader_in(&self, image: &MetadataImage, id: TopicIdPartition) -> Option<Target> {
         let config = &self.config;
         image.broker(config.node_id).filter(|broker| broker.in_controlled_shutdown)?;
-        // Clients that may write to internal topics are known by their names, and the next leader
-        // would see another.
+        // Writes to internal topics are allowed by the client's name, and the next leader would see
+        // this broker's instead.
         image.topic_by_id(id.topic_id).filter(|topic| !is_internal(&topic.name))?;
         let leader = image.partition(id.topic_id, id.partition)?.leader;
         address(image, leader, &config.inter_broker_listener_name).filter(|_| leader != config.node_id)
     }
 
-    /// Passes a batch on; what its answer waits for.
+    /// Queues a batch for forwarding. Returns the condition that the client's response waits for.
     pub(super) fn pass_on(&mut self, now: Instant, acks: i16, timeout_ms: i32, part: ProducePart) -> Awaited {
         let ProducePart { index, partition, records, .. } = part;
         let passed_on = &mut self.replicas.passed_on;
@@ -122,7 +123,7 @@ impl<S: LogStore> Shard<S> {
         let topic =
             TopicProduceData { name: topic.name.clone(), topic_id: id.topic_id, partition_data: vec![data] };
         let request = ProduceRequest {
-            // An answer is wanted also where the client wants none.
+            // Forwarding needs a response even if the client wants none.
             acks: if batch.acks == 0 { 1 } else { batch.acks },
             timeout_ms: i32::try_from(left_ms).unwrap_or(i32::MAX),
             topic_data: vec![topic],
@@ -133,7 +134,8 @@ impl<S: LogStore> Shard<S> {
         self.replicas.passed_on.asked.insert(asked, id);
     }
 
-    /// Whether this answers something that was passed on.
+    /// Handles the response to a forwarded batch. Returns false if `reply` belongs to another
+    /// request.
     pub(super) fn was_passed_on(&mut self, cx: &mut Cx<'_, S>, reply: &Reply) -> bool {
         let Some(id) = self.replicas.passed_on.asked.remove(&reply.id) else { return false };
         let outcome = outcome(reply);
@@ -146,7 +148,7 @@ impl<S: LogStore> Shard<S> {
         true
     }
 
-    /// The first batch of a partition has its answer; the next may go.
+    /// Completes a partition's first forwarded batch, so that the next can be sent.
     fn passed_on(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -159,8 +161,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// This broker leads no more. Who waits for what it has appended is refused; if it leaves, only
-    /// once that is lost.
+    /// Fails the requests that wait on a partition that this broker no longer leads. During a
+    /// controlled shutdown, acks=all appends keep waiting until they are committed or lost.
     pub(super) fn hand_over(&mut self, cx: &mut Cx<'_, S>, image: &MetadataImage, id: TopicIdPartition) {
         let error = ErrorCode::NotLeaderOrFollower;
         if self.next_leader_in(image, id).is_none() {
@@ -196,14 +198,15 @@ impl<S: LogStore> Shard<S> {
     }
 }
 
-/// Whether the one who was asked does not know yet that it leads.
+/// Tells whether the error means that the new leader does not know of its election yet.
 fn is_early(outcome: &Result<Produced, ProduceError>) -> bool {
     let codes =
         [ErrorCode::NotLeaderOrFollower, ErrorCode::UnknownTopicId, ErrorCode::UnknownTopicOrPartition];
     outcome.as_ref().is_err_and(|error| codes.contains(&error.code))
 }
 
-/// What the next leader made of a batch. Where it was not heard, the client tries again.
+/// Decodes the new leader's result for a forwarded batch. A missing response becomes an error that
+/// the client retries.
 fn outcome(reply: &Reply) -> Result<Produced, ProduceError> {
     let unheard = || ProduceError::of(ErrorCode::NotLeaderOrFollower);
     let answer = match reply.decode::<ProduceResponse>() {

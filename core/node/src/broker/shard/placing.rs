@@ -15,9 +15,11 @@ use crate::metadata::{MetadataImage, PartitionRegistration, Published};
 use crate::partition::api::DataResponse;
 use crate::partition::{self, Opening};
 
-/// Between two looks at a directory that an earlier topic of its name has.
+/// The pause between two checks of a directory that still belongs to a deleted topic of the same
+/// name.
 const OCCUPIED_PAUSE_MS: i64 = 20;
-/// After that no shard is going to remove it, and the new partition fails.
+/// The longest wait for a deleted topic's directory to be removed. After it the new partition
+/// fails.
 const OCCUPIED_MAX_MS: i64 = 60_000;
 
 impl<S: LogStore> Shard<S> {
@@ -80,13 +82,14 @@ impl<S: LogStore> Shard<S> {
         }
         self.tiering.metadata_changed(cx.now.monotonic, &published);
         self.published = published;
-        // Last, since coordinators that were loaded above have still called by the old metadata.
+        // This comes last, since the coordinators loaded above made their calls with the old
+        // metadata.
         self.give_up_fenced(cx);
         self.send_answers(cx);
     }
 
-    /// Creates a partition that is new here, or takes over its new leader epoch. One that was found
-    /// on the disk is opened when its turn comes.
+    /// Applies a partition's metadata: creates or removes the replica, or updates its role. A
+    /// replica found on disk is queued for opening.
     pub(super) fn place(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -209,7 +212,7 @@ impl<S: LogStore> Shard<S> {
                 self.openings.retry();
                 self.create_again(cx, log_dir);
             }
-            // The reserve is free: recovery can do with that.
+            // The reserved disk space has been released, which is enough for recovery.
             LogDirState::Full => self.openings.retry(),
             LogDirState::Offline => Arc::make_mut(&mut self.checkpoints).went_offline(log_dir),
         }
@@ -219,21 +222,21 @@ impl<S: LogStore> Shard<S> {
             self.replicas.changed(*id);
             concerned.push(*id);
         }
-        // What could not be made durable without room may be now; who waits for what has failed is
-        // told.
+        // Retries the syncs that lacked space, and fails the requests that wait on failed
+        // partitions.
         for id in concerned {
             self.flush(cx, id);
         }
         self.report_directories_in(cx, log_dir);
     }
 
-    /// There is room for partitions that could not be created.
+    /// Retries creating the partitions that failed in `log_dir`, now that it has room.
     pub(super) fn create_again(&mut self, cx: &mut Cx<'_, S>, log_dir: LogDirId) {
         let refused = self.not_created.iter().filter(|(_, refused)| **refused == log_dir);
         self.place_again(cx, refused.map(|(id, _)| *id).collect());
     }
 
-    /// Looks again at the directories that earlier topics had.
+    /// Retries creating the partitions whose directory belonged to a deleted topic, if that is due.
     pub(super) fn place_occupied(&mut self, cx: &mut Cx<'_, S>) {
         let due = self.occupied.iter().filter(|(_, (_, again_at))| *again_at <= cx.now.monotonic);
         self.place_again(cx, due.map(|(id, _)| *id).collect());

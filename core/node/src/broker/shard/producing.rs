@@ -7,7 +7,8 @@ use crate::coordinator::Token;
 use crate::machine::Cx;
 use crate::partition::api::{Acks, DataRequest};
 
-/// Longer batches gain nothing, and would make segments roll early.
+/// The largest batch that shares a write. Larger ones gain nothing, and would make segments roll
+/// early.
 const SHARED_BYTES_MAX: usize = 16 << 10;
 
 impl<S: LogStore> Shard<S> {

@@ -28,20 +28,20 @@ use crate::replication::fetcher::{
 };
 use crate::replication::{FetchPosition, Fetcher, IsrAnswer, IsrProposal};
 
-/// What a shard has to do with other brokers.
+/// A shard's state for talking to other brokers: fetchers, forwarded batches, calls and ISR
+/// proposals.
 #[derive(Clone, Debug)]
 pub(super) struct Replicas {
-    /// By the broker that they copy from.
+    /// The fetchers, by the broker that they fetch from.
     fetchers: SmallMap<i32, Fetcher>,
     pub(super) passed_on: PassedOn,
     pub(super) inter_broker: InterBrokerSender,
-    /// Where each replica that follows copies from.
+    /// The broker that each follower replica fetches from.
     sources: BTreeMap<TopicIdPartition, i32>,
     pub(super) network: Network,
     links: Vec<LinkEffect>,
     proposals: Vec<IsrProposal>,
-    /// Those of the replicas that are throttled which had all that was committed when they last
-    /// fetched.
+    /// The throttled replicas that had reached the leader's high watermark at their last fetch.
     caught_up: BTreeSet<TopicIdPartition>,
     /// When to check next for followers that fell out of sync; `None` while there are no followers.
     shrink_at: Option<Instant>,
@@ -62,7 +62,7 @@ impl Replicas {
         }
     }
 
-    /// The earliest deadline.
+    /// Returns the earliest deadline of the fetchers, the network, forwarding and the ISR check.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let fetchers = self.fetchers.values().filter_map(Fetcher::deadline);
         fetchers.chain(self.network.deadline()).chain(self.passed_on.deadline()).chain(self.shrink_at).min()
@@ -86,7 +86,7 @@ impl Replicas {
         self.fetchers.get_mut(self.sources.get(&id)?)
     }
 
-    /// A replica that follows stands elsewhere, or may fetch again.
+    /// Tells a follower's fetcher that its fetch position has changed, or that it may fetch again.
     pub(super) fn changed(&mut self, id: TopicIdPartition) {
         if let Some(fetcher) = self.fetcher_of(id) {
             fetcher.changed(id);
@@ -95,7 +95,7 @@ impl Replicas {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Sends what leaders ask the controller for, and uses the links to other brokers.
+    /// Emits the queued ISR proposals, and the queued effects on links to other brokers.
     pub(super) fn flush_links(&mut self, cx: &mut Cx<'_, S>) {
         if !self.replicas.proposals.is_empty() {
             let proposals = std::mem::take(&mut self.replicas.proposals);
@@ -110,8 +110,7 @@ impl<S: LogStore> Shard<S> {
         self.published.image.broker(self.config.node_id).map_or(-1, |broker| broker.epoch)
     }
 
-    /// A follower on another broker asks for records: what that says of it. True if more is
-    /// committed than before.
+    /// Records a follower's progress from its fetch. Returns true if the high watermark advanced.
     pub(super) fn follower_fetched(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -149,7 +148,8 @@ impl<S: LogStore> Shard<S> {
         self.partitions.get(&id).map_or(-1, |partition| partition.low_watermark(counts))
     }
 
-    /// The replica that a consumer had better read from, if that is another one.
+    /// Returns the preferred read replica for a consumer, or `None` if it should read from this
+    /// one.
     pub(super) fn elsewhere(&self, cx: &Cx<'_, S>, part: &WatchPart, reader: &Reader) -> Option<i32> {
         let place = reader.place.as_ref()?;
         let leadership = self.partitions.get(&part.partition)?.leadership()?;
@@ -162,7 +162,8 @@ impl<S: LogStore> Shard<S> {
         leadership.preferred_read_replica(cx.now.monotonic, part.fetch_offset, is_in_rack)
     }
 
-    /// Whether a replica that is not in sync gets nothing of a partition for now (KIP-73).
+    /// Tells whether the leader's replication throttle withholds a partition from a follower
+    /// outside the ISR (KIP-73).
     pub(super) fn is_held_back(&mut self, now: Instant, id: TopicIdPartition, reader: &Reader) -> bool {
         let Some(Replica { broker, .. }) = reader.replica else { return false };
         let leadership = self.partitions.get(&id).and_then(|partition| partition.leadership());
@@ -170,7 +171,7 @@ impl<S: LogStore> Shard<S> {
         !is_in_sync && self.throttles.leader.pause_ms(now, id).is_some()
     }
 
-    /// The controller answered what leaders proposed.
+    /// Handles the controller's responses to ISR proposals.
     pub(super) fn isr_answered(&mut self, cx: &mut Cx<'_, S>, answers: Vec<IsrAnswer>) {
         for IsrAnswer { partition: id, partition_epoch, outcome } in answers {
             let Some(partition) = self.partitions.get_mut(&id) else { continue };
@@ -183,8 +184,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Proposes that those leave the in-sync replicas that have fallen behind, twice in each
-    /// `replica.lag.time.max.ms`.
+    /// Proposes removing lagging followers from the ISRs, twice per `replica.lag.time.max.ms`.
     pub(super) fn shrink_isrs(&mut self, cx: &mut Cx<'_, S>) {
         let now = cx.now.monotonic;
         if self.replicas.shrink_at.is_none_or(|at| at > now) {
@@ -205,7 +205,7 @@ impl<S: LogStore> Shard<S> {
         self.replicas.shrink_at = has_followers.then(|| now.plus_ms(self.config.replica_lag_time_max_ms / 2));
     }
 
-    /// Leads or follows, as the metadata says, with a partition that is open.
+    /// Makes an open partition a leader or a follower, as the metadata says.
     pub(super) fn assign(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -269,12 +269,12 @@ impl<S: LogStore> Shard<S> {
         self.send_answers(cx);
     }
 
-    /// This broker has no replica of a partition any more.
+    /// Stops fetching a partition whose replica has been removed from this broker.
     pub(super) fn stop_copying(&mut self, id: TopicIdPartition) {
         self.replicas.copy(id, None);
     }
 
-    /// Brokers came, went or moved.
+    /// Tells the fetchers and the leaders that the registrations of brokers have changed.
     pub(super) fn brokers_changed(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -311,12 +311,13 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// A link to another broker did something.
+    /// Passes an event of a link to another broker to the network client.
     pub(super) fn link(&mut self, event: LinkEvent) {
         self.replicas.network.handle(event);
     }
 
-    /// Takes what came from other brokers, and asks them for more.
+    /// Handles the responses from other brokers, and sends the next fetches, forwarded batches and
+    /// calls.
     pub(super) fn replicate(&mut self, cx: &mut Cx<'_, S>) {
         let is_idle = self.replicas.fetchers.is_empty()
             && self.replicas.network.deadline().is_none()
@@ -428,8 +429,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// What the leader said of one partition. It counts if the replica still stands where the fetch
-    /// began.
+    /// Applies one partition of a fetch response. Ignores it if the replica's offset or leader
+    /// epoch has changed since the fetch was sent.
     fn take_fetched(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -456,7 +457,7 @@ impl<S: LogStore> Shard<S> {
                     self.in_force.follower_fetch_last_tiered_offset_enable && partition.size() == 0;
                 return fetcher.ask_tiered(id, skips_copied);
             }
-            // The metadata that says who leads is on its way to this broker.
+            // This broker's metadata is stale, and the update will restart the fetching.
             ErrorCode::FencedLeaderEpoch => return self.replicas.copy(id, None),
             ErrorCode::UnknownLeaderEpoch | ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownTopicId => {
                 return fetcher.pause_briefly(now, id, pause_ms);
@@ -514,8 +515,8 @@ impl<S: LogStore> Shard<S> {
         self.mark_changed(id);
     }
 
-    /// Where the leader's log ends: one that is longer than that is cut, one that ends before it
-    /// begins starts anew.
+    /// Handles the leader's ListOffsets response for a follower that is out of range. Truncates a
+    /// log that is longer than the leader's, and restarts one that ends before the leader's begins.
     fn take_leader_end(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, end: Option<LeaderEnd>) {
         let (now, pause_ms) = (cx.now.monotonic, i64::from(self.config.replica_fetch_backoff_ms));
         let (Some(partition), Some(fetcher)) = (self.partitions.get_mut(&id), self.replicas.fetcher_of(id))
@@ -545,7 +546,7 @@ impl<S: LogStore> Shard<S> {
     }
 }
 
-/// Where a broker listens to others.
+/// Returns a broker's address on `listener`, or `None` if the metadata has none.
 pub(super) fn address(image: &MetadataImage, broker: i32, listener: &str) -> Option<Target> {
     let endpoint = image.broker(broker)?.endpoint(listener)?;
     Some(Target { host: endpoint.host.clone(), port: endpoint.port })

@@ -161,7 +161,9 @@ impl<S: LogStore> Shard<S> {
         DataResponse::Read(read)
     }
 
-    /// Appends a batch to each partition. `answers` are those of parts that were refused before.
+    /// Appends a batch to each partition. `answers` holds the results of parts that were refused
+    /// earlier. `written` yields, for each part, its result if a shared write has appended it
+    /// already.
     pub(super) fn produce(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -208,7 +210,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// The error for a partition that this shard does not serve.
+    /// Returns the error code for a partition that this shard does not serve.
     pub(super) fn absent(&self, id: TopicIdPartition) -> ErrorCode {
         if self.openings.has_failed(id)
             || self.not_created.contains_key(&id)
@@ -220,7 +222,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// The log directories that do not serve.
+    /// Lists the log directories that are offline.
     pub(super) fn offline_log_dirs(&self) -> impl Iterator<Item = LogDirId> {
         let directories = (0..self.config.log_dirs.len()).filter_map(|index| u16::try_from(index).ok());
         directories.map(LogDirId).filter(|log_dir| {
@@ -259,8 +261,7 @@ impl<S: LogStore> Shard<S> {
         Ok(())
     }
 
-    /// Answers what was appended once that is as safe as was asked for, or `timeout_ms` have
-    /// passed.
+    /// Sends `response` once all `awaited` conditions are met, or after `timeout_ms`.
     pub(super) fn acknowledge(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -272,13 +273,14 @@ impl<S: LogStore> Shard<S> {
         if awaited.is_empty() {
             return self.reply(cx, token, response);
         }
-        // The disk answers, or fails, in its own time.
+        // A wait for a sync alone has no timeout: the sync completes or fails.
         let may_expire = awaited.iter().any(|awaited| awaited.until != Until::Durable);
         let deadline = may_expire.then(|| cx.now.monotonic.plus_ms(i64::from(timeout_ms)));
         self.acknowledgements.add(token, response, awaited, deadline);
     }
 
-    /// What the acknowledgement of an append waits for, if it has to, or why it is none.
+    /// Returns the condition that an append's acknowledgement waits for, or `None` if it need not
+    /// wait. Fails if the append is committed but the ISR has become too small.
     fn awaited(&self, id: TopicIdPartition, acks: i16, index: usize) -> Result<Option<Awaited>, ErrorCode> {
         let Some(partition) = self.partitions.get(&id) else { return Ok(None) };
         let (until, up_to) = if acks == -1 && partition.leadership().is_some() {
@@ -293,7 +295,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// What took too long is told so.
+    /// Responds to the requests whose wait for an acknowledgement has timed out.
     pub(super) fn expire_acknowledgements(&mut self, cx: &mut Cx<'_, S>) {
         for (token, response) in self.acknowledgements.expired(cx.now.monotonic) {
             self.reply(cx, token, response);
@@ -358,7 +360,8 @@ impl<S: LogStore> Shard<S> {
         Ok(Readable { at_once: readable.at_once || is_elsewhere, ..readable })
     }
 
-    /// Tells those of the fetches that wait for a partition whom it concerns.
+    /// Reports the readable bytes to the fetches that wait on a partition and whose reader
+    /// `concerns` accepts.
     pub(super) fn tell_watchers(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -373,12 +376,13 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// After an append: wakes the waiting requests and syncs closed segments.
+    /// Wakes the waiting requests and syncs closed segments, after an append.
     pub(super) fn records_appended(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         self.notify_waiters(cx, id, false);
     }
 
-    /// Where all is committed, what was appended is, too.
+    /// Wakes the requests that wait on a partition, and starts a sync if one is due. An append that
+    /// leaves nothing uncommitted counts as a commit.
     fn notify_waiters(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, has_committed: bool) {
         let Some(partition) = self.partitions.get(&id) else { return };
         let has_committed = has_committed || partition.uncommitted().is_none();
@@ -405,7 +409,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// After the high watermark has advanced: notifies the coordinator and the waiting requests.
+    /// Notifies the coordinator and the waiting requests that the high watermark has advanced.
     pub(super) fn committed(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         if let Some(partition) = self.partitions.get(&id)
             && let Some(coordinators) = self.coordinators.beside(&partition.name().topic)
@@ -423,7 +427,8 @@ impl<S: LogStore> Shard<S> {
     }
 }
 
-/// A shard's internal requests name one partition each, except for markers.
+/// Converts a response for a shard's internal request; `None` for a kind that shards do not
+/// request. Such requests name one partition each, except for markers.
 fn answer_to_shard<S: LogStore>(cx: &mut Cx<'_, S>, response: &DataResponse<S>) -> Option<Answer> {
     Some(match response {
         DataResponse::Marked(parts) => {

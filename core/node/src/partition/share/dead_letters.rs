@@ -13,9 +13,9 @@ use crate::partition::log_dir::Told;
 use crate::partition::{Partition, Remote};
 use crate::remote::reader::Extent;
 
-/// A batch of several letters stays below this.
+/// The size limit of a batch with several dead letters, in bytes.
 const BATCH_BYTES_MAX: usize = 256 << 10;
-/// Batches of the log that are read for one batch of letters, while the shard does nothing else.
+/// The most log batches read for one batch of dead letters, since the reads block the shard.
 const READS_MAX: usize = 64;
 
 /// The settings that shape a group's dead letters.
@@ -23,13 +23,14 @@ pub(crate) struct LetterFormat<'a> {
     pub group: &'a str,
     pub delivery_count_limit: i32,
     pub copies_records: bool,
-    /// `max.message.bytes` of their topic.
+    /// `max.message.bytes` of the dead-letter topic.
     pub bytes_max: usize,
 }
 
 impl<S: LogStore> Partition<S> {
-    /// The letters of the first records that need one, and the offsets of those records. A record
-    /// that is gone, unreadable or too large for the topic gets only the headers.
+    /// Returns a batch of dead letters for the first records that need one, and the offsets of
+    /// those records. A record that is gone, unreadable or too large for the topic gets only the
+    /// headers.
     pub(crate) fn dead_letters(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -94,7 +95,8 @@ impl<S: LogStore> Partition<S> {
         Ok((batch.build(cx.compressors), offsets))
     }
 
-    /// The first batch that ends behind `offset`.
+    /// Reads the batch that holds `offset`, or else the next one. Returns `None` if there is no
+    /// such batch.
     fn batch_of(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,

@@ -18,10 +18,11 @@ use crate::request::ApiError;
 pub struct InFlight {
     start_offset: i64,
     runs: Vec<Run>,
-    /// The coordinator does not know the start offset yet.
+    /// Whether the share coordinator has yet to learn the start offset.
     is_new: bool,
 }
 
+/// Consecutive offsets with the same state and delivery count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Run {
     offsets: Range<i64>,
@@ -38,7 +39,7 @@ enum RecordState {
         until: Instant,
     },
     Acknowledged,
-    /// Given up, and its dead letter is not written yet. The cause is not stored.
+    /// The record awaits the write of its dead letter. The cause is not persisted.
     Archiving(Option<Cause>),
     /// Rejected, delivered too often, or no record for a consumer.
     Archived,
@@ -51,11 +52,12 @@ pub(super) enum Cause {
     DeliveryLimit,
 }
 
-/// Ascending ranges of offsets, each with the member's word.
+/// Ascending ranges of offsets, each with the member's acknowledgement type.
 pub type Acknowledgements = Vec<(Range<i64>, AcknowledgeType)>;
 
 impl InFlight {
-    /// The stored state; `reset_offset` counts if the group has not begun.
+    /// Builds the window from the stored state. Starts at `reset_offset` if the state has no start
+    /// offset.
     pub fn new(state: &ShareState, reset_offset: i64) -> Self {
         let is_new = state.start_offset < 0;
         let start_offset = if is_new { reset_offset } else { state.start_offset };
@@ -75,7 +77,7 @@ impl InFlight {
         window
     }
 
-    /// Whether the start offset is known only here, because no record was delivered yet.
+    /// Tells whether the start offset is known only here, because no record was delivered yet.
     pub(crate) fn is_new(&self) -> bool {
         self.is_new
     }
@@ -84,8 +86,8 @@ impl InFlight {
         self.runs.last().map_or(self.start_offset, |run| run.offsets.end)
     }
 
-    /// The first records from `from` on that may be acquired, and their deliveries so far. New
-    /// records count as far as the window has room.
+    /// Returns the first range at or after `from` that may be acquired, and its delivery count so
+    /// far. New records count as far as the window has room.
     pub(super) fn available(&self, from: i64, config: &ShareGroupConfig) -> Option<(Range<i64>, i16)> {
         let later = self.runs.iter().skip(self.runs.partition_point(|run| run.offsets.end <= from));
         let again = later
@@ -98,7 +100,7 @@ impl InFlight {
         all.find(|(offsets, _)| !offsets.is_empty())
     }
 
-    /// Whether no record from `offset` on was acquired yet.
+    /// Tells whether no record from `offset` on has been acquired yet.
     pub(super) fn is_untouched(&self, offset: i64) -> bool {
         offset >= self.end_offset()
     }
@@ -110,14 +112,14 @@ impl InFlight {
         }
     }
 
-    /// The log has nothing for consumers at these offsets.
+    /// Archives the available offsets in a range where the log has no records for consumers.
     pub(super) fn pass_over(&mut self, offsets: Range<i64>) {
         for run in self.runs_of(offsets).iter_mut().filter(|run| run.state == RecordState::Available) {
             (run.state, run.is_changed) = (RecordState::Archived, true);
         }
     }
 
-    /// Takes all of a member's acknowledgements, or none.
+    /// Applies all of a member's acknowledgements, or none if one is invalid.
     pub fn acknowledge(
         &mut self,
         now: Instant,
@@ -171,7 +173,7 @@ impl InFlight {
         )
     }
 
-    /// Ends the locks that `has_ended` says so of, by their member and their deadline.
+    /// Releases each lock for which `has_ended`, given its member and deadline, returns true.
     pub fn release(&mut self, config: &ShareGroupConfig, has_ended: impl Fn(&Str, Instant) -> bool) {
         for run in &mut self.runs {
             if matches!(&run.state, RecordState::Acquired { member, until } if has_ended(member, *until)) {
@@ -180,8 +182,8 @@ impl InFlight {
         }
     }
 
-    /// The records that need a dead letter, with their deliveries. While no write is under way,
-    /// the coordinator knows of them all.
+    /// Lists the offset, delivery count and cause of each record that needs a dead letter. While no
+    /// write is under way, the coordinator knows of them all.
     pub(super) fn archiving(&self) -> impl Iterator<Item = (i64, i16, Option<Cause>)> {
         self.runs.iter().flat_map(|run| {
             let (offsets, cause) = match run.state {
@@ -196,7 +198,7 @@ impl InFlight {
         self.archiving().map(|(offset, ..)| offset)
     }
 
-    /// The dead letters of these records are written, or never will be.
+    /// Archives records whose dead letters have been written or dropped.
     pub(crate) fn archive(&mut self, offsets: &[i64]) {
         for &offset in offsets {
             for run in self.runs_of(offset..offset + 1) {
@@ -205,15 +207,15 @@ impl InFlight {
         }
     }
 
-    /// When the first lock runs out.
+    /// Returns the time at which the first lock expires.
     pub fn deadline(&self) -> Option<Instant> {
         let until =
             |run: &Run| if let RecordState::Acquired { until, .. } = run.state { Some(until) } else { None };
         self.runs.iter().filter_map(until).min()
     }
 
-    /// The changes since the last call, with epochs still to be filled in. The first acquisition
-    /// counts as one: a later leader must not begin at a later end of the log.
+    /// Takes the changes since the last call, if any; the caller fills in the epochs. The first
+    /// acquisition counts as a change, so that a later leader does not begin at a later log end.
     pub fn take_changes(&mut self) -> Option<ShareState> {
         self.runs.dedup_by(|next, run| {
             let is_alike = (&run.state, run.deliveries, run.is_changed)
@@ -241,14 +243,16 @@ impl InFlight {
         })
     }
 
-    /// The coordinator has all changes that were taken.
+    /// Advances the start offset past completed records. Call it once the coordinator has stored
+    /// all changes that were taken.
     pub fn saved(&mut self) {
         let done = self.runs.iter().take_while(|run| run.is_complete() && !run.is_changed).count();
         self.start_offset =
             self.runs.drain(..done).next_back().map_or(self.start_offset, |run| run.offsets.end);
     }
 
-    /// The runs of exactly these offsets, as far as they are not below the window.
+    /// Returns the runs that cover exactly these offsets, splitting or adding runs as needed.
+    /// Offsets below the window are left out.
     fn runs_of(&mut self, offsets: Range<i64>) -> &mut [Run] {
         if offsets.is_empty() {
             return &mut [];
@@ -266,7 +270,7 @@ impl InFlight {
         self.runs.get_mut(places).unwrap_or_default()
     }
 
-    /// The place of the first run from `offset` on.
+    /// Splits the run that spans `offset`. Returns the index of the first run from `offset` on.
     fn split_at(&mut self, offset: i64) -> usize {
         let place = self.runs.partition_point(|run| run.offsets.end <= offset);
         let Some(run) = self.runs.get_mut(place).filter(|run| run.offsets.start < offset) else {
@@ -279,7 +283,7 @@ impl InFlight {
     }
 }
 
-/// The refusal of an acknowledgement for records that this leader has not handed out.
+/// Returns the error for an acknowledgement of records that this leader has not delivered.
 pub fn not_in_flight() -> ApiError {
     ApiError::new(
         ErrorCode::InvalidRecordState,
@@ -302,7 +306,8 @@ impl Run {
         self.is_changed = true;
     }
 
-    /// Locks are not stored: a new leader sees the records as they were before.
+    /// Returns the run as it is persisted. Locks are not: a new leader sees acquired records as
+    /// available, with their previous delivery count.
     fn stored(&self) -> StateBatch {
         let (delivery_state, delivery_count) = match self.state {
             RecordState::Available => (StateBatch::AVAILABLE, self.deliveries),
