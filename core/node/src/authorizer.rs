@@ -19,8 +19,8 @@ const ALL: i8 = 2;
 const ALLOW: i8 = 3;
 const EVERY_USER: &str = "User:*";
 
-/// Bits of Kafka's operations by code: READ 3, WRITE 4, CREATE 5, DELETE 6, ALTER 7, DESCRIBE 8,
-/// CLUSTER_ACTION 9, DESCRIBE_CONFIGS 10, ALTER_CONFIGS 11, IDEMPOTENT_WRITE 12.
+/// Returns the bit set of operations with these codes: READ 3, WRITE 4, CREATE 5, DELETE 6, ALTER
+/// 7, DESCRIBE 8, CLUSTER_ACTION 9, DESCRIBE_CONFIGS 10, ALTER_CONFIGS 11, IDEMPOTENT_WRITE 12.
 const fn bits(operations: &[u8]) -> i32 {
     let mut bits = 0;
     let mut at = 0;
@@ -31,14 +31,14 @@ const fn bits(operations: &[u8]) -> i32 {
     bits
 }
 
-/// What can be done to a topic.
+/// The bit set of the operations that apply to a topic.
 pub const TOPIC_OPERATIONS: i32 = bits(&[3, 4, 5, 6, 7, 8, 10, 11]);
-/// What can be done to the cluster.
+/// The bit set of the operations that apply to the cluster.
 pub const CLUSTER_OPERATIONS: i32 = bits(&[5, 7, 8, 9, 10, 11, 12]);
-/// What can be done to a group.
+/// The bit set of the operations that apply to a group.
 pub const GROUP_OPERATIONS: i32 = bits(&[3, 6, 8, 10, 11]);
 
-/// Whether the client of a request may do something.
+/// Tells whether a request's client may perform `operation` on `resource`.
 pub fn authorize(
     config: &BrokerConfig,
     image: &MetadataImage,
@@ -68,7 +68,7 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// As Kafka writes it: `CLUSTER_ACTION`.
+    /// Returns Kafka's name of the operation, such as `CLUSTER_ACTION`.
     pub fn name(self) -> &'static str {
         named(&OPERATIONS, self as i8)
     }
@@ -87,7 +87,7 @@ pub enum Resource<'a> {
 }
 
 impl<'a> Resource<'a> {
-    /// The error of a client that is refused this resource.
+    /// Returns the error code for a client that lacks permission on this resource.
     pub fn error(self) -> ErrorCode {
         match self {
             Self::Topic(_) => ErrorCode::TopicAuthorizationFailed,
@@ -117,7 +117,7 @@ impl fmt::Display for Resource<'_> {
     }
 }
 
-/// One client before the ACLs.
+/// The context for checking one client's permissions against the ACLs.
 #[derive(Clone, Copy, Debug)]
 pub struct Access<'a> {
     pub config: &'a BrokerConfig,
@@ -126,20 +126,22 @@ pub struct Access<'a> {
 }
 
 impl Access<'_> {
-    /// Whether no ACL binds the client: there is no authorizer, or it is a super user.
+    /// Tells whether the client is exempt from ACLs: there is no authorizer, or it is a super user.
     pub fn is_unlimited(self) -> bool {
         let authorizer = self.config.authorizer.as_ref();
         authorizer.is_none_or(|it| it.super_users.iter().any(|user| self.context.principal == *user))
     }
 
-    /// Whether an ACL allows the operation and none denies it.
+    /// Tells whether the client has the permission: it is exempt from ACLs, an ACL allows the
+    /// operation and none denies it, or the resource has no ACL and
+    /// `allow.everyone.if.no.acl.found` is set.
     pub fn allows(self, operation: Operation, resource: Resource<'_>) -> bool {
         self.is_unlimited() || self.is_granted(operation as i8, resource)
     }
 
-    /// Leaves in an answer's authorized operations those that the client has (KIP-430).
+    /// Reduces a response's authorized operations to those that the client may perform (KIP-430).
     pub fn narrow(self, operations: &mut i32, resource: Resource<'_>) {
-        // The least number says that the client has not asked.
+        // `i32::MIN` means that the client has not asked for them.
         if *operations == i32::MIN || self.is_unlimited() {
             return;
         }
@@ -151,7 +153,7 @@ impl Access<'_> {
         }
     }
 
-    /// Whether there can be a topic that the client may write to (KIP-679).
+    /// Tells whether the client may write to at least one possible topic (KIP-679).
     pub fn may_write_some_topic(self) -> bool {
         // Kafka tries this name first, which finds `allow.everyone.if.no.acl.found`.
         let any = Resource::Topic("hardcode");
@@ -197,7 +199,7 @@ impl Access<'_> {
         is_allowed || (!is_guarded && self.config.authorizer.as_ref().is_some_and(is_open))
     }
 
-    /// Whether an ACL speaks of this client and this operation.
+    /// Tells whether an ACL applies to this client and this operation.
     fn is_bound_by(self, acl: &Acl, operation: i8) -> bool {
         use Operation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
         let implying: &[Operation] = match operation {
@@ -213,7 +215,8 @@ impl Access<'_> {
     }
 }
 
-/// Whether an ACL's host names an address or its subnet. An IPv6 address has many spellings.
+/// Tells whether an ACL's host matches an address or its subnet. An IPv6 address has many
+/// spellings.
 fn is_at(host: &str, address: &str) -> bool {
     host == address
         || address

@@ -24,7 +24,7 @@ use crate::metrics::{Answered, Measured, OldClient};
 pub struct Cx<'a, S: LogStore, M> {
     /// The clocks, read once for this event.
     pub now: Now,
-    /// Storage, lent.
+    /// The node's storage, borrowed for this event.
     pub store: &'a mut S,
     /// The compressors that the shell lends.
     pub compressors: &'a Compressors,
@@ -32,7 +32,7 @@ pub struct Cx<'a, S: LogStore, M> {
     pub traces: &'a mut Traces,
 }
 
-/// What a machine asks of its driver.
+/// An action that a machine asks its driver to perform.
 #[derive(Clone, Debug)]
 pub enum Effect<S: LogStore, M> {
     /// Put a message into another machine's mailbox, in order.
@@ -53,17 +53,17 @@ pub enum Effect<S: LogStore, M> {
     /// [`SyncOutcome::Failed`] and is never retried.
     Sync {
         targets: Vec<SyncTarget<S>>,
-        /// To be delivered with the outcome.
+        /// The completion to deliver with the outcome.
         then: SyncCompletion,
     },
-    /// A request of a client of ZooKeeper is over: another may be read.
+    /// A ZooKeeper client's request has completed, so another may be read.
     Served(ConnectionId),
-    /// Tell every shard, the log directories and every connection, present and (the newest only)
-    /// future.
+    /// Publish metadata to every shard, the log directories and every connection. Later connections
+    /// get only the newest.
     Publish(Arc<Published>),
-    /// Open, use or close a connection to another node; what happens to it comes back to the owner.
+    /// Open, use or close a connection to another node. The link's events go to its owner.
     Link {
-        /// Whose it is: the numbers of links are each owner's own.
+        /// The machine that owns the link. Each owner numbers its own links.
         owner: LinkOwner,
         effect: LinkEffect,
     },
@@ -73,33 +73,33 @@ pub enum Effect<S: LogStore, M> {
     OldClient(Box<OldClient>),
     /// Keep the metrics that a client has pushed, for later scrapes.
     Pushed(Box<Pushed>),
-    /// What a shard has measured, which was asked for.
+    /// Deliver the metrics that a shard was asked for.
     Measured(Box<Measured>),
     /// Charge this event's duration to the client's request quota, before its other effects.
     Time(ConnectionId),
     /// Log at these levels from now on.
     SetLevels(Vec<LevelChange>),
-    /// Tell a connection's request at which levels is logged: `ConnectionEvent::Levels`.
+    /// Send the current log levels to a connection's request, as `ConnectionEvent::Levels`.
     SayLevels { connection: ConnectionId, request: u64 },
-    /// For the table of producers.
+    /// Record a write in the table of producers.
     #[doc(hidden)]
     Written(crate::metrics::producers::Written),
-    /// Tell a connection's request that table: `ConnectionEvent::Producers`.
+    /// Send the table of producers to a connection's request, as `ConnectionEvent::Producers`.
     #[doc(hidden)]
     SayProducers { connection: ConnectionId, request: u64 },
-    /// Ask the remote store, and tell the shard `ShardEvent::Stored`. Each transfer of its kind
-    /// counts against the rate.
+    /// Send a request to the remote store, and deliver `ShardEvent::Stored` to the shard. All
+    /// transfers of its kind share the rate limit.
     #[doc(hidden)]
     Remote {
         shard: ottla_base::ids::ShardId,
         request: Box<crate::remote::StoreRequest<S::Slice>>,
         bytes_per_second: i64,
     },
-    /// Log a sentence, unless it was logged lately.
+    /// Log a warning, unless it was logged recently.
     #[doc(hidden)]
     Warn(String),
-    /// The node leads no partition any more, and all brokers know who does: its clients may be sent
-    /// to them.
+    /// The node has handed over all leaderships and all brokers know the new leaders, so its
+    /// clients may be redirected.
     Relieved,
     /// A clean stop has ended: everything is on the disk.
     Stopped,
@@ -110,12 +110,12 @@ pub enum Effect<S: LogStore, M> {
     },
 }
 
-/// Which machine waits for a sync, and the number it knows it by.
+/// The identity of a sync: the machine that waits for it, and that machine's token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncCompletion {
     /// The machine that requested the sync.
     pub waiter: Waiter,
-    /// The waiter's own number for it.
+    /// The number by which the waiter identifies the sync.
     pub token: u64,
 }
 
@@ -126,7 +126,7 @@ pub enum Waiter {
     Controller,
     /// A shard, for its partitions.
     Shard(ottla_base::ids::ShardId),
-    /// The keeper of checkpoint files.
+    /// The manager of the log directories, for the checkpoint files.
     LogDirs,
     /// The log of the znodes.
     ZooKeeper,
@@ -139,7 +139,7 @@ pub enum LinkOwner {
     Controller,
     /// A shard, to the leaders of the partitions that it follows.
     Shard(ottla_base::ids::ShardId),
-    /// What serves the clients of ZooKeeper, to the others of its ensemble.
+    /// The ZooKeeper server, to the other members of its ensemble.
     ZooKeeper,
     /// The active controller, to brokers for the sizes of their replicas.
     Balancer,
@@ -157,7 +157,7 @@ pub enum Chunk<L> {
 /// A response, header first, as a list of pieces; its total length is known.
 #[derive(Clone, Debug)]
 pub struct Frame<L> {
-    /// In order.
+    /// The pieces, in the order in which they are sent.
     pub chunks: Vec<Chunk<L>>,
     /// Bytes in all, the 4 of the length prefix included.
     pub len: usize,
@@ -168,23 +168,23 @@ pub struct Frame<L> {
 pub struct Effects<S: LogStore, M>(Vec<Effect<S, M>>);
 
 impl<S: LogStore, M> Effects<S, M> {
-    /// Asks for something.
+    /// Queues an effect.
     pub fn push(&mut self, effect: Effect<S, M>) {
         self.0.push(effect);
     }
 
-    /// Tells another machine.
+    /// Queues a message to another machine.
     pub fn tell(&mut self, message: impl Into<M>) {
         self.0.push(Effect::Tell(message.into()));
     }
 
-    /// The effects so far, in order.
+    /// Returns the queued effects, in order.
     #[doc(hidden)]
     pub fn as_slice(&self) -> &[Effect<S, M>] {
         &self.0
     }
 
-    /// Takes what was asked for, in order.
+    /// Removes and returns the queued effects, in order.
     pub fn drain(&mut self) -> std::vec::Drain<'_, Effect<S, M>> {
         self.0.drain(..)
     }

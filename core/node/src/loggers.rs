@@ -1,5 +1,5 @@
-//! Loggers: what a node logs, each at a level that can be changed while it runs (KIP-412). The
-//! shell writes the log, and keeps the levels.
+//! A node's loggers, whose levels can be changed while it runs (KIP-412). The shell writes the log,
+//! and keeps the levels.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,10 +11,10 @@ use crate::config::{AlterOp, Alteration};
 use crate::metadata::ConfigResourceType;
 use crate::request::ApiError;
 
-/// The logger that stands for all that have no level of their own.
+/// The root logger, whose level applies to all loggers without their own.
 pub const ROOT: &str = "root";
-/// The others, by name: the metadata log and who leads it; groups; logs, their disks and
-/// compaction; connections; requests; the process; who leads what here.
+/// The loggers below the root. In order, they cover the metadata log and its leader; groups; logs,
+/// disks and compaction; connections; requests; the process; and partition leadership.
 pub const LOGGERS: [&str; 7] = [
     "kafka.controller",
     "kafka.coordinator.group",
@@ -25,16 +25,16 @@ pub const LOGGERS: [&str; 7] = [
     "state.change.logger",
 ];
 
-/// How much a logger says: each level what those before it say, too.
+/// A log level. Each level includes the messages of those before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// As `Error`: nothing is worse.
+    /// Equivalent to `Error`, since no message is more severe.
     Fatal,
-    /// Something does not serve.
+    /// A component is unavailable.
     Error,
-    /// Something was mended, or is about to fail.
+    /// A fault was repaired, or a failure is imminent.
     Warn,
-    /// What an operator wants to know.
+    /// Events of interest to an operator.
     #[default]
     Info,
     /// Every event.
@@ -43,7 +43,7 @@ pub enum Level {
     Trace,
 }
 
-/// In the order in which Kafka lists them.
+/// The levels by name, in the order in which Kafka lists them.
 const LEVELS: [(&str, Level); 6] = [
     ("DEBUG", Level::Debug),
     ("ERROR", Level::Error),
@@ -68,7 +68,7 @@ impl FromStr for Level {
     }
 }
 
-/// A logger and its new level; `None`: that of the root.
+/// A logger and its new level; `None` makes it inherit the root's.
 pub type LevelChange = (&'static str, Option<Level>);
 
 /// The levels of a node's loggers.
@@ -95,7 +95,7 @@ impl Levels {
         Ok(levels)
     }
 
-    /// Changes some.
+    /// Sets or resets the levels of the named loggers.
     pub fn apply(&mut self, changes: &[LevelChange]) {
         for (logger, level) in changes {
             match (*logger, level) {
@@ -106,7 +106,7 @@ impl Levels {
         }
     }
 
-    /// Every logger with the level that counts, the root first.
+    /// Returns every logger with its effective level, the root first.
     pub fn all(&self) -> Vec<(&'static str, Level)> {
         let level = |logger| self.own.get(&logger).copied().unwrap_or(self.root);
         std::iter::once((ROOT, self.root)).chain(LOGGERS.map(|logger| (logger, level(logger)))).collect()
@@ -117,7 +117,7 @@ fn known(name: &str) -> Option<&'static str> {
     std::iter::once(ROOT).chain(LOGGERS).find(|logger| *logger == name)
 }
 
-/// What an IncrementalAlterConfigs of the loggers changes, or why it cannot.
+/// Validates an IncrementalAlterConfigs request for loggers, and returns its changes of levels.
 pub fn changes(alterations: &[Alteration]) -> Result<Vec<LevelChange>, ApiError> {
     let invalid_config = |sentence: String| ApiError::new(ErrorCode::InvalidConfig, sentence);
     let change = |Alteration { name, op, value }: &Alteration| {

@@ -2,16 +2,16 @@
 
 use ottla_base::time::Instant;
 
-/// How a rate is measured (`quota.window.num`, `quota.window.size.seconds`).
+/// The sampling windows of a rate (`quota.window.num`, `quota.window.size.seconds`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Windows {
     /// The number of windows kept.
     pub count: usize,
-    /// How long each is, ms.
+    /// The length of each window, in ms.
     pub size_ms: i64,
 }
 
-/// What was used lately. A window begins with the first use in it.
+/// Recent usage, sampled in windows. A window begins with the first use in it.
 #[derive(Clone, Debug, Default)]
 pub struct Rate {
     windows: Vec<Window>,
@@ -26,18 +26,18 @@ struct Window {
 }
 
 impl Windows {
-    /// From the two keys.
+    /// Creates the windows from the values of `quota.window.num` and `quota.window.size.seconds`.
     pub fn new(count: i32, size_seconds: i32) -> Self {
         let size_ms = i64::from(size_seconds).saturating_mul(1_000);
         Self { count: usize::try_from(count).unwrap_or(1), size_ms }
     }
 
-    /// How long a use counts, ms.
+    /// Returns how long recorded usage counts, in ms.
     pub fn span_ms(self) -> i64 {
         self.size_ms.saturating_mul(i64::try_from(self.count).unwrap_or(i64::MAX))
     }
 
-    /// The most that can be used at once without having to wait, with such a limit a second.
+    /// Returns the most that can be used at once without throttling, at `limit` per second.
     pub fn burst(self, limit: f64) -> f64 {
         limit * (self.count.saturating_sub(1) as f64) * (self.size_ms as f64 / 1_000.0)
     }
@@ -50,13 +50,13 @@ impl Window {
 }
 
 impl Rate {
-    /// So much more was used, or less than was thought.
+    /// Records usage. A negative amount takes back usage that was recorded earlier.
     pub fn record(&mut self, windows: Windows, now: Instant, used: f64) {
         let is_over = |window: &Window| now.ms_since(window.since) >= windows.size_ms;
         match self.windows.get(self.current) {
             None => self.windows.push(Window::begun(now)),
             Some(window) if is_over(window) => {
-                // One more than count: the oldest overlaps the first of them.
+                // Keeps one extra window, since the oldest overlaps the measured span.
                 self.current = (self.current + 1) % windows.count.saturating_add(1);
                 match self.windows.get_mut(self.current) {
                     Some(oldest) => *oldest = Window::begun(now),
@@ -71,7 +71,8 @@ impl Rate {
         }
     }
 
-    /// How long to wait until the mean is `limit` a second, ms; 0 if it is no more.
+    /// Returns the wait in ms until the mean rate falls to `limit` per second; 0 if it is within
+    /// the limit.
     pub fn throttle_ms(&mut self, windows: Windows, now: Instant, limit: f64) -> i64 {
         for window in &mut self.windows {
             if now.ms_since(window.last) >= windows.span_ms() {
@@ -94,7 +95,7 @@ impl Rate {
         ((rate - limit) / limit * measured_ms + 0.5).floor() as i64
     }
 
-    /// Whether nothing that was used counts any more.
+    /// Tells whether all recorded usage has expired.
     pub fn is_idle(&self, windows: Windows, now: Instant) -> bool {
         self.windows.iter().all(|window| now.ms_since(window.last) >= windows.span_ms())
     }

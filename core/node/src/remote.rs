@@ -26,7 +26,7 @@ pub enum StoreRequest<L> {
         segment: RemoteSegment,
         files: SegmentFiles<L>,
     },
-    /// Objects that do not exist count as deleted.
+    /// Deletes the objects of segments. Objects that do not exist count as deleted.
     Delete {
         job: u64,
         segments: Vec<RemoteSegment>,
@@ -45,7 +45,7 @@ pub enum StoreResponse {
     Loaded(Load, Result<Content, StoreFailure>),
 }
 
-/// Each has a sentence for the log.
+/// A failed request to the remote store, with its error message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreFailure {
     /// The same request may succeed later.

@@ -21,7 +21,7 @@ use crate::quorum::raft::{
 /// Committed bytes that are replayed at a time.
 const REPLAY_BYTES: u64 = 8 << 20;
 
-/// The bytes of a coordinator's records in a quorum's log.
+/// The encoding of a coordinator's records in a quorum's log.
 pub trait LogFormat: Coordinator {
     /// Chooses the versions of the records that are written.
     type Version: Copy;
@@ -47,29 +47,29 @@ pub trait LogFormat: Coordinator {
 pub struct Replayed<R> {
     pub records: Vec<R>,
     pub next_offset: i64,
-    /// Of the last batch.
+    /// The timestamp of the last batch.
     pub timestamp: Timestamp,
 }
 
-/// One node's replica: it replays committed records, and decides while it leads.
+/// One node's replica of a quorum's log: it replays committed records, and decides while it leads.
 ///
-/// Its owner carries out the quorum's effects, since it has the links to the other replicas. It
+/// The owner carries out the quorum's effects, since it has the links to the other replicas. It
 /// calls [`ReplicatedLog::lead`] and [`ReplicatedLog::resign`] when the leader changes, and
 /// [`ReplicatedLog::commit`] when the high watermark advances.
 #[derive(Clone, Debug)]
 pub struct ReplicatedLog<S: LogStore, C: LogFormat> {
     quorum: Quorum<S>,
     role: Role<C>,
-    /// Requests that the quorum will answer, with their versions.
+    /// The requests that await the quorum's response, with their tokens and versions.
     asked: SmallMap<RequestId, (Token, i16)>,
     next_request: u64,
-    /// When the last committed record was written.
+    /// The time at which the last committed record was written.
     timestamp: Timestamp,
 }
 
 #[derive(Clone, Debug)]
 enum Role<C: LogFormat> {
-    /// The state below `next_offset`.
+    /// A follower, with the state replayed from the records below `next_offset`.
     Follower {
         state: C::State,
         next_offset: i64,
@@ -91,7 +91,7 @@ struct Leader<C: LogFormat> {
 pub struct Written<S: LogStore>(Vec<QuorumEffect<S>>, Option<LogError>);
 
 impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
-    /// A follower with the state below `next_offset`.
+    /// Creates a follower whose `state` covers the records below `next_offset`.
     pub fn new(quorum: Quorum<S>, state: C::State, next_offset: i64, now: Now) -> Self {
         let role = Role::Follower { state, next_offset };
         Self { quorum, role, asked: SmallMap::new(), next_request: 0, timestamp: now.wall }
@@ -113,7 +113,7 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         effects
     }
 
-    /// The event for a request to the quorum. [`ReplicatedLog::take_asker`] gives the token back.
+    /// Wraps a request as an event for the quorum. [`ReplicatedLog::take_asker`] returns its token.
     pub fn request(&mut self, token: Token, version: i16, request: Request) -> QuorumEvent {
         let from = RequestId(self.next_request);
         self.next_request = self.next_request.saturating_add(1);
@@ -125,7 +125,7 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         self.asked.remove(&id)
     }
 
-    /// The epoch in which this replica decides.
+    /// Returns the epoch in which this replica leads, or `None` on a follower.
     pub fn leader_epoch(&self) -> Option<i32> {
         self.leader().map(|leader| leader.epoch)
     }
@@ -138,7 +138,7 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         if let Role::Leader(leader) = &self.role { Some(leader) } else { None }
     }
 
-    /// The decisions, while this replica leads.
+    /// Returns the coordinator's runtime, while this replica leads.
     pub fn runtime(&self) -> Option<&Runtime<C>> {
         self.leader().map(|leader| &leader.runtime)
     }
@@ -154,7 +154,7 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         }
     }
 
-    /// The offset that follows [`ReplicatedLog::committed`].
+    /// Returns the offset after the last record in [`ReplicatedLog::committed`].
     pub fn committed_end(&self) -> i64 {
         match &self.role {
             Role::Leader(_) => self.quorum.high_watermark().unwrap_or(0),
@@ -162,19 +162,20 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         }
     }
 
-    /// The state with this leader's uncommitted writes.
+    /// Returns the latest state, which on a leader includes its uncommitted writes.
     pub fn tip(&self) -> &C::State {
         self.runtime().map_or(self.committed(), Runtime::tip)
     }
 
-    /// Begins to decide. The state has to be the log's up to its end.
+    /// Starts leading in `epoch`. The whole log must have been replayed.
     pub fn lead(&mut self, epoch: i32, coordinator: C, now: Now, rng: Rng) {
         let runtime = Runtime::loaded(coordinator, self.committed().clone(), now, rng);
         let leader = Leader { epoch, runtime, uncommitted: VecDeque::new(), appended_at: now.wall };
         self.role = Role::Leader(Box::new(leader));
     }
 
-    /// Drops the uncommitted state, and refuses the requests that waited for it.
+    /// Stops leading and drops the uncommitted state. Returns error responses for the requests that
+    /// waited for it.
     pub fn resign(&mut self, now: Now) -> Vec<(Token, C::Response)> {
         let Some(runtime) = self.runtime_mut() else { return Vec::new() };
         let refusals = runtime.abandon(now, ErrorCode::NotController);
@@ -182,7 +183,8 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         refusals
     }
 
-    /// Goes on from the state below `next_offset`, as after a snapshot.
+    /// Becomes a follower whose `state` covers the records below `next_offset`, as after a
+    /// snapshot.
     pub fn follow(&mut self, state: C::State, next_offset: i64) {
         self.role = Role::Follower { state, next_offset };
     }
@@ -212,12 +214,13 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         Written(effects, failure)
     }
 
-    /// The answers that may be sent.
+    /// Takes the responses that are ready to be sent.
     pub fn take_ready(&mut self) -> Vec<(Token, C::Response)> {
         self.runtime_mut().map(Runtime::take_ready).unwrap_or_default()
     }
 
-    /// Everything below `high_watermark` is committed: the records that were not before.
+    /// Applies the records below `high_watermark` to the committed state. Returns the newly
+    /// committed ones.
     pub fn commit<M>(
         &mut self,
         cx: &mut Cx<'_, S, M>,
@@ -247,7 +250,8 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         Ok(records)
     }
 
-    /// The tip, whose records [`ReplicatedLog::commit`] will not give any more.
+    /// Returns the latest state. [`ReplicatedLog::commit`] will no longer return its uncommitted
+    /// records.
     pub fn take_tip(&mut self) -> &C::State {
         if let Role::Leader(leader) = &mut self.role {
             leader.uncommitted.clear();
@@ -255,7 +259,7 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         self.tip()
     }
 
-    /// The name and the head of a snapshot of everything below `end_offset`.
+    /// Returns the id and the header of a snapshot of everything below `end_offset`.
     pub fn checkpoint(&self, end_offset: i64) -> Option<(SnapshotId, Checkpoint)> {
         let (id, voters) = (self.quorum.log().snapshot_id(end_offset)?, self.quorum.log().voters());
         let kraft_version = Some(voters.kraft_version_before(end_offset)).filter(|version| *version > 0);
@@ -266,18 +270,20 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
 }
 
 impl<S: LogStore> Written<S> {
-    /// For records that a node cannot go on without.
+    /// Returns the effects, or any storage error. Use it for records that a node cannot continue
+    /// without.
     pub fn whole(self) -> Result<Vec<QuorumEffect<S>>, LogError> {
         self.1.map_or(Ok(self.0), Err)
     }
 
-    /// A full disk only fails the request, since space may be freed later.
+    /// Returns the effects, or a storage error other than a full disk. A full disk only fails the
+    /// request, since space may be freed later.
     pub fn even_if_full(self) -> Result<Vec<QuorumEffect<S>>, LogError> {
         Self(self.0, self.1.filter(|error| !matches!(error, LogError::Store(StoreError::NoSpace)))).whole()
     }
 }
 
-/// The quorum as the runtime's log.
+/// The adapter through which the runtime appends to the quorum's log.
 pub struct Appender<'a, S: LogStore, C: LogFormat> {
     cx: QuorumCx<'a, S>,
     quorum: &'a mut Quorum<S>,

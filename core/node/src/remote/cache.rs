@@ -13,22 +13,23 @@ use ottla_protocol::Uuid;
 use super::content::{CHUNK_BYTES, CHUNK_BYTES_MAX, Content, Index, Load, Piece, cuts};
 use super::{RemoteSegment, StoreFailure};
 
-/// Bounds the number of entries.
+/// The smallest size charged for an entry, which bounds the number of entries.
 const ENTRY_BYTES_MIN: u64 = 64 << 10;
 /// How long an entry is safe from eviction after a reader has asked for it.
 const WANTED_MS: i64 = 5_000;
-/// The same for one that a reader will probably need, and the life of a failure.
+/// How long an entry that a reader will probably need is safe from eviction, and how long a failure
+/// is cached.
 const LIKELY_MS: i64 = 1_000;
 const IDLE_MS_MAX: i64 = 60_000;
 
-/// An index, or the position of a chunk.
+/// A segment's id, with the position of a chunk (`Ok`) or an index (`Err`).
 type Key = (Uuid, Result<u64, Index>);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cache {
     bytes_max: u64,
     entries: BTreeMap<Key, Entry>,
-    /// To be sent to the store.
+    /// The loads that have yet to be sent to the store.
     pub loads: Vec<Load>,
     /// The partitions whose readers found no room or no content, the longest waiting first.
     pub waiting: VecDeque<TopicIdPartition>,
@@ -36,7 +37,7 @@ pub(crate) struct Cache {
 
 #[derive(Clone, Debug)]
 struct Entry {
-    /// `None` while the store is asked.
+    /// The result of the load; `None` while it is in flight.
     content: Option<Result<Content, Unready>>,
     bytes: u64,
     kept_until: Instant,
@@ -46,7 +47,7 @@ struct Entry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Unready {
     Loading,
-    /// With a sentence for the log.
+    /// The load has failed, with this error message.
     Failed(String),
 }
 
@@ -61,7 +62,8 @@ impl Cache {
         Self { bytes_max, ..Self::default() }
     }
 
-    /// A piece of a segment. One that is absent is loaded if there is room.
+    /// Returns a cached piece of a segment. A missing one is reported as loading, and its load
+    /// starts if there is room.
     pub fn get(
         &mut self,
         now: Instant,
@@ -106,7 +108,8 @@ impl Cache {
         self.entries.insert(key, Entry { content, bytes, kept_until: now });
     }
 
-    /// Evicts chunks, or indexes. False if too many are in use.
+    /// Evicts chunks, or else indexes, until they take at most `bytes`. Returns false if too many
+    /// are in use.
     fn shrink_to(&mut self, now: Instant, is_chunk: bool, bytes: u64) -> bool {
         loop {
             let of_kind = self.entries.iter().filter(|(key, _)| key.1.is_ok() == is_chunk);
@@ -129,7 +132,7 @@ impl Cache {
         }));
     }
 
-    /// A reader has taken records from a chunk, maybe its last.
+    /// Notes that a reader has read from a chunk. A finished chunk may be evicted at once.
     pub fn release(&mut self, now: Instant, segment: Uuid, position: u64, is_finished: bool) {
         if let Some(entry) = self.entries.get_mut(&(segment, Ok(position))) {
             entry.kept_until = if is_finished { now } else { now.plus_ms(LIKELY_MS) };

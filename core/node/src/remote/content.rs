@@ -20,7 +20,7 @@ pub(super) const CHUNK_BYTES: u64 = 4 << 20;
 /// Where the index is sparser than this, a chunk ends with its last whole batch.
 pub(super) const CHUNK_BYTES_MAX: u64 = 2 * CHUNK_BYTES;
 
-/// In the order of [`ottla_log::SegmentFiles::indexes`].
+/// A kind of index file, in the order of [`ottla_log::SegmentFiles::indexes`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Index {
     Offsets,
@@ -30,6 +30,7 @@ pub enum Index {
     Aborts,
 }
 
+/// A part of a remote segment that is loaded as a unit: an index, or a chunk of batches.
 #[derive(Clone, Debug)]
 pub enum Piece {
     Index(Index),
@@ -46,6 +47,7 @@ pub struct Load {
     pub piece: Piece,
 }
 
+/// The parsed result of loading a part of a remote segment.
 #[derive(Clone, Debug)]
 pub enum Content {
     /// The offset index, reduced to the starts of chunks and the segment's end.
@@ -55,7 +57,8 @@ pub enum Content {
     Epochs(LeaderEpochs),
     Aborts(Vec<AbortedTxn>),
     Chunk(Arc<Chunk>),
-    /// A chunk that begins with damage: a sentence for the log, and the next valid batch.
+    /// A chunk that begins with damage: the error message, and the position of the next valid
+    /// batch.
     Damaged(String, Cut),
 }
 
@@ -69,7 +72,7 @@ pub struct Cut {
     pub(super) base: (i64, i64),
 }
 
-/// At least one batch, with valid checksums and rising offsets.
+/// A loaded part of a segment: at least one batch, with valid checksums and rising offsets.
 #[derive(Debug)]
 pub struct Chunk {
     pub(super) position: u64,
@@ -136,7 +139,7 @@ impl Load {
 }
 
 impl Content {
-    /// Its memory, roughly.
+    /// Returns the approximate size in memory, in bytes.
     pub(crate) fn size(&self) -> u64 {
         (match self {
             Self::Times(all) => size_of_val(&all[..]),
@@ -177,7 +180,8 @@ fn cut_after_damage(bytes: &Bytes, position: u64, allowed: Range<i64>) -> Option
     Some(Cut { position: position + damage.positions.end, offset, base: (offset, offset) })
 }
 
-/// The batches before the first damage. The reader meets that at the start of its next chunk.
+/// Builds a chunk from the batches before the first damage. The reader meets the damage at the
+/// start of its next chunk.
 fn chunk(bytes: Bytes, position: u64, allowed: Range<i64>) -> Result<Content, String> {
     let (mut ends, mut base_offset, mut is_transactional) = (Vec::new(), None, false);
     let reason = loop {

@@ -19,23 +19,23 @@ const OVERLAPPING_MAX: usize = 32;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RemoteLog {
-    /// By their end offsets.
+    /// The segments, by end offset and id.
     pub segments: BTreeMap<(i64, Uuid), RemoteSegment>,
     ends: BTreeMap<Uuid, i64>,
     /// The end of the last whole copy that was deleted.
     deleted_below: i64,
     /// The last metadata offset without tiering. Segments from before it may be under deletion.
     pub enabled_after: Option<i64>,
-    /// The replica here has seen the metadata up to a recent end.
+    /// Whether the local replica has read the remote metadata up to a recent end.
     pub is_loaded: bool,
-    /// Since when the first segment without a copy, by its offset, is due for one.
+    /// The base offset of the next segment to upload, and the time since which it has been due.
     pub due_since: Option<(i64, Instant)>,
     pub findings: Findings,
     pub meters: RemoteMeters,
 }
 
 impl RemoteLog {
-    /// Events may be repeated.
+    /// Applies an event of the metadata topic. A repeated event changes nothing.
     pub fn apply(&mut self, event: SegmentEvent) {
         match event {
             SegmentEvent::Added(segment) if self.ends.contains_key(&segment.id) => {}
@@ -72,14 +72,14 @@ impl RemoteLog {
         self.segments.range((offset.saturating_add(1), Uuid::ZERO)..).map(|(_, segment)| segment)
     }
 
-    /// The whole copies that have an offset, of whichever line of epochs.
+    /// Lists the finished copies that hold `offset`, whatever their leader epochs.
     pub fn holding(&self, offset: i64) -> impl Iterator<Item = &RemoteSegment> {
         self.ending_above(offset)
             .filter(move |it| it.state == State::CopyFinished && it.offsets.start <= offset)
     }
 
-    /// The segments of `log` from an offset on, each with the offsets that it contributes. Offsets
-    /// that no segment has are left out.
+    /// Lists the remote segments of `log` from an offset on, each with the offsets that it
+    /// contributes. Offsets that no segment has are left out.
     pub fn stretches<'a, S: LogStore>(
         &'a self,
         log: &'a Log<S>,
@@ -102,7 +102,7 @@ impl RemoteLog {
         })
     }
 
-    /// The copies that have the local records of `log` from their start on, without a gap.
+    /// Lists the copies that cover the local records of `log` from their start on, without a gap.
     pub fn copies<S: LogStore>(&self, log: &Log<S>) -> impl Iterator<Item = &RemoteSegment> {
         let mut end = log.local_log_start_offset();
         self.ending_above(end).filter(move |it| {
@@ -116,13 +116,14 @@ impl RemoteLog {
         })
     }
 
-    /// The first local offset that has no remote copy.
+    /// Returns the first local offset that has no remote copy.
     pub fn tiered_end<S: LogStore>(&self, log: &Log<S>) -> i64 {
         self.copies(log).last().map_or(log.local_log_start_offset(), |it| it.offsets.end)
     }
 
-    /// The lowest offset at which `log` can start. Its own start is lower if that comes from an old
-    /// checkpoint, or if the last leader deleted segments before it could say so.
+    /// Returns the lowest offset at which `log` can start. Its own start is lower if that comes
+    /// from an old checkpoint, or if the last leader deleted segments before its followers learned
+    /// the new start.
     pub fn first_offset<S: LogStore>(&self, log: &Log<S>) -> i64 {
         // The epochs are trimmed at once when the log start moves. Segments that are only missing
         // from the metadata prove nothing, and a higher start would have their objects deleted.
@@ -138,7 +139,8 @@ impl RemoteLog {
         first.min(trimmed_to.max(self.deleted_below))
     }
 
-    /// The epochs of remote records that `log` has lost with its checkpoint file.
+    /// Rebuilds the leader epochs of remote records that `log` has lost with its checkpoint file.
+    /// Returns `None` if it finds none to add.
     pub fn lost_epochs<S: LogStore>(&self, log: &Log<S>) -> Option<LeaderEpochs> {
         let known = log.leader_epochs().earliest().map(|it| (it.epoch, it.start_offset));
         let (mut epoch, mut start) = known.unwrap_or((i32::MAX, log.log_end_offset()));
@@ -160,12 +162,12 @@ impl RemoteLog {
         (!falling.is_empty()).then_some(epochs)
     }
 
-    /// The bytes of `log` in the store. Each offset counts once.
+    /// Returns the bytes of `log` in the remote store. Each offset counts once.
     pub fn size<S: LogStore>(&self, log: &Log<S>) -> u64 {
         self.stretches(log, log.log_start_offset()).map(|(offsets, it)| share(it, offsets)).sum()
     }
 
-    /// The offset below which retention covers no segment, whether it was copied or not.
+    /// Returns the offset below which all segments, copied or not, are past retention.
     pub fn retained_from<S: LogStore>(&self, log: &Log<S>, retention: Retention, now_ms: i64) -> i64 {
         let local_start = log.local_log_start_offset();
         let remote = || {
@@ -184,21 +186,23 @@ impl RemoteLog {
         expired.last().map_or(0, |(end, ..)| end)
     }
 
-    /// The segments that the leader of `log` may delete. An unfinished copy waits for retention
-    /// too: an earlier leader may yet finish it, and its objects may yet arrive.
+    /// Lists the segments that the leader of `log` may delete. An unfinished copy waits for
+    /// retention too: an earlier leader may yet finish it, and its objects may yet arrive.
     pub fn obsolete<S: LogStore>(&self, log: &Log<S>) -> impl Iterator<Item = &RemoteSegment> {
         let start = log.log_start_offset();
         self.segments.values().filter(move |it| it.offsets.end <= start || it.state >= State::DeleteStarted)
     }
 }
 
-/// Whether the segment's record at an offset is that of `log`. Unknown epochs contradict nothing.
+/// Tells whether the segment and `log` have the same record at `offset`, by its leader epoch. An
+/// unknown epoch counts as a match.
 fn agrees<S: LogStore>(log: &Log<S>, segment: &RemoteSegment, offset: i64) -> bool {
     let epochs = log.leader_epochs().epoch_for_offset(offset).zip(segment.epochs.epoch_for_offset(offset));
     offset < log.log_end_offset() && epochs.is_none_or(|(own, its)| own == its)
 }
 
-/// An offset above `start` up to which the segment has the records of `log`.
+/// Returns an offset above `start` up to which the segment has the records of `log`, or `None` if
+/// they differ at `start`.
 fn common_end<S: LogStore>(log: &Log<S>, segment: &RemoteSegment, start: i64) -> Option<i64> {
     if agrees(log, segment, segment.offsets.end - 1) {
         return Some(segment.offsets.end);
@@ -209,7 +213,7 @@ fn common_end<S: LogStore>(log: &Log<S>, segment: &RemoteSegment, start: i64) ->
     ends.filter(|end| *end > start).min().filter(|_| agrees(log, segment, start))
 }
 
-/// The bytes of some offsets of a segment, in proportion.
+/// Estimates the bytes that `offsets` take in a segment, in proportion to their number.
 fn share(segment: &RemoteSegment, offsets: Range<i64>) -> u64 {
     let count = |offsets: &Range<i64>| u128::from(offsets.end.abs_diff(offsets.start));
     (u128::from(segment.size) * count(&offsets) / count(&segment.offsets)) as u64

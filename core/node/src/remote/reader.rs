@@ -15,7 +15,8 @@ use super::cache::{Cache, Need, Unready};
 use super::content::{CHUNK_BYTES, Chunk, Content, Cut, Index, Piece};
 use super::log::RemoteLog;
 
-/// Enough for some hundred megabytes a second from a store that takes 50 ms.
+/// The size of the read-ahead: enough for some hundred megabytes a second from a store that takes
+/// 50 ms.
 const AHEAD_BYTES: u64 = 6 * CHUNK_BYTES;
 const AHEAD_SEGMENTS_MAX: usize = 24;
 
@@ -26,14 +27,14 @@ pub(crate) struct RemoteReader<'a, S: LogStore> {
     pub now: Instant,
 }
 
-/// The extent of a read.
+/// The offset, the limits and the isolation level of a remote read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Extent {
     pub offset: i64,
     pub max_bytes: u64,
     pub first_batch_whole: bool,
     pub isolation: FetchIsolation,
-    /// The reader only asks how much there is.
+    /// Whether the reader only asks how many bytes there are.
     pub is_peek: bool,
 }
 
@@ -50,7 +51,8 @@ pub(crate) struct RemoteRecords {
 }
 
 impl<'a, S: LogStore> RemoteReader<'a, S> {
-    /// Whole batches. `None` if compaction has left no record between the offset and the local log.
+    /// Reads whole batches. Returns `None` if compaction has left no record between the offset and
+    /// the local log.
     pub fn read(&mut self, store: &mut S, extent: Extent) -> Result<Option<RemoteRecords>, Unready> {
         let Some((offsets, segment, chunk)) = self.chunk(extent.offset)? else { return Ok(None) };
         let is_committed = extent.isolation == FetchIsolation::TxnCommitted;
@@ -80,7 +82,7 @@ impl<'a, S: LogStore> RemoteReader<'a, S> {
         Ok(Some(RemoteRecords { bytes, aborted }))
     }
 
-    /// The first remote record that is as new as `timestamp`. `from` keeps the search's progress.
+    /// Finds the first remote record at or after `timestamp`. `from` keeps the search's progress.
     pub fn find(
         &mut self,
         compressors: &Compressors,
@@ -121,7 +123,7 @@ impl<'a, S: LogStore> RemoteReader<'a, S> {
         Ok(None)
     }
 
-    /// The largest remote timestamp, unless a local one is larger.
+    /// Returns the largest remote timestamp, or `None` if a local one is larger.
     pub fn max_timestamp(&self) -> Option<i64> {
         let local =
             self.log.segments().iter().filter(|it| it.size() > 0).map(|it| it.largest_timestamp()).max();
@@ -137,7 +139,8 @@ impl<'a, S: LogStore> RemoteReader<'a, S> {
         self.cache.get(self.now, segment, Piece::Index(index), Need::Now)
     }
 
-    /// The segment that has an offset, unless the offset is local.
+    /// Returns the segment that holds `offset` and the offsets that it contributes, or `None` if
+    /// the offset is local.
     fn stretch(&self, offset: i64) -> Result<Option<(Range<i64>, &'a RemoteSegment)>, Unready> {
         if offset >= self.log.local_log_start_offset() {
             return Ok(None);
@@ -146,7 +149,8 @@ impl<'a, S: LogStore> RemoteReader<'a, S> {
         found.map(Some).ok_or_else(|| Unready::Failed(format!("no remote segment has the offset {offset}")))
     }
 
-    /// The chunk with the first batch from an offset on, and the stretch that it belongs to.
+    /// Returns the chunk with the first batch from `offset` on, with its segment and the offsets
+    /// that the segment contributes. Returns `None` if the next batch is local.
     fn chunk(
         &mut self,
         mut offset: i64,
@@ -197,7 +201,8 @@ impl<'a, S: LogStore> RemoteReader<'a, S> {
         }
     }
 
-    /// The markers of these records may be in later segments, also in local ones.
+    /// Returns the aborted transactions that overlap `read`. Their markers may be in later
+    /// segments, also in local ones.
     fn aborted(&mut self, store: &mut S, read: Range<i64>) -> Result<Vec<AbortedTxn>, Unready> {
         let (mut found, mut offset, mut is_complete) = (Vec::new(), read.start, false);
         while !is_complete && let Some((offsets, segment)) = self.stretch(offset)? {
@@ -224,7 +229,8 @@ impl<'a, S: LogStore> RemoteReader<'a, S> {
         Ok(found)
     }
 
-    /// Offset indexes are loaded further ahead than chunks, which depend on them.
+    /// Starts loading the chunks after `offset`. Offset indexes are loaded further ahead than
+    /// chunks, which depend on them.
     fn read_ahead(&mut self, mut offset: i64) {
         let mut ahead = 0;
         for _ in 0..AHEAD_SEGMENTS_MAX {

@@ -21,7 +21,7 @@ const UPDATED: [u8; 3] = [1, 1, 0];
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct RemoteSegment {
-    /// Each attempt to copy a segment has its own.
+    /// The segment's id, which is new for each attempt to copy it.
     pub id: Uuid,
     pub topic: Str,
     pub partition: TopicIdPartition,
@@ -40,11 +40,11 @@ pub struct RemoteSegment {
     /// An offset of the cluster's metadata at which the topic was tiered. A broker whose metadata
     /// is older must not conclude that the topic is deleted.
     pub(crate) tiered_at: Option<i64>,
-    /// Of the indexes, whose formats have none.
+    /// The CRC-32C of each index file, since their formats have no checksum.
     pub(crate) checksums: Option<[u32; 5]>,
 }
 
-/// A segment's state only advances.
+/// The state of a remote segment. It only advances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
     CopyStarted,
@@ -60,7 +60,8 @@ pub enum SegmentEvent {
 }
 
 impl SegmentEvent {
-    /// `None` for a record that is not about a segment.
+    /// Decodes a record of `__remote_log_metadata`. Returns `None` if it is not a valid record
+    /// about a segment.
     pub fn decode(record: &Record) -> Option<Self> {
         let value = record.value.as_ref()?;
         let (kind, body) = value.split_first_chunk()?;
@@ -169,14 +170,15 @@ impl RemoteSegment {
     }
 }
 
-/// The part of its objects' names that all layouts share.
+/// Writes the part of the segment's object names that all layouts share.
 impl std::fmt::Display for RemoteSegment {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{:020}-{}", self.offsets.start, self.id)
     }
 }
 
-/// The partition of the metadata topic that has the segments of `id`, by Java's `Objects.hash`.
+/// Returns the partition of the metadata topic that has the segments of `id`, by Java's
+/// `Objects.hash`.
 pub(crate) fn metadata_partition(id: TopicIdPartition, count: i32) -> i32 {
     let bits = id.topic_id.as_u128();
     let [low, high] = [bits as u64, (bits >> 64) as u64].map(|half| (half ^ (half >> 32)) as i32);

@@ -28,7 +28,8 @@ pub(crate) struct Findings {
     pub rejected: BTreeMap<Uuid, Instant>,
     /// The last failed read of each copy. Readers then prefer another copy of the same records.
     pub unreadable: BTreeMap<Uuid, Instant>,
-    /// The replica has found objects of the partition, so it has the same store as their writer.
+    /// Whether the replica has found objects of the partition, and so has the same store as their
+    /// writer.
     pub has_found_objects: bool,
 }
 

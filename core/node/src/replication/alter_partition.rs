@@ -12,30 +12,30 @@ use ottla_protocol::messages::alter_partition_request::{
 /// The version of the requests: the first in which members of the ISR have epochs (KIP-903).
 pub const ALTER_PARTITION_VERSION: i16 = 3;
 
-/// What a leader asks the controller for.
+/// A leader's request to the controller to change a partition's ISR.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrProposal {
     pub partition: TopicIdPartition,
-    /// The epoch that it leads in.
+    /// The proposing leader's epoch.
     pub leader_epoch: i32,
-    /// The partition's epoch that this would change.
+    /// The partition epoch that the proposal is based on.
     pub partition_epoch: i32,
-    /// Brokers that are to be in sync, with their epochs (−1 when they did not say).
+    /// The proposed ISR: broker ids with their broker epochs (−1 if unknown).
     pub isr: Vec<(i32, i64)>,
 }
 
-/// What the controller made of it.
+/// A partition's state after the controller has accepted an ISR proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlteredIsr {
-    /// The leader epoch after it.
+    /// The leader epoch after the change.
     pub leader_epoch: i32,
-    /// The partition's epoch after it.
+    /// The partition epoch after the change.
     pub partition_epoch: i32,
     /// The in-sync replicas.
     pub isr: Vec<i32>,
 }
 
-/// The answer to a proposal.
+/// The controller's response to one ISR proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrAnswer {
     pub partition: TopicIdPartition,
@@ -47,7 +47,7 @@ pub struct IsrAnswer {
 /// The ISR proposals of all shards of a broker. They go to the controller one request at a time.
 #[derive(Clone, Debug, Default)]
 pub struct AlterPartitions {
-    /// The newest of each partition.
+    /// The newest unsent proposal of each partition.
     waiting: BTreeMap<TopicIdPartition, IsrProposal>,
     in_flight: Vec<IsrProposal>,
 }
@@ -58,13 +58,13 @@ impl AlterPartitions {
         self.waiting.insert(proposal.partition, proposal);
     }
 
-    /// Whether a request has to be sent, and may be.
+    /// Tells whether proposals are queued and no request is in flight.
     pub fn is_due(&self) -> bool {
         self.in_flight.is_empty() && !self.waiting.is_empty()
     }
 
-    /// Everything that waits, as one request of version [`ALTER_PARTITION_VERSION`]; `None` while
-    /// one is on its way.
+    /// Builds one request of version [`ALTER_PARTITION_VERSION`] from all queued proposals. Returns
+    /// `None` if there are none, or while a request is in flight.
     pub fn next_request(&mut self, broker_id: i32, broker_epoch: i64) -> Option<AlterPartitionRequest> {
         if !self.is_due() {
             return None;

@@ -1,4 +1,4 @@
-//! AssignReplicasToDirs: which directories a broker's replicas are in, brought to the controller
+//! AssignReplicasToDirs: reports the log directories of a broker's replicas to the controller
 //! (KIP-858).
 
 use ottla_base::ids::TopicIdPartition;
@@ -12,7 +12,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 use crate::metadata::MetadataImage;
 use crate::metadata::topics::NO_LEADER;
 
-/// Replicas in one request at most, as in Apache Kafka: the answer is one write of the controller.
+/// The most replicas in one request, as in Apache Kafka: the controller handles it in one write.
 const REPLICAS_MAX: usize = 2_250;
 
 /// The replicas' directories, from all shards. They go to the controller one request at a time.
@@ -23,17 +23,18 @@ pub struct DirectoryAssignments {
 }
 
 impl DirectoryAssignments {
-    /// A replica is in this directory; what was to be said of it before is out of date.
+    /// Queues a replica's directory, replacing an earlier assignment that has not been sent.
     pub fn add(&mut self, partition: TopicIdPartition, directory: Uuid) {
         self.waiting.insert(partition, directory);
     }
 
-    /// Whether something waits, and may be sent.
+    /// Tells whether assignments are queued and no request is in flight.
     pub fn is_due(&self) -> bool {
         self.in_flight.is_empty() && !self.waiting.is_empty()
     }
 
-    /// What waits and is news to the metadata, as a request; `None` while one is on its way.
+    /// Builds a request from the queued assignments that the metadata lacks. Returns `None` if
+    /// there are none, or while a request is in flight.
     pub fn next_request(
         &mut self,
         image: &MetadataImage,
@@ -73,7 +74,8 @@ impl DirectoryAssignments {
         })
     }
 
-    /// The controller's answer, or `None` when there is none. What it has not noted is said again.
+    /// Handles the controller's response; `None` if there was none. Assignments that it has not
+    /// accepted are queued again.
     pub fn answered(&mut self, response: Option<&AssignReplicasToDirsResponse>) {
         let mut asked = std::mem::take(&mut self.in_flight);
         let settled = response.filter(|response| response.error_code == ErrorCode::None.code());

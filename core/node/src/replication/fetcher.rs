@@ -1,8 +1,8 @@
-//! Copying from one broker: what to fetch, when, and from where on (KIP-74, 227, 279, 595).
+//! Fetches a shard's follower replicas from one leader (KIP-74, 227, 279, 595).
 //!
-//! A fetcher has one Fetch on its way at a time and says in it only what has changed. Where a
-//! replica stands is not remembered here: the log says so whenever a request is built. A partition
-//! that was refused pauses; the others go on.
+//! A fetcher has one Fetch in flight at a time, which names only the partitions that have changed.
+//! It keeps no fetch offsets: they are read from the logs whenever a request is built. A partition
+//! that gets an error pauses, and the others continue.
 
 use ottla_base::ids::{TopicIdPartition, TopicPartition};
 use ottla_base::time::Instant;
@@ -24,38 +24,38 @@ pub use self::ReplicaIdentity as Myself;
 use super::session::Session;
 use crate::config::BrokerConfig;
 
-/// The versions of Fetch that a replica speaks: topics have ids (13), it has an epoch (15).
+/// The Fetch versions that a follower uses. It needs topic ids (13) and its broker epoch (15).
 pub const FETCH_VERSIONS: (i16, i16) = (15, 17);
-/// The versions of ListOffsets that a replica speaks: it names its leader epoch (4).
+/// The ListOffsets versions that a follower uses. It needs to send its leader epoch (4).
 pub const LIST_OFFSETS_VERSIONS: (i16, i16) = (4, 9);
 
 /// The replica id of a Fetch that reads another replica without following it. Apache Kafka has it
 /// for debugging tools.
 pub(crate) const PEER_REPLICA_ID: i32 = -2;
 
-/// By what name a shard of a broker asks others.
+/// Returns the client id of a shard's requests to other brokers.
 pub fn client_id(node_id: i32, shard: u16) -> String {
     format!("broker-{node_id}-fetcher-{shard}")
 }
 
-/// Whether that is the name of a broker's shard.
+/// Tells whether a client id is that of a broker's shard.
 pub fn is_client_id(client_id: &str) -> bool {
     client_id.strip_prefix("broker-").is_some_and(|rest| rest.contains("-fetcher-"))
 }
-/// The first pause of a partition whose leader has not heard yet that it leads, in ms; each further
-/// one is twice as long.
+/// The first pause of a partition whose leader does not know of its election yet, in ms. Each
+/// further pause is twice as long.
 const FIRST_PAUSE_MS: i64 = 10;
 
-/// Where a replica goes on.
+/// The offsets and epochs that a follower sends for one partition in a Fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPosition {
-    /// The end of its log.
+    /// The follower's log end offset.
     pub fetch_offset: i64,
-    /// The beginning of its log.
+    /// The follower's log start offset.
     pub log_start_offset: i64,
-    /// The epoch that it follows.
+    /// The leader epoch in the follower's metadata.
     pub current_leader_epoch: i32,
-    /// The epoch of its last record; −1 without one.
+    /// The epoch of the follower's last record; −1 without one.
     pub last_fetched_epoch: i32,
 }
 
@@ -64,18 +64,18 @@ pub struct FetchPosition {
 pub struct ReplicaIdentity {
     /// `node.id`
     pub broker: i32,
-    /// As it is registered; −1 before.
+    /// The broker's registered epoch; −1 before it has registered.
     pub broker_epoch: i64,
 }
 
-/// What becomes of a partition.
+/// The state of a partition in a fetcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Fetching,
-    /// Again at this time; the next pause would be so long, in ms.
+    /// The partition is paused until this time. The number is the pause's length in ms.
     Paused(Instant, i64),
-    /// Its log and the leader's have nothing in common that is known: the leader is asked for one
-    /// of its ends.
+    /// The fetch offset is outside the leader's local log, so the leader is sent a ListOffsets with
+    /// this timestamp.
     Asking(i64),
 }
 
@@ -94,28 +94,28 @@ pub enum LeaderEnd {
 #[derive(Clone, Debug, Default)]
 pub struct Fetcher {
     partitions: BTreeMap<TopicIdPartition, State>,
-    /// Those that may stand elsewhere than the session says.
+    /// The partitions whose fetch position may differ from the session's.
     changed: BTreeSet<TopicIdPartition>,
     paused: BTreeSet<(Instant, TopicIdPartition)>,
     asking: BTreeSet<TopicIdPartition>,
     session: Session,
-    /// The one on the link that is not in use.
+    /// The session on the link that is not in use.
     left_behind: Session,
     fetch: Option<RequestId>,
     is_second_link: bool,
     lookup: Option<(RequestId, Vec<TopicIdPartition>)>,
     /// Replicas whose last records are being synced.
     syncing: BTreeSet<TopicIdPartition>,
-    /// The broker did not answer, or replicas are syncing: no Fetch before then.
+    /// The earliest time of the next Fetch, after a failed one or while replicas are syncing.
     retry_at: Option<Instant>,
 }
 
 impl Fetcher {
-    /// Fetches a partition from now on; what was known of it is forgotten.
+    /// Starts fetching a partition, and resets its state.
     ///
-    /// A Fetch that waits at the broker for records of others is not waited for: a leader that was
-    /// just elected commits nothing before its followers have fetched. It is left behind on its
-    /// link, and a new session begins on another.
+    /// A Fetch that is waiting at the leader for other partitions is abandoned, because a new
+    /// leader commits nothing before its followers have fetched. It stays on its link, and a new
+    /// session begins on the other link.
     pub fn add(&mut self, id: TopicIdPartition) {
         self.set(id, State::Fetching);
         self.leave_fetch_behind();
@@ -129,12 +129,12 @@ impl Fetcher {
         }
     }
 
-    /// The link that its Fetches are sent on.
+    /// Returns the link on which the next Fetch is sent.
     pub fn lane(&self) -> Lane {
         if self.is_second_link { Lane::Coordination } else { Lane::Data }
     }
 
-    /// Fetches it no more.
+    /// Stops fetching a partition.
     pub fn remove(&mut self, id: TopicIdPartition) {
         self.leave(id);
         self.partitions.remove(&id);
@@ -142,12 +142,12 @@ impl Fetcher {
         self.stop_awaiting(id);
     }
 
-    /// Whether it fetches nothing.
+    /// Tells whether the fetcher has no partitions.
     pub fn is_empty(&self) -> bool {
         self.partitions.is_empty()
     }
 
-    /// The replica stands elsewhere.
+    /// Notes that a replica's fetch position has changed.
     pub fn changed(&mut self, id: TopicIdPartition) {
         if self.partitions.contains_key(&id) {
             self.changed.insert(id);
@@ -168,7 +168,8 @@ impl Fetcher {
         }
     }
 
-    /// The broker came back, or listens elsewhere.
+    /// Restarts the session without a pause, after the leader's broker has returned or changed its
+    /// address.
     pub fn source_changed(&mut self) {
         self.retry_at = None;
         self.leave_fetch_behind();
@@ -193,15 +194,15 @@ impl Fetcher {
         self.changed.insert(id);
     }
 
-    /// A partition was refused: again after `pause_ms`.
+    /// Pauses a partition for `pause_ms`, after an error.
     pub fn pause(&mut self, now: Instant, id: TopicIdPartition, pause_ms: i64) {
         if self.partitions.contains_key(&id) {
             self.set(id, State::Paused(now.plus_ms(pause_ms), pause_ms));
         }
     }
 
-    /// The leader has not heard of its office, or this broker has heard too early: again soon, then
-    /// later and later up to `pause_ms_max`.
+    /// Pauses a partition whose leader's metadata differs from this broker's. The pause starts
+    /// short and doubles up to `pause_ms_max`.
     pub fn pause_briefly(&mut self, now: Instant, id: TopicIdPartition, pause_ms_max: i64) {
         let next_ms = match self.partitions.get(&id) {
             Some(State::Paused(_, last_ms)) => last_ms.saturating_mul(2),
@@ -212,7 +213,7 @@ impl Fetcher {
         self.set(id, State::Paused(now.plus_ms(pause_ms), pause_ms));
     }
 
-    /// A partition is out of the leader's range: the leader is asked for the end of its log.
+    /// Asks for the leader's log end offset, after OFFSET_OUT_OF_RANGE.
     pub fn ask_latest(&mut self, id: TopicIdPartition) {
         self.set(id, State::Asking(LATEST_TIMESTAMP));
     }
@@ -230,7 +231,7 @@ impl Fetcher {
         );
     }
 
-    /// The next Fetch, if one is due; it counts as sent once [`Fetcher::sent`] was told.
+    /// Builds the next Fetch, if one is due. Call [`Fetcher::sent`] after sending it.
     pub fn next_fetch(
         &mut self,
         now: Instant,
@@ -275,22 +276,24 @@ impl Fetcher {
         self.session.name(&mut request, changed, config.replica_fetch_max_bytes).then_some(request)
     }
 
-    /// A Fetch was sent.
+    /// Records the id of the Fetch that was sent.
     pub fn sent(&mut self, id: RequestId) {
         self.fetch = Some(id);
     }
 
-    /// The broker has answered since it was last found to be gone.
+    /// Tells whether an incremental fetch session is established, so the leader has responded since
+    /// the last failure.
     pub fn is_in_session(&self) -> bool {
         !self.session.is_full()
     }
 
-    /// Whether an answer is that to the Fetch on its way.
+    /// Tells whether `id` is that of the Fetch in flight.
     pub fn is_fetch(&self, id: RequestId) -> bool {
         self.fetch == Some(id)
     }
 
-    /// Takes an answer: for each partition where the fetch began, and what the leader says.
+    /// Handles a Fetch response. Returns for each partition the position that was fetched and the
+    /// leader's data.
     pub fn fetched(
         &mut self,
         now: Instant,
@@ -326,14 +329,14 @@ impl Fetcher {
         found
     }
 
-    /// There is no answer, or none that can be used: everything again, after a pause.
+    /// Handles a failed Fetch: resets the session, and retries all partitions after the backoff.
     pub fn fetch_failed(&mut self, now: Instant, config: &BrokerConfig) {
         self.fetch = None;
         self.session.lost();
         self.retry_at = Some(now.plus_ms(i64::from(config.replica_fetch_backoff_ms)));
     }
 
-    /// A partition was fetched, or can be again: its next pause is a short one.
+    /// Resumes fetching a partition after a success, and resets its backoff.
     pub fn went_well(&mut self, id: TopicIdPartition) {
         match self.partitions.get(&id) {
             Some(State::Fetching) => _ = self.changed.insert(id),
@@ -342,8 +345,8 @@ impl Fetcher {
         }
     }
 
-    /// The next ListOffsets request to the leader, if any. It covers the partitions that need the
-    /// same end of the log as the first one waiting.
+    /// Builds the next ListOffsets request to the leader, if any, with the partitions that it
+    /// covers: those that need the same end of the log as the first one waiting.
     pub fn next_lookup(
         &self,
         me: ReplicaIdentity,
@@ -377,12 +380,12 @@ impl Fetcher {
         (!ids.is_empty()).then_some((request, ids))
     }
 
-    /// A question was sent.
+    /// Records the id and the partitions of the ListOffsets request that was sent.
     pub fn asked(&mut self, id: RequestId, partitions: Vec<TopicIdPartition>) {
         self.lookup = Some((id, partitions));
     }
 
-    /// Whether an answer is that to the question on its way.
+    /// Tells whether `id` is that of the ListOffsets request in flight.
     pub fn is_lookup(&self, id: RequestId) -> bool {
         self.lookup.as_ref().is_some_and(|(asked, _)| *asked == id)
     }
@@ -415,7 +418,7 @@ impl Fetcher {
         ends
     }
 
-    /// When a pause ends.
+    /// Returns the time at which the next pause ends; `None` while a Fetch is in flight.
     pub fn deadline(&self) -> Option<Instant> {
         if self.fetch.is_some() {
             return None;

@@ -1,8 +1,8 @@
-//! Copying partitions from their leaders (KIP-101, 227, 279, 595): fetchers, and what leaders
-//! propose to the controller.
+//! Replication between brokers (KIP-101, 227, 279, 595): the followers' fetchers, and the leaders'
+//! ISR proposals.
 //!
-//! A shard fetches its own partitions, one [`Fetcher`] for each broker that leads some of them:
-//! what comes is appended where it arrives.
+//! A shard fetches its own partitions, with one [`Fetcher`] for each broker that leads some of
+//! them. So records are appended by the shard that receives them.
 
 pub mod alter_partition;
 pub mod assign_directories;

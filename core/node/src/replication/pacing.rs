@@ -11,7 +11,8 @@ use crate::config::BrokerConfig;
 use crate::metadata::goals::Goals;
 use crate::metadata::{MetadataImage, Published};
 
-/// A pause may end during a fetch that waits for other partitions. So much of that wait is made up.
+/// The most unused rate that a replica may make up for, in seconds. A pause may end during a fetch
+/// that waits for other partitions.
 const CREDIT_SECONDS: f64 = 0.5;
 const PAUSE_MS_MAX: i64 = 1_000;
 
@@ -25,7 +26,7 @@ pub(crate) struct Pacing {
 
 #[derive(Clone, Copy, Debug)]
 struct Pace {
-    /// How many bytes it was ahead of its rate at that time.
+    /// The bytes by which the replica was ahead of its rate at `at`.
     ahead: f64,
     at: Instant,
     high_watermark: i64,
@@ -44,7 +45,7 @@ impl Pacing {
         self.rate = is_paced.then_some(in_force.confluent_balancer_throttle_bytes_per_second);
     }
 
-    /// A fetch has brought these bytes, for these offsets.
+    /// Records that a fetch has brought `bytes` for the offsets from `start` to `end`.
     pub(crate) fn record(
         &mut self,
         now: Instant,

@@ -16,25 +16,25 @@ const INITIAL_EPOCH: i32 = 0;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Session {
     id: i32,
-    /// Of the next request.
+    /// The session epoch of the next request.
     epoch: i32,
-    /// What the broker has been told.
+    /// The fetch positions last sent to the broker.
     partitions: BTreeMap<TopicIdPartition, FetchPosition>,
 }
 
 impl Session {
-    /// The next request names every partition.
+    /// Tells whether the next request is a full fetch, which names every partition.
     pub(super) fn is_full(&self) -> bool {
         self.epoch == INITIAL_EPOCH
     }
 
-    /// Where the fetch that was sent last begins.
+    /// Returns the position last sent for a partition.
     pub(super) fn position(&self, id: TopicIdPartition) -> Option<FetchPosition> {
         self.partitions.get(&id).copied()
     }
 
-    /// Names the partitions in a request that are fetched from another place than before, and those
-    /// that are not fetched any more. False if there is nothing to be fetched.
+    /// Adds to `request` the partitions whose position has changed, and those to forget. Returns
+    /// false if there is nothing to fetch.
     pub(super) fn name(
         &mut self,
         request: &mut FetchRequest,
@@ -66,7 +66,7 @@ impl Session {
         true
     }
 
-    /// Takes in what an answer says of the session.
+    /// Updates the session's id and epoch from a response.
     pub(super) fn answered(&mut self, response: &FetchResponse) {
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) if response.session_id == NO_SESSION => *self = Self::default(),
@@ -79,8 +79,8 @@ impl Session {
         }
     }
 
-    /// The session's state at the broker is unknown, so the next request closes it and opens
-    /// another.
+    /// Resets the session when its state at the broker is unknown. The next request closes it and
+    /// opens another.
     pub(super) fn lost(&mut self) {
         self.epoch = INITIAL_EPOCH;
         self.partitions.clear();

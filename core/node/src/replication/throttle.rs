@@ -20,10 +20,11 @@ use crate::metadata::{ConfigResource, ConfigResourceType, MetadataImage};
 /// The topic settings that name replicas.
 const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
 const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
-/// The longest that a replica waits before it is looked at again, ms.
+/// The longest pause before a throttled replica is checked again, in ms.
 const PAUSE_MAX_MS: i64 = 1_000;
 
-/// Both sides of a shard's copying: what its leaders send, and what its followers fetch.
+/// A shard's replication throttles: for the bytes that its leaders send, and that its followers
+/// fetch.
 #[derive(Clone, Debug, Default)]
 pub struct Throttles {
     /// Limits the bytes sent to followers.
@@ -36,7 +37,7 @@ pub struct Throttles {
 #[derive(Clone, Debug, Default)]
 pub struct Throttle {
     replicas: BTreeMap<Uuid, Partitions>,
-    /// Bytes a second; `None` is without limit.
+    /// The limit in bytes per second; `None` means unlimited.
     rate: Option<i64>,
     window_ms: i64,
     windows: usize,
@@ -57,8 +58,8 @@ struct Sample {
 }
 
 impl Throttles {
-    /// Takes over what the metadata says. A rate is the broker's: the shards that have replicas
-    /// which count share it evenly.
+    /// Applies the throttle settings in the metadata. The broker's rate is split evenly among the
+    /// shards that have throttled replicas.
     pub fn configure(&mut self, image: &MetadataImage, in_force: &BrokerConfig, shards: u16) {
         let sides = [
             (&mut self.leader, LEADER_REPLICAS, in_force.leader_replication_throttled_rate),
@@ -75,7 +76,7 @@ impl Throttles {
 }
 
 impl Throttle {
-    /// Whether a replica counts.
+    /// Tells whether the throttle applies to a replica.
     pub fn concerns(&self, id: TopicIdPartition) -> bool {
         match self.replicas.get(&id.topic_id) {
             Some(Partitions::All) => true,
@@ -84,7 +85,7 @@ impl Throttle {
         }
     }
 
-    /// Something of a replica was copied.
+    /// Counts replicated bytes against the rate, if the replica is throttled.
     pub fn record(&mut self, now: Instant, id: TopicIdPartition, bytes: u64) {
         if bytes == 0 || !self.concerns(id) {
             return;
@@ -95,13 +96,13 @@ impl Throttle {
             Some(sample) => (sample.bytes, sample.last) = (sample.bytes.saturating_add(bytes), now),
             None => self.samples.push_back(Sample { since: now, last: now, bytes }),
         }
-        // One more than are measured: the oldest overlaps the first of them.
+        // Keeps one extra window, since the oldest overlaps the measured span.
         if self.samples.len() > self.windows.saturating_add(1) {
             self.samples.pop_front();
         }
     }
 
-    /// How long a replica that is not in sync has to wait, ms; `None` if it need not.
+    /// Returns how long a replica outside the ISR must wait, in ms, or `None` if it need not.
     pub fn pause_ms(&mut self, now: Instant, id: TopicIdPartition) -> Option<i64> {
         let rate = self.rate.filter(|_| self.concerns(id))?;
         self.purge(now);
@@ -118,7 +119,7 @@ impl Throttle {
     }
 }
 
-/// The replicas of a broker that a topic setting names: `*`, or pairs `partition:broker`.
+/// Returns a broker's replicas that the topic setting `key` names, by `*` or by `partition:broker`.
 fn throttled(image: &MetadataImage, key: &str, broker: i32) -> BTreeMap<Uuid, Partitions> {
     let is_topic = |resource: &ConfigResource| resource.kind == ConfigResourceType::Topic.code();
     let named = image.configs.resources.iter().filter(|(resource, _)| is_topic(resource));
@@ -139,7 +140,7 @@ fn throttled(image: &MetadataImage, key: &str, broker: i32) -> BTreeMap<Uuid, Pa
     named.into_map()
 }
 
-/// How many shards have replicas that count.
+/// Returns the number of shards that have throttled replicas.
 fn sharing(image: &MetadataImage, replicas: &BTreeMap<Uuid, Partitions>, shards: u16) -> usize {
     let mut having: BTreeSet<ShardId> = BTreeSet::new();
     for (topic_id, partitions) in replicas {

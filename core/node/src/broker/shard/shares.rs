@@ -1,8 +1,8 @@
 //! The share-partitions of a shard: loaded while members fetch them, and saved as they change.
 //!
-//! One write to the share coordinator is under way for each, and the next carries all changes made
-//! meanwhile. An acknowledgement is answered once its write is committed. If a write fails for
-//! good the share-partition is dropped, and read anew by the next fetch.
+//! Each has at most one write to the share coordinator in flight, and the next write carries all
+//! changes made meanwhile. An acknowledgement gets its response once its write is committed. If a
+//! write fails permanently, the share-partition is dropped, and the next fetch loads it again.
 
 mod dead_letters;
 mod persister;
@@ -36,7 +36,7 @@ use crate::partition::share::{
 };
 use crate::request::ApiError;
 
-/// How much later than the member whose turn it is the others hear of new records.
+/// The delay between waking the member whose turn it is and waking the others, in ms.
 const HEAD_START_MS: i64 = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,7 +48,7 @@ pub struct ShareMember {
 /// A request of a share group to a shard.
 #[derive(Clone, Debug)]
 pub enum ShareRequest {
-    /// To the first shard.
+    /// Updates a member's share session. It goes to the first shard, which holds all sessions.
     Session(ShareMember, SessionStep),
     Acknowledge(ShareMember, TopicIdPartition, Acknowledgements),
     /// Acquires in order. A partition without records sends [`Answer::ShareNews`] when it may have
@@ -59,29 +59,30 @@ pub enum ShareRequest {
         partitions: Vec<TopicIdPartition>,
         appetite: Appetite,
     },
-    /// The member's session is closed: its records go to others. Not answered.
+    /// Releases the records of a member whose session has closed. It gets no response.
     Leave(ShareMember),
-    /// From the first shard: the last session of this group on the broker has ended. Not answered.
+    /// The first shard's notice that this group's last session on the broker has ended. It gets no
+    /// response.
     GroupGone(Str),
-    /// For the coordinator beside this partition of `__share_group_state`.
+    /// A request for the coordinator that owns this partition of `__share_group_state`.
     Coordinate {
         partition: i32,
         request: StateRequest,
     },
-    /// For the share coordinator, on whichever broker.
+    /// A request to route to the share coordinator, on whichever broker it runs.
     Persist(StateRequest),
-    /// For the leader of a partition, on whichever broker.
+    /// Asks a partition's leader, on whichever broker, for its high watermark.
     HighWatermark(TopicIdPartition),
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Shares {
     partitions: BTreeMap<ShareKey, SharePartition>,
-    /// When the first lock of each runs out.
+    /// The time at which each share-partition's first lock expires.
     locks: Timers<ShareKey>,
-    /// When the other members are woken too, in case the first no longer fetches.
+    /// The times at which the other members are woken too, in case the first no longer fetches.
     head_starts: Timers<ShareKey>,
-    /// When dead letters that could not be written are tried again.
+    /// The times at which failed writes of dead letters are retried.
     letter_retries: Timers<ShareKey>,
     sessions: Sessions,
     retries: VecDeque<(Instant, Persisting)>,
@@ -89,7 +90,8 @@ pub(super) struct Shares {
 
 #[derive(Clone, Debug)]
 struct SharePartition {
-    /// `None` while the state is read; an error is kept for the next fetch to report.
+    /// The records in flight; `None` while the state is read. An error is kept for the next fetch
+    /// to report.
     window: Option<Result<InFlight, ApiError>>,
     config: ShareGroupConfig,
     state_epoch: i32,
@@ -97,7 +99,7 @@ struct SharePartition {
     /// The members that fetch here, with their connections.
     members: BTreeMap<Str, ConnectionId>,
     fetched_at: Instant,
-    /// The group has had a session on this broker ever since its last fetch here.
+    /// Whether the group has had a session on this broker ever since its last fetch here.
     has_sessions: bool,
     /// The request of each connection that waits for records.
     waiting: BTreeMap<ConnectionId, u64>,
@@ -125,8 +127,8 @@ impl Shares {
         all.take_while(move |(key, _)| key.partition == partition)
     }
 
-    /// More of a partition is committed. Waiting members take turns: if all were woken at once, the
-    /// one on this shard's thread would always be first.
+    /// Wakes share fetches after the high watermark has advanced. Waiting members take turns: if
+    /// all were woken at once, the one on this shard's thread would always be first.
     pub(super) fn wake<S: LogStore>(&mut self, cx: &mut Cx<'_, S>, partition: TopicIdPartition) {
         let mut postponed = Vec::new();
         for (key, share) in self.of(partition) {
@@ -140,7 +142,7 @@ impl Shares {
         }
     }
 
-    /// This broker does not lead a partition any more.
+    /// Drops the share-partitions of a partition that this broker no longer leads.
     pub(super) fn unload<S: LogStore>(&mut self, cx: &mut Cx<'_, S>, partition: TopicIdPartition) {
         for key in self.of(partition).map(|(key, _)| key.clone()).collect::<Vec<_>>() {
             self.remove(cx, &key, &ApiError::standard(ErrorCode::NotLeaderOrFollower));
@@ -157,15 +159,16 @@ impl Shares {
 }
 
 impl SharePartition {
-    /// A start offset that is not saved yet waits for the next member. Found anew, `latest` would
-    /// skip the records that were written between the two members.
+    /// Tells whether the share-partition must stay loaded. An unsaved start offset is kept for the
+    /// next member: resolving `latest` again would skip the records written between the two
+    /// members.
     fn is_needed(&self) -> bool {
         !self.members.is_empty()
             || self.is_archiving()
             || (self.has_sessions && self.window.iter().flatten().any(InFlight::is_new))
     }
 
-    /// Whether the share coordinator has all that the window knows.
+    /// Tells whether the share coordinator has the window's whole state.
     fn is_stored(&self) -> bool {
         let is_at_rest = |window: &InFlight| !window.is_new() && window.deadline().is_none();
         self.asked.is_none() && !self.is_archiving() && self.window.iter().flatten().any(is_at_rest)
@@ -361,7 +364,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// The share coordinator has answered a read or a write.
+    /// Handles the share coordinator's response to a read or a write.
     pub(super) fn share_persisted(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -408,7 +411,7 @@ impl<S: LogStore> Shard<S> {
         self.save_share(cx, &key);
     }
 
-    /// A session ends with the connection that it was opened on.
+    /// Ends the share sessions that were opened on a closed connection, and releases their records.
     pub(super) fn close_share_sessions(&mut self, cx: &mut Cx<'_, S>, closed: ConnectionId) {
         for group in self.shares.sessions.connection_closed(closed) {
             self.tell_group_gone(cx, closed, &group);
@@ -497,7 +500,7 @@ fn acknowledged<S: LogStore>(
     }
 }
 
-/// A share coordinator's refusal, as one that share consumers act upon.
+/// Translates a share coordinator's error into one that share consumers handle.
 fn for_clients(error: ApiError) -> ApiError {
     let code = match error.code {
         ErrorCode::UnknownTopicOrPartition => error.code,

@@ -1,4 +1,4 @@
-//! Bringing a shard's partitions to the disk, and the clean stop.
+//! Syncs a shard's partitions to disk, and shuts the shard down cleanly.
 
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::planted::Mutation;
@@ -51,8 +51,8 @@ impl<S: LogStore> Shard<S> {
             .push(Effect::Sync { targets, then: SyncCompletion { waiter: Waiter::Shard(self.id), token } });
     }
 
-    /// A clean stop: everything goes to the disk, then the keeper of the directories is told where
-    /// each partition ended.
+    /// Starts a clean shutdown: syncs all partitions, then reports their final offsets to the
+    /// manager of the log directories.
     pub(super) fn stop(&mut self, cx: &mut Cx<'_, S>) {
         self.stopping = true;
         self.cleaner.stop(cx, &mut self.partitions);
@@ -154,7 +154,7 @@ impl<S: LogStore> Shard<S> {
         self.refuse_unsynced(cx, id, ErrorCode::KafkaStorageError);
     }
 
-    /// Has partitions synced that have been idle for a while, a few at a time.
+    /// Syncs the partitions that have been idle for a while, a few at a time.
     pub(super) fn sync_idle(&mut self, cx: &mut Cx<'_, S>) {
         while !self.stopping
             && self.rests < RESTING_MAX
@@ -169,7 +169,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Has the disk asked for what recovery did.
+    /// Starts the syncs that recovered partitions wait for before they are served.
     pub(super) fn sync_opened(&mut self, cx: &mut Cx<'_, S>) {
         for (log_dir, targets) in self.openings.take_syncs(&self.config.log_dirs) {
             self.sync(cx, targets, Purpose::Opening(log_dir));

@@ -30,14 +30,15 @@ const RETRY_MS: i64 = 250;
 
 #[derive(Clone, Debug)]
 pub(super) struct Tiering<S: LogStore> {
-    /// Also of partitions that would be this shard's if the broker had them.
+    /// The remote segments by partition, also of partitions that map to this shard but have no
+    /// replica on this broker.
     logs: BTreeMap<TopicIdPartition, RemoteLog>,
     metadata: MetadataReader,
     jobs: Jobs<S>,
     pub cache: Cache,
     lookups: Vec<Lookup>,
     restores: BTreeMap<TopicIdPartition, Restore>,
-    /// `None` while the cluster has no tiered topic.
+    /// The time of the next round; `None` while the cluster has no tiered topic.
     round_at: Option<Instant>,
     retry_at: Option<Instant>,
 }
@@ -64,14 +65,15 @@ impl<S: LogStore> Tiering<S> {
         Remote { log: self.logs.get(&id).filter(|it| it.is_loaded), cache: &mut self.cache }
     }
 
-    /// Has a partition looked after without waiting for the next round.
+    /// Schedules a partition's tiering work without waiting for the next round.
     pub fn schedule(&mut self, now: Instant, id: TopicIdPartition) {
         self.metadata.wait(id, Waiter::Partition(id));
         self.round_at.get_or_insert(now);
         self.retry_by(now);
     }
 
-    /// A replica becomes tiered after that offset of the cluster's metadata.
+    /// Notes that a replica became tiered after `metadata_offset` of the metadata log, and
+    /// schedules its work.
     pub fn enable(&mut self, now: Instant, id: TopicIdPartition, metadata_offset: i64) {
         self.logs.entry(id).or_default().enabled_after = Some(metadata_offset);
         self.schedule(now, id);
@@ -128,11 +130,12 @@ impl<S: LogStore> Shard<S> {
         tiering.retry_by(now);
     }
 
-    /// The metadata of a partition was read to its end.
+    /// Applies retention and queues a partition's jobs, once its remote metadata has been read to
+    /// the end.
     fn remote_log_read(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let log = self.tiering.logs.entry(id).or_default();
         if self.published.image.is_tiered(id.topic_id) {
-            // Apache Kafka's records lack it.
+            // Apache Kafka's records have no `tiered_at`.
             log.segments.values_mut().for_each(|it| _ = it.tiered_at.get_or_insert(self.published.offset));
         }
         if let Some(partition) = self.partitions.get_mut(&id).filter(|it| it.log().is_tiered()) {
@@ -167,7 +170,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// At the end of each event.
+    /// Sends the cache's pending loads to the remote store. Runs at the end of each event.
     pub(super) fn send_loads(&mut self, cx: &mut Cx<'_, S>) {
         for load in std::mem::take(&mut self.tiering.cache.loads) {
             self.ask_store(cx, StoreRequest::Load(load));

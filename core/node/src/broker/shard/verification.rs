@@ -1,4 +1,4 @@
-//! A transaction's first write to a partition waits for the coordinator's word (KIP-890).
+//! Verifies a transaction's first write to a partition with its coordinator (KIP-890).
 //!
 //! Records that the coordinator does not know of would never get a marker, and would hold the last
 //! stable offset for ever. The writes of one producer wait in the order of their arrival.
@@ -24,7 +24,7 @@ use crate::coordinator::{Producer, Token};
 use crate::machine::Cx;
 use crate::partition::api::{Acks, ProduceError, ProducePart, TxnEnd};
 
-/// Refused first batches that a shard remembers.
+/// The most first sequence numbers of unknown producers that a shard remembers.
 const FIRST_SEQUENCES_MAX: usize = 10_000;
 
 /// The part of a transactional request that one shard appends.
@@ -37,13 +37,13 @@ pub struct TransactionalWrite {
     pub content: Content,
 }
 
-/// How much of KIP-890 a client speaks, by the version of its request.
+/// A client's level of support for KIP-890, by the version of its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
     Original,
     /// The client knows TRANSACTION_ABORTABLE.
     Abortable,
-    /// It also leaves adding partitions to their leaders.
+    /// The client also leaves it to the leaders to add partitions to its transaction.
     Implicit,
 }
 
@@ -54,28 +54,29 @@ pub enum Content {
         acks: Acks,
         parts: Vec<ProducePart>,
     },
-    /// A request for the group coordinator beside this partition.
+    /// A request for the group coordinator that owns this partition.
     Offsets(TopicIdPartition, GroupRequest),
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Verifications {
-    /// By producer id; the coordinator has been asked for the first write of each.
+    /// The waiting writes by producer id. The first write of each queue is being verified.
     queues: BTreeMap<i64, Queue>,
-    /// A log takes any sequence from a producer that it does not know. After a refused batch the
-    /// next one must not overtake it that way.
+    /// The lowest sequence seen from each producer that the log does not know. The log accepts any
+    /// sequence from such a producer, so a later batch could otherwise overtake a refused one.
     first_sequences: BTreeMap<(Producer, TopicIdPartition), i32>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Queue {
     writes: VecDeque<TransactionalWrite>,
-    /// The partitions for which the answer will count, with their leader epochs.
+    /// The partitions for which the pending verification is valid, with their leader epochs.
     asked: BTreeSet<(TopicIdPartition, i32)>,
 }
 
 impl Verifications {
-    /// A marker was appended: an answer on its way may speak of the transaction that it ended.
+    /// Notes that a marker was appended. A verification in flight may refer to the transaction that
+    /// it ended, and then no longer counts.
     pub(super) fn ended(&mut self, partition: TopicIdPartition, end: TxnEnd) {
         // The log knows the producer now. Once it has forgotten it, any sequence is a first one.
         let producer = Producer { id: end.producer_id, epoch: end.producer_epoch };
@@ -88,7 +89,7 @@ impl Verifications {
         }
     }
 
-    /// Drops the writes of a connection for which no answer is on its way.
+    /// Drops a closed connection's queued writes, except those being verified.
     pub(super) fn connection_closed(&mut self, connection: ConnectionId) {
         for queue in self.queues.values_mut() {
             let first = queue.writes.front().map(|write| write.token);
@@ -117,7 +118,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// The coordinator has answered for a producer's first write.
+    /// Handles the coordinator's response for a producer's first queued write, and continues with
+    /// the rest.
     pub(super) fn verified(&mut self, cx: &mut Cx<'_, S>, producer_id: i64, errors: PartitionErrors) {
         let Some(Queue { mut writes, asked }) = self.verifications.queues.remove(&producer_id) else {
             return;
@@ -128,7 +130,8 @@ impl<S: LogStore> Shard<S> {
         self.work_off(cx, writes);
     }
 
-    /// Appends writes up to the first that needs the coordinator's word, and asks for that.
+    /// Appends writes up to the first that needs verification, and asks the coordinator about that
+    /// one.
     fn work_off(&mut self, cx: &mut Cx<'_, S>, mut writes: VecDeque<TransactionalWrite>) {
         while let Some(write) = writes.pop_front_if(|write| self.unverified(write).is_empty()) {
             self.append_transactional(cx, write, &PartitionErrors::new());
@@ -160,7 +163,7 @@ impl<S: LogStore> Shard<S> {
         self.partitions.get(&id).map(|partition| partition.name())
     }
 
-    /// The partitions in which a write would open a transaction, with their leader epochs.
+    /// Returns the partitions in which a write would open a transaction, with their leader epochs.
     fn unverified(&self, write: &TransactionalWrite) -> BTreeSet<(TopicIdPartition, i32)> {
         if write.dialect != Dialect::Implicit && !self.in_force.transaction_partition_verification_enable {
             return BTreeSet::new();
@@ -214,7 +217,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// The refusal of a batch: `refusal`, or one for overtaking its producer's first batch.
+    /// Returns the error for a batch, if any: `refusal`, or else one for a fenced epoch or for
+    /// overtaking its producer's first batch.
     fn keep_order(
         &mut self,
         producer: Producer,
@@ -248,7 +252,8 @@ impl<S: LogStore> Shard<S> {
 }
 
 impl Dialect {
-    /// Of a request at `version`, in an API that knows TRANSACTION_ABORTABLE from `abortable` on.
+    /// Returns the dialect of a request at `version`, in an API that has TRANSACTION_ABORTABLE from
+    /// version `abortable` on.
     pub fn of(version: i16, abortable: i16) -> Self {
         match version.cmp(&abortable) {
             std::cmp::Ordering::Less => Self::Original,
@@ -257,7 +262,7 @@ impl Dialect {
         }
     }
 
-    /// A coordinator's refusal as a partition's leader gives it.
+    /// Translates a coordinator's error into the one that a partition's leader returns.
     fn translate(self, error: ErrorCode) -> ErrorCode {
         match error {
             ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
@@ -269,7 +274,8 @@ impl Dialect {
         }
     }
 
-    /// Producers retry NOT_ENOUGH_REPLICAS, and not all of them a coordinator's errors.
+    /// Builds the produce error for a failed verification. A coordinator's temporary errors become
+    /// NOT_ENOUGH_REPLICAS, which all producers retry.
     fn produce_error(self, error: ErrorCode) -> ProduceError {
         let explained =
             |code, message: String| ProduceError { message: Some(message.into()), ..ProduceError::of(code) };

@@ -47,7 +47,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// The internal request and the records that it is for; `None` if it has to wait.
+    /// Sends a batch of dead letters, or the request that creates their topic. Returns the
+    /// request's number and the offsets that it covers, or `None` if it has to wait.
     fn try_send_dead_letters(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -100,7 +101,8 @@ impl<S: LogStore> Shard<S> {
         Ok(Some((token.request, offsets)))
     }
 
-    /// The controller has answered for the topic. The letters follow once it is in the metadata.
+    /// Handles the controller's response to creating the dead-letter topic. The letters follow once
+    /// the topic is in the metadata.
     pub(in crate::broker::shard) fn dead_letter_topic_created(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -111,7 +113,7 @@ impl<S: LogStore> Shard<S> {
         let mut error = ErrorCode::LeaderNotAvailable;
         if let Answer::TopicsCreated(response) = answer {
             metadata::report_uncreated(cx.traces, &response);
-            // Any other refusal may pass, as that of a cluster with too few brokers does.
+            // Any other error may be temporary, as when the cluster has too few brokers.
             if response.topics.iter().any(|it| it.error_code == ErrorCode::InvalidTopicException.code()) {
                 error = ErrorCode::InvalidTopicException;
             }

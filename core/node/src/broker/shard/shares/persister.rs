@@ -1,4 +1,4 @@
-//! Takes requests to the share coordinator wherever it is, and again while that moves or loads.
+//! Routes requests to the share coordinator, and retries them while it moves or loads.
 
 use ottla_base::time::Instant;
 use ottla_log::LogStore;
@@ -14,10 +14,11 @@ use crate::coordinator::share::{Operation, StateRequest, StateResponse};
 use crate::machine::Cx;
 
 const RETRY_MS: i64 = 50;
-/// Long enough for a new coordinator to be elected, and well within a client's request timeout.
+/// The longest time to retry a request: enough for a new coordinator to be elected, and well within
+/// a client's request timeout.
 const PATIENCE_MS: i64 = 15_000;
 
-/// A request on its way, and the token that its last answer goes to.
+/// A request in flight to the share coordinator, and the token for its final response.
 #[derive(Clone, Debug)]
 pub(in crate::broker::shard) struct Persisting {
     token: Token,

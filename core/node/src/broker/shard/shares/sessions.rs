@@ -6,7 +6,7 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::ShareMember;
 
-/// Partitions of one session.
+/// The most partitions in one session.
 const PARTITIONS_MAX: usize = 100_000;
 
 /// The session's part of a ShareFetch or ShareAcknowledge.
@@ -20,11 +20,12 @@ pub struct SessionStep {
 impl SessionStep {
     /// The epoch that opens a session.
     pub const OPEN: i32 = 0;
-    /// The epoch that closes it.
+    /// The epoch that closes a session.
     pub const CLOSE: i32 = -1;
 }
 
-/// One shard holds those of the node, since a member may acknowledge on another connection.
+/// The node's share sessions. One shard holds them all, since a member may acknowledge on another
+/// connection.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sessions(BTreeMap<ShareMember, Session>);
 
@@ -36,7 +37,7 @@ struct Session {
 }
 
 impl Sessions {
-    /// The partitions of the session after the step.
+    /// Opens, updates or closes a member's session. Returns the session's partitions afterwards.
     pub fn step(
         &mut self,
         member: &ShareMember,
@@ -74,7 +75,7 @@ impl Sessions {
         self.0.range(first..).next().is_some_and(|(member, _)| member.group == *group)
     }
 
-    /// The groups that have lost their last session with it.
+    /// Ends the sessions of a closed connection. Returns the groups that have no session left.
     pub fn connection_closed(&mut self, connection: ConnectionId) -> BTreeSet<Str> {
         let ended = self.0.extract_if(.., |_, session| session.connection == connection);
         let mut groups: BTreeSet<Str> = ended.map(|(member, _)| member.group).collect();

@@ -44,8 +44,8 @@ enum Kind {
 
 #[derive(Clone, Debug)]
 struct Job<S: LogStore> {
-    /// A failed copy deletes its objects, and keeps its place meanwhile. So an outage of the store
-    /// adds only a few records to the metadata.
+    /// The pool that the job counts against. A failed copy stays a copy while it deletes its
+    /// objects, so an outage of the store adds only a few records to the metadata.
     kind: Kind,
     partition: TopicIdPartition,
     segments: Vec<RemoteSegment>,

@@ -1,7 +1,7 @@
-//! Reading `__remote_log_metadata`, a partition at a time and on demand.
+//! Reads `__remote_log_metadata`, a partition at a time and on demand.
 //!
-//! A pass asks the partition's leader for its end, and reads up to there. A new leader refuses that
-//! question until it knows all that was committed, so a pass misses no earlier write.
+//! A pass asks the partition's leader for its latest offset, and reads up to there. A new leader
+//! refuses that request until it knows all committed records, so a pass misses no earlier write.
 
 use bytes::Bytes;
 use ottla_base::ids::TopicIdPartition;
@@ -23,22 +23,23 @@ use crate::remote::segment::metadata_partition;
 use crate::remote::{METADATA_TOPIC, SegmentEvent};
 
 const READ_BYTES: u32 = 128 << 10;
-/// Fewer failures in a row are the usual ones of an election.
+/// The most consecutive failures without a warning. So many are normal during an election.
 const QUIET_FAILURES_MAX: u32 = 60;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct MetadataReader {
-    /// Its id and its number of partitions.
+    /// The metadata topic's id and its number of partitions.
     topic: Option<(Uuid, i32)>,
     is_creating: bool,
     cursors: BTreeMap<i32, Cursor>,
 }
 
+/// The progress of reading one partition of `__remote_log_metadata`.
 #[derive(Clone, Debug, Default)]
 struct Cursor {
-    /// `None` until the leader has told its first offset.
+    /// The next offset to read; `None` until the leader has returned its earliest offset.
     offset: Option<i64>,
-    /// That of the pass under way, once the leader has told it.
+    /// The end offset of the current pass, once the leader has returned it.
     end: Option<i64>,
     /// The waiters of the pass under way, and of the next.
     served: BTreeSet<Waiter>,
@@ -59,7 +60,7 @@ impl MetadataReader {
         metadata_partition(id, self.topic.map_or(1, |(_, count)| count.max(1)))
     }
 
-    /// Waits for a pass that begins after now.
+    /// Registers `waiter` for the next pass over the metadata partition of `id`.
     pub fn wait(&mut self, id: TopicIdPartition, waiter: Waiter) {
         self.cursors.entry(self.index_of(id)).or_default().waiting.insert(waiter);
     }
@@ -71,7 +72,7 @@ impl MetadataReader {
         }
     }
 
-    /// True if it is not the topic that was read so far.
+    /// Sets the metadata topic. Returns true, and drops all cursors, if it has changed.
     pub fn set_topic(&mut self, topic: Option<(Uuid, i32)>) -> bool {
         let is_other = std::mem::replace(&mut self.topic, topic) != topic;
         self.cursors.retain(|_, _| !is_other);
@@ -80,7 +81,7 @@ impl MetadataReader {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Begins the passes that are waited for.
+    /// Starts a pass over each metadata partition that has waiters and no pass under way.
     pub(super) fn read_remote_metadata(&mut self, cx: &mut Cx<'_, S>) {
         let reader = &mut self.tiering.metadata;
         let mut due = reader
@@ -119,7 +120,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// After a refusal the next round asks again.
+    /// Handles the response to creating the metadata topic. After an error the next round asks
+    /// again.
     pub(in crate::broker::shard) fn metadata_topic_answered(&mut self, cx: &mut Cx<'_, S>, answer: &Answer) {
         self.tiering.metadata.is_creating = false;
         if let Answer::TopicsCreated(response) = answer {

@@ -18,13 +18,13 @@ use crate::remote::RemoteSegment;
 pub(super) struct Lookup {
     pub token: Token,
     isolation: Isolation,
-    /// Each with the offset that its search has reached.
+    /// The unresolved parts, each with the offset that its search has reached.
     open: Vec<(ListOffsetsPart, i64)>,
     found: Vec<(usize, Result<ListedOffset, ErrorCode>)>,
     deadline: Instant,
 }
 
-/// A follower skips to the end of the remote segment that has `offset`.
+/// A follower's pending skip to the end of the remote segment that holds `offset`.
 #[derive(Clone, Debug)]
 pub(super) struct Restore {
     leader_epoch: i32,
@@ -33,7 +33,7 @@ pub(super) struct Restore {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Repeats the reads that were pending. Those that still are wait again.
+    /// Repeats the pending remote reads. A read that still lacks data waits again.
     pub(in crate::broker::shard) fn wake_remote_readers(&mut self, cx: &mut Cx<'_, S>) {
         let waiting = std::mem::take(&mut self.tiering.cache.waiting);
         for lookup in std::mem::take(&mut self.tiering.lookups) {
@@ -80,7 +80,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// One that is under way goes on: with a slow store, a moving goal would never be reached.
+    /// Schedules a follower's skip past the remote segment that holds `offset`. A restore under way
+    /// keeps its target: with a slow store, a moving target would never be reached.
     pub(in crate::broker::shard) fn begin_restore(
         &mut self,
         cx: &Cx<'_, S>,
@@ -92,8 +93,9 @@ impl<S: LogStore> Shard<S> {
         self.tiering.schedule(cx.now.monotonic, id);
     }
 
-    /// After an unclean election a copy may have other records than the leader. The next fetch then
-    /// reports a divergence, and the follower draws again.
+    /// Picks a random copy to restore from, and runs the restore. After an unclean election a copy
+    /// may have other records than the leader. The next fetch then reports a divergence, and the
+    /// follower picks again.
     pub(super) fn choose_restore(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let Some((restore, log)) = self.tiering.restores.get_mut(&id).zip(self.tiering.logs.get(&id)) else {
             return;
@@ -104,7 +106,8 @@ impl<S: LogStore> Shard<S> {
         self.restore(cx, id);
     }
 
-    /// A restore that fails is dropped. The fetcher's next error begins another.
+    /// Continues a follower's restore. One that fails is dropped, and the fetcher's next error
+    /// starts another.
     fn restore(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let Some((restore, partition)) = self.tiering.restores.remove(&id).zip(self.partitions.get_mut(&id))
         else {
