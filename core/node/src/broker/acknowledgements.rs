@@ -1,4 +1,4 @@
-//! The purgatory of a shard: answers that wait until what they acknowledge is replicated, or
+//! The purgatory of a shard: responses that wait until what they acknowledge is replicated, or
 //! durable (`ottla.log.sync=batch`).
 
 use std::collections::VecDeque;
@@ -12,20 +12,21 @@ use ottla_protocol::ErrorCode;
 use crate::coordinator::Token;
 use crate::partition::api::{DataResponse, ProduceError, Produced};
 
-/// What an answer waits for.
+/// The condition that a delayed response waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Until {
-    /// The leader has it on its disk.
+    /// The records are synced to the leader's disk.
     Durable,
-    /// It is below the high watermark.
+    /// The records are below the high watermark.
     Committed,
-    /// No replica has anything below.
+    /// Every replica has deleted the records below the offset.
     Deleted,
-    /// The next leader has answered; `up_to` is the number under which it was asked.
+    /// The new leader has responded to a forwarded write; `up_to` is that write's number.
     PassedOn,
 }
 
-/// A partition has to come to `up_to` in a way; its place in the request.
+/// One partition that a response waits for: it must meet `until` at the offset `up_to`. `index` is
+/// its position in the request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Awaited {
     pub(super) partition: TopicIdPartition,
@@ -34,35 +35,36 @@ pub(super) struct Awaited {
     pub(super) index: usize,
 }
 
-/// The answers of one shard.
+/// The purgatory of one shard: responses that wait for replication, a sync or a deletion.
 #[derive(Clone, Debug)]
 pub(super) struct Acknowledgements<S: LogStore> {
-    /// In the order of their appends.
+    /// The waiting responses, in the order of their appends.
     waiting: BTreeMap<u64, Waiting<S>>,
     next: u64,
-    /// What each partition is waited for, in the order of offsets, which is mostly that of arrival.
+    /// The waits on each partition as (offset, key in `waiting`, index in the request). They are
+    /// sorted by offset, which is mostly the order of arrival.
     parts: BTreeMap<(TopicIdPartition, Until), VecDeque<(i64, u64, usize)>>,
     deadlines: BTreeSet<(Instant, u64)>,
 }
 
-/// An answer, and what it waits for.
+/// A delayed response and the partitions that it waits for.
 #[derive(Clone, Debug)]
 struct Waiting<S: LogStore> {
     token: Token,
-    /// Its parts are in the order of their indexes.
+    /// The response, with its parts sorted by index.
     response: DataResponse<S>,
-    /// By index.
+    /// The partitions still awaited, by their index in the request.
     awaited: BTreeMap<usize, Awaited>,
     deadline: Option<Instant>,
 }
 
 impl<S: LogStore> Acknowledgements<S> {
-    /// How many answers wait.
+    /// Returns the number of waiting responses.
     pub(super) fn len(&self) -> usize {
         self.waiting.len()
     }
 
-    /// Has an answer wait, until `deadline` at most.
+    /// Delays a response until all of `awaited` is reached, or until `deadline`.
     pub(super) fn add(
         &mut self,
         token: Token,
@@ -86,7 +88,7 @@ impl<S: LogStore> Acknowledgements<S> {
         self.waiting.insert(key, Waiting { token, response, awaited, deadline });
     }
 
-    /// Whether anybody waits for a partition in this way.
+    /// Tells whether any response waits for this condition on a partition.
     pub(super) fn awaits(&self, partition: TopicIdPartition, until: Until) -> bool {
         self.parts.contains_key(&(partition, until))
     }
@@ -109,7 +111,8 @@ impl<S: LogStore> Acknowledgements<S> {
         reached.into_iter().filter_map(|(_, key, index)| self.settle(key, index, error)).collect()
     }
 
-    /// A partition will not come any further.
+    /// Fails the waits on a partition with `error`, except those for forwarded writes. Returns the
+    /// responses that are now complete.
     pub(super) fn failed(
         &mut self,
         partition: TopicIdPartition,
@@ -119,7 +122,8 @@ impl<S: LogStore> Acknowledgements<S> {
         all.into_iter().flat_map(|until| self.reached(partition, until, i64::MAX, Some(error))).collect()
     }
 
-    /// A log ends at `end` now: what was appended above is lost.
+    /// Fails the waits for the commit of records above `end`, to which the log was truncated.
+    /// Returns the responses that are now complete.
     pub(super) fn cut(
         &mut self,
         partition: TopicIdPartition,
@@ -134,7 +138,8 @@ impl<S: LogStore> Acknowledgements<S> {
         lost.into_iter().filter_map(|(_, key, index)| self.settle(key, index, Some(error))).collect()
     }
 
-    /// The next leader answered what was passed on to it as `number`.
+    /// Stores the new leader's result for the forwarded write `number`. Returns the response if it
+    /// is now complete.
     pub(super) fn answered(
         &mut self,
         partition: TopicIdPartition,
@@ -155,7 +160,8 @@ impl<S: LogStore> Acknowledgements<S> {
         self.settle(key, index, None)
     }
 
-    /// One place of an answer is settled; the answer, if that was the last.
+    /// Completes one part of a response, with `error` if given. Returns the response if that was
+    /// its last part.
     fn settle(
         &mut self,
         key: u64,
@@ -175,7 +181,8 @@ impl<S: LogStore> Acknowledgements<S> {
         Some((token, response))
     }
 
-    /// The answers whose time has passed: what they still wait for timed out.
+    /// Removes and returns the responses whose deadline has passed, with `REQUEST_TIMED_OUT` in
+    /// their unfinished parts.
     pub(super) fn expired(&mut self, now: Instant) -> Vec<(Token, DataResponse<S>)> {
         let mut expired = Vec::new();
         while let Some((deadline, key)) = self.deadlines.first().copied().filter(|(at, _)| *at <= now) {
@@ -199,7 +206,7 @@ impl<S: LogStore> Acknowledgements<S> {
         expired
     }
 
-    /// When [`Acknowledgements::expired`] has something.
+    /// Returns the earliest deadline of a waiting response.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }

@@ -156,7 +156,7 @@ pub static ZOOKEEPER: &[Supported] = &{
     all
 };
 
-/// The APIs of [`TOOLS_LISTENER`]: they show and change what Kafka's znodes do.
+/// The APIs of [`TOOLS_LISTENER`], which read and change the state that Kafka's znodes show.
 static ZOOKEEPER_TOOLS: &[Supported] = &[
     api(ApiKey::Metadata, 1, 13),
     api(ApiKey::ApiVersions, 0, 5),
@@ -194,7 +194,7 @@ static UNSTABLE: &[Supported] = &{
     all
 };
 
-/// The APIs served on a listener.
+/// Returns the APIs served on a listener.
 pub fn of_listener(config: &BrokerConfig, listener: &str) -> &'static [Supported] {
     match config.is_controller_listener(listener) {
         true if listener == ZOOKEEPER_LISTENER => ZOOKEEPER,
@@ -205,13 +205,13 @@ pub fn of_listener(config: &BrokerConfig, listener: &str) -> &'static [Supported
     }
 }
 
-/// Whether these are the APIs of a listener for clients.
+/// Tells whether `apis` is the list of a broker listener, not of a controller listener.
 pub fn is_of_brokers(apis: &[Supported]) -> bool {
     apis.first().is_some_and(|api| api.key == ApiKey::Produce)
 }
 
-/// The lowest version of a client's API that Apache Kafka 4 has kept (KIP-896). Lower ones are
-/// answered as 3.9 answers them.
+/// Returns the lowest version of a client's API that Apache Kafka 4 has kept (KIP-896). Lower ones
+/// are served as 3.9 serves them.
 pub fn kept_from(key: ApiKey) -> i16 {
     match key {
         ApiKey::Fetch => 4,
@@ -235,18 +235,18 @@ pub fn kept_from(key: ApiKey) -> i16 {
     }
 }
 
-/// Whether only a consumer from before Kafka 0.11 asks like this.
+/// Tells whether only consumers from before Kafka 0.11 use this API version.
 pub fn is_of_old_consumers(key: ApiKey, version: i16) -> bool {
     matches!(key, ApiKey::Fetch | ApiKey::ListOffsets) && version < kept_from(key)
 }
 
-/// Whether ApiVersions lists an API that is answered.
+/// Tells whether ApiVersions advertises a supported API. The telemetry APIs depend on a setting.
 pub fn is_offered(config: &BrokerConfig, api: &Supported) -> bool {
     config.ottla_client_telemetry_enable
         || !matches!(api.key, ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry)
 }
 
-/// The entry of an API, when it is built.
+/// Returns the supported versions of an API; `None` if `apis` lacks it.
 pub fn find(apis: &'static [Supported], key: ApiKey) -> Option<&'static Supported> {
     apis.iter().find(|api| api.key == key)
 }

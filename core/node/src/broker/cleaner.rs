@@ -13,10 +13,10 @@ use crate::config::BrokerConfig;
 use crate::machine::{Cx, SyncOutcome, SyncTarget};
 use crate::partition::{NotCleaned, Partition};
 
-/// Rest between two steps, for everybody else.
+/// The shortest pause between two cleaning steps, in µs, which leaves time for requests.
 const REST_US: u64 = 1_000;
 
-/// Everything about compaction in one shard.
+/// The log cleaner of one shard: it compacts one partition at a time, in small steps.
 #[derive(Clone, Debug)]
 pub struct Cleaner<S: LogStore> {
     enabled: bool,
@@ -31,9 +31,9 @@ pub struct Cleaner<S: LogStore> {
     current: Option<(TopicIdPartition, Cleaning<S>)>,
     /// Partitions whose logs the cleaner has changed since the last `take_touched`.
     touched: Vec<TopicIdPartition>,
-    /// Files of the current one are on their way to the disk.
+    /// Whether the files of the current cleaning are being synced.
     is_syncing: bool,
-    /// When to go on; `None` while there is nothing to look at.
+    /// The time of the next step; `None` while no partition is compacted.
     due: Option<Instant>,
     rng: Rng,
 }
@@ -42,7 +42,7 @@ pub struct Cleaner<S: LogStore> {
 pub(super) type ToSync<S> = (TopicIdPartition, Vec<SyncTarget<S>>);
 
 impl<S: LogStore> Cleaner<S> {
-    /// The share of one shard among `shards`.
+    /// Creates a shard's cleaner, with its share of the node's cleaner memory and IO rate.
     pub(super) fn new(config: &BrokerConfig, shards: u16, rng: Rng) -> Self {
         let mut cleaner = Self {
             enabled: config.log_cleaner_enable,
@@ -61,7 +61,7 @@ impl<S: LogStore> Cleaner<S> {
         cleaner
     }
 
-    /// Acts on what can be changed at run time; a cleaning that has begun keeps its memory.
+    /// Applies the dynamic cleaner settings. A cleaning that has begun keeps its buffers.
     pub(super) fn reconfigured(&mut self, config: &BrokerConfig, shards: u16) {
         self.limits = CleanerLimits::new(
             config.log_cleaner_dedupe_buffer_size,
@@ -75,7 +75,7 @@ impl<S: LogStore> Cleaner<S> {
         self.bytes_per_second = config.log_cleaner_io_max_bytes_per_second / f64::from(shards.max(1));
     }
 
-    /// The partitions that could not be compacted, for views and metrics.
+    /// Returns the partitions that could not be compacted, for views and metrics.
     pub fn uncleanable(&self) -> impl Iterator<Item = TopicIdPartition> {
         self.uncleanable.keys().copied()
     }
@@ -86,12 +86,13 @@ impl<S: LogStore> Cleaner<S> {
         partition.is_compacted() && (has_failed || partition.is_being_repaired())
     }
 
-    /// When [`Cleaner::tick`] has something to do.
+    /// Returns the time at which [`Cleaner::tick`] is next due, if any.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.due.filter(|_| !self.is_syncing)
     }
 
-    /// A partition has come, or its configuration has changed.
+    /// Starts or stops tracking a new or reconfigured partition, depending on whether it is
+    /// compacted.
     pub(super) fn configured(&mut self, cx: &mut Cx<'_, S>, partition: &mut Partition<S>) {
         let id = partition.id();
         if !partition.is_compacted() {
@@ -102,7 +103,7 @@ impl<S: LogStore> Cleaner<S> {
         }
     }
 
-    /// A partition has gone, and its directory is going.
+    /// Forgets a partition whose folder is being deleted.
     pub(super) fn removed(&mut self, now: Instant, id: TopicIdPartition) {
         self.compacted.remove(&id);
         self.uncleanable.remove(&id);
@@ -119,13 +120,14 @@ impl<S: LogStore> Cleaner<S> {
         self.due = None;
     }
 
-    /// The partitions whose logs have changed since the last call.
+    /// Returns the partitions whose logs have changed since the last call.
     pub(super) fn take_touched(&mut self) -> Vec<TopicIdPartition> {
         std::mem::take(&mut self.touched)
     }
 
-    /// Goes on if it is time. A partition that `is_moving` to another log directory is left alone,
-    /// since its copy could get a value and miss the tombstone.
+    /// Takes one cleaning step if it is due, and returns any files to sync before the next. A
+    /// partition that `is_moving` to another log directory is skipped, since its copy could get a
+    /// value and miss the tombstone.
     pub(super) fn tick(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -171,7 +173,8 @@ impl<S: LogStore> Cleaner<S> {
         None
     }
 
-    /// A sync that [`Cleaner::tick`] asked for ended; a failed one has been told to the partition.
+    /// Handles the end of a sync that [`Cleaner::tick`] requested. The caller has already reported
+    /// a failure to the partition.
     pub(super) fn synced(&mut self, now: Instant, id: TopicIdPartition, outcome: &SyncOutcome) {
         if self.current.as_ref().is_some_and(|(current, _)| *current == id) {
             self.is_syncing = false;
@@ -181,7 +184,8 @@ impl<S: LogStore> Cleaner<S> {
         }
     }
 
-    /// The dirtiest of those that are worth it.
+    /// Starts cleaning the dirtiest eligible partition; `None` if there is none, or the start
+    /// fails.
     fn choose(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -228,7 +232,7 @@ impl<S: LogStore> Cleaner<S> {
         }
     }
 
-    /// What retention does for a compacted log, between two cleanings.
+    /// Applies retention to the compacted logs, between two cleanings.
     fn delete_old_segments(&mut self, cx: &mut Cx<'_, S>, partitions: &mut Partitions<S>) {
         for id in &self.compacted {
             let Some(partition) = partitions.get_mut(id) else { continue };
@@ -249,14 +253,15 @@ impl<S: LogStore> Cleaner<S> {
         }
     }
 
-    /// Nothing is being cleaned; the next may be chosen.
+    /// Ends the current cleaning, and schedules the choice of the next.
     fn finished(&mut self, now: Instant) {
         self.current = None;
         self.is_syncing = false;
         self.due = Some(self.after(now, 0));
     }
 
-    /// When so many bytes have been paid for (`log.cleaner.io.max.bytes.per.second`).
+    /// Returns the earliest time of the next step after `io_bytes` of IO, under
+    /// `log.cleaner.io.max.bytes.per.second`.
     fn after(&self, now: Instant, io_bytes: u64) -> Instant {
         let us = io_bytes as f64 * 1_000_000.0 / self.bytes_per_second;
         Instant(now.0.saturating_add((us as u64).max(REST_US)))

@@ -8,29 +8,29 @@ use super::internal_topics::{SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
 use crate::metadata::topics::DIRECTORY_LOST;
 use crate::metadata::{Endpoint, MetadataImage, PartitionRegistration};
 
-/// Groups and their offsets.
+/// The internal topic that stores groups and their committed offsets.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// Topics that clients do not write to.
 const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTION_TOPIC, SHARE_STATE_TOPIC];
 
-/// Whether a topic belongs to the brokers.
+/// Tells whether a topic is one of the coordinators' internal topics.
 pub fn is_internal(topic: &str) -> bool {
     INTERNAL_TOPICS.contains(&topic)
 }
 
-/// Where clients of a listener find a broker that is alive.
+/// Returns the host and port of a live broker on a listener.
 pub fn endpoint(image: &MetadataImage, broker: i32, listener: &str) -> Option<(Str, i32)> {
     let endpoint = registered(image, broker, listener)?;
     Some((endpoint.host.clone(), i32::from(endpoint.port)))
 }
 
-/// The same, where clients need neither TLS nor SASL.
+/// Returns the address of a live broker on a listener, if that needs neither TLS nor SASL.
 pub fn plain_endpoint(image: &MetadataImage, broker: i32, listener: &str) -> Option<Target> {
     let endpoint = registered(image, broker, listener).filter(|endpoint| endpoint.security_protocol == 0)?;
     Some(Target { host: endpoint.host.clone(), port: endpoint.port })
 }
 
-/// Whether clients of a listener find a broker there that is alive.
+/// Tells whether a broker is alive and has this listener.
 pub fn serves(image: &MetadataImage, broker: i32, listener: &str) -> bool {
     registered(image, broker, listener).is_some()
 }
@@ -39,21 +39,21 @@ fn registered<'a>(image: &'a MetadataImage, broker: i32, listener: &str) -> Opti
     image.broker(broker)?.serves(listener)
 }
 
-/// The broker that clients are told is the controller: any that is alive, for it forwards
-/// (KIP-590).
+/// Returns the broker id that clients are given as the controller's. Any live broker will do, since
+/// it forwards requests (KIP-590).
 pub fn controller_id(image: &MetadataImage) -> i32 {
     image.first_unfenced_id()
 }
 
-/// The same for one request: another broker each time, so that they share what clients ask of the
-/// controller.
+/// Returns a random live broker as the controller for one response, so that brokers share the
+/// forwarding; −1 if there is none.
 pub fn drawn_controller_id(image: &MetadataImage, seed: u64) -> i32 {
     let count = u64::try_from(image.unfenced_brokers().count()).unwrap_or(0);
     let drawn = usize::try_from(Rng::from_seed(seed).below(count.max(1))).unwrap_or(0);
     image.unfenced_brokers().nth(drawn).map_or(-1, |broker| broker.id)
 }
 
-/// Replicas that do not serve clients of a listener: their broker is fenced or has no such
+/// Returns the replicas that are unavailable on a listener: their broker is fenced or has no such
 /// listener, or their log directory is lost.
 pub fn offline_replicas(
     image: &MetadataImage,

@@ -36,12 +36,13 @@ use crate::security::realm::Realm;
 /// The start of the reason for closing a connection whose login has failed.
 #[doc(hidden)]
 pub const LOGIN_FAILED: &str = "Failed authentication: ";
-/// Requests read ahead of the one that is executed.
+/// The most requests that are read ahead of the one being executed.
 pub const BACKLOG_MAX: usize = 2;
-/// Produce requests of one connection under way at once.
+/// The most Produce requests that one connection has in flight.
 pub const PRODUCES_MAX: usize = 16;
 
-/// The machine of one connection.
+/// The state machine of one client connection: it authenticates the client, runs each request
+/// through the ACLs and its handler, and applies quotas.
 ///
 /// In: [`ConnectionEvent`]s, such as the client's frames and other machines' answers. Out: effects
 /// that send responses in request order, message other machines or close the connection.
@@ -59,19 +60,19 @@ pub struct Connection<S: LogStore> {
     shards: u16,
     sessions: FetchSessions,
     telemetry: Telemetry,
-    /// The client has asked here who leads what.
+    /// Whether the client has sent Metadata or DescribeTopicPartitions on this connection.
     has_named_leaders: bool,
-    /// The APIs that it has used in a version which Kafka 4 has removed.
+    /// The APIs that the client has used in a version which Kafka 4 has removed.
     old_apis: Vec<ApiKey>,
     next_request: u64,
     in_flight: VecDeque<InFlight<S>>,
     backlog: VecDeque<Bytes>,
     limits: Limits,
-    /// No request is started before, nor read.
+    /// The time until which no request is read or started, after throttling or a failed login.
     muted_until: Option<Instant>,
-    /// On a listener with SASL.
+    /// The SASL state; `None` if the connection needs no SASL login.
     authentication: Option<Box<Authentication>>,
-    /// The answer to a failed login and the reason to close, held until `muted_until`.
+    /// The response to a failed login and the reason to close, held until `muted_until`.
     farewell: Option<(Option<Frame<S::Slice>>, String)>,
     closed: bool,
 }
@@ -79,23 +80,24 @@ pub struct Connection<S: LogStore> {
 #[derive(Clone, Debug)]
 struct InFlight<S: LogStore> {
     request: Request,
-    /// Of the request, with its header.
+    /// The size of the request with its header, in bytes.
     bytes: usize,
     began: Instant,
     state: State<S>,
 }
 
+/// The progress of a request in flight.
 #[derive(Clone, Debug)]
 enum State<S: LogStore> {
     Waiting(Box<Pending<S>>),
     Answered(Frame<S::Slice>),
     /// Nothing is to be sent (Produce with acks=0).
     Silent,
-    /// Whether the client has to wait is not known yet.
+    /// A finished request that waits for its throttle time from `Quotas`.
     Weighed(Box<Weighed<S>>),
 }
 
-/// How a node makes its connections.
+/// The id, listener and client address of an accepted connection.
 #[derive(Clone, Debug)]
 pub struct Peer {
     /// The connection's number.
@@ -107,7 +109,7 @@ pub struct Peer {
 }
 
 impl<S: LogStore> Connection<S> {
-    /// A connection that was just accepted.
+    /// Creates the machine for a connection that was just accepted.
     pub fn new(
         peer: Peer,
         config: Arc<BrokerConfig>,
@@ -159,7 +161,8 @@ impl<S: LogStore> Connection<S> {
         Self { authentication: Some(Box::new(Authentication::new(realm, nonce))), ..self }
     }
 
-    /// The same, for a client that has proved its name to the shell, as by a certificate.
+    /// Sets the user of a client that the shell has already authenticated, for example by its TLS
+    /// certificate. No SASL login follows.
     #[must_use]
     pub fn of_user(self, User { principal, has_token, .. }: User) -> Self {
         Self {
@@ -169,18 +172,18 @@ impl<S: LogStore> Connection<S> {
         }
     }
 
-    /// Whether the client has logged in, or need not.
+    /// Tells whether the client has logged in, or needs no login.
     pub fn is_logged_in(&self) -> bool {
         self.authentication.as_ref().is_none_or(|authentication| authentication.is_logged_in())
     }
 
-    /// Whether the shell may read another frame.
+    /// Tells whether the shell may read another frame.
     pub fn wants_more(&self) -> bool {
         !self.closed && self.muted_until.is_none() && self.backlog.len() < BACKLOG_MAX
     }
 
-    /// Whether the client would lose nothing if it were sent away now: nothing that it produces is
-    /// on its way.
+    /// Tells whether the connection can be closed without losing a write: the backlog is empty and
+    /// no Produce request is in flight.
     pub fn may_part(&self) -> bool {
         self.backlog.is_empty() && self.in_flight.iter().all(|one| one.request.api != ApiKey::Produce)
     }
@@ -194,7 +197,7 @@ impl<S: LogStore> Connection<S> {
         cx.effects.push(Effect::Close { connection, reason });
     }
 
-    /// Whether the next frame of the backlog may start now.
+    /// Tells whether `frame`, the next in the backlog, may start now.
     fn may_start(&self, frame: &Bytes) -> bool {
         let produce = |api: i16| api == ApiKey::Produce.key();
         let next = frame.get(..2).and_then(|key| key.try_into().ok()).map(i16::from_be_bytes);
@@ -219,14 +222,16 @@ impl<S: LogStore> Connection<S> {
         }
     }
 
-    /// A request that waits to hear who leads instead of a broker that is lost.
+    /// Returns the number of the oldest request, if it is a Metadata request that waits for the new
+    /// leaders after a broker was lost.
     fn awaits_news(&self) -> Option<u64> {
         let first = self.in_flight.front()?;
         let State::Waiting(pending) = &first.state else { return None };
         matches!(**pending, Pending::Metadata(_)).then_some(first.request.id)
     }
 
-    /// Whether a frame goes on to the handlers. One that belongs to a login is answered here.
+    /// Tells whether a frame goes on to the handlers. A frame that belongs to a login is handled
+    /// here.
     fn passes_login(&mut self, cx: &mut Cx<'_, S>, frame: &Bytes) -> bool {
         let Some(authentication) = &mut self.authentication else { return true };
         let (config, image) = (&*self.config, &self.published.image);
@@ -285,6 +290,7 @@ impl<S: LogStore> Connection<S> {
         self.send_what_is_ready(cx);
     }
 
+    /// Reports the first use of each API in a version that Kafka 4 has removed.
     fn report_if_old(&mut self, cx: &mut Cx<'_, S>, request: &Request) {
         let Request { api, version, context, .. } = request;
         if *version >= super::api::kept_from(*api) || self.old_apis.contains(api) {
@@ -297,6 +303,8 @@ impl<S: LogStore> Connection<S> {
         cx.effects.push(Effect::OldClient(Box::new(client)));
     }
 
+    /// Turns a handler's outcome into the request's next state, and starts the quota check if one
+    /// applies.
     fn settle(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -336,7 +344,7 @@ impl<S: LogStore> Connection<S> {
         }
     }
 
-    /// Lets a waiting request see an event; `request` is its number.
+    /// Passes an event to the handler of the waiting request with the number `request`.
     fn resume(&mut self, cx: &mut Cx<'_, S>, request: u64, event: handlers::Resume<S>) {
         let Some(position) = self.in_flight.iter().position(|other| other.request.id == request) else {
             return;
@@ -355,7 +363,7 @@ impl<S: LogStore> Connection<S> {
         self.send_what_is_ready(cx);
     }
 
-    /// How long the client has to wait after a request is known: it is answered.
+    /// Completes a request whose throttle time has arrived, and sends the responses that are ready.
     fn throttled(&mut self, cx: &mut Cx<'_, S>, request: u64, throttle_ms: i32) {
         let Some(position) = self.in_flight.iter().position(|other| other.request.id == request) else {
             return;
@@ -396,7 +404,7 @@ impl<S: LogStore> Connection<S> {
         }
     }
 
-    /// A request is over.
+    /// Reports the size and duration of a completed request, for metrics.
     fn count(&self, cx: &mut Cx<'_, S>, request: &Request, request_bytes: usize, began: Instant) {
         let took_us = cx.now.monotonic.0.saturating_sub(began.0);
         let Request { api, key, version, .. } = *request;

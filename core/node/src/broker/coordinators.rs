@@ -31,16 +31,16 @@ pub type GroupCoordinators = PartitionCoordinators<GroupCoordinator>;
 /// All coordinators of a shard: each lives beside a partition that the shard leads.
 #[derive(Clone, Debug)]
 pub struct Coordinators {
-    /// Of groups, beside `__consumer_offsets`.
+    /// The group coordinators, on `__consumer_offsets`.
     pub groups: GroupCoordinators,
-    /// Of transactions, beside `__transaction_state`.
+    /// The transaction coordinators, on `__transaction_state`.
     pub transactions: PartitionCoordinators<TransactionCoordinator>,
-    /// Of share groups' records, beside `__share_group_state`.
+    /// The share coordinators, on `__share_group_state`.
     pub shares: PartitionCoordinators<ShareCoordinator>,
 }
 
 impl Coordinators {
-    /// None yet.
+    /// Creates an empty set of coordinators.
     pub fn new(config: &Arc<BrokerConfig>, published: &Arc<Published>) -> Self {
         Self {
             groups: PartitionCoordinators::new(config.clone(), published.clone()),
@@ -49,7 +49,7 @@ impl Coordinators {
         }
     }
 
-    /// The coordinators whose state is in `topic`, if it is such a topic.
+    /// Returns the coordinators whose state is in `topic`; `None` for any other topic.
     pub(super) fn beside<S: LogStore>(&mut self, topic: &str) -> Option<&mut dyn TopicCoordinators<S>> {
         match topic {
             OFFSETS_TOPIC => Some(&mut self.groups),
@@ -67,41 +67,41 @@ impl Coordinators {
         [&mut self.groups, &mut self.transactions, &mut self.shares]
     }
 
-    /// Goes on loading, and lets passed deadlines decide.
+    /// Continues loading, and handles the deadlines that have passed.
     pub(super) fn tick<S: LogStore>(&mut self, cx: &mut Cx<'_, S>, partitions: &mut Partitions<S>) {
         for coordinators in self.all_mut() {
             coordinators.tick(cx, partitions);
         }
     }
 
-    /// Whether a log is still to be replayed.
+    /// Tells whether any coordinator is still replaying its log.
     pub(super) fn are_loading<S: LogStore>(&self) -> bool {
         self.all::<S>().into_iter().any(|coordinators| coordinators.are_loading())
     }
 
-    /// There is new metadata.
+    /// Passes new metadata to all coordinators.
     pub(super) fn metadata_changed<S: LogStore>(&mut self, now: Instant, published: &Arc<Published>) {
         for coordinators in self.all_mut::<S>() {
             coordinators.metadata_changed(now, published);
         }
     }
 
-    /// When [`Coordinators::tick`] is due.
+    /// Returns the time at which [`Coordinators::tick`] is next due, if any.
     pub(super) fn deadline<S: LogStore>(&self) -> Option<Instant> {
         self.all::<S>().into_iter().filter_map(|coordinators| coordinators.deadline()).min()
     }
 
-    /// The answers that may be sent.
+    /// Takes the responses that are ready to be sent.
     pub(super) fn take_answers<S: LogStore>(&mut self) -> Vec<Message<S>> {
         self.all_mut().into_iter().flat_map(|coordinators| coordinators.take_answers()).collect()
     }
 
-    /// The actions that are due, each with the partition of its coordinator.
+    /// Takes the actions that are due, each with the partition of its coordinator.
     pub(super) fn take_actions<S: LogStore>(&mut self) -> Vec<(TopicIdPartition, Action)> {
         self.all_mut::<S>().into_iter().flat_map(|coordinators| coordinators.take_actions()).collect()
     }
 
-    /// The partitions that records were appended to.
+    /// Takes the partitions that were appended to since the last call.
     pub(super) fn take_grown<S: LogStore>(&mut self) -> Vec<TopicIdPartition> {
         self.all_mut::<S>().into_iter().flat_map(|coordinators| coordinators.take_grown()).collect()
     }

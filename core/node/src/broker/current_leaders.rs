@@ -5,21 +5,21 @@ use ottla_protocol::{Str, Uuid};
 
 use crate::metadata::MetadataImage;
 
-/// The leaders that one answer names.
+/// The partition leaders that one response names, collected for their endpoints (KIP-951).
 #[derive(Clone, Debug, Default)]
 pub struct CurrentLeaders {
     named: SmallSet<i32>,
 }
 
 impl CurrentLeaders {
-    /// The leader of a partition and its epoch; the answer names it from now on.
+    /// Returns a partition's leader and leader epoch, and remembers the leader for `endpoints`.
     pub fn of(&mut self, image: &MetadataImage, topic_id: Uuid, partition: i32) -> Option<(i32, i32)> {
         let registration = image.partition(topic_id, partition)?;
         self.named.insert(registration.leader);
         Some((registration.leader, registration.leader_epoch))
     }
 
-    /// The endpoints of the named leaders that are not fenced: (broker, host, port, rack).
+    /// Returns (broker, host, port, rack) for each named leader that is not fenced.
     pub fn endpoints<'a>(
         &self,
         image: &'a MetadataImage,

@@ -12,7 +12,7 @@ pub(super) struct Due {
 }
 
 impl Due {
-    /// A partition's deadline is this now.
+    /// Sets a partition's deadline, or clears it with `None`.
     pub fn set(&mut self, id: TopicIdPartition, deadline: Option<Instant>) {
         let before = match deadline {
             Some(at) => self.by_partition.insert(id, at),
@@ -24,17 +24,17 @@ impl Due {
         }
     }
 
-    /// The earliest deadline.
+    /// Returns the earliest deadline.
     pub fn first(&self) -> Option<Instant> {
         self.by_time.first().map(|(at, _)| *at)
     }
 
-    /// The partition whose deadline has passed first by `now`.
+    /// Returns the partition with the earliest deadline, if that has passed by `now`.
     pub fn next(&self, now: Instant) -> Option<TopicIdPartition> {
         self.by_time.first().filter(|(at, _)| *at <= now).map(|(_, id)| *id)
     }
 
-    /// The partitions whose deadlines have passed by `now`, earliest first.
+    /// Returns the partitions whose deadlines have passed by `now`, earliest first.
     pub fn by(&self, now: Instant) -> Vec<TopicIdPartition> {
         self.by_time.iter().take_while(|(at, _)| *at <= now).map(|(_, id)| *id).collect()
     }

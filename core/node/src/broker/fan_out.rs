@@ -7,7 +7,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 use crate::config::BrokerConfig;
 use crate::metadata::MetadataImage;
 
-/// Parts by the shard that owns them.
+/// The parts of a request, grouped by the shard that owns their partition.
 #[derive(Clone, Debug)]
 pub struct FanOut<P> {
     shards: u16,
@@ -15,7 +15,7 @@ pub struct FanOut<P> {
 }
 
 impl<P> FanOut<P> {
-    /// No parts yet.
+    /// Creates an empty fan-out for a node with `shards` shards.
     pub fn over(shards: u16) -> Self {
         Self { shards, parts: SmallMap::new() }
     }
@@ -25,29 +25,29 @@ impl<P> FanOut<P> {
         self.parts.or_default(partition.shard(self.shards)).push(part);
     }
 
-    /// How many shards are concerned.
+    /// Returns the number of shards that have parts.
     pub fn len(&self) -> usize {
         self.parts.len()
     }
 
-    /// Whether there is nothing to ask.
+    /// Tells whether no shard has a part.
     pub fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
 
-    /// The parts of each shard.
+    /// Returns each shard with its parts.
     pub fn into_parts(self) -> impl Iterator<Item = (ShardId, Vec<P>)> {
         self.parts.into_iter()
     }
 }
 
-/// The partition of this name and its leader, −1 without one.
+/// Returns a partition's id and its leader (−1 without one); `None` if the partition is unknown.
 pub fn leader_of(image: &MetadataImage, topic: &str, partition: i32) -> Option<(TopicIdPartition, i32)> {
     let topic = image.topic(topic)?;
     Some((TopicIdPartition { topic_id: topic.id, partition }, topic.partitions.get(&partition)?.leader))
 }
 
-/// The partition of this name, when this node leads it.
+/// Returns a partition's id if this node leads it, and otherwise the error for the client.
 pub fn led_here(
     image: &MetadataImage,
     config: &BrokerConfig,
@@ -58,7 +58,8 @@ pub fn led_here(
     if leader == config.node_id { Ok(id) } else { Err(ErrorCode::NotLeaderOrFollower) }
 }
 
-/// The partition of this name, when this node has a replica of it.
+/// Returns a partition's id if this node has a replica of it, and otherwise the error for the
+/// client.
 pub fn held_here(
     image: &MetadataImage,
     config: &BrokerConfig,
@@ -73,7 +74,7 @@ pub fn held_here(
     Ok(TopicIdPartition { topic_id: topic.id, partition })
 }
 
-/// As [`held_here`], by id.
+/// Looks up a partition by topic id, and fails unless this node has a replica of it.
 pub fn held_here_by_id(
     image: &MetadataImage,
     config: &BrokerConfig,
@@ -84,7 +85,7 @@ pub fn held_here_by_id(
     held_here(image, config, &topic.name, partition)
 }
 
-/// As [`led_here`], by id.
+/// Looks up a partition by topic id, and fails unless this node leads it.
 pub fn led_here_by_id(
     image: &MetadataImage,
     config: &BrokerConfig,

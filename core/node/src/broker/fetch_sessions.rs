@@ -16,44 +16,44 @@ use crate::request::bounds::USUAL_NAME_BYTES;
 /// A session unused for this long may be evicted for a new one
 /// (`min.incremental.fetch.session.eviction.ms`).
 const EVICTION_MS: i64 = 120_000;
-/// Sessions of one connection at once. Clients have one for each broker that they fetch from.
+/// The most sessions of one connection. Clients have one for each broker that they fetch from.
 const SESSIONS_MAX: usize = 8;
-/// Partitions of all sessions of one connection: more than any broker leads, and few enough to
-/// remember.
+/// The most partitions in all sessions of one connection: more than any broker leads, and few
+/// enough to keep in memory.
 const PARTITIONS_MAX: usize = 100_000;
-/// So many changes are looked up one by one; for more, all partitions are put in order first.
+/// The most changed partitions that are found by linear search; for more, an index is built first.
 const CHANGES_FEW: usize = 8;
 const INVALID_SESSION_ID: i32 = 0;
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
 
-/// A partition as a fetch names it.
+/// One partition of a Fetch request, with its offset and limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
-    /// Name (up to version 12).
+    /// The topic's name (up to version 12).
     pub topic: Str,
-    /// Id (from version 13).
+    /// The topic's id (from version 13).
     pub topic_id: Uuid,
-    /// Index.
+    /// The partition's index.
     pub partition: i32,
     /// First offset wanted.
     pub fetch_offset: i64,
-    /// What the client believes; −1 when it does not say.
+    /// The leader epoch that the client knows; −1 if it sends none.
     pub current_leader_epoch: i32,
-    /// −1 when the client does not say.
+    /// The epoch of the last fetched record; −1 if the client sends none.
     pub last_fetched_epoch: i32,
-    /// The first offset that a replica has; −1 of others.
+    /// The follower's log start offset; −1 for consumers.
     pub log_start_offset: i64,
-    /// Bytes at most.
+    /// The most bytes to return for this partition.
     pub max_bytes: i32,
 }
 
-/// What a request comes to.
+/// A Fetch request merged with its session: the full list of partitions to read.
 #[derive(Clone, Debug)]
 pub struct Resolved {
-    /// Session to name in the answer, 0 without one.
+    /// The session id for the response; 0 without a session.
     pub session_id: i32,
-    /// Whether unchanged partitions are left out of the answer.
+    /// Whether unchanged partitions are left out of the response.
     pub incremental: bool,
     /// All partitions to fetch, in order.
     pub wanted: Vec<Wanted>,
@@ -64,7 +64,7 @@ struct Session {
     /// Epoch that the next request must carry.
     epoch: i32,
     by_id: bool,
-    /// In the order in which they are served.
+    /// The session's partitions, in the order in which they are served.
     partitions: Vec<Cached>,
     last_used: Instant,
 }
@@ -72,15 +72,15 @@ struct Session {
 #[derive(Clone, Debug)]
 struct Cached {
     wanted: Wanted,
-    /// What the last answer said.
+    /// The partition's offsets in the last response.
     answered: Option<(Bounds, bool)>,
 }
 
-/// What takes an answer back: the client is to hear nothing of it.
+/// The saved state that rolls a fetch session back when a response is not sent.
 #[derive(Clone, Debug)]
 pub struct Unanswered {
     session_id: i32,
-    /// The session as it was; `None` of one that the request opened.
+    /// The session before the response; `None` if the request opened it.
     before: Option<Session>,
 }
 
@@ -93,13 +93,13 @@ pub struct FetchSessions {
 }
 
 impl FetchSessions {
-    /// No session; at most `slots_max` at once, and never more than some.
+    /// Creates an empty cache for `slots_max` sessions, capped at `SESSIONS_MAX`.
     pub fn new(slots_max: i32, rng: Rng) -> Self {
         let slots_max = usize::try_from(slots_max).unwrap_or(0).min(SESSIONS_MAX);
         Self { sessions: BTreeMap::new(), slots_max, rng }
     }
 
-    /// What a request asks for, with what its session remembers.
+    /// Opens, updates or closes the request's session, and returns all partitions to fetch.
     pub fn resolve(
         &mut self,
         now: Instant,
@@ -155,7 +155,8 @@ impl FetchSessions {
         Unanswered { session_id, before: self.sessions.get(&session_id).filter(|_| incremental).cloned() }
     }
 
-    /// Takes an answer back: the session to name instead.
+    /// Rolls a session back for a response that is not sent. Returns the session id to send
+    /// instead.
     pub fn take_back(&mut self, Unanswered { session_id, before }: Unanswered) -> i32 {
         match before {
             Some(session) => {
@@ -169,7 +170,7 @@ impl FetchSessions {
         }
     }
 
-    /// Whether partition number `index` belongs into the answer; remembers what it will say.
+    /// Tells whether partition number `index` belongs in the response, and remembers its offsets.
     ///
     /// Partitions with records or errors always do and go to the end of the order, so that all get
     /// their turn.
@@ -200,7 +201,7 @@ impl FetchSessions {
         session.partitions = first.into_iter().chain(last).map(|(cached, _)| cached).collect();
     }
 
-    /// Of all sessions.
+    /// Returns the number of partitions in all sessions.
     fn partitions(&self) -> usize {
         self.sessions.values().map(|session| session.partitions.len()).sum()
     }
@@ -262,7 +263,7 @@ impl Session {
     }
 }
 
-/// Which partition: its index, and the id or the name of its topic.
+/// A partition's key in a session: its index, and the id or the name of its topic.
 type Key<'a> = (i32, Uuid, &'a str);
 
 impl Wanted {
@@ -274,7 +275,8 @@ impl Wanted {
     }
 }
 
-/// The requested partitions in order. A duplicate keeps its first position and its last values.
+/// Returns the requested partitions in order. A duplicate keeps its first position and its last
+/// values.
 fn wanted(topics: &[FetchTopic]) -> Vec<Wanted> {
     let mut wanted: Vec<Wanted> = Vec::new();
     let mut places = BTreeMap::new();

@@ -1,8 +1,8 @@
-//! The layer before the handlers that holds every request to the ACLs.
+//! The authorization layer, which checks every request against the ACLs before its handler runs.
 //!
-//! The rule of an API ([`table`]) refuses a request whole, or takes the forbidden parts out of it.
-//! The handler sees only the rest, and its answer is amended as it is encoded: the refused parts
-//! are added, and what the principal may not learn of is removed.
+//! The rule of an API ([`table`]) refuses a whole request, or takes the forbidden parts out of it.
+//! The handler sees only the rest, and its response is amended as it is encoded: the refused parts
+//! are added, and whatever the principal may not see is removed.
 
 mod cluster;
 mod groups;
@@ -33,15 +33,15 @@ use crate::request::RequestContext;
 
 const FOR_REQUEST: &str = " for request = ";
 
-/// Starts a request, as far as its principal may. `sender` is the node that has passed it on, if
-/// it came in an envelope.
+/// Authorizes a request and passes its permitted parts to the handler. `sender` is the node that
+/// forwarded it, if it came in an envelope.
 pub fn handle<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     sender: Option<&RequestContext>,
     request: &mut Request,
     body: Bytes,
 ) -> Handled<S> {
-    // The node in ZooKeeper's place keeps the ACLs of brokers that have an authorizer.
+    // A node that replaces ZooKeeper stores the ACLs of brokers that have an authorizer.
     let keeps_acls = env.config.zookeepers_place().is_some();
     if env.config.authorizer.is_none() && !keeps_acls {
         return handlers::handle(env, request, body);
@@ -75,8 +75,8 @@ pub fn handle<S: LogStore>(
     }
 }
 
-/// The released event has no variant of `api` for UnregisterController, so `lacks` ends with that
-/// name.
+/// Builds the trace event for a denied request. The event's `api` has no variant for
+/// UnregisterController, so that name is appended to `lacks`.
 fn denial(context: &RequestContext, request: &Request, lacks: String) -> TraceEvent {
     TraceEvent::AccessDenied {
         principal: context.principal.clone(),
@@ -89,7 +89,7 @@ fn denial(context: &RequestContext, request: &Request, lacks: String) -> TraceEv
     }
 }
 
-/// Words the fields of a [`TraceEvent::AccessDenied`] as Kafka's authorizer logs them.
+/// Formats the fields of a [`TraceEvent::AccessDenied`] as Kafka's authorizer logs them.
 #[doc(hidden)]
 pub fn denial_sentence(principal: &str, host: &str, api: ApiKey, lacks: &str) -> String {
     // For other APIs `lacks` may end with a resource's name, which a client chooses.
@@ -99,13 +99,13 @@ pub fn denial_sentence(principal: &str, host: &str, api: ApiKey, lacks: &str) ->
 }
 
 impl<S: LogStore> Env<'_, '_, S> {
-    /// What a client may do.
+    /// Returns the view of the ACLs that checks this client's permissions.
     pub fn access<'a>(&'a self, context: &'a RequestContext) -> Access<'a> {
         Access { config: self.config, image: self.image(), context }
     }
 }
 
-/// A request before its rule.
+/// A request that is being authorized.
 struct Gate<'a> {
     config: &'a Arc<BrokerConfig>,
     published: &'a Arc<Published>,
@@ -115,25 +115,29 @@ struct Gate<'a> {
     lacks: Option<String>,
 }
 
+/// The result of authorizing a request.
 enum Passage {
     /// The remaining parts of the request go to the handler.
     Open,
-    /// The same, and then the connection is closed: the client reads no answer.
+    /// The remaining parts go to the handler, and then the connection is closed, because the client
+    /// reads no response (acks=0).
     Last,
     Refused(Frame<std::convert::Infallible>),
 }
 
-/// What a rule works with; `R` is the response.
+/// The state of one authorization rule while it runs; `R` is the response type.
 struct Check<'a, R> {
     access: Access<'a>,
     version: i16,
     changes: Vec<Box<dyn Fn(Access<'_>, &mut R) -> bool + Send + Sync>>,
-    /// The first refusal of a part. With one, the request is not as it came.
+    /// The first denial of a part. If there is one, the request was changed and must be encoded
+    /// again.
     parted: Option<Denied>,
     is_last: bool,
 }
 
-/// An error refuses the whole request, or the part that was judged.
+/// The result of a permission check. An error refuses the whole request, or the part that was
+/// checked.
 type Ruling = Result<(), Denied>;
 
 impl Gate<'_> {
@@ -171,7 +175,7 @@ impl Gate<'_> {
 }
 
 impl<R: Struct + 'static> Check<'_, R> {
-    /// Changes the answer, be it the handler's or a refusal.
+    /// Registers a change to the response, whether that comes from the handler or is a refusal.
     fn amend(&mut self, change: impl Fn(Access<'_>, &mut R) + Send + Sync + 'static) {
         self.changes.push(Box::new(move |access, answer| {
             change(access, answer);
@@ -179,12 +183,12 @@ impl<R: Struct + 'static> Check<'_, R> {
         }));
     }
 
-    /// Closes the connection instead of sending an answer that fails `holds`.
+    /// Closes the connection instead of sending a response that fails `holds`.
     fn insist(&mut self, holds: fn(Access<'_>, &R) -> bool) {
         self.changes.push(Box::new(move |access, answer| holds(access, answer)));
     }
 
-    /// Takes the forbidden parts out of a request, and gives their refusals.
+    /// Removes the forbidden parts from a request, and returns an error entry for each.
     fn take<P: Value, A: Struct + Default>(
         &mut self,
         parts: &mut Vec<P>,
@@ -200,7 +204,8 @@ impl<R: Struct + 'static> Check<'_, R> {
         refusals
     }
 
-    /// The same, with the refusals added to a list of the answer.
+    /// Removes the forbidden parts from a request, and adds their error entries to a list in the
+    /// response.
     fn part<P: Value, A: Struct + Default + Clone + Send + Sync + 'static>(
         &mut self,
         parts: &mut Vec<P>,
@@ -211,7 +216,7 @@ impl<R: Struct + 'static> Check<'_, R> {
         self.add(answers, refusals);
     }
 
-    /// Adds refusals to a list of the answer, unless the request fails as a whole.
+    /// Adds error entries to a list in the response, unless the request fails as a whole.
     fn add<A: Clone + Send + Sync + 'static>(
         &mut self,
         answers: fn(&mut R) -> &mut Vec<A>,
@@ -227,12 +232,12 @@ impl<R: Struct + 'static> Check<'_, R> {
     }
 }
 
-/// What the gate changes in the answer to a request.
+/// The changes that authorization makes to a response before it is sent.
 #[derive(Clone)]
 pub struct Amendment(Arc<dyn Fn(&RequestContext, &mut dyn Any) -> bool + Send + Sync>);
 
 impl Amendment {
-    /// The answer as it may leave; `None` if it may not.
+    /// Returns the amended response; `None` if it must not be sent.
     pub fn apply<M: Any + Clone>(&self, context: &RequestContext, answer: &M) -> Option<M> {
         let mut answer = answer.clone();
         (self.0)(context, &mut answer).then_some(answer)

@@ -1,8 +1,8 @@
-//! [`Lifecycle`]: keeps a broker in its cluster: registers it, sends its heartbeats, brings its
-//! leaders' proposals to the controller, and takes it out before it stops (KIP-631, KIP-841).
+//! [`Lifecycle`]: registers a broker, sends its heartbeats and its leaders' ISR changes to the
+//! controller, and runs its controlled shutdown (KIP-631, KIP-841).
 //!
-//! What it asks goes to the node's own controller machine, which decides or passes it on to the
-//! active one.
+//! Requests go to the node's own controller machine, which handles them or forwards them to the
+//! active controller.
 
 mod refusal;
 
@@ -33,64 +33,73 @@ use crate::metadata::{
 };
 use crate::replication::{AlterPartitions, DirectoryAssignments, IsrAnswer, IsrProposal};
 
-/// Pause before something that failed is tried again, ms.
+/// The pause before a failed request is retried, in ms.
 const RETRY_MS: i64 = 50;
-/// How often a broker that is fenced asks to be let in, ms, if nothing else reminds it.
+/// The heartbeat interval of a fenced broker, in ms. New metadata triggers a heartbeat sooner.
 const FENCED_INTERVAL_MS: i64 = 100;
-/// The longest pause between two heartbeats that another controller of Ottla may take for usual,
-/// ms: silence is noticed the sooner.
+/// The longest heartbeat interval with fast fencing, in ms. It lets an Ottla controller notice a
+/// silent broker sooner.
 const FAST_INTERVAL_MS: i64 = 500;
-/// How often a broker that leaves asks whether it may go, ms.
+/// The heartbeat interval during a controlled shutdown, in ms.
 const LEAVING_INTERVAL_MS: i64 = 2;
-/// How long the leaderships of a broker that stops may take to move elsewhere, ms.
+/// The longest time that a controlled shutdown waits for leaderships to move, in ms.
 const HAND_OVER_MS: i64 = 30_000;
-/// How long a broker that leaves asks without being answered, ms: an election of another controller
-/// takes less.
+/// The longest time that a controlled shutdown waits for a heartbeat response, in ms. Electing
+/// another controller takes less.
 const PATIENCE_MS: i64 = 3_000;
-/// The same where no other broker is left that could lead.
+/// The longest wait for a heartbeat response when the last active broker shuts down, in ms.
 const PATIENCE_OF_THE_LAST_MS: i64 = 500;
 
-/// What can happen to it.
+/// An input of [`Lifecycle`].
 #[derive(Clone, Debug)]
 pub enum LifecycleEvent {
     /// New metadata was committed.
     Metadata(Arc<Published>),
-    /// The controller answered.
+    /// The controller's response to the request with this number.
     Answered { request: u64, response: ControllerResponse },
-    /// Leaders want other in-sync replicas.
+    /// The ISR changes that partition leaders propose.
     Proposed(Vec<IsrProposal>),
-    /// A replica is in this directory, and the metadata does not say so.
+    /// A replica and the log directory that holds it, which the metadata does not record yet.
     Placed(TopicIdPartition, Uuid),
     /// A log directory went offline, and stays so while the node runs.
     DirectoryFailed(Uuid),
-    /// The node's leaderships are to go elsewhere: [`Effect::Relieved`] says when they have.
-    /// Clients are served until then.
+    /// The order to move the node's leaderships away. Clients are served until [`Effect::Relieved`]
+    /// signals the end of the move.
     Leave,
-    /// The node is to stop; it leaves first, if it has not.
+    /// The order to shut down. The leaderships move first, if they have not yet.
     Stop,
-    /// The node's replica of the metadata log has handed over.
+    /// The node's replica of the metadata log has resigned and stopped.
     ControllerStopped,
     /// A deadline passed.
     Tick,
 }
 
-/// A broker's place in its cluster.
+/// The state machine of a broker's membership in the cluster, from registration to controlled
+/// shutdown.
+///
+/// In: [`LifecycleEvent`]s, with a tick at each deadline. Out: BrokerRegistration, BrokerHeartbeat,
+/// AlterPartition and AssignReplicasToDirs requests for the controller, and the results of ISR
+/// changes for the shards. At most one request of each kind is in flight.
+///
+/// On `Leave` or `Stop` the broker asks the controller to move its leaderships, and emits
+/// [`Effect::Relieved`] when that is done or has timed out. The node's controller then resigns.
+/// After `Stop`, the shards are stopped last.
 #[derive(Clone, Debug)]
 pub struct Lifecycle {
     config: Arc<BrokerConfig>,
     shards: u16,
     me: Incarnation,
-    /// Its own controller is the whole quorum, and has registered it.
+    /// Whether the node's own controller is the whole quorum and has already registered the broker.
     is_alone: bool,
     published: Arc<Published>,
     phase: Phase,
     refusals: Refusals,
-    /// The registration or heartbeat under way.
+    /// The number of the registration or heartbeat request in flight.
     asked: Option<u64>,
-    /// Up to where the last heartbeat said that the metadata is known.
+    /// The metadata offset that the last heartbeat reported.
     said_offset: i64,
     next_request: u64,
-    /// When to ask again; nothing is asked before there is metadata.
+    /// The time of the next registration or heartbeat; `None` until there is metadata.
     due: Option<Instant>,
     alter: AlterPartitions,
     alter_asked: Option<u64>,
@@ -98,19 +107,19 @@ pub struct Lifecycle {
     assignments: DirectoryAssignments,
     assign_asked: Option<u64>,
     assign_due: Option<Instant>,
-    /// The directories that have failed, and by when the controller has to know; `None` once it
-    /// does.
+    /// The failed log directories, each with the deadline for reporting it to the controller;
+    /// `None` once it is reported.
     failed: SmallMap<Uuid, Option<Instant>>,
-    /// Those that the heartbeat under way tells of.
+    /// The failed log directories that the heartbeat in flight reports.
     said_failed: Vec<Uuid>,
-    /// The paths of its directories, and those of them that take no new replicas.
+    /// The path and id of each log directory.
     paths: Vec<(String, Uuid)>,
     cordoned: Vec<Uuid>,
-    /// It stops once it has left.
+    /// Whether the node shuts down once the broker has left the cluster.
     is_stopping: bool,
 }
 
-/// A broker in one of its lives.
+/// One run of a broker's process: its broker id and incarnation id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     id: i32,
@@ -118,18 +127,19 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// The metadata knows of this life, not only of one before it.
+    /// Tells whether the metadata has registered this incarnation, and not only an earlier one.
     pub fn is_registered(&self, image: &MetadataImage) -> bool {
         image.broker(self.id).is_some_and(|broker| broker.incarnation_id == self.incarnation_id)
     }
 
-    /// The cluster lets clients in to it.
+    /// Tells whether this incarnation is registered and unfenced, so that it may serve clients.
     pub fn is_let_in(&self, image: &MetadataImage) -> bool {
         self.is_registered(image) && image.broker(self.id).is_some_and(|broker| !broker.fenced)
     }
 
-    /// The partitions whose ISR this broker has yet to join. Replicas that a reassignment adds were
-    /// never in it, and those of a failed directory cannot join it.
+    /// Returns the partitions whose ISR this broker has yet to join. It leaves out replicas that a
+    /// reassignment adds, which were never in it, and those in a failed directory, which cannot
+    /// join.
     #[doc(hidden)]
     pub fn out_of_sync<'a>(
         &self,
@@ -152,13 +162,14 @@ enum Phase {
     Registered {
         epoch: i64,
     },
-    /// Its leaderships are being moved, for as long as this, and while a controller answers.
+    /// A controlled shutdown, which ends at `until` or when the controller stops responding.
+    /// `heard` is the time of its last response.
     Leaving {
         epoch: i64,
         until: Instant,
         heard: Instant,
     },
-    /// The controller of this node hands over.
+    /// The wait for this node's controller to resign.
     Resigning,
     /// The cluster no longer needs this broker.
     Left,
@@ -166,7 +177,8 @@ enum Phase {
 }
 
 impl Lifecycle {
-    /// Of a broker that is not registered yet, or is a cluster of its own.
+    /// Creates the machine for an unregistered broker or, with `is_alone`, for one that its own
+    /// controller has already registered.
     pub fn new(
         config: Arc<BrokerConfig>,
         shards: u16,
@@ -210,6 +222,8 @@ impl Lifecycle {
         self
     }
 
+    /// Updates the cordoned log directories, which take no new replicas, from the configuration,
+    /// and schedules a heartbeat if there is anything to report.
     fn follow_cordons(&mut self) {
         let in_force = self.published.image.in_force(&self.config);
         self.cordoned =
@@ -217,7 +231,8 @@ impl Lifecycle {
         self.due = if self.has_cordons() { Some(Instant(0)) } else { self.due };
     }
 
-    /// Here or in its registration.
+    /// Tells whether heartbeats must report cordoned directories, because the configuration or the
+    /// broker's registration has some.
     fn has_cordons(&self) -> bool {
         let image = &self.published.image;
         let registered = image.broker(self.config.node_id).and_then(|it| it.cordoned_directories.as_ref());
@@ -226,11 +241,12 @@ impl Lifecycle {
             && (!self.cordoned.is_empty() || registered.is_some_and(|it| !it.is_empty()))
     }
 
-    /// Which broker it is, in which of its lives.
+    /// Returns the broker's id and incarnation id.
     pub fn identity(&self) -> Identity {
         Identity { id: self.config.node_id, incarnation_id: self.me.incarnation_id }
     }
 
+    /// Sends a request to the node's controller machine, and returns the request's number.
     fn ask<S: LogStore>(&mut self, cx: &mut Cx<'_, S>, request: ControllerRequest) -> u64 {
         let number = self.next_request;
         self.next_request = self.next_request.saturating_add(1);
@@ -250,8 +266,8 @@ impl Lifecycle {
         }
     }
 
-    /// Whether the cluster has other nodes, or there is a failure or a cordon, which only
-    /// heartbeats report.
+    /// Tells whether heartbeats are needed: the cluster has other nodes, or there is a failed or
+    /// cordoned directory to report.
     fn has_company(&self) -> bool {
         !self.is_alone
             || self.published.image.brokers().count() > 1
@@ -263,7 +279,7 @@ impl Lifecycle {
         self.published.image.features.metadata_version().has_directories()
     }
 
-    /// Whether it is, or wants to be, in the cluster.
+    /// Tells whether the node is a registered broker, or is trying to register as one.
     fn is_there(&self) -> bool {
         self.epoch().is_some() || self.phase == Phase::Registering && self.config.process_roles.broker
     }
@@ -289,7 +305,8 @@ impl Lifecycle {
                     broker_id: self.config.node_id,
                     broker_epoch: epoch,
                     current_metadata_offset: self.published.offset,
-                    // What happened before it was registered is known to it first.
+                    // The broker stays fenced until it has replayed the metadata up to its
+                    // registration.
                     want_fence: self.published.offset < epoch,
                     want_shut_down: matches!(self.phase, Phase::Leaving { .. }),
                     offline_log_dirs: self.said_failed.clone(),
@@ -301,7 +318,7 @@ impl Lifecycle {
         self.asked = Some(self.ask(cx, request));
     }
 
-    /// Brings what leaders propose to the controller, one request at a time.
+    /// Sends the proposed ISR changes to the controller, one AlterPartition request at a time.
     fn propose<S: LogStore>(&mut self, cx: &mut Cx<'_, S>) {
         let is_early = self.alter_due.is_some_and(|due| due > cx.now.monotonic);
         let Some(epoch) = self.epoch().filter(|_| self.alter_asked.is_none() && !is_early) else { return };
@@ -311,7 +328,8 @@ impl Lifecycle {
         }
     }
 
-    /// Says where replicas are, one request at a time.
+    /// Reports the replicas' log directories to the controller, one AssignReplicasToDirs request at
+    /// a time.
     fn assign<S: LogStore>(&mut self, cx: &mut Cx<'_, S>) {
         let is_early = self.assign_due.is_some_and(|due| due > cx.now.monotonic);
         let may_ask = self.assign_asked.is_none() && !is_early && self.has_directories();
@@ -379,7 +397,7 @@ impl Lifecycle {
             Some(ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered) => {
                 match self.phase {
                     Phase::Registered { .. } => self.phase = Phase::Registering,
-                    // It has no place in the cluster any more that it could leave.
+                    // The registration is gone, so there is no controlled shutdown to wait for.
                     Phase::Leaving { .. } => self.resign(cx),
                     _ => {}
                 }
@@ -434,8 +452,8 @@ impl Lifecycle {
         }
     }
 
-    /// When a leaving broker stops without the controller's consent. Consent never comes if no
-    /// controller can be elected, as when the whole cluster stops.
+    /// Returns the time at which a controlled shutdown stops waiting for the controller's consent.
+    /// Consent never comes if no controller can be elected, as when the whole cluster stops.
     fn leaves_at(&self) -> Option<Instant> {
         let Phase::Leaving { until, heard, .. } = self.phase else { return None };
         let mut others = self.published.image.brokers().filter(|broker| broker.id != self.config.node_id);
@@ -463,19 +481,21 @@ impl Lifecycle {
         }
     }
 
-    /// Whether a broker that leaves waits to hear that this one knows who leads its partitions now.
-    /// An interval later would be soon enough for Apache Kafka, whose stops take as long.
+    /// Tells whether a broker in controlled shutdown waits for this one to report the newest
+    /// metadata offset. Apache Kafka reports it a heartbeat interval later, so its shutdowns take
+    /// that long.
     fn is_waited_for(&self) -> bool {
         let leaves = |broker: &BrokerRegistration| broker.in_controlled_shutdown && !broker.fenced;
         self.said_offset < self.published.offset && self.published.image.brokers().any(leaves)
     }
 
-    /// By when the controller has to be told of a directory that failed.
+    /// Returns the earliest deadline for reporting a failed log directory to the controller.
     fn untold(&self) -> Option<Instant> {
         self.failed.values().flatten().min().copied().filter(|_| self.has_directories())
     }
 
-    /// A directory failed: the controller moves what it led.
+    /// Schedules a heartbeat that reports a failed log directory, so that the controller moves its
+    /// leaderships.
     fn directory_failed(&mut self, now: Instant, directory: Uuid) {
         let until = now.plus_ms(self.config.log_dir_failure_timeout_ms);
         self.failed.insert(directory, Some(until));
@@ -484,8 +504,8 @@ impl Lifecycle {
         }
     }
 
-    /// It was registered when the cluster did not know of directories, and does now: it registers
-    /// again, in the same epoch.
+    /// Registers again, in the same epoch, if the registration lists no log directories and the
+    /// metadata version now supports them.
     fn names_directories(&mut self, now: Instant) {
         let registered = self.published.image.broker(self.config.node_id);
         let is_nameless = registered.is_some_and(|broker| {
@@ -512,8 +532,8 @@ impl Lifecycle {
             self.follow_cordons();
         }
         let is_fenced = self.published.image.broker(id).is_none_or(|broker| broker.fenced);
-        // While it is fenced, every piece of news may be what it waits for. A new controller does
-        // not know yet which connection is whose.
+        // Any new metadata may let a fenced broker be unfenced. A new controller does not know yet
+        // which connection belongs to which broker.
         if self.due.is_none() || is_fenced || is_led_by_another || self.is_waited_for() {
             self.due = Some(self.due.map_or(now, |due| due.min(now)));
         }

@@ -1,9 +1,9 @@
 //! [`LogDirs`]: owns the state and files that belong to a log directory as a whole.
 //!
-//! It reads the checkpoint files when the node starts, hears from the shards where their partitions
-//! stand, writes the checkpoints on Kafka's schedule (the recovery points sooner, when there is
-//! news), and ends a clean stop with `.kafka_cleanshutdown`. A checkpoint is written beside the old
-//! one, synced, and renamed over it; a directory that refuses a sync is left alone from then on.
+//! It reads the checkpoint files when the node starts, receives the partitions' offsets from the
+//! shards, writes the checkpoints on Kafka's schedule (the recovery points sooner, when they have
+//! changed), and ends a clean stop with `.kafka_cleanshutdown`. A checkpoint is written beside the
+//! old one, synced, and renamed over it; a directory whose sync fails goes offline.
 //!
 //! Kafka's checkpoints name a partition by its topic's name. A further file gives the topic's id
 //! for each name, and a start ignores the lines of another id. That file is only written together
@@ -41,30 +41,30 @@ use crate::metadata::{MetadataImage, Published};
 pub use crate::partition::log_dir::{LogDirState, PartitionOffsets, refused};
 use crate::quorum::METADATA_TOPIC;
 
-/// What the keeper of the log directories is told.
+/// An input of [`LogDirs`].
 #[derive(Clone, Debug)]
 pub enum LogDirsEvent {
-    /// Where the partitions of a shard stand; for the checkpoint files.
+    /// The current offsets of a shard's partitions, for the checkpoint files.
     Offsets {
         shard: ShardId,
-        /// All of them.
+        /// The offsets of every partition of the shard.
         offsets: Vec<PartitionOffsets>,
     },
-    /// A partition is gone.
+    /// A partition that was removed from this broker.
     Removed(TopicPartition),
-    /// Storage refused a partition of this directory.
+    /// A storage error of a partition in this log directory.
     Refused { log_dir: LogDirId, error: StoreError },
-    /// A shard has brought everything to the disk and serves no more.
+    /// A shard has synced all its logs and stopped serving.
     Stopped {
         shard: ShardId,
-        /// Where its partitions ended.
+        /// The final offsets of the shard's partitions.
         offsets: Vec<PartitionOffsets>,
         /// The directories in which a partition had failed.
         unclean: SmallSet<LogDirId>,
     },
-    /// A sync that was asked for ended.
+    /// The result of a sync that this machine requested.
     Synced {
-        /// The number it was asked for with.
+        /// The token that the sync was requested with.
         token: u64,
         outcome: SyncOutcome,
     },
@@ -72,30 +72,30 @@ pub enum LogDirsEvent {
     Metadata(Arc<Published>),
     /// The broker is registered.
     Registered {
-        /// Its epoch, for the clean-shutdown file.
+        /// The broker epoch, for the clean-shutdown file.
         epoch: i64,
     },
     /// A deadline passed.
     Tick,
 }
 
-/// What the files of the log directories said when the node started.
+/// The partitions, checkpointed offsets and directory states found on disk at startup.
 #[derive(Clone, Debug, Default)]
 pub struct Checkpoints {
-    /// By partition that was found, with the topic id that its directory names.
+    /// The topic id from its folder and the offsets, for each partition found.
     partitions: BTreeMap<TopicPartition, (Option<Uuid>, PartitionOffsets)>,
     /// Replicas that share their name with one in `partitions`, but belong to another topic.
     namesakes: Vec<PartitionOffsets>,
-    /// Replicas that were on their way to another directory.
+    /// The destination directory of each replica that was being moved.
     moves: BTreeMap<TopicPartition, LogDirId>,
-    /// By directory; `None` if it is offline.
+    /// The state of each log directory, by index; `None` if it is offline.
     directories: Vec<Option<Found>>,
-    /// By directory, those too that went offline since.
+    /// The id of each log directory, by index; kept when the directory goes offline later.
     ids: Vec<Option<Uuid>>,
     absent: Absent,
 }
 
-/// What a directory said of itself.
+/// The id and shutdown state of a log directory at startup.
 #[derive(Clone, Copy, Debug)]
 struct Found {
     id: Option<Uuid>,
@@ -103,21 +103,24 @@ struct Found {
     is_clean: bool,
 }
 
-/// What was found, until it can be handed out.
+/// The checkpoints found at startup, held until the metadata is recent enough to give them to the
+/// shards.
 #[derive(Clone, Debug)]
 struct Held {
     checkpoints: Checkpoints,
     rng: Rng,
     is_broker: bool,
-    /// The newest.
+    /// The newest metadata.
     published: Option<Arc<Published>>,
 }
 
 impl Checkpoints {
-    /// Where a partition is, or should be created: in the directory that the metadata assigns, if
-    /// it has one here, else spread by name. What was found under the name of a topic with another
-    /// id (deleted and created again) is not this partition's. `None` when it is, or may be, in a
-    /// directory that is offline.
+    /// Returns a partition's directory and checkpointed offsets, or `None` if it is, or may be, in
+    /// an offline directory.
+    ///
+    /// A new partition goes to the directory that the metadata assigns, if that is here, and
+    /// otherwise to one chosen by its name. A folder with the same name but another topic id
+    /// belongs to a deleted topic, and is ignored.
     pub fn of(
         &self,
         partition: &TopicPartition,
@@ -134,52 +137,53 @@ impl Checkpoints {
         }
     }
 
-    /// A directory went offline: nothing is created in it.
+    /// Marks a log directory as offline, so that no partition is created in it.
     pub fn went_offline(&mut self, log_dir: LogDirId) {
         if let Some(directory) = self.directories.get_mut(usize::from(log_dir.0)) {
             *directory = None;
         }
     }
 
-    /// Whether a directory was offline when it was looked at, or is since.
+    /// Tells whether a log directory was offline at startup or has gone offline since.
     pub fn is_offline(&self, log_dir: LogDirId) -> bool {
         matches!(self.directories.get(usize::from(log_dir.0)), Some(None))
     }
 
-    /// What the cluster knows a directory by; `None` if it could not be read.
+    /// Returns the id of a log directory in the cluster's metadata; `None` if it could not be read.
     pub fn directory_id(&self, log_dir: LogDirId) -> Option<Uuid> {
         self.ids.get(usize::from(log_dir.0)).copied().flatten()
     }
 
-    /// Where a replica was on its way to when the node stopped.
+    /// Returns the directory to which a replica was being moved when the node stopped, if any.
     pub fn moves_to(&self, partition: &TopicPartition) -> Option<LogDirId> {
         self.moves.get(partition).copied()
     }
 
-    /// Whether a partition was found.
+    /// Tells whether a partition of this topic was found on disk at startup.
     pub fn has(&self, partition: &TopicPartition, topic_id: Uuid) -> bool {
         let found = self.partitions.get(partition);
         found.is_some_and(|(found, _)| found.is_none_or(|found| found == topic_id))
     }
 
-    /// A partition that was found is there no more.
+    /// Forgets a partition that was found at startup and has since been removed.
     pub fn forget(&mut self, partition: &TopicPartition) {
         self.partitions.remove(partition);
         self.moves.remove(partition);
         self.absent.checkpointed.remove(partition);
     }
 
-    /// Whether the last stop of a directory was clean.
+    /// Tells whether the last shutdown of a log directory was clean.
     pub fn is_clean(&self, log_dir: LogDirId) -> bool {
         self.directories.get(usize::from(log_dir.0)).copied().flatten().is_some_and(|found| found.is_clean)
     }
 
-    /// The partitions that were found.
+    /// Returns the partitions found at startup, each with the topic id in its folder.
     pub fn found(&self) -> impl Iterator<Item = (&TopicPartition, Option<Uuid>)> {
         self.partitions.iter().map(|(partition, (topic_id, _))| (partition, *topic_id))
     }
 
-    /// Consecutive partitions of a topic go to consecutive directories.
+    /// Chooses the log directory of a new partition: `assigned` if it is online, and `None` if it
+    /// may be offline. Otherwise consecutive partitions of a topic go to consecutive directories.
     fn place(&self, partition: &TopicPartition, assigned: Option<Uuid>) -> Option<LogDirId> {
         let online = || (0..).zip(&self.directories).filter_map(|(id, found)| Some((id, (*found)?)));
         if let Some((id, _)) = online().find(|(_, found)| assigned.is_some() && found.id == assigned) {
@@ -199,7 +203,15 @@ impl Checkpoints {
     }
 }
 
-/// The machine.
+/// The state machine that writes the log directories' checkpoints and tracks whether each directory
+/// is online, full or offline.
+///
+/// Create it with [`LogDirs::open`]. Pass the returned checkpoints to [`LogDirs::set_strays_aside`]
+/// if the metadata is current, and otherwise to [`LogDirs::hold`].
+///
+/// In: [`LogDirsEvent`]s, with a tick at each deadline. Out: syncs, and messages about the
+/// directories' states for the shards and the lifecycle. When all shards have stopped, it writes
+/// the last checkpoints and the clean-shutdown files, and emits [`Effect::Stopped`].
 #[derive(Clone, Debug)]
 pub struct LogDirs<S: LogStore> {
     directories: Vec<Directory>,
@@ -209,9 +221,10 @@ pub struct LogDirs<S: LogStore> {
     /// The next step after each running sync.
     pending: SmallMap<u64, Pending<S>>,
     next_token: u64,
-    /// The checkpoints name other partitions than the directories hold.
+    /// Whether the checkpoint files list other partitions than the directories hold.
     forgotten: bool,
-    /// The checkpoints that say less than is known: no other is written again.
+    /// The names of the checkpoint files that are out of date. Only these are rewritten on
+    /// schedule.
     news: SmallSet<&'static str>,
     high_watermarks: Schedule,
     recovery_points: Schedule,
@@ -235,26 +248,26 @@ const ALL_CHECKPOINTS: [&str; 5] = [
     TOPIC_ID_CHECKPOINT,
 ];
 
-/// How long a full directory is left alone.
+/// The pause between checks for free space in a full log directory, in ms.
 const LOOK_AGAIN_MS: i64 = 1_000;
 
 #[derive(Clone, Debug)]
 struct Directory {
     path: String,
-    /// What the cluster knows it by; `None` if it was offline from the start.
+    /// The directory's id in the cluster's metadata; `None` if it was offline from the start.
     id: Option<Uuid>,
     state: LogDirState,
-    /// When to see whether there is room again.
+    /// The time of the next check for free space, while the directory is full.
     look_again: Option<Instant>,
-    /// No partition in it has failed.
+    /// Whether no partition in the directory has failed.
     is_clean: bool,
     offsets: BTreeMap<TopicPartition, PartitionOffsets>,
 }
 
-/// How far a clean stop is.
+/// The progress of a clean shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stop {
-    /// Serving.
+    /// The wait for all shards to stop; also the state of a running node.
     Waiting,
     /// The checkpoints are being written.
     Checkpoints,
@@ -275,13 +288,13 @@ struct Pending<S: LogStore> {
     directory: usize,
     names: Vec<&'static str>,
     files: Vec<S::File>,
-    /// The renames have been done, and are being synced.
+    /// Whether the files have been renamed, and the directory is being synced.
     renamed: bool,
 }
 
 impl<S: LogStore> LogDirs<S> {
-    /// Looks at the directories of `log.dirs`. One that storage refuses is offline; all of them, an
-    /// error.
+    /// Reads the directories of `log.dirs`, and returns the machine and their checkpoints. An
+    /// unreadable directory is marked offline; it is an error if all are.
     pub fn open(cx: &mut Cx<'_, S>, config: &BrokerConfig) -> Result<(Self, Checkpoints), LogError> {
         let mut checkpoints = Checkpoints::default();
         let mut directories = Vec::new();
@@ -421,7 +434,7 @@ impl<S: LogStore> LogDirs<S> {
         let is_ours = |partition: &TopicPartition, topic_id: Option<Uuid>| {
             let topic = match topic_id {
                 Some(topic_id) => image.topic_by_id(topic_id),
-                // Its file was lost: whose it is only the name says.
+                // Without a topic id on disk, only the name identifies the topic.
                 None => image.topic(&partition.topic),
             };
             let replica = topic.and_then(|topic| topic.partitions.get(&partition.partition));
@@ -457,8 +470,8 @@ impl<S: LogStore> LogDirs<S> {
         Ok(())
     }
 
-    /// Keeps what was found until the metadata says whose it is: not before it knows of this life
-    /// of the broker, which may have lost what the one before was trusted with.
+    /// Holds the checkpoints back from the shards until the metadata has this incarnation's
+    /// registration. The broker may have lost data that its previous incarnation was trusted with.
     pub fn hold(&mut self, checkpoints: Checkpoints, rng: Rng, is_broker: bool) {
         self.held = Some(Held { checkpoints, rng, is_broker, published: None });
     }
@@ -470,7 +483,8 @@ impl<S: LogStore> LogDirs<S> {
         }
     }
 
-    /// Tells the shards what was found, if the time has come.
+    /// Sets stray replicas aside and sends the held checkpoints to the shards, once the metadata
+    /// has the broker's registration.
     fn hand_out(&mut self, cx: &mut Cx<'_, S>) {
         let (node_id, epoch) = (self.node_id, self.broker_epoch);
         let is_planted = cx.traces.planted().is(Mutation::ServedBeforeRegistered);
@@ -494,17 +508,18 @@ impl<S: LogStore> LogDirs<S> {
         }
     }
 
-    /// The epoch of the broker when all directories were left in a clean stop; −1 if they were not.
+    /// Returns the broker epoch of the last shutdown if it was clean in all directories, and
+    /// otherwise −1.
     pub fn previous_broker_epoch(&self) -> i64 {
         self.previous_broker_epoch
     }
 
-    /// What the cluster knows the directories by that serve.
+    /// Returns the ids of the log directories that are online.
     pub fn online(&self) -> impl Iterator<Item = Uuid> {
         self.directories.iter().filter(|directory| directory.is_online()).filter_map(|directory| directory.id)
     }
 
-    /// The same with their paths.
+    /// Returns the path and id of each log directory that is online.
     pub(super) fn paths(&self) -> Vec<(String, Uuid)> {
         self.directories
             .iter()
@@ -513,7 +528,7 @@ impl<S: LogStore> LogDirs<S> {
             .collect()
     }
 
-    /// The directories that do not serve.
+    /// Returns the paths of the log directories that are offline.
     pub fn offline(&self) -> impl Iterator<Item = &str> {
         self.directories
             .iter()
@@ -521,6 +536,7 @@ impl<S: LogStore> LogDirs<S> {
             .map(|directory| directory.path.as_str())
     }
 
+    /// Stores a shard's offsets, and notes which checkpoint files they make out of date.
     fn hear(&mut self, offsets: Vec<PartitionOffsets>) {
         for offsets in offsets {
             let Some(directory) = self.directories.get_mut(usize::from(offsets.log_dir.0)) else { continue };
@@ -560,8 +576,8 @@ impl<S: LogStore> LogDirs<S> {
                 names.push(name);
             }
         }
-        // What a crash has to read again is what lies past the recovery points: news of them go
-        // with the high watermarks.
+        // After a crash everything past the recovery points is read again, so changed recovery
+        // points are written whenever any checkpoint is due.
         if !names.is_empty() {
             names.extend([RECOVERY_POINT_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT]);
             self.forgotten |= self.news.remove(&TOPIC_ID_CHECKPOINT);
@@ -609,8 +625,8 @@ impl<S: LogStore> LogDirs<S> {
         let Some(directory) = self.directories.get(index).filter(|_| !texts.is_empty()) else { return };
         let path = directory.path.clone();
         let mut pending = Pending { directory: index, names: Vec::new(), files: Vec::new(), renamed: false };
-        // A write that is still on its way loses its file to this one, which says the same and
-        // more.
+        // This write replaces the temporary file of an unfinished one, whose contents it
+        // supersedes.
         for (earlier, (name, text)) in texts.into_iter().enumerate() {
             if name == TOPIC_ID_CHECKPOINT && pending.names.len() < earlier {
                 // A checkpoint that found no room may still have the line of a deleted topic.
@@ -628,8 +644,7 @@ impl<S: LogStore> LogDirs<S> {
                     pending.names.push(name);
                     pending.files.push(file);
                 }
-                // The file on the disk says less, which costs work after an unclean stop, and
-                // nothing else.
+                // An outdated checkpoint only costs more recovery work after an unclean shutdown.
                 Err(StoreError::NoSpace) => _ = self.news.insert(name),
                 Err(error) => return self.fail(cx, index, &error.to_string()),
             }
@@ -659,7 +674,7 @@ impl<S: LogStore> LogDirs<S> {
             let path = directory.path.clone();
             for name in &pending.names {
                 match cx.store.rename(&format!("{path}/{name}.tmp"), &format!("{path}/{name}")) {
-                    // A newer write has taken the file along.
+                    // A newer write has already renamed the file.
                     Ok(()) | Err(StoreError::NotFound) => {}
                     Err(error) => {
                         self.fail(cx, index, &error.to_string());
@@ -673,8 +688,8 @@ impl<S: LogStore> LogDirs<S> {
         self.proceed(cx);
     }
 
-    /// The directory is not to be trusted any more. Without any, or without that of the metadata,
-    /// the node cannot go on, as in Apache Kafka.
+    /// Takes a log directory offline. Halts the node if it was the last one or held the metadata
+    /// log, as Apache Kafka does.
     fn fail(&mut self, cx: &mut Cx<'_, S>, index: usize, reason: &str) {
         let Some(directory) = self.directories.get_mut(index).filter(|directory| directory.is_online())
         else {
@@ -697,7 +712,7 @@ impl<S: LogStore> LogDirs<S> {
         }
     }
 
-    /// The disk is full: releases the reserve, so that work which frees space can run.
+    /// Marks a directory as full and releases its reserve, so that work which frees space can run.
     fn ran_out(&mut self, cx: &mut Cx<'_, S>, index: usize) {
         let Some(directory) = self.directories.get_mut(index).filter(|directory| directory.is_online())
         else {
@@ -713,7 +728,7 @@ impl<S: LogStore> LogDirs<S> {
         }
     }
 
-    /// There is room if the reserve can be taken.
+    /// Tries to allocate a directory's reserve, and marks it as online or full by the result.
     fn look_for_room(&mut self, cx: &mut Cx<'_, S>, index: usize) {
         let Some(directory) = self.directories.get_mut(index).filter(|directory| directory.is_online())
         else {
@@ -757,7 +772,7 @@ impl<S: LogStore> LogDirs<S> {
         self.proceed(cx);
     }
 
-    /// The next step of a clean stop, once the one before is on the disk.
+    /// Takes the next step of a clean shutdown, once the previous one is on disk.
     fn proceed(&mut self, cx: &mut Cx<'_, S>) {
         while self.pending.is_empty() && self.serving.is_empty() {
             match self.stop {
@@ -791,7 +806,8 @@ impl Directory {
         self.state != LogDirState::Offline
     }
 
-    /// What a checkpoint says of a partition.
+    /// Returns a partition's offset for the checkpoint file `name`; `None` if it gets no line
+    /// there.
     fn value(offsets: &PartitionOffsets, name: &str) -> Option<i64> {
         match name {
             RECOVERY_POINT_CHECKPOINT => Some(offsets.recovery_point),
@@ -867,8 +883,10 @@ impl<S: LogStore> Machine<S> for LogDirs<S> {
     }
 }
 
-/// A replica is in two directories: a power loss came soon after it had moved. The one that goes
-/// further has taken over, and the other is set aside. Whether that is the one in `here`.
+/// Keeps the longer copy of a replica that is in two directories, and sets the other aside. Returns
+/// whether the copy in `here` was kept.
+///
+/// A power loss soon after a move leaves two copies, of which the longer had taken over.
 fn keep_further<S: LogStore>(
     cx: &mut Cx<'_, S>,
     partition: &TopicPartition,
@@ -919,6 +937,7 @@ fn offsets_of(
     }
 }
 
+/// Writes `text` to a new file `{path}.tmp`, without syncing it.
 fn write_beside<S: LogStore>(store: &mut S, path: &str, text: &str) -> Result<S::File, StoreError> {
     let path = format!("{path}.tmp");
     match store.remove(&path) {

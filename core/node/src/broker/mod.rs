@@ -40,10 +40,10 @@ pub use crate::partition::api as data;
 pub use crate::request::{RequestContext, context, envelope};
 pub use crate::{authorizer, loggers};
 
-/// Shards of a node that does not say (`ottla.shards=0`).
+/// The number of shards when `ottla.shards=0`.
 const SHARDS_DEFAULT: u16 = 8;
 
-/// How many shards a node has.
+/// Returns the node's number of shards: `ottla.shards`, or the default.
 pub fn shard_count(config: &crate::config::BrokerConfig) -> u16 {
     u16::try_from(config.ottla_shards).ok().filter(|count| *count > 0).unwrap_or(SHARDS_DEFAULT)
 }

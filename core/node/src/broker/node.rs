@@ -30,28 +30,34 @@ use crate::metadata::{MetadataImage, Published};
 use crate::quorum::{self, Checked, OpenError, Purpose};
 use crate::zookeeper::{ZooKeeper, ZooKeeperEvent};
 
-/// The machines of a node.
+/// All state machines of one node: shards, controller, log directories, lifecycle, quotas and
+/// connections.
+///
+/// Create it with [`Node::open`], then call [`Node::settle`] for the effects of the startup. Pass
+/// events to [`Node::deliver`] and call [`Node::tick`] at [`Node::deadline`]. Each call returns the
+/// effects that the caller must perform, in order. To shut down, deliver [`Node::stop_message`] and
+/// go on until [`Effect::Stopped`].
 #[derive(Clone, Debug)]
 pub struct Node<S: LogStore> {
-    /// The configuration they were built from.
+    /// The configuration that the machines were built from.
     pub config: Arc<BrokerConfig>,
-    /// By id.
+    /// The shards, indexed by shard id.
     pub shards: Vec<Shard<S>>,
-    /// The metadata quorum and its decisions.
+    /// This node's replica of the metadata log, which is the controller while it leads.
     pub controller: MetadataReplica<S>,
-    /// The keeper of the log directories.
+    /// The owner of the log directories' checkpoints and disk states.
     pub log_dirs: LogDirs<S>,
-    /// What keeps the broker in its cluster.
+    /// The broker's registration, heartbeats and controlled shutdown.
     pub lifecycle: Lifecycle,
-    /// What clients have used of it.
+    /// The clients' usage, measured against their quotas.
     pub quotas: Quotas,
-    /// ZooKeeper, where it was opened.
+    /// The ZooKeeper server; `None` until [`Node::open_zookeeper`] is called.
     pub zookeeper: Option<ZooKeeper<S>>,
     /// The metadata that new connections begin with.
     pub published: Arc<Published>,
-    /// What a log would say of it.
+    /// The levels of the node's loggers.
     pub levels: Levels,
-    /// Clients.
+    /// The open client connections.
     pub connections: BTreeMap<ConnectionId, Connection<S>>,
     rng: Rng,
 }
@@ -132,7 +138,7 @@ impl<S: LogStore> Node<S> {
         })
     }
 
-    /// Opens ZooKeeper beside the rest. The error is a sentence for the user.
+    /// Opens the node's ZooKeeper server. The error is a message for the user.
     pub fn open_zookeeper(&mut self, cx: &mut Cx<'_, S>) -> Result<(), String> {
         let (config, published) = (self.config.clone(), self.published.clone());
         let opened = ZooKeeper::open(cx, config, self.controller.quorum(), published, self.rng.fork());
@@ -140,7 +146,7 @@ impl<S: LogStore> Node<S> {
         Ok(())
     }
 
-    /// A client came.
+    /// Adds a connection for a client that was just accepted.
     pub fn connect(&mut self, peer: Peer) {
         let (id, shards) = (peer.id, u16::try_from(self.shards.len()).unwrap_or(1));
         let seed = self.rng.next_u64();
@@ -148,19 +154,21 @@ impl<S: LogStore> Node<S> {
         self.connections.insert(id, connection);
     }
 
-    /// A client went.
+    /// Removes a closed connection, notifies the other machines and returns the effects for the
+    /// caller to perform.
     pub fn disconnect(&mut self, cx: &mut Cx<'_, S>, id: ConnectionId) -> Vec<Effect<S>> {
         let was_open = self.connections.remove(&id).is_some();
         self.run(cx, closed(self.shards.len(), id).filter(|_| was_open).collect())
     }
 
-    /// Hands a message to its machine, and all that follows from it to theirs; what concerns the
-    /// outside is returned, in order.
+    /// Delivers a message, and then every message that results from it. Returns the effects for the
+    /// caller to perform, in order.
     pub fn deliver(&mut self, cx: &mut Cx<'_, S>, message: Message<S>) -> Vec<Effect<S>> {
         self.run(cx, VecDeque::from([message]))
     }
 
-    /// Carries out what the machines asked for outside of [`Node::deliver`]: at the start.
+    /// Delivers the messages that machines sent outside of [`Node::deliver`], as they do at
+    /// startup. Returns the effects for the caller to perform.
     pub fn settle(&mut self, cx: &mut Cx<'_, S>) -> Vec<Effect<S>> {
         self.run(cx, VecDeque::new())
     }
@@ -175,7 +183,7 @@ impl<S: LogStore> Node<S> {
         outside
     }
 
-    /// Hands a message to its machine, and no further.
+    /// Passes one message to its machine, and leaves the resulting effects in `cx`.
     pub(super) fn handle(&mut self, cx: &mut Cx<'_, S>, message: Message<S>) {
         match message {
             Message::Connection(id, event) => {
@@ -200,6 +208,8 @@ impl<S: LogStore> Node<S> {
         }
     }
 
+    /// Drains `cx.effects`: messages between machines go to `queue`, and effects for the caller to
+    /// `outside`.
     fn take_effects(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -266,7 +276,7 @@ impl<S: LogStore> Node<S> {
         due.into_iter().flat_map(|message| self.deliver(cx, message)).collect()
     }
 
-    /// When [`Node::tick`] has something to do.
+    /// Returns the time at which [`Node::tick`] is next due, if any.
     pub fn deadline(&self) -> Option<Instant> {
         let shards = self.shards.iter().filter_map(|shard| shard.deadline());
         let connections = self.connections.values().filter_map(|connection| connection.deadline());
@@ -276,20 +286,22 @@ impl<S: LogStore> Node<S> {
         shards.chain(connections).chain(others.into_iter().flatten()).chain(lifecycle).min()
     }
 
-    /// The message that has the node's leaderships moved while it still serves its clients; they
-    /// have when [`Effect::Relieved`] appears.
+    /// Returns the message that moves the node's leaderships away while it still serves clients.
+    /// [`Effect::Relieved`] signals the end of the move.
     pub fn leave_message() -> Message<S> {
         Message::Lifecycle(LifecycleEvent::Leave)
     }
 
-    /// The message that begins a clean stop; it has ended when [`Effect::Stopped`] appears.
+    /// Returns the message that begins a clean shutdown. [`Effect::Stopped`] signals its end.
     pub fn stop_message() -> Message<S> {
         Message::Lifecycle(LifecycleEvent::Stop)
     }
 }
 
-/// A lone node creates a partition's folder at once. One that is absent and has left no trace was
-/// lost before its first checkpoint, or the node ended just before it was created.
+/// Warns of each replica that has neither a folder nor any trace on disk.
+///
+/// A single node creates a partition's folder at once. So the folder was lost before its first
+/// checkpoint, or the node exited just before creating it.
 fn warn_of_absent_folders<S: LogStore>(
     cx: &mut Cx<'_, S>,
     config: &BrokerConfig,

@@ -20,7 +20,7 @@ use crate::metadata::MetadataImage;
 use crate::security::realm::{Exchange, Known, Realm, Rejection};
 use crate::security::{Mechanism, User};
 
-/// ApiVersions requests before a login: a client may try versions that are too new.
+/// The most ApiVersions requests before a login. A client may first try versions that are too new.
 const VERSIONS_ASKED_MAX: u8 = 5;
 
 /// The SASL state of a connection. The default refuses every login.
@@ -39,7 +39,7 @@ pub struct Authentication {
 struct Attempt {
     mechanism: Mechanism,
     exchange: Exchange,
-    /// After a handshake of version 0 messages travel without Kafka's headers.
+    /// Whether SASL messages travel without Kafka's headers, as after a handshake of version 0.
     is_bare: bool,
 }
 
@@ -49,16 +49,17 @@ struct Session {
     ends: Option<Instant>,
 }
 
-/// What becomes of a frame.
+/// The decision of the SASL layer on one frame.
 pub enum Verdict<L> {
-    /// It is a request for the handlers.
+    /// The frame is a request for the handlers.
     Pass,
     Answer(Frame<L>),
-    /// After a delay the client gets the answer, and the connection is closed for this reason.
+    /// A failed login: after a delay the response is sent, and the connection is closed for this
+    /// reason.
     Fail(Option<Frame<L>>, String),
 }
 
-/// The connection around a login.
+/// The parts of the connection's state that a login reads and updates.
 pub struct Around<'a> {
     pub config: &'a BrokerConfig,
     pub image: &'a MetadataImage,
@@ -75,7 +76,8 @@ impl Authentication {
         self.session.is_some()
     }
 
-    /// Looks at a frame. The error is a reason to close the connection at once.
+    /// Decides whether a frame goes to the handlers, continues a login or fails it. An error is a
+    /// reason to close the connection at once.
     pub fn meet<L>(&mut self, mut around: Around<'_>, frame: &Bytes) -> Result<Verdict<L>, String> {
         if let Some(attempt) = self.attempt.take() {
             return self.authenticate(&mut around, attempt, frame);
@@ -169,7 +171,8 @@ impl Authentication {
         Ok(answer)
     }
 
-    /// The session's lifetime in ms; 0 is for ever.
+    /// Starts the session of an authenticated user. Returns its lifetime in ms, or 0 if it never
+    /// expires.
     fn begin_session(
         &mut self,
         around: &mut Around<'_>,
@@ -205,6 +208,7 @@ fn read<M: ottla_protocol::Request>(context: &RequestContext, frame: &Bytes) -> 
     }
 }
 
+/// Frames a SASL message with only its length, without a Kafka header.
 fn bare<L>(message: &[u8]) -> Frame<L> {
     let length = u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes();
     let bytes = [&length, message].concat();

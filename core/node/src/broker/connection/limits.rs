@@ -25,14 +25,14 @@ pub struct Limits {
     request: bool,
 }
 
-/// An answer that waits to hear how long the client has to wait.
+/// A response that waits for its throttle time.
 #[derive(Clone, Debug)]
 pub struct Weighed<S: LogStore> {
-    /// `None` where nothing is to be sent.
+    /// The response; `None` if nothing is to be sent.
     pub answer: Option<Frame<S::Slice>>,
-    /// ms that the controller has said already.
+    /// The throttle time that the controller has already imposed, in ms.
     pub throttle_ms: i32,
-    /// Of a Fetch.
+    /// The state that undoes a Fetch response's changes to its session, if the client is throttled.
     pub unanswered: Option<Unanswered>,
 }
 
@@ -45,15 +45,15 @@ impl Limits {
         }
     }
 
-    /// Whether Produce requests may have to wait: then they are executed one by one.
+    /// Tells whether Produce requests may be throttled, in which case they run one at a time.
     pub fn of_produce(self) -> bool {
         self.produce || self.request
     }
 }
 
 impl<S: LogStore> Connection<S> {
-    /// Asks how long the client has to wait after this request, if there is a limit on what it has
-    /// used.
+    /// Reports a request's usage to `Quotas` if a quota may apply. Returns whether it did, in which
+    /// case the response must wait for its throttle time.
     pub(super) fn ask_quota(
         &self,
         cx: &mut Cx<'_, S>,
@@ -88,7 +88,7 @@ impl<S: LogStore> Connection<S> {
         true
     }
 
-    /// What nodes ask each other is not limited, nor what the quorum answers.
+    /// Tells whether an API is exempt from quotas, as requests between nodes and to the quorum are.
     fn is_exempt(&self, api: ApiKey) -> bool {
         match api {
             ApiKey::WriteTxnMarkers
@@ -114,22 +114,23 @@ impl<S: LogStore> Connection<S> {
         }
     }
 
-    /// The time that this event takes is the client's, where that is limited.
+    /// Charges the time spent on the current event to the client, if request quotas are set.
     pub(super) fn time(&self, cx: &mut Cx<'_, S>) {
         if self.limits.request {
             cx.effects.push(Effect::Time(self.id));
         }
     }
 
-    /// What was done for another broker is not limited.
+    /// Discards the time charged to this connection, since work for another broker is exempt from
+    /// quotas.
     pub(super) fn exempt(&self, cx: &mut Cx<'_, S>) {
         if self.limits.request {
             cx.effects.tell(Message::Quotas(QuotasEvent::Forget(self.id)));
         }
     }
 
-    /// The answer as it leaves. A Fetch of a client that has to wait is answered with nothing, as
-    /// if it had not been.
+    /// Mutes the connection and returns the response with its throttle time. A throttled Fetch gets
+    /// an empty response, and its session is rolled back.
     pub(super) fn throttle(
         &mut self,
         now: Instant,
@@ -153,8 +154,8 @@ impl<S: LogStore> Connection<S> {
         }
     }
 
-    /// Takes no other request for so long. Who has passed on a client's request sees to that
-    /// itself.
+    /// Stops taking requests for `throttle_ms`. For a forwarded request, the forwarding broker does
+    /// that instead.
     pub(super) fn mute(&mut self, now: Instant, request: &Request, throttle_ms: i32) {
         if throttle_ms > 0 && request.context.envelope.is_none() {
             self.muted_until = self.muted_until.max(Some(now.plus_ms(i64::from(throttle_ms))));

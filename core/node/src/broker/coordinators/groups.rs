@@ -76,7 +76,7 @@ impl PartitionCoordinator for GroupCoordinator {
 }
 
 impl PartitionCoordinators<GroupCoordinator> {
-    /// How many groups are coordinated here.
+    /// Returns the number of groups that this shard coordinates.
     pub fn groups(&self) -> usize {
         self.active()
             .map(|(_, runtime)| runtime.committed())

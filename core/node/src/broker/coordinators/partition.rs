@@ -24,72 +24,75 @@ use crate::metadata::Published;
 use crate::partition::api::TxnEnd;
 use crate::partition::{LogRecord, Partition};
 
-/// Bytes of a log that one loading step replays.
+/// The bytes of a log that one loading step replays.
 const LOAD_STEP_BYTES: u64 = 1 << 20;
 
 /// A coordinator whose log is a partition of an internal topic.
 pub trait PartitionCoordinator: Coordinator<State: Default> {
-    /// One that knows nothing of its log yet.
+    /// Creates a coordinator that has not replayed its log yet.
     fn configured(config: &BrokerConfig, published: &Arc<Published>, planted: Planted) -> Self;
-    /// A record as key and value.
+    /// Encodes a record as a key and a value; `None` is a tombstone.
     fn encode(record: &Self::Record) -> Result<(Bytes, Option<Bytes>), EncodeError>;
-    /// The reverse.
+    /// Decodes a record from its key and value.
     fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self::Record, DecodeError>;
-    /// A transaction that wrote to this log has ended.
+    /// Replays the commit or abort marker of a transaction that wrote to this log.
     fn replay_end_marker(_state: &mut Self::State, _producer_id: i64, _is_commit: bool) {}
-    /// The answer of a broker that cannot decide.
+    /// Builds the error response to a request that this broker cannot handle.
     fn refusal(request: &Self::Request, error: ErrorCode) -> Self::Response;
-    /// The answer when what it speaks of was not written, or not in time.
+    /// Turns a response into an error, because its records were not written or not committed in
+    /// time.
     fn failed(response: Self::Response, error: ErrorCode) -> Self::Response;
-    /// An answer on its way to the machine that asked.
+    /// Wraps a response in a message to the machine that sent the request.
     fn message<S: LogStore>(token: Token, response: Self::Response) -> Message<S>;
-    /// The partition is led elsewhere now: the refusals of all parked requests.
+    /// Returns error responses for all parked requests, after the partition's leadership has moved.
     fn unloaded(&mut self) -> Vec<(Token, Self::Response)>;
-    /// How long an answer waits for the replicas of the log.
+    /// Returns how long a response waits for its records to be replicated, in ms.
     fn write_timeout_ms(config: &BrokerConfig) -> i32 {
         config.offsets_commit_timeout_ms
     }
-    /// What happened since the last call.
+    /// Takes the trace events since the last call.
     fn take_traces(&mut self) -> Vec<TraceEvent> {
         Vec::new()
     }
-    /// There is new metadata.
+    /// Passes new metadata to the coordinator.
     fn metadata_changed(&mut self, _now: Instant, _published: &Arc<Published>) {}
-    /// A planted bug: writes that begin with such a record are acknowledged and not appended.
+    /// Tells whether a planted bug acknowledges a write that begins with this record without
+    /// appending it.
     fn is_lost(_planted: Planted, _record: &Self::Record) -> bool {
         false
     }
-    /// A planted bug: loading leaves such a record out.
+    /// Tells whether a planted bug skips this record during loading.
     fn is_overlooked(_planted: Planted, _record: &Self::Record) -> bool {
         false
     }
 }
 
-/// Coordinators of one kind, as the shard sees those of any kind.
+/// The shard's interface to the coordinators of one internal topic, whatever their kind.
 pub trait TopicCoordinators<S: LogStore> {
-    /// This shard leads the partition, and will [load](Self::load) it once it is open.
+    /// Notes that this shard leads the partition, and will [load](Self::load) it once it is open.
     fn expect(&mut self, index: i32, id: TopicIdPartition);
-    /// This shard leads the partition now: replays its log, a step at a time.
+    /// Starts replaying the log of a partition that this shard now leads, a step at a time.
     fn load(&mut self, cx: &mut Cx<'_, S>, index: i32, partition: &mut Partition<S>, rng: Rng);
-    /// The partition went elsewhere: parked requests are refused.
+    /// Drops the coordinator of a partition that this shard no longer leads, and fails its parked
+    /// requests.
     fn unload(&mut self, now: Now, index: i32);
-    /// A transaction ended on partition `index`, with a marker at `offset`.
+    /// Applies the transaction marker that was appended to partition `index` at `offset`.
     fn transaction_ended(&mut self, index: i32, partition: &Partition<S>, offset: i64, end: TxnEnd);
-    /// More of partition `index` is committed: answers that waited for it may go.
+    /// Releases the responses that waited for the high watermark of partition `index`.
     fn committed(&mut self, index: i32, partition: &Partition<S>);
-    /// Whether a log is still to be replayed.
+    /// Tells whether any coordinator is still replaying its log.
     fn are_loading(&self) -> bool;
-    /// Goes on loading, and lets passed deadlines decide.
+    /// Continues loading, and handles the deadlines that have passed.
     fn tick(&mut self, cx: &mut Cx<'_, S>, partitions: &mut Partitions<S>);
-    /// There is new metadata.
+    /// Passes new metadata to the coordinators.
     fn metadata_changed(&mut self, now: Instant, published: &Arc<Published>);
-    /// When [`TopicCoordinators::tick`] is due.
+    /// Returns the time at which [`TopicCoordinators::tick`] is next due, if any.
     fn deadline(&self) -> Option<Instant>;
-    /// The answers that may be sent.
+    /// Takes the responses that are ready to be sent.
     fn take_answers(&mut self) -> Vec<Message<S>>;
-    /// The actions that are due, each with the partition of its coordinator.
+    /// Takes the actions that are due, each with the partition of its coordinator.
     fn take_actions(&mut self) -> Vec<(TopicIdPartition, Action)>;
-    /// The partitions that records were appended to.
+    /// Takes the partitions that were appended to since the last call.
     fn take_grown(&mut self) -> Vec<TopicIdPartition>;
 }
 
@@ -179,12 +182,12 @@ impl<S: LogStore, C: PartitionCoordinator> Append<C::Record> for CoordinatorLog<
 }
 
 impl<C: PartitionCoordinator> PartitionCoordinators<C> {
-    /// None yet.
+    /// Creates an empty set of coordinators.
     pub fn new(config: Arc<BrokerConfig>, published: Arc<Published>) -> Self {
         Self { config, published, by_partition: SmallMap::new(), ready: Vec::new(), grown: Vec::new() }
     }
 
-    /// The active ones, for views and checkers.
+    /// Returns the loaded coordinators with their partition indexes, for views and checkers.
     pub fn active(&self) -> impl Iterator<Item = (i32, &Runtime<C>)> {
         self.by_partition.iter().filter_map(|(partition, (_, phase))| match phase {
             Phase::Active(runtime) => Some((*partition, &**runtime)),
@@ -192,12 +195,13 @@ impl<C: PartitionCoordinator> PartitionCoordinators<C> {
         })
     }
 
-    /// The partition that a request for the coordinator on `index` has to wait for.
+    /// Returns the partition of the coordinator on `index`, if requests must wait for it to open.
     pub fn waits_for(&self, index: i32) -> Option<TopicIdPartition> {
         self.by_partition.get(&index).filter(|(_, phase)| matches!(phase, Phase::Waiting)).map(|(id, _)| *id)
     }
 
-    /// A request for the coordinator on partition `index`.
+    /// Passes a request to the coordinator on partition `index`, or queues an error response if
+    /// that is loading or not here.
     pub(in crate::broker) fn submit<S: LogStore>(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -225,7 +229,8 @@ impl<C: PartitionCoordinator> PartitionCoordinators<C> {
         hand_on_traces(cx, runtime);
     }
 
-    /// A deadline has passed: what follows from it is decided, and old waits are given up.
+    /// Ticks the coordinators whose deadline has passed, and fails responses that have waited too
+    /// long for replication.
     fn wake<S: LogStore>(&mut self, cx: &mut Cx<'_, S>, partitions: &mut Partitions<S>) {
         let (now, commit_timeout_ms) = (cx.now, i64::from(C::write_timeout_ms(&self.config)));
         for (id, phase) in self.by_partition.values_mut() {
@@ -304,7 +309,7 @@ impl<C: PartitionCoordinator> PartitionCoordinators<C> {
     }
 }
 
-/// What happened to a coordinator goes where everything is traced.
+/// Moves a coordinator's trace events to the node's traces.
 fn hand_on_traces<S: LogStore, C: PartitionCoordinator>(cx: &mut Cx<'_, S>, runtime: &mut Runtime<C>) {
     for event in runtime.coordinator_mut().take_traces() {
         cx.traces.emit(|| event);
@@ -323,8 +328,8 @@ impl<S: LogStore, C: PartitionCoordinator> TopicCoordinators<S> for PartitionCoo
         let phase = Phase::Loading {
             state: Replicated::new(C::State::default()),
             next_offset: partition.log_start_offset(),
-            // What a predecessor appended last may have been acknowledged, before this broker heard
-            // that it is committed.
+            // The previous leader's last records may have been acknowledged before this broker
+            // learned that they are committed.
             end_offset: partition.log_end_offset(),
             rng,
         };

@@ -11,12 +11,13 @@ use crate::authorizer::Resource::{self, Cluster, Group, Topic};
 use crate::metadata::{ConfigResource, ConfigResourceType};
 use crate::security::decides_logins;
 
-/// The rule of an API that needs one permission on the cluster.
+/// Returns the rule of an API that needs one permission on the cluster.
 pub fn needs<M: Request>(operation: Operation) -> impl FnOnce(&mut Check<'_, M::Response>, &mut M) -> Ruling {
     move |check, _| check.access.need(operation, Cluster).map_err(Denied::spoken)
 }
 
-/// The same, where Kafka's refusal names the permission.
+/// Returns the rule of an API that needs one permission on the cluster, and whose error message
+/// names that permission, as Kafka's does.
 pub fn needs_and_says<M: Request>(
     operation: Operation,
 ) -> impl FnOnce(&mut Check<'_, M::Response>, &mut M) -> Ruling {
@@ -41,7 +42,7 @@ pub fn describe_cluster(
     Ok(())
 }
 
-/// Before version 3 the refusal is an empty list.
+/// Requires Describe on the cluster. Before version 3 the refusal is an empty list.
 pub fn describe_log_dirs(
     check: &mut Check<'_, DescribeLogDirsResponse>,
     _: &mut DescribeLogDirsRequest,
@@ -49,7 +50,7 @@ pub fn describe_log_dirs(
     check.access.need(Describe, Cluster).inspect_err(|_| check.amend(|_, answer| answer.results.clear()))
 }
 
-/// The resource whose ACLs guard a configuration.
+/// Returns the resource whose ACLs guard a configuration.
 fn owner(resource_type: i8, name: &str) -> Resource<'_> {
     match resource_type {
         code if code == ConfigResourceType::Topic.code() => Topic(name),
@@ -72,8 +73,9 @@ pub fn describe_configs(
     Ok(())
 }
 
-/// A user who chooses a listener's users or authorities can log in as anybody. So those keys also
-/// need Alter on the cluster, which changes users and ACLs anyway.
+/// Checks the permission to change configuration keys. A user who chooses a listener's users or
+/// certificate authorities can log in as anybody, so those keys also need Alter on the cluster,
+/// which allows changing users and ACLs anyway.
 fn may_alter<'a>(
     access: Access<'_>,
     resource_type: i8,
