@@ -1,4 +1,4 @@
-//! [`InterBrokerSender`]: takes a shard's calls to other brokers, and their answers back.
+//! [`InterBrokerSender`]: sends a shard's calls to other brokers, and returns their responses.
 //!
 //! A broker serves one request of a connection at a time. So each kind of call has one request
 //! under way, and the calls that gather meanwhile share the next request.
@@ -28,7 +28,7 @@ use super::Answer;
 use crate::coordinator::Token;
 use crate::partition::api::{ListOffsetsPart, WatchPart};
 
-/// Calls in one request.
+/// The most calls in one request.
 const BATCH_MAX: usize = 256;
 
 /// One entry of a request between brokers.
@@ -38,10 +38,10 @@ pub(super) trait Call: Sized {
     const LANE: Lane;
     const VERSIONS: (i16, i16);
 
-    /// Whether one request can hold both, and its response tells them apart.
+    /// Tells whether two calls can share a request, and be told apart in its response.
     fn goes_with(&self, other: &Self) -> bool;
     fn add_to(&self, request: &mut Self::Request);
-    /// Its part of the response, or its failure with that error.
+    /// Extracts this call's result from the response, or fails the call with the request's error.
     fn answer(self, response: Result<&Self::Response, ErrorCode>) -> Answer;
 }
 
@@ -49,6 +49,7 @@ pub(super) trait Call: Sized {
 #[derive(Clone, Debug)]
 pub(super) struct Calls<C>(SmallMap<Target, Line<C>>);
 
+/// The queued and in-flight calls of one kind to one broker.
 #[derive(Clone, Debug)]
 struct Line<C> {
     queued: VecDeque<(Token, C)>,
@@ -63,7 +64,8 @@ trait Carried {
     fn is_empty(&self) -> bool;
 }
 
-/// Every call is answered exactly once, at the latest when its request times out.
+/// The sender of a shard's calls to other brokers, batched by kind and broker. Every call gets
+/// exactly one result, at the latest when its request times out.
 #[derive(Clone, Debug, Default)]
 pub(super) struct InterBrokerSender {
     pub markers: Calls<MarkerCall>,
@@ -113,7 +115,7 @@ impl InterBrokerSender {
         self.all().into_iter().flat_map(|calls| calls.give_up(target, network)).collect()
     }
 
-    /// The answers in a reply; `None` if the request was not the inter-broker sender's.
+    /// Returns the result of each call in a reply; `None` if the request was not this sender's.
     pub fn replied(&mut self, reply: &Reply) -> Option<Vec<(Token, Answer)>> {
         self.all().into_iter().find_map(|calls| calls.replied(reply))
     }
@@ -152,7 +154,8 @@ impl<C: Call> Carried for Calls<C> {
         let (_, mut batch) = line.sent.take()?;
         let response = reply.decode::<C::Response>().ok();
         if response.is_none() {
-            // The broker may be gone: the callers behind look again who leads.
+            // The broker may be gone, so the queued calls fail too and their callers look up the
+            // leader again.
             batch.extend(line.queued.drain(..));
         }
         self.0.retain(|_, line| line.sent.is_some() || !line.queued.is_empty());
@@ -172,7 +175,7 @@ impl<C: Call> Carried for Calls<C> {
     }
 }
 
-/// The error of an entry that a response may lack.
+/// Converts an entry's error code; a missing entry is `UNKNOWN_SERVER_ERROR`.
 fn error_of(code: Option<i16>) -> ErrorCode {
     code.map_or(ErrorCode::UnknownServerError, ErrorCode::of)
 }

@@ -10,18 +10,20 @@ use crate::coordinator::group::partition_for;
 use crate::metadata::MetadataImage;
 use crate::remote::METADATA_TOPIC;
 
-/// Transactional ids and their transactions.
+/// The internal topic that stores transactional ids and their transactions.
 pub const TRANSACTION_TOPIC: &str = "__transaction_state";
-/// The delivery state of share groups' records.
+/// The internal topic that stores the delivery state of share groups' records.
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
-/// The partition of an internal topic that holds `key`, and its leader (−1 without one).
+/// Returns the partition of an internal topic that holds `key`, and its leader (−1 without one);
+/// `None` if the topic does not exist.
 pub fn coordinator(image: &MetadataImage, topic: &str, key: &str) -> Option<(TopicIdPartition, i32)> {
     let count = i32::try_from(image.topic(topic)?.partitions.size()).ok().filter(|count| *count > 0)?;
     leader_of(image, topic, partition_for(key, count))
 }
 
-/// An internal topic as it is created on first use; `None` for any other name.
+/// Returns the definition with which an internal topic is created on first use; `None` for any
+/// other name.
 pub fn creatable(broker: &BrokerConfig, name: &str) -> Option<CreatableTopic> {
     let (num_partitions, replication_factor, configs) = match name {
         OFFSETS_TOPIC => (
@@ -78,7 +80,7 @@ pub fn creatable(broker: &BrokerConfig, name: &str) -> Option<CreatableTopic> {
     })
 }
 
-/// A share group's dead-letter topic as a broker creates it.
+/// Returns the definition with which a broker creates a share group's dead-letter topic.
 pub(super) fn dead_letter_topic(name: &str) -> CreatableTopic {
     let configs = vec![
         config("errors.deadletterqueue.group.enable", true),

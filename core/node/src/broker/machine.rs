@@ -15,20 +15,21 @@ use crate::zookeeper::{ZooKeeper, ZooKeeperEvent};
 
 /// All that a machine of a node may touch while it handles one event.
 pub type Cx<'a, S> = effect::Cx<'a, S, Message<S>>;
-/// What a machine of a node asks of its driver.
+/// An action that a node's machine asks its driver to perform.
 pub type Effect<S> = effect::Effect<S, Message<S>>;
 /// The sink for a node's effects.
 pub type Effects<S> = effect::Effects<S, Message<S>>;
 
 /// A state machine driven by events.
 pub trait Machine<S: LogStore> {
-    /// The closed enum of what can happen to it.
+    /// The enum of the machine's inputs.
     type Event;
 
     /// Handles one event.
     fn handle(&mut self, cx: &mut Cx<'_, S>, event: Self::Event);
 
-    /// When it wants to be woken; the driver sends its tick event no earlier.
+    /// Returns the time at which the machine needs its next tick, if any. The driver sends it no
+    /// earlier.
     fn deadline(&self) -> Option<Instant>;
 }
 

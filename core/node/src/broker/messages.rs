@@ -23,59 +23,59 @@ use crate::partition::api::{DataRequest, DataResponse};
 use crate::replication::IsrAnswer;
 use crate::zookeeper::ZooKeeperEvent;
 
-/// A message with its address.
+/// An event together with the machine that it is addressed to.
 #[derive(Clone, Debug)]
 pub enum Message<S: LogStore> {
-    /// To one connection; lost without harm when it has closed.
+    /// An event for one connection; dropped if that has closed.
     Connection(ConnectionId, ConnectionEvent<S>),
-    /// To one shard.
+    /// An event for one shard.
     Shard(ShardId, ShardEvent),
-    /// To the controller.
+    /// An event for the controller.
     Controller(ControllerEvent),
-    /// To the keeper of the log directories.
+    /// An event for the machine that manages the log directories.
     LogDirs(LogDirsEvent),
-    /// To what keeps the broker in its cluster.
+    /// An event for the machine that registers the broker and sends its heartbeats.
     Lifecycle(LifecycleEvent),
-    /// To what counts what clients use.
+    /// An event for the machine that tracks client quotas.
     Quotas(QuotasEvent),
-    /// To what serves the clients of ZooKeeper.
+    /// An event for the ZooKeeper server.
     ZooKeeper(ZooKeeperEvent),
 }
 
-/// An answer that a shard may wait for as well as a connection.
+/// A response that either a shard or a connection may wait for.
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// Of a transaction coordinator.
+    /// A transaction coordinator's response.
     Transaction(TransactionResponse),
-    /// Of a leader that was sent markers, in the order of the partitions.
+    /// A leader's results of writing transaction markers, in the order of the partitions.
     Marked(Vec<ErrorCode>),
-    /// Of the controller; `None` if it has no id to give now.
+    /// A producer id from the controller; `None` if it has none to give now.
     ProducerId(Option<i64>),
-    /// Of a share coordinator.
+    /// A share coordinator's response.
     ShareState(StateResponse),
     /// The partitions of a share session.
     ShareSession(Result<Vec<TopicIdPartition>, ErrorCode>),
-    /// A share consumer's acknowledgements in one partition are saved, or refused.
+    /// The result of saving a share consumer's acknowledgements in one partition.
     Acknowledged(TopicIdPartition, Result<(), ApiError>),
     /// A partition that had no records for a ShareFetch may have some now.
     ShareNews,
-    /// Of a leader that a shard has sent one batch.
+    /// A leader's result for one batch that a shard produced.
     Produced(ErrorCode),
-    /// Of a leader that a shard has asked for one offset.
+    /// A leader's result for one offset that a shard looked up.
     Offset(Result<i64, ErrorCode>),
-    /// Of a leader that a shard reads.
+    /// The records that a shard fetched from a leader.
     Records(Result<Bytes, ErrorCode>),
     /// Another replica's response to a replica that reads it.
     #[doc(hidden)]
     Peer(Result<crate::partition::api::PeerRecords, ErrorCode>),
-    /// Of the controller.
+    /// The controller's response to CreateTopics.
     TopicsCreated(ottla_protocol::messages::CreateTopicsResponse),
-    /// Of a partition's leader.
+    /// A partition's high watermark, from its leader.
     HighWatermark(TopicIdPartition, Result<i64, ErrorCode>),
 }
 
 impl<S: LogStore> Message<S> {
-    /// An answer on its way to the connection or shard that asked under `token`.
+    /// Addresses a response to the connection or shard that sent the request `token`.
     pub fn answer(token: Token, answer: Answer) -> Self {
         match token.connection.shard() {
             Some(shard) => {
@@ -89,20 +89,20 @@ impl<S: LogStore> Message<S> {
     }
 }
 
-/// What can happen to a connection.
+/// An input of a connection.
 #[derive(Clone, Debug)]
 pub enum ConnectionEvent<S: LogStore> {
     /// A whole request frame arrived, without its length prefix.
     Received(Bytes),
-    /// A shard answered.
+    /// A shard's response to its part of a request.
     Shard { request: u64, shard: ShardId, response: DataResponse<S> },
-    /// A group coordinator answered.
+    /// A group coordinator's response.
     Group { request: u64, response: GroupResponse },
-    /// Another coordinator answered.
+    /// A response from another coordinator, a share partition or the producer id allocator.
     Answered { request: u64, answer: Answer },
-    /// The controller answered.
+    /// The controller's response.
     Controller { request: u64, response: ControllerResponse },
-    /// The reply to another ZooKeeper server; `None` if it asked the wrong server. Also answers
+    /// The reply to another ZooKeeper server; `None` if it asked the wrong server. It also reports
     /// whether any consumers keep their group in ZooKeeper; `None` if none do.
     ZooKeeper { request: u64, answer: Option<Bytes> },
     /// The log levels that a request asked for.
@@ -110,7 +110,7 @@ pub enum ConnectionEvent<S: LogStore> {
     /// The table of producers, which a request waits for.
     #[doc(hidden)]
     Producers { request: u64, meters: crate::metrics::producers::ProducerMeters },
-    /// How long its client has to wait after a request that is done but for its answer.
+    /// The throttle time of a finished request whose response has not been sent yet.
     Throttled { request: u64, throttle_ms: i32 },
     /// New metadata was committed.
     Metadata(Arc<Published>),
@@ -118,7 +118,7 @@ pub enum ConnectionEvent<S: LogStore> {
     Tick,
 }
 
-/// What can happen to a shard.
+/// An input of a shard.
 #[derive(Clone, Debug)]
 pub enum ShardEvent {
     /// Partitions of one request that this shard owns.
@@ -136,29 +136,30 @@ pub enum ShardEvent {
     Share { token: Token, request: Box<ShareRequest> },
     /// The answer to an internal request of this shard.
     Answered { internal_request: u64, answer: Answer },
-    /// The connection is gone: nothing of it needs an answer.
+    /// A connection has closed, so its waiting requests need no response.
     ConnectionClosed(ConnectionId),
-    /// What the log directories hold: partitions can be placed.
+    /// The partitions found in the log directories at startup, which the shard needs to place
+    /// replicas.
     Found(Arc<Checkpoints>),
     /// New metadata was committed.
     Metadata(Arc<Published>),
-    /// A log directory can take more, or less, than before.
+    /// A log directory became online, full or offline.
     LogDir { log_dir: LogDirId, state: LogDirState },
-    /// A link of this shard to another broker did something.
+    /// An event on one of this shard's links to other brokers.
     Link(LinkEvent),
-    /// The controller answered what leaders of this shard proposed.
+    /// The controller's results for the ISR changes that this shard's leaders proposed.
     IsrAnswered(Vec<IsrAnswer>),
-    /// The remote store has answered.
+    /// A response from the remote store of tiered storage.
     #[doc(hidden)]
     Stored(Box<crate::remote::StoreResponse>),
-    /// Trace the current state, for a new subscriber.
+    /// The order to trace the current state, for a new subscriber.
     Survey,
-    /// Say how everything stands in numbers:
+    /// The order to report the shard's metrics in
     /// [`Effect::Measured`](crate::machine::Effect::Measured).
     Measure,
-    /// Bring everything to the disk and stop.
+    /// The order to sync all logs and stop.
     Stop,
-    /// A sync that this shard asked for ended.
+    /// The result of a sync that this shard requested.
     Synced { token: u64, outcome: SyncOutcome },
     /// A deadline passed.
     Tick,

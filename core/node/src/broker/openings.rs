@@ -1,13 +1,14 @@
 //! The partitions of a shard that were found on the disk and are not served yet.
 //!
-//! A start opens none of them. They wait here, and are opened in the background, a bounded number
-//! of bytes a step, so that the shard's other partitions are served meanwhile. Whichever a client
-//! asks for goes first; after a clean stop it is opened at once. Until then it is as if it were not
-//! here: NOT_LEADER_OR_FOLLOWER, upon which clients ask again.
+//! Startup opens none of them. They wait here and are opened in the background, a bounded number of
+//! bytes per step, so that the shard's other partitions are served meanwhile. A partition that a
+//! client asks for goes first; after a clean stop it is opened at once. Until it is open, clients
+//! get NOT_LEADER_OR_FOLLOWER and retry.
 //!
-//! What was not stopped cleanly is served once the disk has what its recovery did: what was cut off
-//! must not come back. The disk is asked once for all that a directory has ready, and again for
-//! those that have become ready meanwhile. What ends where it was last synced needs not to wait.
+//! After an unclean stop a partition is served only once its recovery is synced, so that a
+//! truncated tail cannot come back. One sync covers all partitions that a directory has ready, and
+//! the next covers those that became ready meanwhile. A log that ends where it was last synced does
+//! not wait.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -24,74 +25,74 @@ use crate::machine::{Cx, SyncTarget};
 use crate::metadata::MetadataImage;
 use crate::partition::{Opening, Partition};
 
-/// Bytes of records that are read and checked before others have their turn.
+/// The most bytes of records that one step reads and checks before the shard does other work.
 pub(super) const STEP_BYTES: u64 = 1 << 20;
-/// Partitions that are opened before others have their turn.
+/// The most partitions that one step opens before the shard does other work.
 pub(super) const STEP_PARTITIONS: usize = 32;
-/// Recovered partitions whose files are synced one by one; more of them have the whole directory
-/// synced.
+/// The most recovered partitions whose files are synced one by one; for more, the whole directory
+/// is synced.
 const SYNCED_APART_MAX: usize = 4;
 
 /// The partitions that are not open yet.
 #[derive(Clone, Debug)]
 pub(super) struct Openings<S: LogStore> {
     stages: BTreeMap<TopicIdPartition, Stage<S>>,
-    /// Asked for by clients.
+    /// The partitions that clients have asked for, which are opened first.
     urgent: VecDeque<TopicIdPartition>,
     queue: VecDeque<TopicIdPartition>,
-    /// Recovered, by directory.
+    /// The recovered partitions that wait for a sync, by log directory.
     recovered: SmallMap<LogDirId, Recovered<S>>,
-    /// Could not be opened: KAFKA_STORAGE_ERROR.
+    /// The partitions that could not be opened, for which clients get KAFKA_STORAGE_ERROR.
     failed: BTreeSet<TopicIdPartition>,
 }
 
 #[derive(Clone, Debug)]
 enum Stage<S: LogStore> {
     Waiting,
-    /// Waiting too, but in the first row.
+    /// A waiting partition that a client has asked for.
     Urgent,
     Opening(Box<Opening<S>>),
     Syncing(Box<Partition<S>>),
 }
 
-/// Partitions of a directory that wait for the disk.
+/// The recovered partitions of one log directory that wait for a sync.
 #[derive(Clone, Debug)]
 struct Recovered<S: LogStore> {
     /// Each log's files to sync, with the offset and generation that the sync makes durable.
     waiting: Vec<(Vec<SyncTarget<S>>, TopicIdPartition, (i64, u32))>,
-    /// The same for the sync under way.
+    /// Each log in the running sync, with the offset and generation that the sync makes durable.
     syncing: Vec<(TopicIdPartition, (i64, u32))>,
 }
 
-/// How far an opening has come.
+/// The result of one step of opening a partition.
 #[derive(Debug)]
 pub(super) enum Opened<S: LogStore> {
-    /// It can be served.
+    /// The open partition, ready to be served.
     Ready(Box<Partition<S>>),
     /// There is more to read, or to [sync](Openings::take_syncs).
     More,
-    /// It cannot be opened.
+    /// The reason why the partition cannot be opened.
     Failed(String),
 }
 
-/// What partitions are opened with.
+/// The settings and checkpoints that opening a partition needs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OpenWith<'a> {
     pub name: &'a TopicPartition,
     /// The broker's configuration.
     pub broker: &'a BrokerConfig,
-    /// The topic's.
+    /// The topic's configuration.
     pub config: &'a Arc<TopicConfig>,
-    /// What the log directories said.
+    /// The checkpoints found in the log directories at startup.
     pub checkpoints: &'a Checkpoints,
-    /// Other brokers have replicas.
+    /// Whether other brokers have replicas of the partition.
     pub has_others: bool,
-    /// The controller may elect this replica as it is.
+    /// Whether the controller may elect this replica as it is.
     pub is_electable: bool,
 }
 
 impl<S: LogStore> Openings<S> {
-    /// None yet.
+    /// Creates an empty set.
     pub fn new() -> Self {
         Self {
             stages: BTreeMap::new(),
@@ -102,32 +103,32 @@ impl<S: LogStore> Openings<S> {
         }
     }
 
-    /// Nothing waits.
+    /// Tells whether no partition waits to be opened.
     pub fn is_empty(&self) -> bool {
         self.stages.is_empty()
     }
 
-    /// Whether a partition waits.
+    /// Tells whether a partition waits to be opened.
     pub fn contains(&self, id: TopicIdPartition) -> bool {
         self.stages.contains_key(&id)
     }
 
-    /// Whether a partition could not be opened.
+    /// Tells whether opening a partition has failed.
     pub fn has_failed(&self, id: TopicIdPartition) -> bool {
         self.failed.contains(&id)
     }
 
-    /// Those that wait.
+    /// Returns the partitions that wait to be opened.
     pub fn ids(&self) -> impl Iterator<Item = TopicIdPartition> {
         self.stages.keys().copied()
     }
 
-    /// The first by id of those that wait.
+    /// Returns the waiting partition with the lowest id.
     pub fn first(&self) -> Option<TopicIdPartition> {
         self.stages.keys().next().copied()
     }
 
-    /// Those in a range that wait or have failed.
+    /// Returns the partitions in `range` that wait to be opened or have failed.
     pub fn of_topic(
         &self,
         range: RangeInclusive<TopicIdPartition>,
@@ -136,28 +137,30 @@ impl<S: LogStore> Openings<S> {
         waiting.chain(self.failed.range(range).copied())
     }
 
-    /// Those that are not open at a stop, and whether they are as the last stop left them.
+    /// Returns the partitions that are not open, each with whether its files are untouched since
+    /// the last stop.
     pub fn unopened(&self) -> impl Iterator<Item = (TopicIdPartition, bool)> {
         let is_untouched = |stage: &Stage<S>| matches!(stage, Stage::Waiting | Stage::Urgent);
         let waiting = self.stages.iter().map(move |(id, stage)| (*id, is_untouched(stage)));
         waiting.chain(self.failed.iter().map(|id| (*id, false)))
     }
 
-    /// What could not be opened is tried again: its directory may have room now.
+    /// Queues the failed partitions again, since their directory may have free space now.
     pub fn retry(&mut self) {
         for id in std::mem::take(&mut self.failed) {
             self.add(id);
         }
     }
 
-    /// Another one waits.
+    /// Queues a partition to be opened.
     pub fn add(&mut self, id: TopicIdPartition) {
         if self.stages.insert(id, Stage::Waiting).is_none() {
             self.queue.push_back(id);
         }
     }
 
-    /// A client asks for one: it is the next. False if it does not wait.
+    /// Moves a partition that a client asks for ahead of the others. Returns false if it is not
+    /// waiting to be opened.
     pub fn urge(&mut self, id: TopicIdPartition) -> bool {
         let Some(stage) = self.stages.get_mut(&id) else { return false };
         if matches!(stage, Stage::Waiting) {
@@ -167,17 +170,17 @@ impl<S: LogStore> Openings<S> {
         true
     }
 
-    /// One that is deleted needs not to be opened. True if it was here.
+    /// Forgets a deleted partition. Returns whether it was waiting or had failed.
     pub fn remove(&mut self, id: TopicIdPartition) -> bool {
         self.failed.remove(&id) || self.stages.remove(&id).is_some()
     }
 
-    /// Whether there is something to [step](Self::step).
+    /// Tells whether there is something to [step](Self::step).
     pub fn has_work(&self) -> bool {
         !self.urgent.is_empty() || !self.queue.is_empty()
     }
 
-    /// The next to be stepped.
+    /// Returns the partition to step next, urgent ones first.
     pub fn next(&mut self) -> Option<TopicIdPartition> {
         loop {
             let id = *self.urgent.front().or(self.queue.front())?;
@@ -193,7 +196,7 @@ impl<S: LogStore> Openings<S> {
         self.queue.pop_front_if(|first| *first == id);
     }
 
-    /// Goes on with one; takes what it has read off `budget`.
+    /// Takes one step of opening a partition, and subtracts the bytes read from `budget`.
     pub fn step(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -236,8 +239,8 @@ impl<S: LogStore> Openings<S> {
         }
     }
 
-    /// What has to be synced now for the partitions of a directory to be served; `paths` are those
-    /// of the directories.
+    /// Takes the syncs to start for recovered partitions, at most one at a time per log directory.
+    /// `paths` are the directories' paths.
     pub fn take_syncs(&mut self, paths: &[String]) -> Vec<(LogDirId, Vec<SyncTarget<S>>)> {
         let mut syncs = Vec::new();
         for (log_dir, recovered) in &mut self.recovered {
@@ -258,16 +261,16 @@ impl<S: LogStore> Openings<S> {
         syncs
     }
 
-    /// A sync of [`Openings::take_syncs`] ended: these partitions can be served, and are durable up
-    /// to these offsets, of these generations.
+    /// Completes a sync of [`Openings::take_syncs`]. Returns the partitions that can now be served,
+    /// each with its durable offset and generation.
     pub fn synced(&mut self, log_dir: LogDirId) -> Vec<(Box<Partition<S>>, (i64, u32))> {
         let Some(recovered) = self.recovered.get_mut(&log_dir) else { return Vec::new() };
         let syncing = std::mem::take(&mut recovered.syncing);
         syncing.into_iter().filter_map(|(id, reached)| Some((self.take_synced(id)?, reached))).collect()
     }
 
-    /// A partition that waits for the disk, as if that had what it waits for. `None` if it does
-    /// not, or has gone.
+    /// Takes a partition that waits for a sync, as if the sync had finished. Returns `None` if it
+    /// is at another stage, or gone.
     pub fn take_synced(&mut self, id: TopicIdPartition) -> Option<Box<Partition<S>>> {
         match self.stages.remove(&id)? {
             Stage::Syncing(partition) => Some(partition),
@@ -299,7 +302,7 @@ fn start<S: LogStore>(
     Ok(Box::new(opening))
 }
 
-/// A partition's name, while its topic is there.
+/// Returns a partition's name; `None` if its topic no longer exists.
 pub(super) fn name_of(image: &MetadataImage, id: TopicIdPartition) -> Option<TopicPartition> {
     let topic = image.topic_by_id(id.topic_id)?;
     Some(TopicPartition { topic: topic.name.clone(), partition: id.partition })

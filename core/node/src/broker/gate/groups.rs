@@ -133,7 +133,7 @@ fn describe_all<'a>(access: Access<'_>, mut topics: impl Iterator<Item = &'a Str
     topics.try_for_each(|topic| access.need(Describe, Topic(topic)))
 }
 
-/// Whether the topic of this id is known, and not to be described.
+/// Tells whether a topic id is known and the client lacks Describe on that topic.
 fn is_hidden(access: Access<'_>, id: Uuid) -> bool {
     access.image.topic_by_id(id).is_some_and(|topic| !access.allows(Describe, Topic(&topic.name)))
 }
@@ -182,7 +182,7 @@ pub fn streams_group_heartbeat(
         let internal = internal.map(|topic| &topic.name);
         describe_all(access, part.source_topics.iter().chain(&part.repartition_sink_topics).chain(internal))?;
     }
-    // A member with an older topology has not named the topics of the group's.
+    // A member with an older topology has not named the topics of the group's current one.
     check.amend(|access, answer| {
         for endpoint in answer.partitions_by_user_endpoint.iter_mut().flatten() {
             for topics in [&mut endpoint.active_partitions, &mut endpoint.standby_partitions] {
@@ -270,8 +270,8 @@ pub fn share_fetch(check: &mut Check<'_, ShareFetchResponse>, asked: &mut ShareF
         partition.acknowledge_error_code = partition.error_code;
         partition.records = bytes::Bytes::new().into();
     }
-    // The session holds them all the same, for the day that they are allowed: a client names a
-    // partition only once.
+    // Denied partitions stay in the session in case they are allowed later, because a client names
+    // a partition only once.
     asked.topics.extend(refusals.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|it| share_fetch_request::FetchPartition {
             partition_index: it.partition_index,

@@ -1,11 +1,13 @@
-//! Refusals, built from the schemas: an answer mirrors its request down to the first error code.
+//! Error responses for denied requests, built from the schemas: a response mirrors its request down
+//! to the first error code.
 
 use ottla_protocol::{ErrorCode, Mut, Ref, Str, Struct, Uuid, Value};
 
 use super::Ruling;
 use crate::authorizer::{Access, Operation, Resource};
 
-/// The fields that name a part. Those of one row mean the same in a request and in its answer.
+/// The fields that identify a part. The names in one row mean the same in a request and in its
+/// response.
 const NAMES: [&[&str]; 9] = [
     &["Name", "Topic", "TopicName", "User"],
     &["PartitionIndex", "Partition", "Index", "PartitionId"],
@@ -22,17 +24,19 @@ const UNKNOWN: [&str; 5] = ["BaseOffset", "LowWatermark", "CommittedOffset", "No
 const ERRORS: [&str; 2] = ["ErrorCode", "PartitionErrorCode"];
 const MESSAGE: &str = "ErrorMessage";
 
-/// Why a request, or a part of one, is refused.
+/// The reason why a request, or a part of one, is refused.
 #[derive(Clone, Debug)]
 pub struct Denied {
     pub error: ErrorCode,
-    /// `None` leaves the field at its default, which is null in some answers and empty in others.
+    /// The error message. `None` leaves the field at its default, which is null in some responses
+    /// and empty in others.
     message: Option<Option<Str>>,
     /// The missing permission, for the log.
     pub lacks: Option<String>,
 }
 
 impl Access<'_> {
+    /// Requires a permission on a resource, and fails with that resource's authorization error.
     pub(super) fn need(self, operation: Operation, resource: Resource<'_>) -> Ruling {
         if self.allows(operation, resource) {
             return Ok(());
@@ -41,8 +45,8 @@ impl Access<'_> {
         Err(Denied { lacks, ..Denied::new(resource.error()) })
     }
 
-    /// The same for a topic that is given by name or by id. An unknown id is refused here, since a
-    /// shard with newer metadata might know it.
+    /// Requires a permission on a topic given by name or by id. An unknown id is refused here,
+    /// since a shard with newer metadata might know it.
     pub(super) fn need_topic(self, operation: Operation, name: &str, id: Uuid) -> Ruling {
         match self.image.topic_by_id(id) {
             Some(topic) => self.need(operation, Resource::Topic(&topic.name)),
@@ -51,7 +55,7 @@ impl Access<'_> {
         }
     }
 
-    /// The same for an operation that may also be granted on the whole cluster.
+    /// Requires a permission on either the topic or the whole cluster.
     pub(super) fn need_here_or_everywhere(self, operation: Operation, topic: &str) -> Ruling {
         match self.allows(operation, Resource::Cluster) {
             true => Ok(()),
@@ -65,29 +69,30 @@ impl Denied {
         Self { error, message: None, lacks: None }
     }
 
+    /// Sets the error message.
     pub fn saying(self, sentence: impl Into<Str>) -> Self {
         Self { message: Some(Some(sentence.into())), ..self }
     }
 
-    /// With the standard sentence of its error.
+    /// Sets the error message to the standard one of the error code.
     pub fn spoken(self) -> Self {
         let sentence = self.error.message();
         self.saying(sentence)
     }
 
-    /// With a message that is null.
+    /// Sets the error message to null.
     pub fn silent(self) -> Self {
         Self { message: Some(None), ..self }
     }
 
-    /// The answer to a whole request.
+    /// Builds the error response to a whole request.
     pub fn whole<A: Struct + Default>(&self, asked: &dyn Struct, version: i16) -> A {
         let mut answer = A::default();
         self.fill(&mut answer, Ref::Struct(asked), version);
         answer
     }
 
-    /// The answer to an element of a request's list.
+    /// Builds the error entry for one element of a request's list.
     pub fn part<A: Struct + Default>(&self, asked: &dyn Value, version: i16) -> A {
         let mut answer = A::default();
         name(&mut answer, asked.get(), version);
@@ -95,7 +100,7 @@ impl Denied {
         answer
     }
 
-    /// The answers to all elements of a list.
+    /// Builds the error entries for all elements of a request's list.
     pub fn parts<A: Struct + Default>(&self, asked: &[impl Value], version: i16) -> Vec<A> {
         asked.iter().map(|part| self.part(part, version)).collect()
     }
@@ -132,14 +137,14 @@ impl Denied {
     }
 }
 
-/// Whether an answer has an error code of its own, and that is set.
+/// Tells whether a response has a top-level error code that is set.
 pub fn has_failed(answer: &dyn Struct) -> bool {
     let at = answer.schema().fields.iter().position(|field| ERRORS.contains(&field.name));
     at.is_some_and(|at| !matches!(answer.get(at), Ref::Int16(0)))
 }
 
-/// Says in an answer which part it is about. A bare name or number goes to the first field of its
-/// type.
+/// Copies the fields that identify a request's part into its response entry. A bare name or number
+/// goes to the first field of its type.
 fn name(answer: &mut dyn Struct, asked: Ref<'_>, version: i16) {
     for (at, field) in fields(answer, version).filter(|(_, field)| *field != MESSAGE) {
         if let Ref::Struct(asked) = asked {
@@ -153,13 +158,13 @@ fn name(answer: &mut dyn Struct, asked: Ref<'_>, version: i16) {
     }
 }
 
-/// The index and name of each field that a version has.
+/// Returns the index and name of each field that a version has.
 fn fields(of: &dyn Struct, version: i16) -> impl Iterator<Item = (usize, &'static str)> + use<> {
     let all = of.schema().fields.iter().enumerate();
     all.filter(move |(_, field)| field.versions.contains(version)).map(|(at, field)| (at, field.name))
 }
 
-/// Whether the types agreed.
+/// Copies a field's value, and returns whether the types matched.
 fn copy(to: Mut<'_>, from: Ref<'_>) -> bool {
     match (to, from) {
         (Mut::Optional(to), Ref::Null) => to.clear(),

@@ -7,7 +7,8 @@ use super::cluster::{self, needs, needs_and_says};
 use super::{Gate, Passage, groups, topics, transactions};
 use crate::authorizer::Operation::{Alter, ClusterAction, Describe, DescribeConfigs};
 
-/// Holds a request to its rule. The error is a reason to close the connection.
+/// Checks a request against its API's authorization rule. An error is a reason to close the
+/// connection.
 pub fn apply(gate: &mut Gate<'_>) -> Result<Passage, String> {
     let is_controller = gate.config.is_controller_listener(&gate.request.context.listener);
     match gate.request.api {

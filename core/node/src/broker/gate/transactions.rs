@@ -30,7 +30,7 @@ pub fn add_partitions_to_txn(
     asked: &mut AddPartitionsToTxnRequest,
 ) -> Ruling {
     let access = check.access;
-    // From version 4 on only brokers ask.
+    // From version 4 on, only brokers send this request.
     if check.version >= 4 {
         return access.need(ClusterAction, Cluster);
     }
@@ -81,7 +81,8 @@ pub fn end_txn(check: &mut Check<'_, EndTxnResponse>, asked: &mut EndTxnRequest)
     check.access.need(Write, TransactionalId(&asked.transactional_id))
 }
 
-/// An operator may abort a transaction that hangs (KIP-664).
+/// Requires ClusterAction or Alter on the cluster; Alter lets an operator abort a hanging
+/// transaction (KIP-664).
 pub fn write_txn_markers(
     check: &mut Check<'_, WriteTxnMarkersResponse>,
     _: &mut WriteTxnMarkersRequest,

@@ -13,12 +13,13 @@ use crate::replication::fetcher::{FETCH_VERSIONS, PEER_REPLICA_ID};
 
 const READ_COMMITTED: i8 = 1;
 
-/// Apache Kafka and earlier releases serve it as a consumer's fetch.
+/// A replica's Fetch from another replica of its partition. Apache Kafka and earlier releases serve
+/// it as a consumer's fetch.
 #[derive(Clone, Debug)]
 pub(in crate::broker) struct PeerFetch {
     pub partition: TopicIdPartition,
     pub offset: i64,
-    /// 0 asks only for the replica's offsets.
+    /// The most bytes to fetch; 0 asks only for the replica's offsets.
     pub max_bytes: i32,
 }
 

@@ -14,10 +14,11 @@ use crate::broker::Answer;
 use crate::partition::api::{ListOffsetsPart, WatchPart};
 use crate::remote::METADATA_TOPIC;
 
-/// It is otherwise idle until the broker leaves, so a slow topic delays no client.
+/// The link for these calls. It is otherwise idle until the broker shuts down, so a slow topic
+/// delays no client.
 const LANE: Lane = Lane::PassedOn;
 
-/// A batch of a shard's own, for the leader of its partition.
+/// A batch that a shard itself produces to the leader of a partition.
 #[derive(Clone, Debug)]
 pub(in crate::broker) struct ProduceCall {
     pub topic: Str,

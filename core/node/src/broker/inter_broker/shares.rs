@@ -48,7 +48,7 @@ impl<R: StateApi> Call for StateCall<R> {
     }
 }
 
-/// Asks a leader for the high watermark of a partition.
+/// A call that asks a leader for the high watermark of a partition.
 #[derive(Clone, Debug)]
 pub(in crate::broker) struct EndCall {
     pub topic: Str,

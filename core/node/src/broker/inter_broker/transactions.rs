@@ -16,7 +16,7 @@ use crate::broker::Answer;
 use crate::coordinator::transaction::{AddMode, AddPartitions};
 use crate::partition::api::TxnEnd;
 
-/// A coordinator ends a transaction in the partitions that one broker leads.
+/// A coordinator's call that writes transaction markers to the partitions that one broker leads.
 #[derive(Clone, Debug)]
 pub(in crate::broker) struct MarkerCall {
     pub end: TxnEnd,
@@ -58,7 +58,7 @@ impl Call for MarkerCall {
     }
 }
 
-/// A leader adds its partitions to a transaction, or asks whether they are in it.
+/// A leader's call that adds its partitions to a transaction, or verifies that they are in it.
 #[derive(Clone, Debug)]
 pub(in crate::broker) struct AddCall {
     pub transactional_id: Str,

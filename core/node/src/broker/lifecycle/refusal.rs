@@ -1,5 +1,4 @@
-//! A registration that the controller refuses: when the operator hears why, and when the broker
-//! gives up.
+//! Refused broker registrations: when the reason is logged, and when the broker gives up.
 
 use ottla_base::time::Instant;
 use ottla_base::trace::TraceEvent;
@@ -10,7 +9,8 @@ use crate::config::BrokerConfig;
 use crate::machine::{Cx, Effect};
 use crate::metadata::MetadataImage;
 
-/// Refusals in a row. A controller that is absent refuses nothing, and is waited for without end.
+/// The current run of refused registrations. An unavailable controller does not count, and is
+/// waited for indefinitely.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Refusals {
     since: Option<Instant>,
@@ -18,7 +18,8 @@ pub(super) struct Refusals {
 }
 
 impl Refusals {
-    /// Takes the answer to a registration.
+    /// Handles the result of a registration. Logs a refusal once, and halts the node if refusals
+    /// last for `initial.broker.registration.timeout.ms`.
     pub(super) fn answered<S: LogStore>(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -32,7 +33,7 @@ impl Refusals {
         };
         let now = cx.now.monotonic;
         let refused_ms = now.ms_since(*self.since.get_or_insert(now));
-        // After a crash, the broker's own earlier life holds the number until its session ends.
+        // After a crash, the broker's previous incarnation holds the id until its session expires.
         let is_passing = error == ErrorCode::DuplicateBrokerRegistration
             && other_address(config, image).is_none()
             && refused_ms <= 2 * i64::from(config.broker_session_timeout_ms);
@@ -67,7 +68,7 @@ fn reason(config: &BrokerConfig, image: &MetadataImage, error: ErrorCode) -> Opt
     Some(format!("{cause} ({})", error.name()))
 }
 
-/// An address that is registered under this broker's number, and is none of its own.
+/// Returns an address that is registered under this broker's id but is not its own, if any.
 fn other_address(config: &BrokerConfig, image: &MetadataImage) -> Option<String> {
     let own = &config.advertised_listeners;
     let mut endpoints = image.broker(config.node_id)?.endpoints.iter();

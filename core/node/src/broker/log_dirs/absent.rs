@@ -14,26 +14,26 @@ use crate::quorum::{LOST_KEY, is_given_up};
 /// The traces of replicas without a folder.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Absent {
-    /// Partitions that have records by a directory's checkpoints, with their topic's id once the
-    /// metadata is known.
+    /// The partitions that a directory's checkpoints show to have records, with their topic's id
+    /// once the metadata is known.
     pub checkpointed: BTreeMap<TopicPartition, (Option<Uuid>, LogDirId)>,
     /// The paths of `-stray` folders, by topic id and partition.
     pub strays: BTreeMap<(Uuid, i32), String>,
 }
 
-/// Where the records of a replica were that has no folder.
+/// A replica that was on this broker, and whose folder is missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::broker) struct Loss {
-    /// A sentence for the operator.
+    /// The cause of the loss, as a message for the operator.
     pub cause: String,
-    /// The operator has declared them lost.
+    /// Whether the operator has declared the records lost.
     pub is_given_up: bool,
-    /// The value of [`LOST_KEY`] that does.
+    /// The value of [`LOST_KEY`] that declares the records lost.
     entry: String,
 }
 
 impl Loss {
-    /// Why the replica does not serve, and the ways to go on.
+    /// Returns a message that says why the replica is offline, and what the operator can do.
     pub fn advice(&self) -> String {
         format!(
             "{}. Restore it and start again, or wait for another replica to lead. If it is gone for good, \
@@ -44,12 +44,13 @@ impl Loss {
 }
 
 impl Checkpoints {
-    /// Whether a directory's checkpoints name a partition that has no folder.
+    /// Tells whether a directory's checkpoints name a partition that has no folder.
     pub(in crate::broker) fn is_checkpointed_only(&self, name: &TopicPartition) -> bool {
         self.absent.checkpointed.contains_key(name)
     }
 
-    /// `None` if a replica that was not found is new here, as far as the directories tell.
+    /// Returns how a replica without a folder was lost; `None` if the directories show no trace of
+    /// it, so that it is new here.
     pub(in crate::broker) fn loss(
         &self,
         config: &BrokerConfig,

@@ -1,17 +1,16 @@
-//! `throttle_time_ms` in an answer that is encoded already.
+//! Reads and sets `throttle_time_ms` in a response that is already encoded.
 
 use ottla_protocol::{ApiKey, Bytes, Decoder, Message as _, ResponseHeader};
 
 use crate::broker::request::Request;
 use crate::machine::{Chunk, Frame};
 
-/// Of a frame, before its header.
+/// The size of a frame's length prefix.
 const LENGTH_BYTES: usize = 4;
 
-/// Says in the answer to a request how long the client has to wait, where the version has a place
-/// for it.
+/// Writes the throttle time into an encoded response, if its version has that field.
 pub fn set_throttle_time<L>(request: &Request, mut frame: Frame<L>, throttle_ms: i32) -> Frame<L> {
-    // Only answers to Fetch hold slices, and those are empty when they say this.
+    // Only Fetch responses hold file slices, and a throttled one is empty.
     let [Chunk::Bytes(bytes)] = frame.chunks.as_mut_slice() else { return frame };
     let mut patched = bytes.to_vec();
     if let Some(field) = place(request, bytes).and_then(|at| patched.get_mut(at..)?.first_chunk_mut()) {
@@ -21,20 +20,21 @@ pub fn set_throttle_time<L>(request: &Request, mut frame: Frame<L>, throttle_ms:
     frame
 }
 
-/// How long the client has to wait, as the answer to its request says.
+/// Reads the throttle time of an encoded response, in ms; 0 if it has none.
 pub fn throttle_time<L>(request: &Request, frame: &Frame<L>) -> i32 {
     let [Chunk::Bytes(bytes)] = frame.chunks.as_slice() else { return 0 };
     let field = place(request, bytes).and_then(|at| bytes.get(at..)?.first_chunk());
     field.map_or(0, |field| i32::from_be_bytes(*field))
 }
 
+/// Returns the byte position of `throttle_time_ms` in a response frame, if it has that field.
 fn place(request: &Request, frame: &Bytes) -> Option<usize> {
     let (api, version) = (request.api, request.version);
     let mut decoder = Decoder::new(frame.slice(LENGTH_BYTES.min(frame.len())..));
     if request.context.envelope.is_some() {
         ResponseHeader::decode(&mut decoder, ApiKey::Envelope.response_header_version(0)).ok()?;
         ApiKey::Envelope.response()?.find(&mut decoder, 0, "ResponseData")?;
-        // Its length; 0 where there is only an error.
+        // The length of the wrapped response; 0 if the envelope holds only an error.
         decoder.varint().ok().filter(|length| *length > 0)?;
     }
     ResponseHeader::decode(&mut decoder, api.response_header_version(version)).ok()?;

@@ -1,5 +1,5 @@
-//! How many connections come in a second (KIP-402, KIP-612): to a broker, to one of its listeners,
-//! and from an address.
+//! Limits on the connection creation rate (KIP-402, KIP-612): per broker, per listener and per
+//! client address.
 
 use core::net::IpAddr;
 
@@ -13,19 +13,19 @@ use crate::metadata::{ConfigResource, ConfigResourceType, MetadataImage};
 
 const RATE: &str = "max.connection.creation.rate";
 
-/// Connections a second; `None` is without limit.
+/// The limits on new connections per second; `None` is unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ConnectionLimits {
-    /// Of the broker, unless this is the listener of brokers and there are others: what clients do
-    /// leaves that alone.
+    /// The broker-wide limit. It does not apply to the inter-broker listener if there are others,
+    /// so that clients cannot slow that one down.
     pub broker: Option<i32>,
-    /// Of the listener.
+    /// The listener's limit.
     pub listener: Option<i32>,
-    /// Of the address.
+    /// The limit of the client's address.
     pub host: Option<i32>,
 }
 
-/// Connections that have come lately.
+/// The recent rates of new connections, per broker, listener and client address.
 #[derive(Clone, Debug)]
 pub struct ConnectionRates {
     windows: Windows,
@@ -35,7 +35,7 @@ pub struct ConnectionRates {
 }
 
 impl ConnectionLimits {
-    /// What holds for a connection from `host` to `listener`.
+    /// Looks up the limits for a connection from `host` to `listener`.
     pub fn new(config: &BrokerConfig, image: &MetadataImage, listener: &str, host: IpAddr) -> Self {
         let brokers = [config.node_id.to_string(), String::new()];
         let resources = brokers.map(|name| ConfigResource::new(ConfigResourceType::Broker, name));
@@ -59,7 +59,7 @@ impl ConnectionLimits {
 }
 
 impl ConnectionRates {
-    /// None has come.
+    /// Creates empty rates with the configured quota windows.
     pub fn new(config: &BrokerConfig) -> Self {
         Self {
             windows: Windows::new(config.quota_window_num, config.quota_window_size_seconds),
@@ -69,8 +69,8 @@ impl ConnectionRates {
         }
     }
 
-    /// A listener has accepted a connection: how long it waits before it lets that in and accepts
-    /// another, ms.
+    /// Counts an accepted connection. Returns how long the listener must wait before it serves that
+    /// one and accepts another, in ms.
     pub fn accept(&mut self, now: Instant, listener: &str, limits: ConnectionLimits) -> i64 {
         let windows = self.windows;
         let of_broker = limits.broker.map(|limit| count(&mut self.broker, windows, now, limit));
@@ -81,8 +81,8 @@ impl ConnectionRates {
         of_broker.max(of_listener).unwrap_or(0)
     }
 
-    /// Lets a connection of `host` in, or says how long it is held before it is closed, ms. Such a
-    /// connection does not count.
+    /// Checks a connection against its address's limit. An error is the time to hold the connection
+    /// before closing it, in ms; such a connection is not counted.
     pub fn admit(
         &mut self,
         now: Instant,
@@ -111,7 +111,7 @@ impl ConnectionRates {
     }
 }
 
-/// Counts a connection: ms to wait, a window at most.
+/// Counts a connection, and returns the time to wait in ms, at most one window.
 fn count(rate: &mut Rate, windows: Windows, now: Instant, limit: i32) -> i64 {
     rate.record(windows, now, 1.0);
     rate.throttle_ms(windows, now, f64::from(limit)).min(windows.size_ms)

@@ -29,52 +29,53 @@ use crate::metadata::quotas::{QuotaKind, QuotaTags};
 /// Idle counters are dropped only once there are at least this many counters.
 const COUNTERS_MIN: usize = 256;
 
-/// What a nanosecond is of a second.
+/// One nanosecond as a percentage of a second.
 const PERCENT_OF_A_NANOSECOND: f64 = 100.0 / 1e9;
 
-/// What can happen to it.
+/// An input of [`Quotas`].
 #[derive(Clone, Debug)]
 pub enum QuotasEvent {
-    /// A request is done but for its answer.
+    /// The usage of a finished request, whose response waits for its throttle time.
     Used(Box<Use>),
-    /// Requests of a connection have taken so much of a thread's time, µs.
+    /// The thread time that a connection's requests have taken, in µs.
     Spent(ConnectionId, u64),
-    /// What the connection's requests have taken does not count, or it is gone.
+    /// The order to discard a connection's uncounted time, because it is exempt or the connection
+    /// has closed.
     Forget(ConnectionId),
 }
 
-/// What a request has used.
+/// The usage of one request, to be counted against its client's quotas.
 #[derive(Clone, Debug)]
 pub struct Use {
-    /// To be answered under.
+    /// The connection and request that get the throttle time.
     pub token: Token,
-    /// The limits.
+    /// The metadata, which holds the quotas.
     pub published: Arc<Published>,
     /// The name of the principal.
     pub user: Str,
     /// `client.id`
     pub client_id: Option<Str>,
-    /// Bytes of it, of Produce: header and body.
+    /// The size of a Produce request with its header, in bytes.
     pub produced: Option<usize>,
-    /// Bytes of its answer, of Fetch; they do not count if it has to wait.
+    /// The size of a Fetch response, in bytes. It is not counted if the client is throttled.
     pub fetched: Option<usize>,
-    /// Whether its time counts; if not, it is forgotten.
+    /// Whether the request's thread time is counted; if not, it is discarded.
     pub is_timed: bool,
 }
 
-/// What clients have used of a broker.
+/// The state machine that tracks each client's usage of this broker, and computes throttle times.
 #[derive(Clone, Debug)]
 pub struct Quotas {
     windows: Windows,
     rates: BTreeMap<(QuotaKind, QuotaTags), Rate>,
-    /// µs that requests have taken and that are not counted yet.
+    /// The thread time of each connection that is not counted against a quota yet, in µs.
     spent: BTreeMap<ConnectionId, u64>,
-    /// With so many counters it looks for idle ones.
+    /// The number of counters at which idle ones are dropped.
     counters_max: usize,
 }
 
 impl Quotas {
-    /// Nothing was used.
+    /// Creates the machine with no usage recorded.
     pub fn new(config: &BrokerConfig) -> Self {
         Self {
             windows: Windows::new(config.quota_window_num, config.quota_window_size_seconds),
@@ -84,13 +85,13 @@ impl Quotas {
         }
     }
 
-    /// Requests of a connection have taken so much of a thread's time, µs.
+    /// Adds thread time, in µs, to be counted with the connection's next finished request.
     pub fn spend(&mut self, connection: ConnectionId, us: u64) {
         let spent = self.spent.entry(connection).or_default();
         *spent = spent.saturating_add(us);
     }
 
-    /// How long the client of a request has to wait, ms.
+    /// Records a request's usage, and returns its client's throttle time in ms.
     pub fn throttle_ms(&mut self, now: Instant, used: &Use) -> i64 {
         let spent_us = self.spent.remove(&used.token.connection).filter(|_| used.is_timed);
         let percent_of_a_second =
@@ -102,7 +103,7 @@ impl Quotas {
         let of_answer = self.record(now, used, QuotaKind::Fetch, bytes(used.fetched));
         let throttle_ms = of_time.max(of_bytes).max(of_answer);
         if let (Some(fetched), 1..) = (used.fetched, throttle_ms) {
-            // It gets nothing.
+            // A throttled fetch returns no records, so its bytes are taken back.
             self.counter(now, used, QuotaKind::Fetch, |rate, windows, _| {
                 rate.record(windows, now, -(fetched as f64));
             });
@@ -119,7 +120,8 @@ impl Quotas {
         throttle.unwrap_or(0)
     }
 
-    /// Does something with the counter of a client, if anybody has a limit of that kind.
+    /// Calls `act` with a client's counter and limit. Returns `None` if no quota of that kind is
+    /// set for anybody.
     fn counter<T>(
         &mut self,
         now: Instant,
