@@ -98,7 +98,7 @@ pub enum ConnectionEvent<S: LogStore> {
     Shard { request: u64, shard: ShardId, response: DataResponse<S> },
     /// A group coordinator's response.
     Group { request: u64, response: GroupResponse },
-    /// A response from another coordinator, a share partition or the producer id allocator.
+    /// A response from a transaction or share coordinator, or from a share partition.
     Answered { request: u64, answer: Answer },
     /// The controller's response.
     Controller { request: u64, response: ControllerResponse },

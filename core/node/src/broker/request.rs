@@ -15,7 +15,7 @@ use crate::request::RequestContext;
 use crate::request::bounds::{self, ELEMENTS_MAX};
 use crate::request::envelope;
 
-/// What every handler knows of its request.
+/// A request's header and client context, as every handler gets them.
 #[derive(Clone, Debug)]
 pub struct Request {
     /// Number of the request on its connection.
@@ -24,23 +24,23 @@ pub struct Request {
     /// The number of the API, as [`ApiKey::on_wire`] takes it.
     pub key: i16,
     pub version: i16,
-    /// To be echoed.
+    /// The correlation id, which the response repeats.
     pub correlation_id: i32,
     pub context: RequestContext,
-    /// What the ACLs change in its answer.
+    /// The changes that the ACLs make to the response, if any.
     pub amendment: Option<Amendment>,
 }
 
-/// What a frame's header says.
+/// The result of parsing a frame's header.
 #[derive(Debug)]
 pub enum Parsed {
-    /// A request of a version that is supported; the body follows.
+    /// A request of a supported version, and its undecoded body.
     Request(Request, Bytes),
-    /// ApiVersions of a version that is not: answered with version 0 and an error (KIP-511).
+    /// ApiVersions of an unsupported version, which gets an error response of version 0 (KIP-511).
     UnsupportedApiVersions(Request),
-    /// An envelope whose content cannot be had: answered with an error.
+    /// An envelope whose inner request is unreadable or may not be forwarded; it gets this error.
     RefusedEnvelope(Request, ErrorCode),
-    /// Nothing that can be answered: the connection is closed.
+    /// A frame that gets no response, with the reason for closing the connection.
     Refused(String),
 }
 
@@ -70,8 +70,8 @@ pub fn parse(frame: Bytes, id: u64, context: &RequestContext, apis: &'static [Su
     }
 }
 
-/// Reads the request that is in an envelope, and none that is in two. An envelope that cannot be
-/// read ends its connection.
+/// Parses the request inside an envelope; nested envelopes are refused. An envelope that cannot be
+/// decoded closes its connection.
 fn unpack(mut outer: Request, body: Bytes, apis: &'static [Supported]) -> Parsed {
     let asked: EnvelopeRequest = match outer.decode(body) {
         Ok(asked) => asked,
@@ -100,28 +100,29 @@ fn unpack(mut outer: Request, body: Bytes, apis: &'static [Supported]) -> Parsed
 }
 
 impl Request {
-    /// Returns Kafka's name of its API.
+    /// Returns Kafka's name of the request's API.
     pub(crate) fn name(&self) -> &'static str {
         ApiKey::name_on_wire(self.key)
     }
 
-    /// Returns its API, unless it only borrows the variant of another, as UnregisterController
-    /// does. A released event has no room for such an API, and must not name the other one.
+    /// Returns the request's API, or `None` if it only borrows the variant of another, as
+    /// UnregisterController does. Trace events have no variant for such an API, and must not name
+    /// the other one.
     pub(crate) fn own_api(&self) -> Option<ApiKey> {
         (self.api.key() == self.key).then_some(self.api)
     }
 
-    /// Why its version is not answered.
+    /// Returns the error message for an unsupported version of the request.
     pub fn refusal(&self) -> String {
         format!("{} v{} is not enabled here", self.name(), self.version)
     }
 
-    /// The response that refuses an envelope without answering the request inside.
+    /// Builds the response that refuses an envelope without handling the request inside.
     pub fn refuse_envelope<L>(&self, error: ErrorCode) -> Frame<L> {
         self.close_envelope(Err(error))
     }
 
-    /// What answers an envelope, with this frame in it.
+    /// Builds an Envelope response that holds the inner response frame, or an error.
     pub fn close_envelope<L>(&self, inner: Result<Bytes, ErrorCode>) -> Frame<L> {
         let correlation_id = self.context.envelope.unwrap_or(self.correlation_id);
         match envelope::close(correlation_id, inner) {
@@ -130,7 +131,8 @@ impl Request {
         }
     }
 
-    /// Reads the body.
+    /// Decodes the request's body within the bounds on lists and names. An error is a reason to
+    /// close the connection.
     pub fn decode<M: RequestMessage>(&self, body: Bytes) -> Result<M, String> {
         M::decode(&mut Decoder::new(body).with_elements_max(ELEMENTS_MAX), self.version)
             .map_err(|error| error.to_string())
@@ -138,9 +140,10 @@ impl Request {
             .map_err(|error| format!("{} v{}: {error}", self.name(), self.version))
     }
 
-    /// The response as a frame; `slices` fill the holes that [`ottla_protocol::Records::Slice`]
-    /// left, in order. An answer that its version cannot carry is an empty frame, for which the
-    /// connection is closed: a mistake of ours never takes the node down.
+    /// Encodes a response as a frame; `slices` fill the holes that
+    /// [`ottla_protocol::Records::Slice`] left, in order. A response that its version cannot carry,
+    /// or that the ACLs forbid, becomes an empty frame, which closes the connection instead of
+    /// crashing the node.
     pub fn respond<M: ResponseMessage, L>(
         &self,
         response: &M,

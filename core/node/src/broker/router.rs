@@ -1,4 +1,4 @@
-//! Turns outside events, and the news of machines below the broker, into addressed messages.
+//! Turns outside events, and the outputs of machines below the broker, into addressed messages.
 //!
 //! Both shells take their messages from here, and only deliver them. A machine has to get its own
 //! messages in order; the order among machines is free.
@@ -18,7 +18,8 @@ use crate::metadata::Published;
 use crate::partition::log_dir::StorageRefusal;
 use crate::zookeeper::{ZooKeeperEvent, ZooKeeperNews};
 
-/// The messages for a connection that has ended: its waiting requests end with it.
+/// Returns the messages that announce a closed connection, so that its waiting requests are
+/// dropped.
 pub fn closed<S: LogStore>(shards: usize, connection: ConnectionId) -> impl Iterator<Item = Message<S>> {
     shard_ids(shards).map(move |id| Message::Shard(id, ShardEvent::ConnectionClosed(connection))).chain([
         Message::Controller(ControllerEvent::ConnectionClosed(connection)),
@@ -26,8 +27,9 @@ pub fn closed<S: LogStore>(shards: usize, connection: ConnectionId) -> impl Iter
     ])
 }
 
-/// The messages for new metadata. Log directories come first, as they limit what shards may take;
-/// shards come before connections, so that a partition is there when a client hears of it.
+/// Returns the messages that announce new metadata. Log directories come first, as they limit what
+/// shards may take; shards come before connections, so that a partition exists when a client hears
+/// of it.
 pub fn announcements<'a, S: LogStore>(
     shards: usize,
     connections: impl Iterator<Item = &'a ConnectionId>,
@@ -44,7 +46,7 @@ pub fn announcements<'a, S: LogStore>(
     others.into_iter().chain(shards).chain(connections).collect()
 }
 
-/// The message that tells a machine what happened to one of its links.
+/// Addresses a link's event to the machine that owns the link.
 pub fn linked<S: LogStore>(owner: LinkOwner, event: LinkEvent) -> Message<S> {
     match owner {
         LinkOwner::Controller => Message::Controller(ControllerEvent::Link(event)),
@@ -54,7 +56,7 @@ pub fn linked<S: LogStore>(owner: LinkOwner, event: LinkEvent) -> Message<S> {
     }
 }
 
-/// The message that tells a machine how its sync ended.
+/// Addresses the result of a sync to the machine that requested it.
 pub fn synced<S: LogStore>(completion: SyncCompletion, outcome: SyncOutcome) -> Message<S> {
     let token = completion.token;
     match completion.waiter {

@@ -1,7 +1,7 @@
 //! The metrics that each client is asked to push, and when it may push them (KIP-714).
 //!
-//! Kafka keeps this for a broker, and forgets it with the connection; here it is the connection's
-//! from the start.
+//! Kafka keeps this state per broker and drops it when the connection closes; here the connection
+//! owns it.
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
@@ -15,17 +15,17 @@ use crate::metadata::ConfigResourceType;
 use crate::metadata::configs::ConfigurationsImage;
 use crate::request::RequestContext;
 
-/// Without a subscription that says otherwise, clients ask again so often.
+/// The push interval unless a subscription sets a shorter one, in ms.
 const INTERVAL_MS: i32 = 300_000;
-/// For all metrics.
+/// The metric name that selects all metrics.
 const EVERYTHING: &str = "*";
-/// One connection speaks for one client, or for a few of one process.
+/// The most client instances per connection, which serves one client or a few of one process.
 const INSTANCES_MAX: usize = 8;
 
-/// Of the clients of a connection.
+/// The client telemetry state of one connection (KIP-714).
 #[derive(Clone, Debug)]
 pub struct Telemetry {
-    /// What it calls itself (KIP-511): name and version.
+    /// The name and version of the client's software (KIP-511).
     pub software: (Str, Str),
     instances: Vec<Instance>,
     rng: Rng,
@@ -34,18 +34,18 @@ pub struct Telemetry {
 /// The metrics that a client is to push, and how often.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subscription {
-    /// Another one for every client, and after every change.
+    /// The subscription id, which differs between clients and changes with the subscription.
     pub id: i32,
-    /// Beginnings of names, or `*`.
+    /// The prefixes of the metric names, or `*` for all.
     pub metrics: Vec<Str>,
-    /// Between two pushes.
+    /// The time between two pushes, in ms.
     pub interval_ms: i32,
 }
 
 #[derive(Clone, Debug)]
 struct Instance {
     id: Uuid,
-    /// Of the configuration that the subscription follows from.
+    /// The fingerprint of the configuration that the subscription was computed from.
     configured: u64,
     subscription: Subscription,
     asked_at: Option<Instant>,
@@ -54,19 +54,19 @@ struct Instance {
     last_error: ErrorCode,
 }
 
-/// A push as its sender describes it.
+/// The fields of a PushTelemetry request that are validated.
 #[derive(Clone, Copy, Debug)]
 pub struct Push {
     pub instance: Uuid,
     pub subscription_id: i32,
     pub is_terminating: bool,
     pub bytes: usize,
-    /// Whether its compression is one.
+    /// Whether the request names a known compression type.
     pub is_compression_known: bool,
 }
 
 impl Telemetry {
-    /// Nothing is known yet.
+    /// Creates the state of a connection whose client is not known yet.
     pub fn new(seed: u64) -> Self {
         let software = ("unknown".into(), "unknown".into());
         Self { software, instances: Vec::new(), rng: Rng::from_seed(seed) }
@@ -94,7 +94,7 @@ impl Telemetry {
         Ok((id, &instance.subscription))
     }
 
-    /// Whether a client may push.
+    /// Checks a push against the client's subscription, interval and size limit, and records it.
     pub fn push(
         &mut self,
         now: Instant,
@@ -113,7 +113,8 @@ impl Telemetry {
         judged
     }
 
-    /// Where a client stands; from the beginning if it is new, or if any subscription has changed.
+    /// Returns a client instance's state, which starts afresh if the client is new or any
+    /// subscription has changed.
     fn instance(
         &mut self,
         id: Uuid,
@@ -150,7 +151,7 @@ impl Instance {
         if self.is_terminating {
             return Err(ErrorCode::InvalidRequest);
         }
-        // The first push after a question comes when it likes: clients spread theirs.
+        // The first push after GetTelemetrySubscriptions may come at any time: clients add jitter.
         if self.asked_at > self.pushed_at || self.is_due(now) {
             self.pushed_at = Some(now);
         } else if !push.is_terminating {
@@ -169,7 +170,7 @@ impl Instance {
     }
 }
 
-/// All subscriptions that mean this client, together.
+/// Merges all subscriptions that match a client into one.
 fn subscription(
     id: Uuid,
     (name, version): &(Str, Str),
@@ -205,7 +206,7 @@ fn subscription(
     Subscription { id: u32::try_from(number).unwrap_or(0).cast_signed(), metrics, interval_ms }
 }
 
-/// Another number after every change of a subscription.
+/// Returns a hash of all client metrics subscriptions, to detect changes.
 fn fingerprint(configs: &ConfigurationsImage) -> u64 {
     let subscriptions = configs.resources.iter();
     let subscriptions =

@@ -6,23 +6,23 @@ use ottla_base::tree::{BTreeMap, BTreeSet};
 use crate::coordinator::Token;
 use crate::partition::api::{Reader, WatchPart};
 
-/// The fetches that one shard keeps informed.
+/// The fetches that wait at one shard, which notifies them when their partitions change.
 #[derive(Clone, Debug, Default)]
 pub struct Watches {
     by_token: BTreeMap<Token, Watch>,
     by_partition: BTreeMap<TopicIdPartition, BTreeSet<Token>>,
 }
 
-/// What one fetch waits for at this shard.
+/// The partitions that one fetch waits for at this shard, and its reader.
 #[derive(Clone, Debug)]
 pub struct Watch {
-    /// Its partitions here.
+    /// The fetch's partitions on this shard.
     pub parts: Vec<WatchPart>,
     pub reader: Reader,
 }
 
 impl Watches {
-    /// Begins to keep a fetch informed.
+    /// Registers a waiting fetch.
     pub fn add(&mut self, token: Token, watch: Watch) {
         for part in &watch.parts {
             self.by_partition.entry(part.partition).or_default().insert(token);
@@ -30,12 +30,12 @@ impl Watches {
         self.by_token.insert(token, watch);
     }
 
-    /// How many fetches wait.
+    /// Returns the number of waiting fetches.
     pub fn len(&self) -> usize {
         self.by_token.len()
     }
 
-    /// Stops; nothing happens when there is no such watch.
+    /// Removes a waiting fetch, if it is registered.
     pub fn remove(&mut self, token: Token) {
         let Some(watch) = self.by_token.remove(&token) else { return };
         for part in &watch.parts {
@@ -48,7 +48,7 @@ impl Watches {
         }
     }
 
-    /// Stops for all fetches of a connection (it has at most one).
+    /// Removes the waiting fetches of a connection (it has at most one).
     pub fn remove_connection(&mut self, connection: ConnectionId) {
         let first = Token { connection, request: 0 };
         let last = Token { connection, request: u64::MAX };
@@ -58,7 +58,8 @@ impl Watches {
         }
     }
 
-    /// The fetches that wait for this partition, with their parts of it.
+    /// Returns the fetches that wait for a partition, each with its part for that partition and its
+    /// reader.
     pub fn of(&self, partition: TopicIdPartition) -> Vec<(Token, WatchPart, Reader)> {
         let tokens = self.by_partition.get(&partition).into_iter().flatten();
         let mut found = Vec::new();

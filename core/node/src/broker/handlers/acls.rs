@@ -32,7 +32,7 @@ impl<S: LogStore> Env<'_, '_, S> {
     }
 }
 
-/// The answers of a node without an authorizer.
+/// Responds to an ACL request with `SECURITY_DISABLED`, on a node without an authorizer.
 pub fn handle<S: LogStore>(request: &Request, body: Bytes) -> Handled<S> {
     let error_code = ErrorCode::SecurityDisabled.code();
     Ok(Outcome::Reply(match request.api {
@@ -79,12 +79,12 @@ pub fn handle<S: LogStore>(request: &Request, body: Bytes) -> Handled<S> {
     }))
 }
 
-/// Whether any of the codes is UNKNOWN (0). An unassigned code does not count.
+/// Tells whether any of the codes is UNKNOWN (0). An unassigned code does not count.
 fn is_unknown(resource_type: i8, pattern_type: i8, operation: i8, permission_type: i8) -> bool {
     [resource_type, pattern_type, operation, permission_type].contains(&0)
 }
 
-/// What Kafka does not take for a request at all.
+/// Closes the connection for an ACL request with an UNKNOWN code, which Kafka treats as malformed.
 fn malformed<S: LogStore>(request: &Request) -> Handled<S> {
     Err(format!("{} with what is unknown", request.api.name()))
 }

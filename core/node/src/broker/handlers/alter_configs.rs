@@ -1,5 +1,6 @@
-//! AlterConfigs and IncrementalAlterConfigs: levels of loggers are changed here (KIP-412), all else
-//! is the controller's; but a broker's configuration is altered by way of that broker.
+//! AlterConfigs and IncrementalAlterConfigs. This node changes logger levels itself (KIP-412) and
+//! forwards the rest to the controller. A broker's configuration must be altered through that
+//! broker.
 
 use bytes::Bytes;
 use ottla_log::LogStore;
@@ -18,13 +19,14 @@ use crate::loggers::{self, LevelChange};
 use crate::machine::Effect;
 use crate::metadata::{ConfigResource, ConfigResourceType};
 
-/// What was decided here of a request.
+/// The results that this broker decided itself, kept until the controller responds for the other
+/// resources.
 #[derive(Clone, Debug, Default)]
 pub struct PendingAlterations(Vec<Decided>);
 
 #[derive(Clone, Debug)]
 struct Decided {
-    /// In the request.
+    /// The resource's index in the request.
     place: usize,
     resource_type: i8,
     resource_name: Str,
@@ -65,7 +67,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(ask(env, request, own, ControllerRequest::IncrementalAlterConfigs(asked)))
 }
 
-/// The same for AlterConfigs, which knows no loggers.
+/// Handles the non-incremental AlterConfigs, which cannot change logger levels.
 pub fn handle_all<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let mut asked: AlterConfigsRequest = request.decode(body)?;
     let name =
@@ -119,8 +121,8 @@ fn ask<S: LogStore>(
     }
 }
 
-/// The error for a broker resource that does not name this broker. A controller listener accepts
-/// any name.
+/// Returns an error for a broker resource that does not name this broker. A controller listener
+/// accepts any name.
 fn foreign<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
@@ -140,6 +142,7 @@ fn foreign<S: LogStore>(
     Some(ApiError::new(ErrorCode::InvalidRequest, sentence))
 }
 
+/// Returns an error if a change of this broker's `cordoned.log.dirs` is invalid.
 fn unknown_directory<S: LogStore>(env: &Env<'_, '_, S>, resource: &AlterConfigsResource) -> Option<ApiError> {
     let is_own = resource.resource_type == ConfigResourceType::Broker.code()
         && resource.resource_name.parse() == Ok(env.config.node_id);
@@ -148,7 +151,7 @@ fn unknown_directory<S: LogStore>(env: &Env<'_, '_, S>, resource: &AlterConfigsR
     Some(ApiError::new(ErrorCode::InvalidRequest, env.config.check_cordoned(list).err()?.to_string()))
 }
 
-/// The error for a tool at ZooKeeper's port that would change more than znodes can.
+/// Returns an error if a tool at ZooKeeper's port alters a resource type that has no znode.
 fn without_znode(request: &Request, resource_type: i8) -> Option<ApiError> {
     let has_znode =
         [ConfigResourceType::Topic.code(), ConfigResourceType::Broker.code()].contains(&resource_type);
@@ -214,7 +217,7 @@ pub fn resume<S: LogStore>(
     forward::resume(request, response)
 }
 
-/// Puts this broker's answers among the controller's, at their places in the request.
+/// Merges this broker's results with the controller's, in the order of the request.
 fn put_back<A>(answers: &mut Vec<A>, own: Vec<Decided>, answer: fn((i16, Option<Str>), i8, Str) -> A) {
     let mut forwarded = std::mem::take(answers).into_iter();
     for Decided { place, resource_type, resource_name, outcome } in own {

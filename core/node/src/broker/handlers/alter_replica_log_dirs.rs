@@ -16,12 +16,12 @@ use crate::broker::fan_out::{FanOut, held_here};
 use crate::broker::request::Request;
 use crate::partition::api::{DataRequest, MovePart};
 
-/// The answer so far.
+/// An AlterReplicaLogDirs response that waits for shards.
 pub type PendingMoves = super::partial_answer::PartialAnswer<AlterReplicaLogDirsResponse>;
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: AlterReplicaLogDirsRequest = request.decode(body)?;
-    // Of a replica that is asked to two places the last one counts.
+    // If a replica is named for two directories, the last one counts.
     let mut moves: BTreeMap<&str, BTreeMap<i32, Result<LogDirId, ErrorCode>>> = BTreeMap::new();
     let in_force = env.image().in_force(env.config);
     for directory in &asked.dirs {
@@ -56,7 +56,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(partial.ask(env, request, fan_out, ask, Pending::AlterReplicaLogDirs))
 }
 
-/// The replica to move, when it is here and may go there.
+/// Returns the replica and its destination, or the error if it is not on this broker or may not
+/// move there.
 fn replica<S: LogStore>(
     env: &Env<'_, '_, S>,
     topic: &str,

@@ -1,4 +1,4 @@
-//! ApiVersions: what this broker speaks (KIP-35, 511, 584, 1242).
+//! ApiVersions: the APIs and features that this broker supports (KIP-35, 511, 584, 1242).
 
 use bytes::Bytes;
 use ottla_log::LogStore;
@@ -43,7 +43,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(Outcome::Reply(request.respond(&response, [])))
 }
 
-/// The answer to a version that is not spoken: version 0, an error, and the versions that are.
+/// Responds to an unsupported version of ApiVersions: at version 0, with an error and the supported
+/// range.
 pub fn refuse_version<S: LogStore>(apis: &[Supported], request: &Request) -> Handled<S> {
     let only = apis.iter().filter(|api| api.key == request.api).map(entry).collect();
     let response = ApiVersionsResponse {
@@ -59,7 +60,7 @@ fn entry(api: &Supported) -> ApiVersion {
 }
 
 fn describe(api_keys: Vec<ApiVersion>, published: &Published, version: i16) -> ApiVersionsResponse {
-    // Up to version 3 a feature whose range starts at 0 cannot be told (KIP-1022).
+    // Up to version 3 a feature whose range starts at 0 cannot be listed (KIP-1022).
     let tellable = |min: i16| version >= 4 || min > 0;
     let metadata_version =
         (METADATA_VERSION, MetadataVersion::MINIMUM.level(), MetadataVersion::LATEST.level());

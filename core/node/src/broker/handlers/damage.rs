@@ -8,7 +8,8 @@ use crate::broker::openings::name_of;
 use crate::broker::request::Request;
 use crate::partition::api::DescribedLogs;
 
-/// A failing disk may have thousands of damaged ranges. The broker's log names them all.
+/// The most damaged ranges in one report. A failing disk may have thousands, and the broker's log
+/// names them all.
 const SENTENCES_MAX: usize = 20;
 
 /// The report so far, and the number of shards that have yet to respond.

@@ -1,5 +1,5 @@
 //! CreateDelegationToken, RenewDelegationToken, ExpireDelegationToken and DescribeDelegationToken
-//! (KIP-48, KIP-373): who may ask.
+//! (KIP-48, KIP-373): the permission checks, and the description of tokens.
 
 use bytes::Bytes;
 use ottla_base::tree::IntoTree as _;
@@ -22,7 +22,7 @@ use crate::metadata::tokens::DelegationToken;
 use crate::security::ANONYMOUS;
 use crate::security::scram::token_hmac;
 
-/// A time in a refusal.
+/// The timestamp in an error response.
 const NEVER: i64 = -1;
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
@@ -32,7 +32,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         ApiKey::CreateDelegationToken => {
             let asked: CreateDelegationTokenRequest = request.decode(body)?;
             match token_owner(&principal, &asked) {
-                // An owner of no type: Kafka stumbles over it.
+                // Kafka fails with an internal error for an owner without a principal type.
                 None => {
                     return Ok(refuse_creation(request, ErrorCode::UnknownServerError, ANONYMOUS, ANONYMOUS));
                 }
@@ -83,14 +83,15 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(forward::ask(env, request, asked))
 }
 
-/// Tokens are for a client that has logged in, and not by a token. The broker that sends an
-/// envelope has seen to the login.
+/// Tells whether a client may use the token APIs: it must have logged in, and not with a token. For
+/// a forwarded request, the forwarding broker has checked the login.
 fn is_allowed(request: &Request) -> bool {
     let context = &request.context;
     (context.envelope.is_some() || context.principal != ANONYMOUS) && !context.has_token
 }
 
-/// The tokens that were asked for, as far as the client has a part in them or an ACL for them.
+/// Returns the requested tokens of which the client is owner, requester or renewer, or which an ACL
+/// lets it describe.
 fn describe<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
@@ -162,7 +163,7 @@ fn refuse_creation<S: LogStore>(
     Outcome::Reply(created(request, answer))
 }
 
-/// Versions before 3 do not say who asked.
+/// Encodes a CreateDelegationToken response. Versions before 3 omit the requester.
 pub fn created<L>(request: &Request, mut answer: CreateDelegationTokenResponse) -> Frame<L> {
     if request.version < 3 {
         answer.token_requester_principal_type = Str::default();

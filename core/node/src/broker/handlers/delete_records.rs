@@ -15,14 +15,14 @@ use crate::broker::fan_out::{FanOut, led_here};
 use crate::broker::request::Request;
 use crate::partition::api::{DataRequest, DeleteRecordsPart};
 
-/// The answer so far.
+/// A DeleteRecords response that waits for shards.
 pub type PendingDeletions = super::partial_answer::PartialAnswer<DeleteRecordsResponse>;
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: DeleteRecordsRequest = request.decode(body)?;
     let mut partial = PendingDeletions::new();
     let mut fan_out = FanOut::over(env.shards);
-    // A partition that is named twice counts once, as it was said last.
+    // A partition that is named twice counts once, with its last offset.
     let mut places: BTreeMap<&Str, usize> = BTreeMap::new();
     let mut wanted: Vec<BTreeMap<i32, i64>> = Vec::new();
     for topic in asked.topics.iter().filter(|topic| !topic.partitions.is_empty()) {

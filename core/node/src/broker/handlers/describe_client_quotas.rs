@@ -1,4 +1,4 @@
-//! DescribeClientQuotas: the limits of clients that a filter lets through (KIP-546).
+//! DescribeClientQuotas: the quotas of the entities that match a filter (KIP-546).
 
 use bytes::Bytes;
 use ottla_base::tree::BTreeMap;
@@ -23,7 +23,7 @@ const IP: &str = "ip";
 enum Wanted {
     /// This name; `None` for the default.
     Exactly(Option<Str>),
-    /// That there is one.
+    /// Any name, or the default, as long as the entity has this component.
     Any,
 }
 

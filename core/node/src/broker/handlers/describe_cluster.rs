@@ -33,7 +33,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             ),
             other => (ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {other}").into()),
         };
-        // Its endpoint type stays that of the protocol's default, whatever was asked.
+        // The error response keeps the default endpoint type, whatever was requested.
         let response = DescribeClusterResponse {
             error_code: error.code(),
             error_message: Some(message),
@@ -68,7 +68,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(Outcome::Reply(request.respond(&response, [])))
 }
 
-/// The controllers as they registered (KIP-919).
+/// Builds the response that lists the registered controllers (KIP-919).
 fn controllers<S: LogStore>(env: &Env<'_, '_, S>, request: &Request) -> DescribeClusterResponse {
     let image = env.image();
     let endpoints = image.controllers().filter_map(|controller| {

@@ -21,15 +21,16 @@ use crate::metrics::producers::ProducerMeters;
 use crate::partition::api::DescribedLogs;
 use crate::request::repeats::drop_repeats;
 
-/// Groups and subscriptions without settings of their own that one request describes. Any name is
-/// such a one, and brings kilobytes of defaults.
+/// The most groups and subscriptions without settings of their own that one request describes. Any
+/// made-up name is one, and brings kilobytes of defaults.
 const DEFAULTS_MAX: usize = 2_000;
 
-/// Asked for by name and alone, this key of a topic lists its producers. So the ACLs of topics
-/// apply, the console can ask every broker, and Apache Kafka answers that it has no such key.
+/// A pseudo key of topics that lists their producers when it is the only key requested. As a key it
+/// is covered by topic ACLs, the console can ask every broker, and Apache Kafka just lacks it.
 const PRODUCERS: &str = "ottla.producers.v1";
 
-/// In the same way, a line `PARTITION BYTES` for each tiered partition that the broker leads.
+/// A pseudo key of topics that gives a line `PARTITION BYTES` for each tiered partition that the
+/// broker leads, when it is the only key requested.
 const REMOTE_BYTES: &str = "ottla.remote.bytes.v1";
 
 #[derive(Clone, Debug)]
@@ -39,7 +40,7 @@ pub struct PendingRemoteBytes {
     waiting: u16,
 }
 
-/// A refusal of one resource.
+/// The error code and message for one resource.
 type Refused = (ErrorCode, Option<String>);
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
@@ -130,7 +131,8 @@ fn one_key<S: LogStore>(
     )
 }
 
-/// A broker's id has many spellings: `1`, `01`, `+1`.
+/// Returns the key by which repeated resources are recognized. A broker's id has many spellings:
+/// `1`, `01`, `+1`.
 fn identity(resource: &DescribeConfigsResource) -> (i8, Result<i32, Str>) {
     let kinds = [ConfigResourceType::Broker, ConfigResourceType::BrokerLogger];
     let is_of_broker = kinds.iter().any(|kind| kind.code() == resource.resource_type);
@@ -169,7 +171,8 @@ pub fn answer<S: LogStore>(
     Outcome::Reply(request.respond(&response, []))
 }
 
-/// `defaults` counts the resources that [`DEFAULTS_MAX`] bounds.
+/// Returns the configuration of one resource. `defaults` counts the resources that [`DEFAULTS_MAX`]
+/// bounds.
 fn describe<S: LogStore>(
     env: &Env<'_, '_, S>,
     broker: &BrokerConfig,
@@ -241,8 +244,9 @@ fn describe<S: LogStore>(
     }
 }
 
-/// A tool at ZooKeeper's port reads what znodes show: what was set for any broker, running or not,
-/// and nothing of groups, loggers and client metrics.
+/// Returns what znodes would show to a tool at ZooKeeper's port: the dynamic settings of any
+/// broker, running or not, and nothing for groups, loggers and client metrics. `None` means that
+/// the resource is described as usual.
 fn as_in_znode<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,

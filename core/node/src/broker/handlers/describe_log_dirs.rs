@@ -16,7 +16,7 @@ use crate::broker::request::Request;
 use crate::broker::{Message, ShardEvent};
 use crate::partition::api::{DataRequest, DescribedLogs};
 
-/// What the shards have said so far.
+/// A DescribeLogDirs request with the logs that shards have reported so far.
 #[derive(Clone, Debug)]
 pub struct PendingLogDirs {
     /// Partitions by topic; `None` for all.
@@ -62,7 +62,7 @@ pub fn resume<S: LogStore>(
     }
 }
 
-/// −1 where it is not known.
+/// Converts a size for the response; −1 if it is unknown.
 fn bytes(known: Option<u64>) -> i64 {
     known.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX))
 }

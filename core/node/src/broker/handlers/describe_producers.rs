@@ -15,7 +15,7 @@ use crate::controller::{ApiError, names};
 use crate::partition::api::{ActiveProducer, DataRequest, Part};
 use crate::request::repeats::Mentions;
 
-/// The answer so far.
+/// A DescribeProducers response that waits for shards.
 pub type PendingProducers = super::partial_answer::PartialAnswer<DescribeProducersResponse>;
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {

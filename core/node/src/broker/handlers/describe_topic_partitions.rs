@@ -16,13 +16,14 @@ use crate::broker::request::Request;
 use crate::controller::names;
 use crate::metadata::PartitionRegistration;
 
-/// `max.request.partition.size.limit` bounds what a client may ask for.
+/// Responds with one page of at most `max.request.partition.size.limit` partitions.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: DescribeTopicPartitionsRequest = request.decode(body)?;
     if !is_valid(&asked) {
         return Ok(Outcome::Reply(request.respond(&refuse(&asked, ErrorCode::InvalidRequest), [])));
     }
-    // Kafka falls over an empty name where it would tell what may be done with the topic.
+    // Kafka fails with an internal error when it computes the authorized operations of an empty
+    // name.
     let from = asked.cursor.as_ref().map_or("", |cursor| &cursor.topic_name);
     if from.is_empty() && asked.topics.iter().any(|topic| topic.name.is_empty()) {
         let refused = refuse(&asked, ErrorCode::UnknownServerError);
@@ -113,7 +114,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(Outcome::Reply(request.respond(&response, [])))
 }
 
-/// A cursor stands at a partition of a topic that is asked for.
+/// Tells whether the cursor, if any, points to a partition of a requested topic.
 fn is_valid(asked: &DescribeTopicPartitionsRequest) -> bool {
     asked.cursor.as_ref().is_none_or(|cursor| {
         let named = asked.topics.iter().any(|topic| topic.name == cursor.topic_name);

@@ -21,7 +21,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         let info = CredentialInfo { mechanism: *mechanism, iterations: credential.iterations };
         credentials.entry(user).or_default().push(info);
     }
-    // How often each is asked for.
+    // The number of times that the request names each user.
     let mut users: BTreeMap<&Str, usize> = BTreeMap::new();
     for user in asked.users.iter().flatten() {
         *users.entry(&user.name).or_default() += 1;
@@ -46,7 +46,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         };
         let credential_infos = found.filter(|_| outcome.is_ok()).unwrap_or_default();
         let (error_code, error_message) = ApiError::split(outcome);
-        // Kafka leaves an empty sentence where there is none to say.
+        // Kafka sends an empty error message here, not null.
         let error_message = error_message.or_else(|| Some(Str::default()));
         DescribeUserScramCredentialsResult { user: user.clone(), error_code, error_message, credential_infos }
     };

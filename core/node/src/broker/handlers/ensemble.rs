@@ -19,7 +19,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, data: By
 }
 
 pub fn resume<S: LogStore>(request: &Request, answer: Option<Bytes>) -> Outcome<S> {
-    // An answer in an envelope is a frame without its length.
+    // A response in an envelope is a frame without its length.
     let framed = answer.map(|answer| [&[0; 4], &answer[..]].concat().into());
     Outcome::Reply(request.close_envelope(framed.ok_or(ErrorCode::NotController)))
 }

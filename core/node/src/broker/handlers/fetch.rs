@@ -32,12 +32,12 @@ use crate::partition::api::{
 };
 use crate::replication::fetcher::{PEER_REPLICA_ID, is_client_id};
 
-/// From here on clients are told who leads instead (KIP-951).
+/// The first version whose errors name the current leader (KIP-951).
 const CURRENT_LEADER_VERSION: i16 = 16;
-/// From here on clients know KAFKA_STORAGE_ERROR.
+/// The first version whose clients know KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR_VERSION: i16 = 6;
 
-/// A fetch on its way.
+/// A Fetch request that waits for records to become readable, or to be read.
 #[derive(Clone, Debug)]
 pub struct PendingFetch<S: LogStore> {
     resolved: Resolved,
@@ -45,7 +45,7 @@ pub struct PendingFetch<S: LogStore> {
     min_bytes: u64,
     max_bytes: u64,
     deadline: Instant,
-    /// A fetch that has nothing but remote records to wait for waits at least until then.
+    /// The earliest end of the wait for a fetch that only waits for remote records.
     remote_deadline: Instant,
     parts: Vec<PartState<S>>,
     phase: FetchStage,
@@ -60,9 +60,9 @@ struct PartState<S: LogStore> {
 
 #[derive(Clone, Debug)]
 enum FetchStage {
-    /// Until every shard has spoken, then until enough is readable.
+    /// The wait for every shard's first report, and then for enough readable bytes.
     Watching { unheard: SmallSet<ShardId>, shards: SmallSet<ShardId> },
-    /// All shards at once: everything fits.
+    /// A read from all shards at once, because everything fits within the limits.
     ReadingAll { unread: usize },
     /// Reads one shard's run of partitions at a time, within the remaining byte budget.
     ReadingInOrder { next: usize, left: u64 },
@@ -80,7 +80,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             return Ok(if replica.is_some() { Outcome::Exempt(frame) } else { Outcome::Reply(frame) });
         }
     };
-    // A limit of the request that is below zero meets the first partition.
+    // A negative limit for the request is applied to its first partition.
     if let Some(first) = resolved.wanted.first_mut().filter(|_| asked.max_bytes < 0) {
         first.max_bytes = asked.max_bytes;
     }
@@ -106,7 +106,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             Err(error) => PartState { id: None, seen: None, read: Some(Err(error)) },
         })
         .collect();
-    // An unknown partition does not end the wait: its answer will be the same later.
+    // An unknown partition does not end the wait: its result will be the same later.
     let refused = parts.iter().any(|part| matches!(part.read, Some(Err(ErrorCode::NotLeaderOrFollower))));
     let quota = if reader.is_broker() { i32::MAX } else { bytes_max(env, request) };
     let max_bytes = asked.max_bytes.min(env.config.fetch_max_bytes).min(quota).max(0);
@@ -145,7 +145,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(Outcome::Wait(Box::new(Pending::Fetch(partial))))
 }
 
-/// Asked at every Fetch for every partition of its session, so that a revoked permission holds.
+/// Tells whether the ACLs forbid reading a partition. Every Fetch checks its whole session, so that
+/// a revoked permission takes effect.
 fn is_forbidden(access: Access<'_>, reader: &Reader, wanted: &Wanted, version: i16) -> bool {
     let name = match version {
         _ if reader.is_broker() => return !access.allows(Operation::ClusterAction, Resource::Cluster),
@@ -166,7 +167,8 @@ fn replica(asked: &FetchRequest, version: i16) -> Option<Replica> {
     (replica.broker >= 0).then_some(replica)
 }
 
-/// What a consumer can be given without having to wait for sure: more, and it would never get any.
+/// Returns the largest response that a consumer's fetch quota allows. A larger one would always be
+/// throttled, so the consumer would never get records.
 fn bytes_max<S: LogStore>(env: &Env<'_, '_, S>, request: &Request) -> i32 {
     let quotas = &env.image().client_quotas;
     if !quotas.is_limited(QuotaKind::Fetch) {
@@ -178,7 +180,8 @@ fn bytes_max<S: LogStore>(env: &Env<'_, '_, S>, request: &Request) -> i32 {
     limit.map_or(i32::MAX, |limit| windows.burst(limit) as i32)
 }
 
-/// Who asks. Followers serve consumers that can be told of replicas (KIP-392).
+/// Describes the sender of a Fetch: a follower, a peer replica or a consumer. From version 11 on,
+/// consumers may read from followers (KIP-392).
 fn reader<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
@@ -227,7 +230,8 @@ pub fn resume<S: LogStore>(
 }
 
 impl<S: LogStore> PendingFetch<S> {
-    /// When waiting for bytes ends.
+    /// Returns the time at which the wait for bytes ends; `None` until all shards have reported,
+    /// and while reading.
     pub fn deadline(&self) -> Option<Instant> {
         matches!(&self.phase, FetchStage::Watching { unheard, .. } if unheard.is_empty())
             .then(|| self.end_of_wait())
@@ -256,7 +260,7 @@ impl<S: LogStore> PendingFetch<S> {
         })
     }
 
-    /// Bytes that a partition can contribute, at most its own limit.
+    /// Returns the bytes that a partition can contribute, at most its own limit.
     fn readable(&self, index: usize) -> u64 {
         let seen = self.parts.get(index).and_then(|part| part.seen.as_ref());
         let limit =
@@ -267,7 +271,7 @@ impl<S: LogStore> PendingFetch<S> {
         }
     }
 
-    /// Kafka's completion cases, all but the deadline.
+    /// Tells whether the fetch can complete before its deadline, by Kafka's completion cases.
     fn enough(&self) -> bool {
         let at_once = |part: &PartState<S>| match &part.seen {
             Some(Ok(readable)) => readable.at_once,
@@ -294,7 +298,7 @@ impl<S: LogStore> PendingFetch<S> {
             let seen = self.parts.get(index).and_then(|part: &PartState<S>| part.seen.as_ref());
             matches!(seen, Some(Ok(readable)) if readable.bytes > self.readable(index))
         };
-        // Only the first batch of the whole answer may exceed its limits, so order matters where
+        // Only the first batch of the whole response may exceed its limits, so order matters where
         // one might.
         if all > self.max_bytes || (0..self.parts.len()).any(oversized) {
             for shard in shards {
@@ -463,8 +467,8 @@ impl<S: LogStore> PendingFetch<S> {
     }
 }
 
-/// An old client looks for another leader, which an error that it does not know would not make it
-/// do.
+/// Replaces KAFKA_STORAGE_ERROR, which old clients do not know, with NOT_LEADER_OR_FOLLOWER, so
+/// that they look for another leader.
 fn hide_storage_errors(response: &mut FetchResponse) {
     for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
         if partition.error_code == ErrorCode::KafkaStorageError.code() {
@@ -522,8 +526,8 @@ fn partition_data<S: LogStore>(
     }
 }
 
-/// A request that asks for what there is not, as Kafka answers where it falls over: up to version
-/// 12 in each partition.
+/// Builds Kafka's UNKNOWN_SERVER_ERROR response to an invalid isolation level. Up to version 12
+/// each partition carries the error too.
 fn fail(asked: &FetchRequest, version: i16) -> FetchResponse {
     let error_code = ErrorCode::UnknownServerError.code();
     let refused = |topic: &FetchTopic| FetchableTopicResponse {

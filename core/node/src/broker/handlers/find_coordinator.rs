@@ -27,7 +27,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         let found = find(&asked.key);
         FindCoordinatorResponse {
             error_code: found.error_code,
-            // Kafka names the absence of an error here.
+            // Kafka sends the message "NONE" when there is no error.
             error_message: Some(
                 found.error_message.filter(|text| !text.is_empty()).unwrap_or_else(|| "NONE".into()),
             ),
@@ -43,7 +43,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(Outcome::Reply(request.respond(&response, [])))
 }
 
-/// Sets `missing` to the coordinators' topic if that is yet to be created.
+/// Finds the coordinator of one key. Sets `missing` to the coordinators' topic if that is yet to be
+/// created.
 fn find<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
@@ -66,7 +67,7 @@ fn find<S: LogStore>(
         SHARE if request.version >= 4 => return refuse(ErrorCode::InvalidRequest, Some(Str::default())),
         _ => return refuse(ErrorCode::InvalidRequest, None),
     };
-    // Kafka has a sentence for it in old versions alone.
+    // Kafka sends an error message for this only before version 4.
     let not_available =
         || refuse(ErrorCode::CoordinatorNotAvailable, (request.version >= 4).then(Str::default));
     let Some((_, leader)) = internal_topics::coordinator(env.image(), topic, key) else {

@@ -1,4 +1,4 @@
-//! What the controller decides: sent there, answered from there.
+//! Forwards requests to the controller, and returns its responses to the client.
 
 use bytes::Bytes;
 use ottla_log::LogStore;
@@ -19,7 +19,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(ask(env, request, asked))
 }
 
-/// Asks the controller.
+/// Sends a request to the node's controller machine, and waits for its response.
 pub fn ask<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, asked: ControllerRequest) -> Outcome<S> {
     env.cx.effects.tell(Message::Controller(ControllerEvent::Request {
         token: env.token(request),
@@ -63,8 +63,8 @@ pub fn resume<S: LogStore>(request: &Request, response: ControllerResponse) -> H
     Ok(Outcome::Throttled(frame, throttle_ms))
 }
 
-/// Nothing was done: the answer says so where it has a place for it, or the client is sent away to
-/// come back.
+/// Responds to a request that the controller failed as a whole, or closes the connection, so that
+/// the client retries, if the response cannot carry the error.
 fn failed<S: LogStore>(request: &Request, error: ErrorCode) -> Handled<S> {
     let error_code = error.code();
     Ok(Outcome::Reply(match request.api {

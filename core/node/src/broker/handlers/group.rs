@@ -1,5 +1,4 @@
-//! The classic group APIs: each group's part to its coordinator, and the parts of the answer put
-//! together.
+//! The classic group APIs: sends each group's part to its coordinator, and merges the responses.
 
 use std::collections::VecDeque;
 
@@ -31,28 +30,28 @@ use crate::request::repeats::{Mentions, drop_repeats};
 /// The parts of a response collected so far.
 #[derive(Clone, Debug)]
 pub enum PendingGroupAnswer {
-    /// One coordinator's answer is the whole.
+    /// A request whose response comes whole from one coordinator.
     Whole,
-    /// Of an OffsetCommit: what the broker refused itself.
+    /// An OffsetCommit, with the partitions that the broker refused itself.
     Commit(group_offsets::PendingCommit),
-    /// Of an OffsetDelete: likewise.
+    /// An OffsetDelete, with the partitions that the broker refused itself.
     OffsetDelete(group_offsets::DeleteJoin),
-    /// Of an OffsetFetch.
+    /// An OffsetFetch, with the groups' offsets so far.
     Fetch {
         asked: Vec<OffsetFetchRequestGroup>,
         refused: group_offsets::Refused,
         answers: ByGroup<OffsetFetchResponseGroup>,
         waiting: usize,
     },
-    /// Of a DescribeGroups.
+    /// A DescribeGroups, with the descriptions so far.
     Describe { asked: Vec<Str>, answers: ByGroup<DescribedGroup>, waiting: usize, operations: bool },
-    /// Of a ListGroups.
+    /// A ListGroups, with the groups listed so far.
     List { answer: ListGroupsResponse, waiting: usize },
-    /// Of a DeleteGroups.
+    /// A DeleteGroups, with the results so far.
     Delete { answers: Vec<DeletableGroupResult>, waiting: usize },
 }
 
-/// Answers by group, in their order: a group that is named twice is answered twice.
+/// The results of each group, in order; a group that is named twice has two.
 type ByGroup<T> = BTreeMap<Str, VecDeque<T>>;
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
@@ -130,7 +129,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     }
 }
 
-/// Partitions of the offsets topic, 0 while there is none.
+/// Returns the number of partitions of the offsets topic; 0 while it does not exist.
 fn coordinators<S: LogStore>(env: &Env<'_, '_, S>) -> i32 {
     let topic = env.image().topic(OFFSETS_TOPIC);
     topic.map_or(0, |topic| i32::try_from(topic.partitions.size()).unwrap_or(i32::MAX))
@@ -145,7 +144,9 @@ pub(super) fn by_coordinator<S: LogStore>(env: &Env<'_, '_, S>, groups: Vec<Str>
     parts
 }
 
-/// Sends a request to one coordinator; an answer at once when there is none.
+/// Sends a request to the coordinator on a partition of the offsets topic. Returns an error
+/// response at once if this broker does not lead that partition, and `None` if the request was
+/// sent.
 pub(super) fn ask<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
@@ -168,11 +169,12 @@ pub(super) fn ask<S: LogStore>(
     }
 }
 
-/// The coordinator's partition of a group.
+/// Returns the partition of the offsets topic that holds a group.
 pub(super) fn coordinator_of<S: LogStore>(env: &Env<'_, '_, S>, group: &str) -> i32 {
     partition_for(group, coordinators(env).max(1))
 }
 
+/// Sends a request to the coordinator of `group`, whose response is the whole response.
 pub(super) fn whole<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
@@ -235,7 +237,7 @@ fn fetch_offsets<S: LogStore>(
     partial.reply_or_wait(request)
 }
 
-/// A coordinator's answer arrived.
+/// Takes a coordinator's response, and replies to the client once no other is awaited.
 pub fn resume<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,

@@ -1,6 +1,6 @@
 //! ConsumerGroupDescribe, ShareGroupDescribe and StreamsGroupDescribe.
 //!
-//! Coordinators hand over their groups, which costs them O(1); the answers are written here.
+//! Coordinators hand over their groups, which costs them O(1); the responses are built here.
 
 mod consumer;
 mod share;
@@ -22,7 +22,7 @@ use crate::broker::request::Request;
 use crate::coordinator::group::{GroupKind, GroupRequest, GroupResponse, ModernGroup};
 use crate::request::ApiError;
 
-/// The groups that were asked for, and those that have come.
+/// The groups that a request describes, and those that coordinators have returned so far.
 #[derive(Clone, Debug)]
 pub struct PendingDescriptions {
     kind: GroupKind,
@@ -78,7 +78,7 @@ pub fn handle<S: LogStore>(
     Ok(resume(env, request, partial, Vec::new()))
 }
 
-/// One coordinator's groups have come.
+/// Takes one coordinator's groups, and responds once all have arrived.
 pub fn resume<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
@@ -89,7 +89,7 @@ pub fn resume<S: LogStore>(
     if partial.found.len() < partial.asked.len() {
         return Outcome::Wait(Box::new(Pending::GroupDescribe(partial)));
     }
-    // The three answers have these fields in common, and no type.
+    // The three responses share these fields, but no type.
     macro_rules! answer {
         ($response:ident, $describe:expr) => {{
             let found = partial.asked.iter().filter_map(|id| partial.found.remove_entry(id));

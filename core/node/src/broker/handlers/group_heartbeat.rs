@@ -22,7 +22,7 @@ use crate::controller::{ApiError, ControllerEvent, ControllerRequest};
 use crate::coordinator::group::{GroupKind, GroupRequest, StreamsStatus};
 use crate::metadata::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 
-/// How long a heartbeat waits for the controller's verdict on internal topics.
+/// The longest time that a heartbeat waits for the controller to create internal topics, in ms.
 const CREATION_WAIT_MS: i32 = 1_000;
 
 pub fn handle<S: LogStore>(
@@ -75,8 +75,8 @@ pub(super) fn check_enabled<S: LogStore>(env: &Env<'_, '_, S>, kind: GroupKind) 
     }
 }
 
-/// StreamsGroupTopologyDescriptionUpdate (KIP-1331) needs a plugin in Java, so no member is asked
-/// for a description.
+/// Refuses StreamsGroupTopologyDescriptionUpdate (KIP-1331). It needs a plugin in Java, so no
+/// member is asked for a description.
 pub(super) fn refuse_description<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
@@ -92,7 +92,7 @@ pub(super) fn refuse_description<S: LogStore>(
     Ok(Outcome::Reply(request.respond(&response, [])))
 }
 
-/// A coordinator's response at the version of the request.
+/// Converts a coordinator's StreamsGroupHeartbeat response to the version of the request.
 pub(super) fn at_version(
     version: i16,
     mut it: messages::StreamsGroupHeartbeatResponse,
@@ -121,15 +121,16 @@ pub(super) fn at_version(
     }
 }
 
-/// The answer to a StreamsGroupHeartbeat, while the controller creates internal topics.
+/// A StreamsGroupHeartbeat response that waits while the controller creates internal topics.
 #[derive(Clone, Debug)]
 pub struct PendingHeartbeat {
     answer: StreamsGroupHeartbeatResponse,
     pub until: Instant,
 }
 
-/// Asks for the topics in the member's name, whatever `auto.create.topics.enable` says. Unless the
-/// member may create them all, none is created, and its status says so.
+/// Asks the controller for a streams group's internal topics as the member's principal, regardless
+/// of `auto.create.topics.enable`. Unless the member may create them all, none is created, and its
+/// status says so.
 pub(super) fn create_internal_topics<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
@@ -174,7 +175,7 @@ pub fn resume<S: LogStore>(
     Outcome::Reply(request.respond(&partial.answer, []))
 }
 
-/// Says why internal topics are still missing.
+/// Appends `reason` to the response's status about missing internal topics.
 fn add_to_status(answer: &mut StreamsGroupHeartbeatResponse, reason: &str) {
     let mut statuses = answer.status.iter_mut().flatten();
     if let Some(status) =
@@ -184,7 +185,7 @@ fn add_to_status(answer: &mut StreamsGroupHeartbeatResponse, reason: &str) {
     }
 }
 
-/// The first three, and how many more there are; `None` without any.
+/// Joins the first three items and the count of the rest into a text; `None` if there are none.
 fn some_of(mut items: impl Iterator<Item = String>) -> Option<String> {
     let shown = items.by_ref().take(3).collect::<Vec<_>>().join(", ");
     match items.count() {

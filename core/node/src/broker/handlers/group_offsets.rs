@@ -1,5 +1,5 @@
-//! OffsetCommit, OffsetFetch and OffsetDelete: which topics there are is the broker's part, the
-//! offsets are the coordinator's.
+//! OffsetCommit, OffsetFetch and OffsetDelete: the broker checks that the topics exist, and the
+//! coordinator handles the offsets.
 
 use bytes::Bytes;
 use ottla_base::tree::BTreeMap;
@@ -23,10 +23,11 @@ use super::{Env, Handled, Outcome, Pending};
 use crate::broker::request::Request;
 use crate::coordinator::group::{GroupRequest, GroupResponse};
 
-/// From here on both APIs name topics by id (KIP-848).
+/// The first version of OffsetCommit and OffsetFetch that names topics by id (KIP-848).
 pub const TOPIC_ID_VERSION: i16 = 10;
 
-/// What the broker refused of a commit, before the coordinator was asked for the rest.
+/// The partitions of a commit that the broker refused itself, kept until the coordinator responds
+/// for the rest.
 #[derive(Clone, Debug)]
 pub struct PendingCommit {
     refused: Vec<OffsetCommitResponseTopic>,
@@ -100,7 +101,8 @@ impl PendingCommit {
         Outcome::Reply(request.respond(&response, []))
     }
 
-    /// The coordinator's answer behind the broker's own refusals, as Apache Kafka orders them.
+    /// Returns the broker's own refusals followed by the coordinator's results, as Apache Kafka
+    /// orders them.
     pub fn merged(self, response: GroupResponse) -> Vec<OffsetCommitResponseTopic> {
         let GroupResponse::OffsetCommit(answer) = response else { return self.refused };
         if self.refused.is_empty() {
@@ -115,7 +117,8 @@ impl PendingCommit {
     }
 }
 
-/// What the broker refused of an OffsetDelete, before the coordinator was asked for the rest.
+/// The partitions of an OffsetDelete that the broker refused itself, kept until the coordinator
+/// responds for the rest.
 #[derive(Clone, Debug)]
 pub struct DeleteJoin {
     refused: Vec<OffsetDeleteResponseTopic>,
@@ -170,7 +173,8 @@ fn merge<T, K: Ord, P>(
 }
 
 impl DeleteJoin {
-    /// The coordinator's answer behind the broker's own refusals, unless it refused everything.
+    /// Responds with the broker's own refusals followed by the coordinator's results, unless the
+    /// coordinator failed the whole request.
     pub fn finish<S: LogStore>(self, request: &Request, response: GroupResponse) -> Outcome<S> {
         let mut answer = match response {
             GroupResponse::OffsetDelete(answer) => answer,
@@ -185,11 +189,13 @@ impl DeleteJoin {
     }
 }
 
-/// Topics of an OffsetFetch that do not exist, by the place of their group in the request.
+/// The error entries for unknown topics of an OffsetFetch, each with its group's index in the
+/// request.
 #[derive(Clone, Debug, Default)]
 pub struct Refused(Vec<(usize, OffsetFetchResponseTopics)>);
 
-/// Gives topics their names and ids, and takes those out that no id leads to.
+/// Fills in the names of topics requested by id. Removes those with an unknown id, and returns
+/// their error entries.
 pub fn resolve_fetch<S: LogStore>(
     env: &Env<'_, '_, S>,
     version: i16,
@@ -227,7 +233,7 @@ pub fn resolve_fetch<S: LogStore>(
     refused
 }
 
-/// Gives topics that were not asked for by id theirs; one that is no more is left out.
+/// Fills in the missing topic ids of a response, and drops topics that no longer exist.
 pub fn add_topic_ids<S: LogStore>(env: &Env<'_, '_, S>, group: &mut OffsetFetchResponseGroup) {
     group.topics.retain_mut(|topic| {
         if topic.topic_id == Uuid::ZERO {
@@ -238,8 +244,7 @@ pub fn add_topic_ids<S: LogStore>(env: &Env<'_, '_, S>, group: &mut OffsetFetchR
 }
 
 impl Refused {
-    /// Adds the refusals behind what the coordinators found; a group that failed as a whole says so
-    /// alone.
+    /// Appends the error entries to their groups' results, except where a group failed as a whole.
     pub fn put_back(self, mut groups: Vec<OffsetFetchResponseGroup>) -> Vec<OffsetFetchResponseGroup> {
         for (place, topic) in self.0 {
             if let Some(group) = groups.get_mut(place).filter(|group| group.error_code == 0) {

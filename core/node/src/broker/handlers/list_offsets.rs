@@ -16,16 +16,16 @@ use crate::broker::fan_out::{FanOut, led_here};
 use crate::broker::request::Request;
 use crate::partition::api::{DataRequest, Isolation, ListOffsetsPart, ListedOffset};
 
-/// The lowest version that knows each negative name (KIP-734, 405, 1005, 1023).
+/// Each special negative timestamp, with the lowest version that supports it (KIP-734, 405, 1005,
+/// 1023).
 const NAMED: [(i64, i16); 6] = [(-1, 0), (-2, 0), (-3, 7), (-4, 8), (-5, 9), (-6, 11)];
 
 /// The replica id that consumers send.
 const CONSUMER: i32 = -1;
-/// From here on "not available yet" has a code of its own; before, clients are told that there is
-/// no leader (KIP-207).
+/// The first version with OFFSET_NOT_AVAILABLE; older clients get LEADER_NOT_AVAILABLE (KIP-207).
 const OFFSET_NOT_AVAILABLE_VERSION: i16 = 5;
 
-/// The answer so far.
+/// A ListOffsets response that waits for shards.
 pub type PendingOffsets = super::partial_answer::PartialAnswer<ListOffsetsResponse>;
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
@@ -40,7 +40,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     let isolation = if asked.replica_id == CONSUMER { isolation } else { Isolation::LogEnd };
     let mut fan_out = FanOut::over(env.shards);
     let mut topics: BTreeMap<&Str, usize> = BTreeMap::new();
-    // Places of partitions, and whether they were named before: such are refused, once.
+    // Whether each partition is named more than once; a duplicate gets a single error.
     let mut named: BTreeMap<(usize, i32), bool> = BTreeMap::new();
     for topic in asked.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
         let next = topics.len();
@@ -96,7 +96,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(partial.ask(env, request, fan_out, ask, Pending::ListOffsets))
 }
 
-/// An isolation level that there is not: Kafka falls over it.
+/// Builds Kafka's UNKNOWN_SERVER_ERROR response to an invalid isolation level.
 fn fail(asked: &ListOffsetsRequest) -> ListOffsetsResponse {
     let refused = |topic: &ListOffsetsTopic| ListOffsetsTopicResponse {
         name: topic.name.clone(),
@@ -116,6 +116,7 @@ fn fail(asked: &ListOffsetsRequest) -> ListOffsetsResponse {
     }
 }
 
+/// Refuses a negative timestamp that has no meaning in this version.
 fn known_name(asked: &ListOffsetsPartition, version: i16) -> Result<(), ErrorCode> {
     let timestamp = asked.timestamp;
     match NAMED.iter().find(|(name, _)| *name == timestamp) {

@@ -25,20 +25,20 @@ use crate::metadata::{Endpoint, LOST_LISTED_MS, MetadataImage, Published, TopicI
 
 /// The number of a controller request whose response goes to no client.
 const NOBODY: u64 = u64::MAX;
-/// Topics that are created for a client reach another node in an envelope, at this version, so that
-/// the controller holds them to the client's ACLs and quota.
+/// The CreateTopics version at which automatic creations are forwarded. They travel in an envelope,
+/// so that the controller applies the client's ACLs and quota.
 pub(super) const CREATE_TOPICS_VERSION: i16 = 7;
-/// From here on a client is told that the leader does not listen where it asked.
+/// The first version that reports LISTENER_NOT_FOUND when the leader lacks the client's listener.
 const LISTENER_VERSION: i16 = 6;
 
-/// A request that waits to hear who leads instead of a broker that this node has lost sight of. A
-/// client that is told that the broker leads tries it, and asks again up to a second later; the
-/// news takes a tenth of that.
+/// A Metadata request that waits for new leaders after this node lost contact with a broker. A
+/// client that is given the lost leader tries it and asks again up to a second later, while the new
+/// metadata takes a tenth of that.
 #[derive(Clone, Debug)]
 pub struct PendingMetadata {
-    /// What was asked, undecoded: it is asked again.
+    /// The undecoded request body, which is handled again after the wait.
     pub asked: Bytes,
-    /// It waits no longer.
+    /// The end of the wait.
     pub until: Instant,
 }
 
@@ -46,7 +46,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     answer(env, request, body, true)
 }
 
-/// Answers, or waits for news that there may be soon, if it may.
+/// Responds to a Metadata request. With `may_wait`, it first waits if a lost leader is about to be
+/// replaced.
 pub fn answer<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
@@ -132,8 +133,9 @@ pub fn answer<S: LogStore>(
     Ok(Outcome::Reply(request.respond(&response, [])))
 }
 
-/// For librdkafka, a broker that has just died is still listed. If one answer both replaces a
-/// leader and drops it from the list, that client forgets the new leader for up to a second.
+/// Returns the unfenced brokers on a listener. For librdkafka a broker that has just died is still
+/// listed: if one response both replaces a leader and drops it from the list, that client forgets
+/// the new leader for up to a second.
 fn brokers<S: LogStore>(env: &Env<'_, '_, S>, listener: &str) -> Vec<MetadataResponseBroker> {
     let (software, now) = (&env.telemetry.software.0, env.cx.now.monotonic);
     let is_librdkafka = software.contains("rdkafka") || software.starts_with("confluent-kafka");
@@ -148,22 +150,23 @@ fn brokers<S: LogStore>(env: &Env<'_, '_, S>, listener: &str) -> Vec<MetadataRes
     described.collect()
 }
 
-/// Until when a successor may be announced for a lost leader of these topics.
+/// Returns the time until which a lost leader of these topics may be replaced; `None` if no leader
+/// is lost.
 fn awaited(published: &Published, topics: &[MetadataResponseTopic]) -> Option<Instant> {
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     let led = partitions.filter(|partition| partition.error_code == 0);
     led.filter_map(|partition| published.lost.get(&partition.leader_id)).max().copied()
 }
 
-/// Topic ids exist from version 10 but are accepted only from version 12. Without ids, every topic
-/// needs a name.
+/// Returns the error for an invalid topic list, if any. Topic ids exist from version 10 but are
+/// accepted only from version 12. Without ids, every topic needs a name.
 fn refusal(topics: &[MetadataRequestTopic], version: i16) -> Option<ErrorCode> {
     let nobody = |topic: &MetadataRequestTopic| topic.name.is_none();
     let by_id = |topic: &MetadataRequestTopic| topic.topic_id != Uuid::ZERO;
     if version < 12 && topics.iter().any(|topic| nobody(topic) || by_id(topic)) {
         return Some(ErrorCode::InvalidRequest);
     }
-    // Kafka falls over a name that is null.
+    // Kafka fails with an internal error on a null name.
     (topics.iter().any(nobody) && !topics.iter().any(by_id)).then_some(ErrorCode::UnknownServerError)
 }
 
@@ -188,7 +191,7 @@ fn describe(image: &MetadataImage, topic: &TopicImage, request: &Request) -> Met
     let partitions = topic.partitions.iter().map(|(index, partition)| {
         let (mut replica_nodes, mut isr_nodes) = (partition.replicas.clone(), partition.isr.clone());
         if request.version == 0 {
-            // It has no place for those that are offline.
+            // Version 0 has no field for offline replicas.
             replica_nodes.retain(serves);
             isr_nodes.retain(serves);
         }
@@ -226,7 +229,8 @@ fn absent(name: Option<Str>, topic_id: Uuid, error: ErrorCode) -> MetadataRespon
     MetadataResponseTopic { error_code: error.code(), name, topic_id, is_internal, ..Default::default() }
 }
 
-/// Asks for a topic of the brokers' own: no client's limit on new partitions counts it.
+/// Asks the controller to create an internal topic as this broker, so that no client's quota on new
+/// partitions counts it.
 pub fn create_internal<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, topic: &str) {
     let RequestContext { listener, host, .. } = request.context.clone();
     auto_create(env, RequestContext::anonymous(listener, host), None, &[topic.into()]);
@@ -241,7 +245,7 @@ fn auto_create<S: LogStore>(
     names: &[Str],
 ) {
     let config = env.config;
-    // What this broker's file says goes before the controller's defaults.
+    // This broker's own settings take precedence over the controller's defaults.
     let given = |key: &str| !config.settings.is_default(key);
     let num_partitions = if given("num.partitions") { config.num_partitions } else { -1 };
     let replication_factor = match given("default.replication.factor") {

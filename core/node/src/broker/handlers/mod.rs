@@ -1,4 +1,5 @@
-//! One file per API: how a request becomes an answer, or the messages to wait for.
+//! One file per API: each handler turns a request into a response, or into messages whose results
+//! it waits for.
 
 mod acls;
 mod alter_configs;
@@ -60,12 +61,12 @@ use crate::machine::{Cx, Frame};
 use crate::metadata::{MetadataImage, Published};
 use crate::partition::api::DataResponse;
 
-/// What a handler may use.
+/// The state of the node and the connection that a handler may use.
 #[derive(Debug)]
 pub struct Env<'a, 'b, S: LogStore> {
     /// Clocks, storage, effects.
     pub cx: &'a mut Cx<'b, S>,
-    /// The connection that asked.
+    /// The connection that the request came on.
     pub connection: ConnectionId,
     /// The broker's configuration.
     pub config: &'a Arc<BrokerConfig>,
@@ -73,90 +74,92 @@ pub struct Env<'a, 'b, S: LogStore> {
     pub published: &'a Arc<Published>,
     /// The APIs served on the listener.
     pub apis: &'static [Supported],
-    /// Shards of this node.
+    /// The number of shards of this node.
     pub shards: u16,
-    /// The client has asked on this connection who leads what.
+    /// Whether the client has sent Metadata or DescribeTopicPartitions on this connection.
     pub has_named_leaders: bool,
     /// The fetch sessions of this connection.
     pub sessions: &'a mut FetchSessions,
-    /// What the connection's clients tell of themselves.
+    /// The connection's client telemetry and software name.
     pub telemetry: &'a mut Telemetry,
 }
 
-/// How far a handler got. An `Err` beside it is a reason to close the connection.
+/// The result of a handler: a response, no response, or a wait.
 #[derive(Debug)]
 pub enum Outcome<S: LogStore> {
-    /// The answer.
+    /// A response to send.
     Reply(Frame<S::Slice>),
-    /// The answer to another broker, which is not limited as clients are.
+    /// A response to another broker, which is exempt from quotas.
     Exempt(Frame<S::Slice>),
-    /// The answer of a controller, which has the client wait for so many ms.
+    /// A controller's response, with the throttle time that it imposes, in ms.
     Throttled(Frame<S::Slice>, i32),
-    /// The answer to a consumer whose reading may be limited.
+    /// A Fetch response that a quota may withhold, with the state that rolls its session back.
     Fetched(Frame<S::Slice>, Unanswered),
-    /// There is no answer to this request.
+    /// No response, as for Produce with acks=0.
     Silent,
-    /// Others were asked.
+    /// A wait for other machines, or for a deadline.
     Wait(Box<Pending<S>>),
 }
 
-/// A request that waits for others.
+/// The state of a request that waits for other machines.
 #[derive(Clone, Debug)]
 pub enum Pending<S: LogStore> {
-    /// For shards to append.
+    /// A Produce that waits for shards to append.
     Produce(produce::PendingProduce),
-    /// For bytes to become readable, or to be read.
+    /// A Fetch that waits for bytes to become readable, or to be read.
     Fetch(fetch::PendingFetch<S>),
-    /// For shards to look up offsets.
+    /// A ListOffsets that waits for shards to look up offsets.
     ListOffsets(list_offsets::PendingOffsets),
-    /// For shards to look up epochs.
+    /// An OffsetForLeaderEpoch that waits for shards to look up epochs.
     OffsetForLeaderEpoch(offset_for_leader_epoch::PendingEpochs),
-    /// For shards to move their log start.
+    /// A DeleteRecords that waits for shards to move log start offsets.
     DeleteRecords(delete_records::PendingDeletions),
-    /// For shards to end transactions.
+    /// A WriteTxnMarkers that waits for shards to append markers.
     WriteTxnMarkers(write_txn_markers::PendingMarkers),
-    /// For shards to list producers.
+    /// A DescribeProducers that waits for shards to list producers.
     DescribeProducers(describe_producers::PendingProducers),
-    /// For shards to list their logs.
+    /// A DescribeLogDirs that waits for shards to list their logs.
     DescribeLogDirs(describe_log_dirs::PendingLogDirs),
-    /// For shards to begin to move replicas.
+    /// An AlterReplicaLogDirs that waits for shards to start moving replicas.
     AlterReplicaLogDirs(alter_replica_log_dirs::PendingMoves),
-    /// For the controller.
+    /// A request that waits for the controller, the quorum or the ZooKeeper machine.
     Controller,
-    /// For what the controller decides beside what was decided here.
+    /// A configuration change that is partly decided here, and waits for the controller for the
+    /// rest.
     AlterConfigs(alter_configs::PendingAlterations),
-    /// For the levels of the loggers.
+    /// A DescribeConfigs that waits for the logger levels or the table of producers.
     DescribeConfigs(DescribeConfigsRequest),
     RemoteBytes(describe_configs::PendingRemoteBytes),
     Damage(damage::PendingDamage),
-    /// For group coordinators.
+    /// A request that waits for group coordinators.
     Group(group::PendingGroupAnswer),
-    /// For the machines that serve a share group.
+    /// A share group's request that waits for shards or coordinators.
     Share(Box<share::Waiting<S>>),
-    /// For transaction coordinators.
+    /// A request that waits for transaction coordinators.
     Transaction(transaction::Gathered),
-    /// For the group coordinator, after the transaction coordinator.
+    /// A TxnOffsetCommit that waits for the transaction coordinator, and then the group
+    /// coordinator.
     TxnOffsetCommit(group_offsets::PendingCommit),
-    /// For the coordinators of consumer, share or streams groups that are to be described.
+    /// A description of consumer, share or streams groups that waits for their coordinators.
     GroupDescribe(group_describe::PendingDescriptions),
-    /// For the controller to create the internal topics of a streams group.
+    /// A StreamsGroupHeartbeat that waits for the controller to create internal topics.
     InternalTopics(group_heartbeat::PendingHeartbeat),
-    /// For news of brokers that were lost sight of.
+    /// A Metadata request that waits for new leaders after a broker was lost.
     Metadata(metadata::PendingMetadata),
 }
 
-/// What a waiting request may hear.
+/// An event that resumes a waiting request.
 #[derive(Debug)]
 pub enum Resume<S: LogStore> {
-    /// A shard's answer.
+    /// A shard's response.
     Shard(ShardId, DataResponse<S>),
-    /// A coordinator's answer.
+    /// A group coordinator's response.
     Group(GroupResponse),
-    /// Another coordinator's answer.
+    /// A response from a transaction or share coordinator, or from a share partition.
     Answer(Answer),
-    /// The controller's answer.
+    /// The controller's response.
     Controller(ControllerResponse),
-    /// The answer of a server of ZooKeeper's ensemble.
+    /// The ZooKeeper machine's response to another server of its ensemble.
     ZooKeeper(Option<Bytes>),
     /// The current log levels.
     Levels(Levels),
@@ -165,17 +168,17 @@ pub enum Resume<S: LogStore> {
     Producers(crate::metrics::producers::ProducerMeters),
     /// There is new metadata.
     Metadata,
-    /// Another request of the client waits behind this one.
+    /// Another request of the client is queued behind this one, which should stop waiting.
     Hurry,
     /// The deadline that [`Pending::deadline`] gave has passed.
     Deadline,
 }
 
-/// An answer, a wait, or a reason to close the connection.
+/// A handler's outcome, or a reason to close the connection.
 pub type Handled<S> = Result<Outcome<S>, String>;
 
 impl<S: LogStore> Pending<S> {
-    /// When to wake it.
+    /// Returns the time at which the request must be resumed even without a response, if any.
     pub fn deadline(&self) -> Option<Instant> {
         match self {
             Self::Fetch(partial) => partial.deadline(),
@@ -188,23 +191,23 @@ impl<S: LogStore> Pending<S> {
 }
 
 impl<S: LogStore> Env<'_, '_, S> {
-    /// The newest committed image.
+    /// Returns the newest committed metadata image.
     pub fn image(&self) -> &MetadataImage {
         &self.published.image
     }
 
-    /// How others name this request.
+    /// Returns the token by which other machines address their responses to this request.
     pub fn token(&self, request: &Request) -> Token {
         Token { connection: self.connection, request: request.id }
     }
 
-    /// The seed of one request's random choices.
+    /// Returns the seed of one request's random choices.
     pub fn seed(&self, request: &Request) -> u64 {
         self.connection.0.rotate_left(32) ^ request.id
     }
 }
 
-/// Starts a request.
+/// Passes a request to the handler of its API.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let is_controller = env.config.is_controller_listener(&request.context.listener);
     match request.api {
@@ -286,7 +289,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     }
 }
 
-/// Goes on with a request that waited.
+/// Passes an event to the handler of a waiting request.
 pub fn resume<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
@@ -364,7 +367,7 @@ pub fn resume<S: LogStore>(
         (Pending::InternalTopics(partial), Resume::Controller(_) | Resume::Deadline) => {
             Ok(group_heartbeat::resume(request, partial, &Default::default()))
         }
-        // An answer that comes after its request went another way.
+        // An event that the request does not wait for, such as a late response, is ignored.
         (pending, _) => Ok(Outcome::Wait(Box::new(pending))),
     }
 }

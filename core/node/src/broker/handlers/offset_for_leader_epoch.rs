@@ -13,7 +13,7 @@ use crate::broker::fan_out::{FanOut, led_here};
 use crate::broker::request::Request;
 use crate::partition::api::{DataRequest, EpochPart};
 
-/// The answer so far.
+/// An OffsetForLeaderEpoch response that waits for shards.
 pub type PendingEpochs = super::partial_answer::PartialAnswer<OffsetForLeaderEpochResponse>;
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {

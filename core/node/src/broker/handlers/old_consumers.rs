@@ -10,16 +10,17 @@ use super::Env;
 use crate::broker::fetch_sessions::Wanted;
 use crate::effect::Chunk;
 
-/// Bytes that are converted for one answer, about. They are in memory; other answers stay in their
-/// files.
+/// The approximate limit on the bytes down-converted for one response. They are held in memory,
+/// whereas other responses are sent from files.
 const CONVERTED_MAX: usize = 8 << 20;
-/// From here on messages have timestamps (KIP-32).
+/// The first Fetch version whose messages have timestamps (KIP-32).
 const TIMESTAMPS_VERSION: i16 = 2;
-/// From here on a message that exceeds the limit of its partition comes whole (KIP-74).
+/// The first Fetch version that returns a message whole even if it exceeds its partition's limit
+/// (KIP-74).
 const WHOLE_VERSION: i16 = 3;
 
-/// Puts message sets in the place of the `slices` of an answer, no more than `bytes_max` together.
-/// Before version 3 a message is cut off at the limit of its partition, and the consumer says so.
+/// Replaces the `slices` of a response with message sets of at most `bytes_max` in total. Before
+/// version 3 a message is cut off at its partition's limit, which the consumer reports.
 pub fn down_convert_all<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     version: i16,
@@ -53,7 +54,8 @@ pub fn down_convert_all<S: LogStore>(
     }
 }
 
-/// The first `limit` bytes, copied: a view of them would keep all of a huge message in memory.
+/// Truncates a message set to `limit` bytes. It copies them, since a view would keep all of a huge
+/// message in memory.
 fn cut_off(set: Bytes, limit: usize) -> Bytes {
     if set.len() > limit { Bytes::copy_from_slice(&set.slice(..limit)) } else { set }
 }
@@ -65,7 +67,7 @@ fn message_set<S: LogStore>(
     offset: i64,
     (limit, share): (usize, usize),
 ) -> Result<Bytes, ErrorCode> {
-    // The directory stays online, as when a slice fails on its way to a consumer of today.
+    // The directory stays online, as it does when sending a slice to a modern consumer fails.
     let log = match log {
         Chunk::Slice(slice) => env.cx.store.read_slice(&slice).map_err(|_| ErrorCode::KafkaStorageError)?,
         Chunk::Bytes(bytes) => bytes,

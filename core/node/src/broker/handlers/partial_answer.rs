@@ -1,5 +1,5 @@
-//! A request over many partitions: shards answer part by part, the response leaves when all have
-//! answered.
+//! A request over many partitions: shards respond part by part, and the response is sent when all
+//! have.
 
 use ottla_log::LogStore;
 use ottla_protocol::Response;
@@ -10,7 +10,8 @@ use crate::broker::request::Request;
 use crate::broker::{Message, ShardEvent};
 use crate::partition::api::DataRequest;
 
-/// The answer so far; `P` says where a part stands in it.
+/// A response that is assembled from the results of several shards. `P` is a part's position in the
+/// response, by default (topic, partition).
 #[derive(Clone, Debug)]
 pub struct PartialAnswer<R, P = (usize, usize)> {
     /// The response being built.
@@ -20,12 +21,12 @@ pub struct PartialAnswer<R, P = (usize, usize)> {
     waiting: usize,
 }
 
-/// Where parts stand in a response, by their index.
+/// The position of each part in a response, by the part's index.
 #[derive(Clone, Debug)]
 pub struct Places<P>(Vec<P>);
 
 impl<P> Places<P> {
-    /// Gives the next part its index.
+    /// Records the position of the next part, and returns its index.
     pub fn add(&mut self, place: P) -> usize {
         self.0.push(place);
         self.0.len() - 1
@@ -33,7 +34,7 @@ impl<P> Places<P> {
 }
 
 impl<R: Response, P: Copy> PartialAnswer<R, P> {
-    /// An answer without parts.
+    /// Creates an empty response.
     pub fn new() -> Self {
         Self { response: R::default(), places: Places(Vec::new()), waiting: 0 }
     }
@@ -52,7 +53,7 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
         self.go_on(request, wait)
     }
 
-    /// Tells each shard of its parts; each owes an answer.
+    /// Sends each shard its parts, and expects one response from each.
     pub fn tell<S: LogStore, Part>(
         &mut self,
         env: &mut Env<'_, '_, S>,
@@ -65,7 +66,8 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
         }
     }
 
-    /// A shard answered: `fill` puts each of its parts into the response.
+    /// Puts one shard's results into the response with `fill`. Replies if that shard was the last,
+    /// and otherwise waits on.
     pub fn answered<S: LogStore, A>(
         mut self,
         request: &Request,
@@ -87,7 +89,7 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
         self.waiting = self.waiting.saturating_sub(1);
     }
 
-    /// Whether every shard has answered.
+    /// Tells whether every shard has responded.
     pub fn is_whole(&self) -> bool {
         self.waiting == 0
     }

@@ -27,22 +27,22 @@ use crate::partition::api::{Acks, DataRequest, ProduceError, ProducePart, Produc
 use crate::replication::fetcher;
 use crate::request::ApiError;
 
-/// From here on topics are named by id (KIP-516).
+/// The first version that names topics by id (KIP-516).
 const TOPIC_ID_VERSION: i16 = 13;
-/// From here on clients are told who leads instead (KIP-951).
+/// The first version whose errors name the current leader (KIP-951).
 const CURRENT_LEADER_VERSION: i16 = 10;
-/// From here on clients know TRANSACTION_ABORTABLE (KIP-890).
+/// The first version whose clients know TRANSACTION_ABORTABLE (KIP-890).
 const ABORTABLE_VERSION: i16 = 11;
-/// From here on records are of format v2 (KIP-98).
+/// The first version that requires record format v2 (KIP-98).
 const BATCHES_VERSION: i16 = 3;
 /// The first version that may carry zstd (KIP-110).
 const PRODUCE_VERSION_ZSTD: i16 = 7;
-/// A batch that is shorter has no producer id.
+/// The byte position in a batch at which its producer id ends; a shorter batch has none.
 const PRODUCER_ID_END: usize = 51;
 /// The client id that may write to internal topics.
 const ADMIN_CLIENT: &str = "__admin_client";
 
-/// The answer so far.
+/// A Produce response that waits for shards.
 #[derive(Clone, Debug)]
 pub struct PendingProduce {
     partial: PartialAnswer<ProduceResponse>,
@@ -51,7 +51,7 @@ pub struct PendingProduce {
     batches: Vec<(Uuid, u64)>,
 }
 
-/// A partition of the request: where it is and what it gets, or why not.
+/// One partition of the request: its id and the records to append, or its error.
 type Decided = Result<(TopicIdPartition, Bytes), ErrorCode>;
 
 /// The position of each topic and partition in the response. A duplicate is answered once.
@@ -178,7 +178,7 @@ impl Slots {
     }
 }
 
-/// Looks at the first batch of each partition for errors that fail the whole request. Gives the
+/// Checks the first batch of each partition for errors that fail the whole request. Returns the
 /// producer of the transactional batches, if there are any.
 fn check_whole(asked: &ProduceRequest, version: i16) -> Result<Option<Producer>, ApiError> {
     let (mut is_fatal, mut transactional) = (false, None);
@@ -198,8 +198,8 @@ fn check_whole(asked: &ProduceRequest, version: i16) -> Result<Option<Producer>,
                 }
             }
         }
-        // A codec is looked at early where zstd may not be sent; a producer id, wherever there is
-        // room for one.
+        // An unknown codec fails the whole request only in versions without zstd; a batch too short
+        // for its producer id always does.
         is_fatal |= first.magic == MAGIC_V2
             && (first.size < PRODUCER_ID_END
                 || version < PRODUCE_VERSION_ZSTD && first.attributes.compression().is_none());
@@ -207,20 +207,24 @@ fn check_whole(asked: &ProduceRequest, version: i16) -> Result<Option<Producer>,
     if is_fatal { Err(ApiError::bare(ErrorCode::UnknownServerError)) } else { Ok(transactional) }
 }
 
-/// Whether this broker leaves, and may pass on what it has handed over: not what another broker has
-/// passed on to it, and not for a client that has asked here who leads. That one needs a refusal to
-/// ask again, where others ask elsewhere once they are parted from.
+/// Tells whether this broker, in controlled shutdown, may forward batches to the new leaders of its
+/// former partitions.
+///
+/// It never forwards what another broker has forwarded. Nor does it for a client that gets its
+/// metadata on this connection: that client needs an error to refresh it, while others refresh
+/// elsewhere once they are disconnected.
 fn may_pass_on<S: LogStore>(env: &Env<'_, '_, S>, request: &Request) -> bool {
     let is_broker = || request.context.client_id.as_deref().is_some_and(fetcher::is_client_id);
     // With ACLs the next leader would judge this broker's principal, and not the client's.
     leaves(env) && !env.has_named_leaders && !is_broker() && env.config.authorizer.is_none()
 }
 
+/// Tells whether this broker is in controlled shutdown.
 fn leaves<S: LogStore>(env: &Env<'_, '_, S>) -> bool {
     env.image().broker(env.config.node_id).is_some_and(|broker| broker.in_controlled_shutdown)
 }
 
-/// What becomes of one partition; the reasons in the order in which Kafka finds them.
+/// Validates one partition of the request, checking for errors in Kafka's order.
 fn decide<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
@@ -255,7 +259,8 @@ fn decide<S: LogStore>(
     Ok((id, records))
 }
 
-/// One batch of format v2, in a codec that the version may carry; or an old client's messages.
+/// Checks that the records are one batch of format v2, in a codec that the version allows, or an
+/// old client's messages.
 fn check_format(records: &Bytes, version: i16) -> Result<(), ErrorCode> {
     let corrupt = |_| ErrorCode::CorruptMessage;
     let mut entries = entries(records);
@@ -323,7 +328,7 @@ fn name_leaders<S: LogStore>(env: &Env<'_, '_, S>, request: &Request, response: 
                 let registration = env.image().partition(topic_id, answer.index);
                 registration.is_none_or(|it| it.leader == env.config.node_id)
             };
-            // What was passed on was not led here: the next batch goes straight there.
+            // A forwarded batch names the new leader too, so that the next one goes straight there.
             let is_passed_on = leaves && answer.error_code == ErrorCode::None.code() && !leads();
             if (answer.error_code == ErrorCode::NotLeaderOrFollower.code() || is_passed_on)
                 && let Some((leader_id, leader_epoch)) = leaders.of(env.image(), topic_id, answer.index)
@@ -338,7 +343,8 @@ fn name_leaders<S: LogStore>(env: &Env<'_, '_, S>, request: &Request, response: 
         .collect();
 }
 
-/// With acks=0 there is no response, so an error closes the connection to alert the producer.
+/// Responds once all shards have, and otherwise waits. With acks=0 there is no response, so an
+/// error closes the connection to alert the producer.
 fn go_on<S: LogStore>(env: &Env<'_, '_, S>, request: &Request, pending: PendingProduce) -> Handled<S> {
     if !pending.partial.is_whole() {
         return Ok(Outcome::Wait(Box::new(Pending::Produce(pending))));

@@ -40,8 +40,8 @@ pub fn resume<S: LogStore>(request: &Request, response: rpc::Response) -> Handle
     }))
 }
 
-/// Versions before 2 know neither the directories of replicas nor the nodes, and say so when they
-/// are given some (KIP-853).
+/// Clears the nodes and the replicas' directory ids for versions before 2, which cannot encode them
+/// (KIP-853).
 fn quorum_at(mut answer: DescribeQuorumResponse, version: i16) -> DescribeQuorumResponse {
     if version < 2 {
         answer.nodes.clear();

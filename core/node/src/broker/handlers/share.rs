@@ -1,4 +1,4 @@
-//! The APIs of share groups, but for membership (KIP-932).
+//! The APIs of share groups, except those for membership (KIP-932).
 
 mod acknowledgements;
 mod delivery;
@@ -91,7 +91,8 @@ pub fn resume<S: LogStore>(
 
 fn state<R: StateApi, S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let mut parts = request.decode::<R>(body)?.parts();
-    // These two cost as much as the partition has batches, and a leader has one of them under way.
+    // Reads and writes cost as much as the partition has batches, and a leader has only one in
+    // flight, so repeats are dropped.
     let mut mentions = Mentions::new();
     parts.retain(|part| {
         !matches!(part.operation, Operation::Read | Operation::Write) || mentions.admit(part.key.partition)

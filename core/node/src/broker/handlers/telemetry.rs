@@ -17,7 +17,7 @@ use crate::broker::telemetry::Push;
 use crate::machine::Effect;
 use crate::metrics::clients::{Pushed, read};
 
-/// The first is what clients choose.
+/// The compression types that clients may push with, in order of preference.
 const ACCEPTED: [CompressionType; 4] =
     [CompressionType::Zstd, CompressionType::Lz4, CompressionType::Gzip, CompressionType::Snappy];
 

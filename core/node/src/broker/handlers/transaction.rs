@@ -1,5 +1,5 @@
-//! The APIs of the transaction coordinator: each transactional id to its coordinator, and one
-//! response from their answers.
+//! The APIs of the transaction coordinator: sends each transactional id to its coordinator, and
+//! merges the responses.
 
 mod add_partitions;
 mod describe;
@@ -16,10 +16,10 @@ use crate::broker::request::Request;
 use crate::broker::{Message, ShardEvent};
 use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
 
-/// The answers of coordinators so far.
+/// A request that waits for transaction coordinators, with their responses so far.
 #[derive(Clone, Debug)]
 pub struct Gathered {
-    /// Of the request: descriptions follow its order, and lists its filters.
+    /// The undecoded request body, which gives the order of descriptions and the filters of lists.
     body: Bytes,
     answers: Vec<TransactionResponse>,
     waiting: usize,
@@ -118,7 +118,7 @@ impl Gathered {
     }
 }
 
-/// The code of an error for this client: those from before KIP-588 do not know PRODUCER_FENCED.
+/// Returns an error's code for this client: those from before KIP-588 do not know PRODUCER_FENCED.
 fn code_for(request: &Request, error: ErrorCode) -> i16 {
     let known_from = if request.api == ApiKey::InitProducerId { 4 } else { 2 };
     match error {

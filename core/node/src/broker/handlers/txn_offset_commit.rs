@@ -21,11 +21,11 @@ use crate::broker::{Message, ShardEvent, internal_topics};
 use crate::coordinator::Producer;
 use crate::coordinator::group::{GroupRequest, GroupResponse};
 
-/// From here on clients retry COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
+/// The first version whose clients retry COORDINATOR_LOAD_IN_PROGRESS.
 const LOADING_VERSION: i16 = 2;
-/// From here on clients know TRANSACTION_ABORTABLE.
+/// The first version whose clients know TRANSACTION_ABORTABLE.
 const ABORTABLE_VERSION: i16 = 4;
-/// From here on topics are named by id (KIP-1319).
+/// The first version that names topics by id (KIP-1319).
 const TOPIC_ID_VERSION: i16 = 6;
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {

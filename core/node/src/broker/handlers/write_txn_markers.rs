@@ -20,12 +20,12 @@ use crate::broker::request::Request;
 use crate::metadata::MetadataImage;
 use crate::partition::api::{DataRequest, MarkerPart, TxnEnd};
 
-/// The answer so far.
+/// A WriteTxnMarkers response that waits for shards.
 pub type PendingMarkers =
     super::partial_answer::PartialAnswer<WriteTxnMarkersResponse, (usize, usize, usize)>;
 
-/// Where the answers stand: one for each producer, with each topic and partition once. A producer
-/// that ends nothing has none.
+/// The positions of the entries in the response: one for each producer, with each topic and
+/// partition once. A producer without partitions has no entry.
 #[derive(Debug, Default)]
 struct Slots {
     producers: BTreeMap<i64, usize>,
@@ -124,8 +124,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(partial.ask(env, request, fan_out, ask, Pending::WriteTxnMarkers))
 }
 
-/// Whether a marker for an existing partition lacks a producer id or epoch. Kafka throws on it and
-/// fails the whole request.
+/// Tells whether a marker for an existing partition lacks a producer id or epoch. Kafka throws on
+/// it and fails the whole request.
 fn cannot_be_built(image: &MetadataImage, marker: &WritableTxnMarker) -> bool {
     let is_there = |topic: &WritableTxnMarkerTopic| {
         image.topic(&topic.name).is_some_and(|known| {

@@ -1,4 +1,5 @@
-//! The faults that a heartbeat can have by itself, in Apache Kafka's order and words.
+//! Validates heartbeat requests without the group's state, in Apache Kafka's order and with its
+//! error messages.
 
 use ottla_base::tree::IntoTree as _;
 use ottla_protocol::messages::streams_group_heartbeat_request::Subtopology;

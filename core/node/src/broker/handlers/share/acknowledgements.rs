@@ -5,7 +5,7 @@ use ottla_protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
 
 use crate::partition::share::{AcknowledgeType, Acknowledgements};
 
-/// A ShareAcknowledge is a ShareFetch that wants no records.
+/// Converts a ShareAcknowledge into a ShareFetch that asks for no records.
 pub fn as_fetch(asked: ShareAcknowledgeRequest) -> ShareFetchRequest {
     let topics = asked.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.into_iter().map(|partition| {
@@ -33,7 +33,8 @@ pub fn as_fetch(asked: ShareAcknowledgeRequest) -> ShareFetchRequest {
     }
 }
 
-/// `None` unless the batches ascend, and each has one known type, or one for each offset.
+/// Parses acknowledgement batches into offset ranges. Returns `None` unless the batches ascend, and
+/// each has one known type, or one for each offset.
 pub fn read<'a>(
     batches: impl IntoIterator<Item = &'a AcknowledgementBatch>,
     may_renew: bool,

@@ -23,9 +23,10 @@ use crate::partition::api::DataResponse;
 use crate::partition::share::{Acknowledgements, Appetite};
 use crate::request::ApiError;
 
-/// The length of a member id at most: a UUID with its hyphens.
+/// The longest member id: a UUID with its hyphens.
 const MEMBER_ID_MAX: usize = 36;
 
+/// A ShareFetch or ShareAcknowledge in progress.
 #[derive(Clone, Debug)]
 pub struct Delivery<S: LogStore> {
     member: ShareMember,
@@ -35,7 +36,7 @@ pub struct Delivery<S: LogStore> {
     until: Instant,
     /// The partitions of the session that are led here.
     shards: Vec<(ShardId, Vec<TopicIdPartition>)>,
-    /// A partition may have records that it did not have when it was asked.
+    /// Whether a partition may have gained records since its shard was last asked.
     has_news: bool,
     told: BTreeMap<TopicIdPartition, PartitionOutcome<S>>,
     stage: Stage,
@@ -43,9 +44,11 @@ pub struct Delivery<S: LogStore> {
 
 #[derive(Clone, Debug)]
 enum Stage {
-    /// With the acknowledgements to follow; `None` for those that are malformed.
+    /// The wait for the share session, with the acknowledgements to apply next; `None` for
+    /// malformed ones.
     Session(Vec<(TopicIdPartition, Option<Acknowledgements>)>),
-    /// The refusal waits, so that the client does not ask again at once.
+    /// The session limit is reached. The error is delayed, so that the client does not retry at
+    /// once.
     NoRoom,
     Acknowledging {
         waiting: usize,
@@ -168,7 +171,8 @@ impl<S: LogStore> Delivery<S> {
         }
     }
 
-    /// Another partition is first in each request, so that a busy one does not starve the others.
+    /// Groups the session's readable partitions by shard. Each request starts at another partition,
+    /// so that a busy one does not starve the others.
     fn plan(&mut self, env: &Env<'_, '_, S>, request: &Request, mut partitions: Vec<TopicIdPartition>) {
         if self.appetite.records <= 0 || partitions.is_empty() {
             return;
@@ -207,7 +211,8 @@ impl<S: LogStore> Delivery<S> {
         self.stage = Stage::Acknowledging { waiting };
     }
 
-    /// Asks the shard at place `next`. After the last one it answers, begins again, or waits.
+    /// Asks the shard at index `next` for records. After the last shard it responds, starts over or
+    /// waits.
     fn acquire(mut self, env: &mut Env<'_, '_, S>, request: &Request, next: usize) -> Outcome<S> {
         let is_late = env.cx.now.monotonic >= self.until;
         if next == 0 && is_late {
@@ -238,8 +243,8 @@ impl<S: LogStore> Delivery<S> {
     }
 }
 
-/// Asked at every ShareFetch for every partition of its session, so that a revoked permission
-/// holds before records are locked.
+/// Requires Read on a partition's topic. Every ShareFetch checks its whole session, so that a
+/// revoked permission takes effect before records are locked.
 fn may_read(access: Access<'_>, id: TopicIdPartition) -> Result<(), ApiError> {
     match access.image.topic_by_id(id.topic_id) {
         Some(topic) if !access.allows(Operation::Read, Resource::Topic(&topic.name)) => {

@@ -30,11 +30,12 @@ pub struct Jobs {
     done: Vec<Job>,
 }
 
+/// One operation on the stored state of a share group's partitions.
 #[derive(Clone, Debug)]
 pub struct Job {
     pub group: Str,
     pub operation: Operation,
-    /// For the first round, which may add partitions.
+    /// The change that the group coordinator records in the first round, which may add partitions.
     pub intent: Option<ShareStateChange>,
     pub state_epoch: i32,
     /// The partitions, each with a start offset for an initialisation.
@@ -42,7 +43,7 @@ pub struct Job {
     /// The group's refusal, which ends the job.
     pub outcome: Result<(), ApiError>,
     pub states: BTreeMap<TopicIdPartition, Result<ShareState, ApiError>>,
-    /// The third round of a summary asks for these instead.
+    /// The partitions' high watermarks, which a summary looks up in its third round.
     pub high_watermarks: BTreeMap<TopicIdPartition, Result<i64, ErrorCode>>,
     next_round: Round,
     waiting: usize,
@@ -111,14 +112,15 @@ impl Job {
             .extend(partitions.into_iter().map(|partition| (TopicIdPartition { topic_id, partition }, -1)));
     }
 
-    /// The first failure among the partitions of a topic; `None` if the job had none of them.
+    /// Returns the job's result for a topic: the first failure among its partitions, if any; `None`
+    /// if the job had none of them.
     pub fn outcome_of(&self, topic_id: Uuid) -> Option<Result<(), ApiError>> {
         let all =
             TopicIdPartition { topic_id, partition: 0 }..=TopicIdPartition { topic_id, partition: i32::MAX };
         self.states.range(all).map(|(_, state)| state.clone().map(drop)).reduce(Result::and)
     }
 
-    /// Begins rounds until one has to be waited for; true when the job is over.
+    /// Starts rounds until one has to wait. Returns whether the job is finished.
     fn work<S: LogStore>(&mut self, env: &mut Env<'_, '_, S>, request: &Request) -> bool {
         while self.waiting == 0 && self.outcome.is_ok() {
             self.next_round = match self.next_round {
@@ -206,7 +208,8 @@ impl Job {
         self.waiting = self.waiting.saturating_sub(1);
     }
 
-    /// The group's answer to the intent says which partitions are meant.
+    /// Takes the state epoch and the affected partitions from the group coordinator's response to
+    /// the intent.
     fn learn(&mut self, image: &MetadataImage, view: &ShareGroupView) {
         self.state_epoch = view.epoch;
         match self.intent.take() {
@@ -230,7 +233,7 @@ impl Job {
     }
 }
 
-/// Partitions as a group notes them.
+/// Groups partitions by topic, in the form that the group coordinator stores.
 pub fn share_topics<'a>(
     image: &MetadataImage,
     partitions: impl IntoIterator<Item = &'a TopicIdPartition>,

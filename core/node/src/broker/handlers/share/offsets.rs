@@ -46,7 +46,7 @@ pub enum Goal {
     DeleteGroups(Bytes),
 }
 
-/// Answers a heartbeat once the state of its new partitions exists.
+/// Responds to a share group's heartbeat once the state of its new partitions exists.
 pub fn initialize<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
@@ -63,7 +63,8 @@ pub fn initialize<S: LogStore>(
     Jobs::run(env, request, Goal::Heartbeat(response), vec![job])
 }
 
-/// The state of share groups goes before the groups do. Groups of other kinds refuse the job.
+/// Handles DeleteGroups: deletes the state of share groups first, and then the groups. Groups of
+/// other kinds refuse the first step.
 pub fn delete_groups<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     if env.image().topic(SHARE_STATE_TOPIC).is_none() {
         return group::handle(env, request, body);

@@ -18,7 +18,7 @@ use crate::broker::request::Request;
 use crate::partition::share::Acquired;
 use crate::request::ApiError;
 
-/// The news of one partition for a member.
+/// The results of acknowledging and fetching in one partition.
 #[derive(Clone, Debug)]
 pub struct PartitionOutcome<S: LogStore> {
     pub acknowledged: Result<(), ApiError>,
@@ -32,7 +32,8 @@ impl<S: LogStore> Default for PartitionOutcome<S> {
 }
 
 impl<S: LogStore> PartitionOutcome<S> {
-    /// A forbidden topic stays in the session, and does not cut short the wait for the others.
+    /// Tells whether this result ends the fetch's wait. A forbidden topic stays in the session, and
+    /// does not cut short the wait for the others.
     pub fn ends_wait(&self) -> bool {
         match &self.fetched {
             Some(Err(error)) => error.code != ErrorCode::TopicAuthorizationFailed,

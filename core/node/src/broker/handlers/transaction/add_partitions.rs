@@ -24,7 +24,7 @@ use crate::coordinator::transaction::{
 use crate::metadata::MetadataImage;
 use crate::request::repeats::drop_repeats;
 
-/// From here on the request is one between brokers, for several transactions.
+/// The first version that brokers send each other, for several transactions at once.
 const BROKERS_VERSION: i16 = 4;
 
 pub fn steps(image: &MetadataImage, version: i16, mut asked: AddPartitionsToTxnRequest) -> Vec<Checked> {
@@ -44,7 +44,8 @@ pub fn steps(image: &MetadataImage, version: i16, mut asked: AddPartitionsToTxnR
     steps.collect()
 }
 
-/// All partitions are added, or none.
+/// Builds the coordinator's request for one transaction, or a refusal if any partition is invalid:
+/// all are added, or none.
 fn step(
     image: &MetadataImage,
     id: &Str,
@@ -66,7 +67,8 @@ fn step(
     Ok(TransactionRequest::Step(id.detached(), Step::Add(add)))
 }
 
-/// Adds the group's partition of `__consumer_offsets`, which may be created only afterwards.
+/// Builds the request that adds a group's partition of `__consumer_offsets` to a transaction. That
+/// topic may be created only afterwards.
 pub fn of_group<S: LogStore>(env: &Env<'_, '_, S>, asked: &AddOffsetsToTxnRequest) -> TransactionRequest {
     let partition = match internal_topics::coordinator(env.image(), OFFSETS_TOPIC, &asked.group_id) {
         Some((id, _)) => id.partition,

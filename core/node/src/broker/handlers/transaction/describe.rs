@@ -21,7 +21,7 @@ use crate::coordinator::transaction::{
 };
 use crate::request::repeats::drop_repeats;
 
-/// The transactional ids to describe.
+/// Returns the transactional ids to describe, without repeats.
 pub fn ids(mut asked: DescribeTransactionsRequest) -> Vec<Str> {
     drop_repeats(&mut asked.transactional_ids, Str::clone);
     asked.transactional_ids
@@ -59,7 +59,7 @@ pub fn described(ids: &[Str], answers: Vec<TransactionResponse>) -> DescribeTran
     DescribeTransactionsResponse { transaction_states: states.collect(), ..Default::default() }
 }
 
-/// The partitions of `__transaction_state` that this broker leads.
+/// Returns the partitions of `__transaction_state` that this broker leads.
 pub fn coordinators_here<S: LogStore>(env: &Env<'_, '_, S>) -> Vec<TopicIdPartition> {
     let Some(topic) = env.image().topic(TRANSACTION_TOPIC) else { return Vec::new() };
     let led = topic.partitions.iter().filter(|(_, registration)| registration.leader == env.config.node_id);

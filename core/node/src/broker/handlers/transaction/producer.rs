@@ -11,10 +11,11 @@ use crate::config::BrokerConfig;
 use crate::coordinator::Producer;
 use crate::coordinator::transaction::{EPOCH_BUMP_VERSION, Step, TransactionRequest, TransactionResponse};
 
-/// From here on EndTxn expects a new epoch (KIP-890).
+/// The first version of EndTxn whose producer expects a new epoch (KIP-890).
 const END_TXN_EPOCH_VERSION: i16 = 5;
 
-/// `None` for a producer that is only idempotent: it needs an id, and no coordinator.
+/// Validates an InitProducerId request for the coordinator. Returns `None` for a producer that is
+/// only idempotent: it needs an id, and no coordinator.
 pub fn init(config: &BrokerConfig, asked: &InitProducerIdRequest) -> Option<Checked> {
     let refuse = |error| Some(Err(TransactionResponse::Producer(Err(error))));
     let current = match (asked.producer_id, asked.producer_epoch) {
