@@ -16,8 +16,7 @@ use crate::broker::fan_out::{FanOut, led_here};
 use crate::broker::request::Request;
 use crate::partition::api::{DataRequest, Isolation, ListOffsetsPart, ListedOffset};
 
-/// Each special negative timestamp, with the lowest version that supports it (KIP-734, 405, 1005,
-/// 1023).
+/// Each special negative timestamp, with its lowest version (KIP-734, 405, 1005, 1023).
 const NAMED: [(i64, i16); 6] = [(-1, 0), (-2, 0), (-3, 7), (-4, 8), (-5, 9), (-6, 11)];
 
 /// The replica id that consumers send.
