@@ -7,7 +7,7 @@ use crate::metadata::acls::{Acl, LITERAL, PREFIXED, WILDCARD};
 use crate::request::repeats::MENTIONS_MAX;
 
 const ANY: i8 = 1;
-/// The pattern type of a filter for all that holds for a resource of its name.
+/// The pattern type of a filter that matches every ACL which applies to the named resource.
 const MATCH: i8 = 2;
 
 /// The filters of one request, known by their places in it.
@@ -47,7 +47,8 @@ impl<'a> FilterIndex<'a> {
         index
     }
 
-    /// The places of up to [`MENTIONS_MAX`] filters that match; none only if no filter does.
+    /// Returns the positions of up to [`MENTIONS_MAX`] matching filters; empty only if none
+    /// matches.
     pub fn matching(&self, acl: &'a Acl) -> Vec<usize> {
         let own = [
             Field::Code(acl.resource_type),

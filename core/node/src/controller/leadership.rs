@@ -18,19 +18,20 @@ const FENCE: i8 = 1;
 const UNFENCE: i8 = -1;
 const IN_CONTROLLED_SHUTDOWN: i8 = 1;
 
-/// What happens to a broker.
+/// A change of a broker's state that triggers elections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// It may lead from now on.
+    /// The broker may lead from now on.
     Comes(i32),
-    /// It leaves the ISRs; what it has is whole, and it may become eligible.
+    /// The broker leaves the ISRs. Its logs are intact, so it may become an eligible leader
+    /// replica.
     Goes(i32),
-    /// It was here without having said that it went: what it had not synced may be gone, so it is
-    /// eligible nowhere.
+    /// The broker returned from an unclean shutdown. It may have lost unsynced records, so it
+    /// leaves the ISRs and the eligible leader replicas.
     CameBackLossy(i32),
 }
 
-/// The changes of the partitions that `is_concerned` picks.
+/// Applies `event` to the partitions that `is_concerned` selects, and returns their changes.
 pub fn reelect(
     cluster: Cluster<'_>,
     event: Event,
@@ -62,7 +63,7 @@ pub fn reelect(
     records
 }
 
-/// Whether a broker leads a partition that would go to a replica out of sync if it were fenced
+/// Tells whether fencing a broker would hand one of its partitions to an out-of-sync replica
 /// (`unclean.leader.election.enable`).
 pub fn is_irreplaceable(cluster: Cluster<'_>, broker: i32) -> bool {
     let candidates = Candidates::new(cluster.image).without(broker);
@@ -76,7 +77,7 @@ pub fn is_irreplaceable(cluster: Cluster<'_>, broker: i32) -> bool {
     })
 }
 
-/// A broker is fenced: its leaderships move, it leaves the ISRs, and then it is.
+/// Returns the records that move a broker's leaderships, take it out of the ISRs, then fence it.
 pub fn fence(cluster: Cluster<'_>, broker: &BrokerRegistration) -> Vec<MetadataRecord> {
     let mut records = leave_isrs(cluster, broker.id);
     records.push(BrokerRegistrationChangeRecord { fenced: FENCE, ..unchanged(broker) }.into());
@@ -96,7 +97,8 @@ pub fn unfence(cluster: Cluster<'_>, broker: &BrokerRegistration, offline: &[Uui
     records
 }
 
-/// A broker wants to stop: its leaderships move, and it gets no new ones.
+/// Returns the records that put a broker into controlled shutdown: it gives up its leaderships and
+/// gets no new ones.
 pub fn begin_controlled_shutdown(cluster: Cluster<'_>, broker: &BrokerRegistration) -> Vec<MetadataRecord> {
     let change = (!broker.in_controlled_shutdown).then(|| BrokerRegistrationChangeRecord {
         in_controlled_shutdown: IN_CONTROLLED_SHUTDOWN,
@@ -105,8 +107,8 @@ pub fn begin_controlled_shutdown(cluster: Cluster<'_>, broker: &BrokerRegistrati
     change.into_iter().map(MetadataRecord::from).chain(leave_isrs(cluster, broker.id)).collect()
 }
 
-/// A new life of a broker registers: the one before is over. `is_clean` if it is known to have
-/// synced everything.
+/// Returns the records that retire a broker's previous incarnation when a new one registers.
+/// `is_clean` means that the previous one is known to have synced everything.
 pub fn replace(cluster: Cluster<'_>, broker: i32, is_clean: bool) -> Vec<MetadataRecord> {
     if is_clean || !cluster.image.features.has_eligible_leader_replicas() {
         return leave_isrs(cluster, broker);
@@ -116,7 +118,7 @@ pub fn replace(cluster: Cluster<'_>, broker: i32, is_clean: bool) -> Vec<Metadat
     in_sync.into_iter().chain(eligible).collect()
 }
 
-/// A broker is forgotten.
+/// Returns the records that take a broker out of all ISRs and ELRs, and unregister it.
 pub fn unregister(cluster: Cluster<'_>, broker: &BrokerRegistration) -> Vec<MetadataRecord> {
     let (id, epoch) = (broker.id, broker.epoch);
     let mut records = leave_isrs(cluster, id);
@@ -146,7 +148,7 @@ pub fn directories_offline(
     records
 }
 
-/// A broker says which of its directories take no new replicas (KIP-1066).
+/// Returns the record of a broker's cordoned directories (KIP-1066); `None` if they are unchanged.
 pub fn directories_cordoned(broker: &BrokerRegistration, cordoned: &[Uuid]) -> Option<MetadataRecord> {
     let as_set = |list: &[Uuid]| -> BTreeSet<Uuid> { list.iter().copied().collect() };
     let is_known =

@@ -92,17 +92,19 @@ use crate::replicated_log::ReplicatedLog;
 pub use crate::request::ApiError;
 use crate::request::RequestContext;
 
-/// How long a leader of the quorum that stops may take to hand over, ms.
+/// The longest time that a stopping quorum leader may take to hand over, ms.
 const HAND_OVER_MS: i64 = 2_000;
-/// How long a client may wait to hear who leads instead of a broker that this node has lost sight
-/// of, ms.
+/// The longest time that a client may wait for new leaders after this node has lost contact with a
+/// broker, ms.
 const NEWS_MS: i64 = 500;
 
-/// A node's replica of the metadata log, and the decisions of the one that leads.
+/// A node's replica of the metadata log. While it leads the quorum it is the active controller.
 ///
 /// In: [`ControllerEvent`]s, such as requests, quorum traffic and finished syncs. Out: effects that
-/// answer requests, publish committed metadata, sync files and talk to other replicas. A write is
-/// acknowledged only after its records are committed.
+/// send responses, publish committed metadata, sync files and talk to other replicas. A write is
+/// acknowledged only after its records are committed. A replica that does not lead forwards its
+/// broker's requests to the active controller, and refuses those from a controller listener with
+/// `NOT_CONTROLLER`. A fatal error becomes an effect that halts the node.
 ///
 /// After [`open`], pass each event to [`MetadataReplica::handle`], perform the effects in order and
 /// send a tick at [`MetadataReplica::deadline`].
@@ -119,32 +121,33 @@ pub struct MetadataReplica<S: LogStore> {
     suspects: Suspects,
     intervals: HeartbeatIntervals,
     balancer: Balancer,
-    /// Brokers that this node has lost sight of, and until when that is news.
+    /// The brokers that this node has lost contact with, and until when clients wait for new
+    /// leaders.
     lost: SmallMap<i32, Instant>,
     /// The ids of the log directories that can be used.
     directories: Vec<Uuid>,
-    /// It began as a cluster of its own: the only voter, and the only broker.
+    /// Whether the node started as the only voter and the only broker.
     is_alone: bool,
-    /// This life of the node's own broker, once it has registered or asked to.
+    /// The incarnation id of the node's own broker, once it has registered or asked to.
     broker_incarnation_id: Option<Uuid>,
     published: MetadataImage,
     has_published: bool,
-    /// Who was said to lead.
+    /// The quorum leader's id that was published last; −1 for none.
     leader_published: i32,
     /// The `kraft.version` that was published last: its change is no record of the metadata.
     kraft_version_published: i16,
-    /// Committed since.
+    /// The records that were committed since the last image was published.
     unseen: Vec<MetadataRecord>,
-    /// The first image speaks of everything below, committed or not.
+    /// The end offset of the records in the first image, which may include uncommitted ones.
     opened_up_to: i64,
     snapshot: SnapshotPlan,
 }
 
-/// What the replica says to the other machines of its node.
+/// A message from the replica to the other machines of its node.
 #[derive(Clone, Debug)]
 pub enum ControllerNews {
     Answer(Token, ControllerResponse),
-    /// It has handed over its leadership, if it had any.
+    /// The replica has stopped, after handing over any leadership.
     Stopped,
 }
 
@@ -158,13 +161,13 @@ impl<M: From<ControllerNews>> Told for M {}
 struct SnapshotPlan {
     bytes_max: u64,
     interval_ms: i64,
-    /// If anything was written by then.
+    /// The time of the next snapshot, which is taken only if records were written by then.
     due: Instant,
 }
 
-/// Opens a node's metadata, formatting its directories if they are all empty, and takes its place
-/// in the quorum. The image is what the node starts with: a voter that is alone leads at once,
-/// registers itself, and knows all that its log holds; others know nothing yet.
+/// Opens a node's metadata, formatting its directories if they are all empty, and joins the quorum.
+/// Returns the replica and the metadata that the node starts with. A sole voter leads at once,
+/// registers itself and starts with its whole log; any other node starts with an empty image.
 pub fn open<S: LogStore>(
     cx: &mut Cx<'_, S, impl Told>,
     config: &Arc<BrokerConfig>,
@@ -172,7 +175,7 @@ pub fn open<S: LogStore>(
 ) -> Result<(MetadataReplica<S>, Arc<Published>), OpenError> {
     let Opened { quorum, effects, state, next_offset, directories } =
         quorum::open::open(cx, &mut rng, config)?;
-    // A driver that gives every life of a node the same seed still gets other ids in each.
+    // Each start gets new ids, even if the driver always passes the same seed.
     let life = u64::try_from(quorum.epoch()).unwrap_or(0).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let mut rng = Rng::from_seed(rng.next_u64().wrapping_add(life));
     let own = config.log_dirs.iter().filter_map(|directory| directories.get(directory).copied());
@@ -226,7 +229,7 @@ impl<S: LogStore> MetadataReplica<S> {
         }
     }
 
-    /// When it wants a tick.
+    /// Returns when the replica next needs a tick, if at all.
     pub fn deadline(&self) -> Option<Instant> {
         let own = [
             self.quorum_deadline,
@@ -241,18 +244,18 @@ impl<S: LogStore> MetadataReplica<S> {
         deadlines.flatten().min()
     }
 
-    /// The metadata as of the high watermark.
+    /// Returns the metadata as of the high watermark.
     pub fn image(&self) -> &MetadataImage {
         &self.published
     }
 
-    /// Whether this node began as a cluster of its own: the only voter, and the only broker, which
-    /// it registered itself.
+    /// Tells whether the node started as the only voter and the only broker, and so registered its
+    /// broker itself.
     pub fn is_alone(&self) -> bool {
         self.is_alone
     }
 
-    /// The ids of the log directories that can be used.
+    /// Returns the ids of the usable log directories.
     pub fn directories(&self) -> &[Uuid] {
         &self.directories
     }
@@ -262,7 +265,7 @@ impl<S: LogStore> MetadataReplica<S> {
         self.log.set_committed_before(end_offset);
     }
 
-    /// The replica of the metadata log.
+    /// Returns the Raft replica of the metadata log.
     pub fn quorum(&self) -> &Quorum<S> {
         self.log.quorum()
     }
@@ -373,7 +376,7 @@ impl<S: LogStore> MetadataReplica<S> {
         }
     }
 
-    /// Whether anybody is known who decides.
+    /// Tells whether this node is the active controller, or knows its address.
     fn has_leader(&self) -> bool {
         self.log.leads() || self.quorum().leader_peer().is_some()
     }
@@ -413,8 +416,8 @@ impl<S: LogStore> MetadataReplica<S> {
         self.carry_out(cx, effects.into())
     }
 
-    /// Another one decides. Who asked a controller that is not the active one is to look for that;
-    /// what was asked of a broker is passed on.
+    /// Forwards a request to the active controller, or refuses it with `NOT_CONTROLLER` if none is
+    /// known. A client of a controller listener is always refused: it has to find the active one.
     fn pass_on(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -485,7 +488,7 @@ impl<S: LogStore> MetadataReplica<S> {
         self.carry_out(cx, effects.into())
     }
 
-    /// Does what the quorum asks for, and what follows from it.
+    /// Performs the quorum's effects, and any further effects that they cause.
     fn carry_out(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -535,8 +538,8 @@ impl<S: LogStore> MetadataReplica<S> {
         Ok(())
     }
 
-    /// A controller, voter or not, tells the active one that it is there; where it is that itself,
-    /// it writes it down.
+    /// Registers this controller, voter or not, with the active one (KIP-919). The active
+    /// controller writes its own registration directly.
     fn introduce(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<(), OpenError> {
         if !self.config.process_roles.controller || !self.has_published {
             return Ok(());
@@ -565,7 +568,7 @@ impl<S: LogStore> MetadataReplica<S> {
                 self.introduction.sent(now, timeout_ms);
                 self.peers.register(now, &leader, introduction::request(record), timeout_ms);
             }
-            // It is called again when there is one.
+            // This runs again once a leader is known.
             None => self.introduction.done(),
         }
         Ok(())

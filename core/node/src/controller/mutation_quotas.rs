@@ -10,7 +10,7 @@ use crate::metadata::quotas::{ClientQuotasImage, QuotaKind, QuotaTags};
 use crate::rate::Windows;
 use crate::request::ApiError;
 
-/// Buckets above which those are looked for that are full again.
+/// The number of buckets from which full ones are evicted.
 const BUCKETS_MIN: usize = 256;
 
 /// The client that requests changes.
@@ -20,7 +20,7 @@ pub struct Asker {
     pub user: Str,
     /// `client.id`
     pub client_id: Option<Str>,
-    /// What would be too much is refused: the version of the request has a place for that.
+    /// Whether a request over the quota is refused, which depends on the request's version.
     pub is_strict: bool,
 }
 
@@ -29,38 +29,38 @@ pub struct Asker {
 pub struct MutationQuotas {
     windows: Windows,
     buckets: BTreeMap<QuotaTags, Bucket>,
-    /// With so many buckets it looks for full ones.
+    /// The number of buckets at which full ones are next evicted.
     buckets_max: usize,
 }
 
-/// Tokens, below 0 of who has taken more than there were.
+/// A client's token bucket. Its tokens are negative after the client has overdrawn it.
 #[derive(Clone, Copy, Debug)]
 struct Bucket {
     tokens: f64,
-    /// That there can be.
+    /// The bucket's capacity.
     tokens_max: f64,
     filled: Instant,
-    /// That come back in a second.
+    /// The refill rate, in tokens per second.
     rate: f64,
 }
 
-/// What one request may do.
+/// The mutation quota of one request.
 #[derive(Debug)]
 pub struct MutationQuota<'a> {
-    /// `None` without a limit.
+    /// The client's bucket; `None` without a limit.
     bucket: Option<&'a mut Bucket>,
     is_strict: bool,
     throttle_ms: i64,
 }
 
 impl MutationQuotas {
-    /// Every bucket is full.
+    /// Creates the quotas, with every client's bucket full.
     pub fn new(config: &BrokerConfig) -> Self {
         let (count, size) = (config.controller_quota_window_num, config.controller_quota_window_size_seconds);
         Self { windows: Windows::new(count, size), buckets: BTreeMap::new(), buckets_max: BUCKETS_MIN }
     }
 
-    /// What a request of `asker` may do.
+    /// Returns the quota for a request of `asker`.
     pub fn of(&mut self, now: Instant, quotas: &ClientQuotasImage, asker: &Asker) -> MutationQuota<'_> {
         let mut bucket = None;
         if quotas.is_limited(QuotaKind::ControllerMutation) {
@@ -97,9 +97,8 @@ impl Bucket {
 }
 
 impl MutationQuota<'_> {
-    /// So many partitions are to be created or deleted. Who has tokens may take more than there
-    /// are, and waits before the next; who has none is refused if it can be told so, or waits all
-    /// the longer.
+    /// Charges the creation or deletion of `partitions` partitions, which may overdraw the bucket.
+    /// With an overdrawn bucket a strict request is refused, and any other is throttled for longer.
     pub fn take(&mut self, partitions: usize) -> Result<(), ApiError> {
         let Some(bucket) = &mut self.bucket else { return Ok(()) };
         let must_wait_ms = |bucket: &Bucket| (-bucket.tokens / bucket.rate * 1_000.0 + 0.5).floor() as i64;
@@ -114,7 +113,7 @@ impl MutationQuota<'_> {
         Ok(())
     }
 
-    /// How long the client has to wait, ms.
+    /// Returns how long the client has to wait, ms.
     pub fn throttle_time_ms(&self) -> i32 {
         i32::try_from(self.throttle_ms).unwrap_or(i32::MAX)
     }

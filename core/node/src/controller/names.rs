@@ -11,7 +11,7 @@ use crate::request::ApiError;
 /// Longest name of a topic, in bytes: a directory's name has to hold it with more around it.
 const NAME_MAX: usize = 249;
 
-/// Whether a topic may have this name.
+/// Checks that `name` is a legal topic name.
 pub fn validate(name: &str) -> Result<(), ApiError> {
     let is_legal = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '.' | '_' | '-');
     let reason = match name {
@@ -28,7 +28,8 @@ pub fn validate(name: &str) -> Result<(), ApiError> {
     Err(ApiError::new(ErrorCode::InvalidTopicException, format!("Topic name is invalid: {reason}")))
 }
 
-/// Metric names turn '.' into '_': topics that differ in nothing else may not live side by side.
+/// Refuses a name that differs from an existing topic's only in '.' and '_', because their metric
+/// names would collide.
 pub fn check_collision(image: &MetadataImage, name: &str) -> Result<(), ApiError> {
     Collisions::new(image).check(name)
 }

@@ -10,15 +10,15 @@ use super::{ControllerRequest, ControllerResponse};
 use crate::coordinator::Token;
 use crate::request::RequestContext;
 
-/// How long it waits, ms.
+/// The longest time that a request waits for a controller, ms.
 const HELD_MS: i64 = 60_000;
-/// When the next controller is looked for again, ms.
+/// The pause before a request is retried, ms.
 const AGAIN_MS: i64 = 100;
 
 /// A client's request, with the version at which it came.
 pub type Ask = (RequestContext, ControllerRequest, i16);
 
-/// Those that another node decides.
+/// The client requests that were forwarded to the active controller and have no response yet.
 #[derive(Clone, Debug, Default)]
 pub struct ParkedRequests {
     /// Each request with its deadline and, if no controller took it, the time of its retry.
@@ -31,7 +31,7 @@ impl ParkedRequests {
         self.asked.or_insert_with(token, || (ask(), now.plus_ms(HELD_MS), None));
     }
 
-    /// It is answered, or decided here after all.
+    /// Drops a request that has its response, or that this node decides after all.
     pub fn forget(&mut self, token: Token) {
         self.asked.remove(&token);
     }
@@ -72,7 +72,7 @@ impl ParkedRequests {
         .collect()
     }
 
-    /// When the next request is due.
+    /// Returns when the next request is due.
     pub fn deadline(&self, has_leader: bool) -> Option<Instant> {
         self.asked.values().filter_map(|held| due_at(held, has_leader)).min()
     }

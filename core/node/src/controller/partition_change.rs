@@ -1,9 +1,19 @@
 //! [`PartitionChange`]: a partition's target state, and the record that produces it.
 //!
-//! Every change elects: a leader that can stay stays. With eligible leader replicas (KIP-966) the
-//! ISR may be empty; who left it while it was smaller than `min.insync.replicas` has every
-//! committed record, and may lead after a clean stop. The last leader is remembered in
-//! `last_known_elr` while there is none.
+//! Every change runs a leader election among the replicas whose broker is active and whose
+//! directory is online. A clean election chooses from the ISR: the preferred replica if that was
+//! asked for, else the current leader, else the first in the order of the assignment. It loses
+//! nothing, because each member of the ISR has every committed record.
+//!
+//! With eligible leader replicas (ELR, KIP-966) the ISR may become empty, and a clean election then
+//! chooses from the ELR. A replica joins the ELR when its departure leaves the ISR smaller than
+//! `min.insync.replicas`. The high watermark cannot advance from then on, so the replica still has
+//! every committed record. It leaves the ELR if it returns from an unclean shutdown.
+//!
+//! Any other election is unclean, and may lose records. If the ISR and the ELR are both empty, the
+//! last leader is elected, which `last_known_elr` remembers while there is no leader. Failing that,
+//! an unclean election takes any live replica, if it is allowed. The new leader is then alone in
+//! the ISR and marked as recovering (KIP-704).
 
 use ottla_base::tree::BTreeSet;
 use ottla_base::tree::IntoTree as _;
@@ -15,50 +25,51 @@ use super::placement;
 use crate::metadata::topics::{NO_LEADER, NO_LEADER_CHANGE};
 use crate::metadata::{MetadataImage, PartitionRegistration};
 
-/// In `leader_recovery_state`: the leader has all that was committed.
+/// The `leader_recovery_state` of a leader that was elected cleanly, or has recovered since.
 pub const RECOVERED: i8 = 0;
 /// In `leader_recovery_state`: the leader was elected uncleanly and has not said yet that it is
 /// ready (KIP-704).
 pub const RECOVERING: i8 = 1;
 
-/// How a leader is looked for.
+/// The kind of a leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Election {
-    /// The preferred replica if it is in sync.
+    /// Elects the preferred replica if it is in sync, and otherwise acts like `Online`.
     Preferred,
-    /// Any that is in sync; a leader that is stays.
+    /// Keeps the leader if it is live and in sync, or else elects a replica that is.
     Online,
-    /// The same, or else any that is alive.
+    /// Elects an in-sync replica, or else any live one, which may lose records.
     Unclean,
 }
 
-/// A change of one partition. The fields begin as the partition is.
+/// A builder for the change of one partition. The fields start as the partition's current state;
+/// edit them, then call [`PartitionChange::build`].
 #[derive(Clone, Debug)]
 pub struct PartitionChange<'a> {
     image: &'a MetadataImage,
     before: &'a PartitionRegistration,
     min_isr: usize,
     candidates: Candidates<'a>,
-    /// How a leader is looked for.
+    /// The kind of election to run.
     pub election: Election,
     /// In-sync replicas.
     pub isr: Vec<i32>,
-    /// All replicas, those on their way out at the end.
+    /// All replicas, with those that are being removed at the end.
     pub replicas: Vec<i32>,
-    /// On their way out.
+    /// The replicas that a reassignment is removing.
     pub removing: Vec<i32>,
-    /// On their way in.
+    /// The replicas that a reassignment is adding.
     pub adding: Vec<i32>,
     /// See [`RECOVERING`].
     pub leader_recovery_state: i8,
     /// A broker that may have lost records since it was in sync.
     pub lossy: Option<i32>,
-    /// The directory that a broker has put its replica into.
+    /// A broker, and the directory that it has put its replica into.
     pub directory: Option<(i32, Uuid)>,
 }
 
 impl<'a> PartitionChange<'a> {
-    /// No change yet.
+    /// Starts a change from the partition's current state.
     pub fn new(
         cluster: Cluster<'a>,
         rules: TopicRules,
@@ -81,7 +92,7 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// The record, or `None` if nothing changes.
+    /// Runs the election and returns the record of the change; `None` if nothing changes.
     pub fn build(mut self, topic_id: Uuid, partition_id: i32) -> Option<PartitionChangeRecord> {
         let (before, version) = (self.before, self.image.features.metadata_version());
         let has_elr = self.image.features.has_eligible_leader_replicas();
@@ -141,8 +152,8 @@ impl<'a> PartitionChange<'a> {
         (record != unchanged).then_some(record)
     }
 
-    /// A reassignment ends once all that it adds is in sync; one that adds less than it removes
-    /// waits for every replica that stays.
+    /// Completes a reassignment once all added replicas are in sync. One that adds fewer replicas
+    /// than it removes waits for every replica that stays.
     fn complete_reassignment(&mut self) {
         if self.removing.is_empty() && self.adding.is_empty() {
             return;
@@ -175,7 +186,7 @@ impl<'a> PartitionChange<'a> {
             .collect()
     }
 
-    /// The leader, and whether it may lack what was committed.
+    /// Returns the new leader or `NO_LEADER`, and whether the election is unclean.
     fn elect(&self, elr: &[i32], has_elr: bool) -> (i32, bool) {
         let is_valid = |replica: &i32| {
             let is_in_sync = self.isr.contains(replica) || self.isr.is_empty() && elr.contains(replica);
@@ -204,8 +215,8 @@ impl<'a> PartitionChange<'a> {
         self.candidates.accepts(self.before, *replica)
     }
 
-    /// The change of `last_known_elr` that goes with `leader` in the record: remembered when it
-    /// goes, forgotten when there is another.
+    /// Returns the new `last_known_elr` for a record with this `leader`; `None` if it is unchanged.
+    /// The last leader is stored when the partition loses it, and cleared when there is a new one.
     fn last_known_leader(&self, leader: i32) -> Option<Vec<i32>> {
         let before = self.before;
         match leader {

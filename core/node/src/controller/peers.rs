@@ -17,10 +17,10 @@ use crate::quorum::raft::rpc::{Request, Response, VERSIONS};
 use crate::quorum::raft::{Failure, Peer, QuorumEvent};
 use crate::request::{RequestContext, envelope};
 
-/// How long a look at a broker may take, ms: one that does not even refuse may be slow.
+/// The timeout of a probe of a broker, ms. A broker that does not refuse may only be slow.
 const LOOK_TIMEOUT_MS: i64 = 1_000;
 
-/// Links to them, and what was asked.
+/// The links to other nodes, and the requests in flight on them.
 #[derive(Clone, Debug)]
 pub struct Peers {
     network: Network,
@@ -31,15 +31,15 @@ pub struct Peers {
 
 #[derive(Clone, Debug)]
 enum Asked {
-    /// By the quorum, which knows it by this number.
+    /// A request of the quorum, with its correlation id.
     ByQuorum(u64, ApiKey),
-    /// That this controller is there.
+    /// This controller's registration.
     Registration,
     /// A request to this node, perhaps in an envelope, and its refusal if no answer comes.
     Forwarded(Token, Option<Wrapped>, ReadAnswer, Box<ControllerResponse>),
     /// A client's request about the quorum.
     ForwardedToQuorum(Token, ApiKey, Box<Response>),
-    /// Whether a broker is there.
+    /// A probe of the broker with this id.
     Look(i32),
 }
 
@@ -50,28 +50,28 @@ struct Wrapped {
     version: i16,
 }
 
-/// What came of a request.
+/// The outcome of a request to another node.
 #[derive(Clone, Debug)]
 pub enum Answered {
-    /// The quorum is to hear of it.
+    /// A response or a failure to pass to the quorum.
     Quorum(QuorumEvent),
     /// Whether this controller is registered.
     Registration(bool),
-    /// The active controller's answer.
+    /// The active controller's response to a forwarded request.
     Forwarded(Token, ControllerResponse),
     /// No controller is active, or the outcome is unknown.
     Refused(Token, ControllerResponse),
-    /// What a broker that was looked for did.
+    /// The result of a probe of a broker.
     Look { broker: i32, look: Look },
 }
 
-/// What a broker did that was asked for its API versions.
+/// The result of probing a broker with an ApiVersions request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Look {
     Answered,
-    /// Its system refused the connection: no process listens there.
+    /// The broker's host refused the connection: no process listens there.
     Refused,
-    /// It took the connection, and said nothing for a second.
+    /// The broker accepted the connection, but sent no response within a second.
     Silent,
     /// There was no connection, or it broke.
     Unclear,
@@ -102,7 +102,7 @@ impl Forward for Forwarding<'_> {
             (versions, sealed) = ((version, version), envelope::seal(&request, version, &context));
         }
         let wrapped = sealed.is_some().then_some(Wrapped { api: R::API_KEY, version: versions.0 });
-        // Beside the fetches, which wait for records.
+        // A separate link, because fetches block theirs while they wait for records.
         let link = (&target, Lane::Coordination);
         let id = match sealed {
             Some(envelope) => peers.network.send_on(now, link, (0, 0), envelope, timeout_ms, true),
@@ -121,8 +121,9 @@ impl Peers {
         }
     }
 
-    /// Passes a request on to the active controller. A client's keeps its version, as another may
-    /// mean something else by the same fields, and goes in an envelope (KIP-590).
+    /// Forwards a request to the active controller. A client's request goes in an envelope
+    /// (KIP-590) and keeps its version, since another version may give the same fields another
+    /// meaning.
     pub fn forward(
         &mut self,
         now: Instant,
@@ -146,16 +147,15 @@ impl Peers {
         }
     }
 
-    /// Sends a request; the answer, or that there is none, comes out of [`Peers::take_answers`].
+    /// Sends a request of the quorum. [`Peers::take_answers`] returns its response or its failure.
     pub fn send(&mut self, now: Instant, to: &Peer, correlation: u64, request: Request, timeout_ms: i64) {
         let api = request.api_key();
         let id = self.send_to_quorum(now, (to, Lane::Data), request, timeout_ms);
         self.asked.insert(id, Asked::ByQuorum(correlation, api));
     }
 
-    /// Passes on to the active controller a client's request about the quorum. Not
-    /// behind the fetches, nor they behind it: a change of the voters is answered when it is
-    /// committed, for which the leader may need the next fetch of this replica.
+    /// Forwards a client's request about the quorum to the active controller. It avoids the link of
+    /// the fetches: a voter change waits for its commit, which may need this replica's next fetch.
     pub fn forward_to_quorum(
         &mut self,
         now: Instant,
@@ -184,7 +184,7 @@ impl Peers {
         self.network.send_encoded(now, (&target, lane), versions, encode, timeout_ms)
     }
 
-    /// Tells the active controller that this one is there (KIP-919).
+    /// Sends this controller's registration to the active one (KIP-919).
     pub fn register(
         &mut self,
         now: Instant,
@@ -197,14 +197,14 @@ impl Peers {
         self.asked.insert(id, Asked::Registration);
     }
 
-    /// Looks whether a broker is there.
+    /// Probes a broker with an ApiVersions request.
     pub fn look(&mut self, now: Instant, broker: i32, target: &Target) {
         let link = (target, Lane::Data);
         let id = self.network.send_on(now, link, (0, 4), network::introduction(), LOOK_TIMEOUT_MS, true);
         self.asked.insert(id, Asked::Look(broker));
     }
 
-    /// No controller can be asked: the refusal comes out of [`Peers::take_answers`].
+    /// Queues the refusal of a request that no controller can take, for [`Peers::take_answers`].
     pub fn refuse(&mut self, token: Token, refusal: ControllerResponse) {
         self.unsent.push((token, refusal));
     }
@@ -224,37 +224,37 @@ impl Peers {
         }
     }
 
-    /// Whether [`Peers::take_answers`] has refusals to give.
+    /// Tells whether [`Peers::take_answers`] has refusals to return.
     pub fn has_refused(&self) -> bool {
         !self.unsent.is_empty()
     }
 
-    /// Something happened to a link.
+    /// Handles an event of a link.
     pub fn handle(&mut self, event: LinkEvent) {
         self.network.handle(event);
     }
 
-    /// No process listens where a link was to lead.
+    /// Records that a link's connection was refused: no process listens at its address.
     pub fn refused(&mut self, link: LinkId) {
         self.network.refused(link);
     }
 
-    /// Gives up what took too long.
+    /// Fails the requests that have timed out.
     pub fn tick(&mut self, now: Instant) {
         self.network.tick(now);
     }
 
-    /// When [`Peers::tick`] has something to do.
+    /// Returns when [`Peers::tick`] is next due.
     pub fn deadline(&self) -> Option<Instant> {
         self.network.deadline()
     }
 
-    /// What the shell is to do.
+    /// Takes the link effects for the shell to perform.
     pub fn take_effects(&mut self) -> Vec<LinkEffect> {
         self.network.take_effects()
     }
 
-    /// What was answered.
+    /// Takes the outcomes of the requests that have completed, failed or been refused.
     pub fn take_answers(&mut self) -> Vec<Answered> {
         let replies = self.network.take_replies();
         let answer = |reply: Reply| {
@@ -301,7 +301,7 @@ impl Peers {
 }
 
 impl Wrapped {
-    /// The answer that is in the envelope.
+    /// Unwraps the response in an envelope; `None` if the envelope failed or cannot be decoded.
     fn open(self, reply: &Reply) -> Option<Reply> {
         let answer: EnvelopeResponse = reply.decode().ok()?;
         let mut inner = Decoder::new(answer.response_data.filter(|_| answer.error_code == 0)?);
@@ -310,7 +310,7 @@ impl Wrapped {
     }
 }
 
-/// Nodes that were formatted with different ids would wait for each other without a word.
+/// Reports a fault if a peer has another cluster id. Such nodes would otherwise wait silently.
 pub(super) fn tell_of_another_cluster(traces: &mut Traces, config: &BrokerConfig, event: &QuorumEvent) {
     let error_code = match event {
         QuorumEvent::Response { outcome: Ok(Response::Fetch(answer)), .. } => answer.error_code,
@@ -327,7 +327,7 @@ pub(super) fn tell_of_another_cluster(traces: &mut Traces, config: &BrokerConfig
     }
 }
 
-/// The answer of another replica.
+/// Decodes another replica's response. One that cannot be decoded counts as a disconnection.
 pub(crate) fn read(
     api: ApiKey,
     version: i16,

@@ -10,7 +10,7 @@ use crate::metadata::topics::{DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED};
 use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration};
 use crate::request::ApiError;
 
-/// New partitions from index `first` on, placed by [`Racks`].
+/// Places new partitions, numbered from `first`, on brokers chosen by [`Racks`].
 pub fn place(
     image: &MetadataImage,
     rng: &mut Rng,
@@ -66,7 +66,7 @@ pub(super) fn check_cordons<'a>(
     })
 }
 
-/// The replicas that the balancer would raise a new topic to.
+/// Returns the replication factor that the balancer would raise a new topic to; 0 for none.
 pub(super) fn least_factor(image: &MetadataImage, config: &BrokerConfig, topic: &str) -> i16 {
     let goals = Goals::of(image, config);
     let usable =
@@ -79,7 +79,7 @@ pub(super) fn is_cordoned(broker: &BrokerRegistration) -> bool {
     !broker.directories.is_empty() && broker.directories.iter().all(|directory| cordoned.contains(directory))
 }
 
-/// A partition whose replicas were assigned by hand.
+/// Validates a manual assignment of replicas, and returns the new partition.
 pub fn assigned_partition(
     image: &MetadataImage,
     index: i32,
@@ -133,8 +133,8 @@ pub fn validate_manual(
     }
 }
 
-/// A new partition: the first active replica leads, the active ones are in sync. `None` if none is
-/// active.
+/// Returns a new partition whose active replicas are in sync, and the first of them leads; `None`
+/// if no replica is active.
 fn new_partition(image: &MetadataImage, index: i32, replicas: Vec<i32>) -> Option<PartitionRegistration> {
     let is_active = |id: &i32| image.broker(*id).is_some_and(BrokerRegistration::is_active);
     let isr: Vec<i32> = replicas.iter().copied().filter(is_active).collect();
@@ -143,8 +143,8 @@ fn new_partition(image: &MetadataImage, index: i32, replicas: Vec<i32>) -> Optio
     Some(PartitionRegistration { directories, replicas, isr, leader, ..PartitionRegistration::default() })
 }
 
-/// The directory for a new replica: partitions of a topic stripe over those of the broker that are
-/// not cordoned.
+/// Chooses a new replica's directory. A topic's partitions are striped over the broker's
+/// directories that are not cordoned.
 pub fn directory(image: &MetadataImage, broker: i32, index: i32) -> Uuid {
     let Some(broker) = image.broker(broker) else { return DIRECTORY_UNASSIGNED };
     if broker.directories.is_empty() {

@@ -8,10 +8,10 @@ use ottla_protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsRe
 use super::{ControllerRequest, ControllerResponse};
 use crate::coordinator::Token;
 
-/// What a block of ids is asked for under.
+/// The token of this node's own requests for a block of ids.
 pub const TOKEN: Token = Token { connection: ConnectionId::BROKER, request: u64::MAX };
 
-/// A block of ids, and who waits for the next one.
+/// A block of producer ids, and the requests that wait for the next block.
 #[derive(Clone, Debug, Default)]
 pub struct ProducerIds {
     block: std::ops::Range<i64>,
@@ -19,7 +19,7 @@ pub struct ProducerIds {
 }
 
 impl ProducerIds {
-    /// The next id; without one `token` waits for the next block.
+    /// Returns the next id. If the block is used up, queues `token` and returns `None`.
     pub fn next(&mut self, token: Token) -> Option<i64> {
         let id = self.block.next();
         if id.is_none() {
@@ -28,7 +28,7 @@ impl ProducerIds {
         id
     }
 
-    /// What to ask the active controller for: once for all who wait.
+    /// Returns the request for a new block, only for the first waiter, so that it is sent once.
     pub fn wanted(&self, broker_id: i32, broker_epoch: i64) -> Option<ControllerRequest> {
         let request = AllocateProducerIdsRequest { broker_id, broker_epoch };
         (self.waiting.len() == 1).then_some(ControllerRequest::AllocateProducerIds(request))

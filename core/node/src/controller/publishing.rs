@@ -17,7 +17,7 @@ use crate::quorum::open::load_snapshot;
 use crate::quorum::raft::QuorumEvent;
 
 impl<S: LogStore> MetadataReplica<S> {
-    /// Everything below is committed.
+    /// Replays and publishes the records below a new high watermark, and takes a snapshot if due.
     pub(super) fn committed(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -48,7 +48,8 @@ impl<S: LogStore> MetadataReplica<S> {
         self.publish_image(cx, image, delta, high_watermark);
     }
 
-    /// The metadata is as it was, and what else is published is not.
+    /// Publishes the unchanged image again, with the current leader, lost brokers and balancer
+    /// report.
     pub(super) fn publish_again(&mut self, cx: &mut Cx<'_, S, impl Told>) {
         let (image, end_offset) = (self.published.clone(), self.quorum().high_watermark());
         let end_offset = end_offset.unwrap_or(0).max(self.opened_up_to);
@@ -85,7 +86,7 @@ impl<S: LogStore> MetadataReplica<S> {
         }
     }
 
-    /// A snapshot took the place of what was replayed.
+    /// Loads and publishes a fetched snapshot, which replaces the replayed state.
     pub(super) fn snapshot_installed(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,

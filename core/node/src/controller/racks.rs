@@ -38,7 +38,7 @@ struct Stripe {
 }
 
 impl Racks {
-    /// Of brokers with their racks, some of them fenced, in an order that the generator draws.
+    /// Groups brokers, given as (id, rack, is fenced), by rack, with random starting points.
     pub fn new<'a>(rng: &mut Rng, brokers: impl Iterator<Item = (i32, Option<&'a str>, bool)>) -> Self {
         let mut by_name: SmallMap<Option<&str>, Rack> = SmallMap::new();
         for (id, rack, is_fenced) in brokers {
@@ -57,18 +57,18 @@ impl Racks {
         Self { racks, brokers: unfenced + fenced, unfenced, first, placed: 0 }
     }
 
-    /// How many brokers there are.
+    /// Returns the number of brokers, fenced or not.
     pub fn brokers(&self) -> usize {
         self.brokers
     }
 
-    /// How many may lead.
+    /// Returns the number of unfenced brokers, which may lead.
     pub fn unfenced(&self) -> usize {
         self.unfenced
     }
 
-    /// Replicas for the next partition, the leader first: none where no broker may lead, and no
-    /// more than there are brokers.
+    /// Returns the next partition's replicas, the leader first: none if all brokers are fenced, and
+    /// never more than there are brokers.
     pub fn place(&mut self, rng: &mut Rng, replicas: usize) -> Vec<i32> {
         if self.placed == self.unfenced && self.unfenced > 1 {
             self.shuffle(rng);
@@ -104,7 +104,7 @@ impl Racks {
         placed
     }
 
-    /// The next partition begins one rack and one broker further.
+    /// Moves the start of the next partition one rack and one broker further.
     fn advance(&mut self) {
         self.placed += 1;
         self.first = (self.first + 1).checked_rem(self.racks.len()).unwrap_or(0);

@@ -24,7 +24,7 @@ use super::partition_change::{Election, PartitionChange};
 use super::{ApiError, placement};
 use crate::metadata::{MetadataImage, PartitionRegistration};
 
-/// Decides about assignments of replicas.
+/// Starts or cancels reassignments. Returns the records to write and the response.
 pub fn alter_partition_reassignments(
     cluster: Cluster<'_>,
     request: &AlterPartitionReassignmentsRequest,
@@ -97,8 +97,8 @@ fn reassign(
     Ok(change.build(topic.id, index).map(MetadataRecord::from))
 }
 
-/// Those that are new are added, those that are not wanted any more removed. What the request
-/// leaves as it is may still be on its way.
+/// Sets up a reassignment to `target`: adds the new replicas and marks the others for removal.
+/// Replicas of an earlier reassignment may still be moving.
 pub(super) fn move_to(change: &mut PartitionChange<'_>, partition: &PartitionRegistration, target: &[i32]) {
     let difference = |one: &[i32], other: &[i32]| -> Vec<i32> {
         let sorted: BTreeSet<i32> = one.iter().copied().filter(|replica| !other.contains(replica)).into_set();
@@ -139,7 +139,7 @@ pub(super) fn cancel(
     Ok(true)
 }
 
-/// The number that counts while replicas move is the one after the move.
+/// Refuses a change of the replication factor. During a reassignment, the target's factor counts.
 fn check_replication_factor(partition: &PartitionRegistration, asked: usize) -> Result<(), ApiError> {
     let all: BTreeSet<i32> = partition.replicas.iter().chain(&partition.adding_replicas).copied().into_set();
     let before = all.iter().filter(|replica| !partition.removing_replicas.contains(replica)).count();

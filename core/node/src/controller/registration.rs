@@ -17,7 +17,8 @@ use crate::quorum::format::controller_endpoints;
 
 const UNFENCED: i8 = -1;
 
-/// The record of a controller that starts as the only voter, if the metadata has room for it.
+/// Returns the registration record of a controller that starts as the only voter, if
+/// `metadata.version` supports it.
 pub fn register_controller_again(
     image: &MetadataImage,
     config: &BrokerConfig,
@@ -28,10 +29,9 @@ pub fn register_controller_again(
     is_kept.then(|| register_controller(config, incarnation_id).into()).into_iter().collect()
 }
 
-/// The records by which the only broker of a cluster starts: its registration, whose epoch is the
-/// `offset` of its record, and a new leader epoch for every partition that it leads, because what
-/// it had not synced may be gone. `directories` are those that are online: while others are not, a
-/// partition that is in none of these has no leader.
+/// Returns the records with which the only broker of a cluster starts: its registration, whose
+/// epoch is the record's `offset`, and a new leader epoch for each of its partitions, because
+/// unsynced records may be lost. A partition outside the online `directories` gets no leader.
 pub fn register(
     image: &MetadataImage,
     config: &BrokerConfig,
@@ -75,7 +75,8 @@ fn lead_again(image: &MetadataImage, config: &BrokerConfig, online: &[Uuid]) -> 
     records
 }
 
-/// Kafka empties the ISR of a broker that stops, and remembers it as eligible (KIP-966).
+/// Returns the change that makes this node the leader again, if it may lead. It may be only in the
+/// ELR, because Kafka empties the ISR when its last broker stops (KIP-966).
 fn take_lead(partition: &PartitionRegistration, node_id: i32) -> Option<PartitionChangeRecord> {
     let change = PartitionChangeRecord { leader: node_id, ..PartitionChangeRecord::default() };
     if partition.leader == node_id || partition.leader == NO_LEADER && partition.isr.contains(&node_id) {
@@ -94,8 +95,8 @@ fn take_lead(partition: &PartitionRegistration, node_id: i32) -> Option<Partitio
     })
 }
 
-/// The last in-sync replica is in a directory that is offline: it stays one, or becomes eligible
-/// where there is a list of those (KIP-966).
+/// Returns the change for a partition whose directory is offline: it has no leader, and its last
+/// in-sync replica stays in the ISR, or moves to the ELR if that is enabled (KIP-966).
 fn lose_lead(
     partition: &PartitionRegistration,
     node_id: i32,
@@ -113,7 +114,7 @@ fn lose_lead(
     (partition.leader == node_id).then_some(change)
 }
 
-/// Every feature that this build supports, with its levels.
+/// Lists the features that this build supports, each with its lowest and highest level.
 fn features(config: &BrokerConfig) -> impl Iterator<Item = (Str, i16, i16)> {
     let metadata = (METADATA_VERSION, MetadataVersion::MINIMUM.level(), MetadataVersion::LATEST.level());
     let software =
@@ -121,7 +122,7 @@ fn features(config: &BrokerConfig) -> impl Iterator<Item = (Str, i16, i16)> {
     SUPPORTED.into_iter().chain([metadata]).map(|(name, min, max)| (name.into(), min, max)).chain(software)
 }
 
-/// What a controller says of itself.
+/// Builds this controller's registration record.
 pub fn register_controller(config: &BrokerConfig, incarnation_id: Uuid) -> RegisterControllerRecord {
     let protocol = |name: &str| {
         let listener = config.listeners.iter().find(|listener| listener.name == *name);
@@ -157,13 +158,13 @@ pub fn register_controller(config: &BrokerConfig, incarnation_id: Uuid) -> Regis
 pub struct Incarnation {
     /// Identifies this run of the broker.
     pub incarnation_id: Uuid,
-    /// Of the directories that can be used.
+    /// The ids of the usable log directories.
     pub directories: Vec<Uuid>,
-    /// The epoch in which it stopped cleanly; −1 if it did not.
+    /// The broker epoch of the last run if that stopped cleanly; otherwise −1.
     pub previous_epoch: i64,
 }
 
-/// What a broker asks for its place in the cluster with.
+/// Builds this broker's BrokerRegistration request.
 pub fn registration_request(
     image: &MetadataImage,
     config: &BrokerConfig,

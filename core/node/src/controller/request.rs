@@ -39,12 +39,12 @@ use crate::effect::SyncOutcome;
 use crate::quorum::raft::rpc;
 use crate::request::RequestContext;
 
-/// What can happen to the controller.
+/// An input of the controller.
 #[derive(Clone, Debug)]
 pub enum ControllerEvent {
     /// A request of a client or a broker.
     Request {
-        /// To be answered under.
+        /// The token to send the response with.
         token: Token,
         context: RequestContext,
         request: ControllerRequest,
@@ -53,30 +53,29 @@ pub enum ControllerEvent {
     },
     /// A request of another replica, or a client's about the quorum.
     Quorum {
-        /// To be answered under.
+        /// The token to send the response with.
         token: Token,
-        /// Of the API.
+        /// The API version of the request.
         version: i16,
         request: rpc::Request,
-        /// It was asked of the broker, which passes it on to the active controller.
+        /// Whether the request came to the broker, which forwards it to the active controller.
         is_of_broker: bool,
     },
     /// Something happened to a link to another replica.
     Link(LinkEvent),
-    /// The same for a link of the balancer.
+    /// An event of one of the balancer's links to brokers.
     BalancerLink(LinkEvent),
-    /// The system where a link was to lead refuses connections, as it does where no process
-    /// listens. That the link is closed follows.
+    /// A link's connection was refused, as when no process listens. The link's closing follows.
     LinkRefused(LinkId),
     /// A sync of the metadata log ended.
     Synced {
-        /// The one it was asked for under.
+        /// The token that the sync was requested with.
         token: u64,
         outcome: SyncOutcome,
     },
     /// A connection to this node is gone.
     ConnectionClosed(ConnectionId),
-    /// A broker that this one copies from has closed the link.
+    /// The broker with this id, which this node replicates from, has closed the link.
     Lost(i32),
     /// The node is to stop: a leader hands over.
     Stop,
@@ -85,8 +84,8 @@ pub enum ControllerEvent {
 }
 
 impl ControllerRequest {
-    /// Whether it may take no time at all, and asks for something: Kafka's controller looks at the
-    /// clock of these.
+    /// Tells whether a non-empty request has a timeout of zero or less. Only the APIs whose timeout
+    /// Kafka's controller enforces count.
     pub fn is_late(&self) -> bool {
         let (timeout_ms, asks) = match self {
             Self::CreateTopics(request) => (request.timeout_ms, !request.topics.is_empty()),
@@ -104,7 +103,7 @@ impl ControllerRequest {
         timeout_ms <= 0 && asks
     }
 
-    /// Whether a request over the client's quota is refused (KIP-599); earlier versions wait.
+    /// Tells whether a request over the client's quota is refused (KIP-599); earlier versions wait.
     pub fn is_strict(&self, version: Option<i16>) -> bool {
         let version = version.unwrap_or(i16::MAX);
         match self {
@@ -115,7 +114,7 @@ impl ControllerRequest {
         }
     }
 
-    /// The answer in which everything that was asked is refused, without a sentence.
+    /// Builds the response that fails every item of the request with `error`, and no error message.
     pub fn refusal(&self, error: ErrorCode) -> ControllerResponse {
         let error_code = error.code();
         match self {

@@ -16,15 +16,15 @@ use crate::config::is_loopback;
 use crate::metadata::BrokerRegistration;
 use crate::metadata::cluster::Endpoint;
 
-/// Between two attempts to connect, ms.
+/// The pause between two probes of a broker, ms.
 const NEXT_LOOK_MS: i64 = 50;
-/// Looks that may tell nothing before a suspicion is dropped.
+/// The number of inconclusive probes after which a suspicion is dropped.
 const UNCLEAR_MAX: u8 = 5;
 
 /// The brokers suspected of being gone.
 #[derive(Clone, Debug, Default)]
 pub struct Suspects {
-    /// By the connection: the broker that speaks by it, and its epoch.
+    /// The id and epoch of the broker on each connection.
     connections: SmallMap<ConnectionId, (i32, i64)>,
     suspects: SmallMap<i32, Suspect>,
 }
@@ -33,20 +33,20 @@ pub struct Suspects {
 struct Suspect {
     epoch: i64,
     has_refused: bool,
-    /// Looks that have told nothing.
+    /// The number of inconclusive probes so far.
     unclear: u8,
-    /// When to look at it; `None` while that is under way.
+    /// The time of the next probe; `None` while one is under way.
     look_at: Option<Instant>,
 }
 
 impl Suspects {
-    /// A broker sent a heartbeat, or fetched metadata, by one of its connections.
+    /// Records a broker's heartbeat or metadata fetch on a connection, and clears any suspicion.
     pub fn heard(&mut self, connection: ConnectionId, broker: i32, epoch: i64) {
         self.connections.insert(connection, (broker, epoch));
         self.suspects.remove(&broker);
     }
 
-    /// A connection closed.
+    /// Suspects the broker, if any, that used a connection which has closed.
     pub fn closed(&mut self, now: Instant, connection: ConnectionId) {
         if let Some((broker, epoch)) = self.connections.remove(&connection) {
             self.suspects.insert(broker, Suspect::new(now, epoch));
@@ -60,7 +60,7 @@ impl Suspects {
         }
     }
 
-    /// Those to be looked at now.
+    /// Returns the brokers to probe now, and marks their probes as under way.
     pub fn take_due(&mut self, now: Instant) -> Vec<i32> {
         let due = self.suspects.iter_mut().filter(|(_, suspect)| suspect.look_at.is_some_and(|at| at <= now));
         due.map(|(broker, suspect)| {
@@ -70,8 +70,8 @@ impl Suspects {
         .collect()
     }
 
-    /// What came of a look; the epoch of the broker if it is gone, or hangs: of one whose process
-    /// `may_pause` silence says nothing.
+    /// Records the result of a probe. Returns the broker's epoch if it is gone or hangs. Silence
+    /// proves nothing about a broker that `may_pause`.
     pub fn looked(&mut self, now: Instant, broker: i32, look: Look, may_pause: bool) -> Option<i64> {
         let suspect = self.suspects.get_mut(&broker)?;
         let is_open = match look {
@@ -91,12 +91,12 @@ impl Suspects {
         is_lost.then_some(suspect.epoch)
     }
 
-    /// Another node is the active controller.
+    /// Forgets all connections and suspects, when this node is not the active controller.
     pub fn forget(&mut self) {
         *self = Self::default();
     }
 
-    /// When the next suspect is to be probed.
+    /// Returns when the next suspect is to be probed.
     pub fn deadline(&self) -> Option<Instant> {
         self.suspects.values().filter_map(|suspect| suspect.look_at).min()
     }
@@ -108,9 +108,8 @@ impl Suspect {
     }
 }
 
-/// Where to look for a broker: where brokers find each other, as far as this controller's
-/// configuration says by which listener. An address that leads nowhere but to the machine itself is
-/// one only where the whole cluster is on it (`is_local`).
+/// Chooses the endpoint at which to probe a broker, preferring the inter-broker listener. A
+/// loopback address is used only if the whole cluster is on this machine (`is_local`).
 pub fn endpoint<'a>(
     broker: &'a BrokerRegistration,
     between_brokers: &str,

@@ -22,23 +22,23 @@ const UNSAFE_DOWNGRADE: i8 = 3;
 /// The first `metadata.version` whose records have eligible leader replicas (4.0-IV1).
 const ELIGIBLE_LEADERS_LEVEL: i16 = 23;
 
-/// What the quorum is, as features have to do with it.
+/// The state of the quorum that feature updates depend on.
 #[derive(Clone, Debug, Default)]
 pub struct QuorumFacts {
-    /// The level that holds.
+    /// The finalized `kraft.version`.
     pub kraft_version: i16,
     /// Ids of the controllers that vote.
     pub voters: Vec<i32>,
-    /// Why it cannot go over to the next `kraft.version`.
+    /// The reason why the quorum cannot upgrade to the next `kraft.version`, if any.
     pub upgrade_refusal: Option<String>,
 }
 
 /// The changes to write: metadata records, and a `kraft.version`, which the quorum writes itself.
 #[derive(Debug, Default)]
 pub struct FeatureChanges {
-    /// Of the metadata.
+    /// The metadata records to append.
     pub records: Vec<MetadataRecord>,
-    /// The level that the quorum goes over to.
+    /// The `kraft.version` to upgrade the quorum to, if any.
     pub kraft_version: Option<i16>,
 }
 
@@ -160,8 +160,8 @@ fn update_feature(
     Ok(FeatureChanges { records, kraft_version: None })
 }
 
-/// Why another node of the cluster could not run with a level: a feature that a node does not name
-/// it has at 0 only.
+/// Returns why another node could not run with a feature level, if any cannot. A node supports only
+/// level 0 of a feature that it does not list.
 fn unsupported(
     image: &MetadataImage,
     node_id: i32,
@@ -198,7 +198,8 @@ fn unsupported(
     })
 }
 
-/// With eligible leader replicas, `min.insync.replicas` has one value for all brokers (KIP-966).
+/// Returns the records that give `min.insync.replicas` one value for all brokers, as eligible
+/// leader replicas require (KIP-966).
 fn min_isr_of_the_cluster(cluster: Cluster<'_>) -> Vec<MetadataRecord> {
     let (image, kind) = (cluster.image, ConfigResourceType::Broker.code());
     let of = |resource_name: &Str, value: Option<Str>| {
@@ -227,7 +228,7 @@ fn range(name: &Str) -> Option<(i16, i16)> {
     SUPPORTED.iter().find(|(supported, ..)| **name == **supported).map(|(_, min, max)| (*min, *max))
 }
 
-/// A downgrade is safe when no level on the way down takes something from the metadata.
+/// Refuses a downgrade of `metadata.version` past a level that changed the metadata's records.
 fn check_downgrade(from: i16, to: i16, upgrade_type: i8) -> Result<(), ApiError> {
     /// Levels that brought new records or fields.
     const CHANGED_METADATA: [i16; 10] = [8, 11, 13, 14, 15, 17, 23, 30, 32, 33];

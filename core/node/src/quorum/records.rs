@@ -8,14 +8,14 @@ use super::METADATA_DIR;
 use super::open::OpenError;
 use crate::metadata::{MetadataState, record};
 
-/// What whole batches say.
+/// The decoded contents of whole batches.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Decoded {
     /// Metadata records with their offsets; control records are left out.
     pub records: Vec<(i64, MetadataRecord)>,
-    /// What follows the last batch.
+    /// The offset after the last batch.
     pub next_offset: i64,
-    /// Of the last batch, ms.
+    /// The largest timestamp of the last batch, ms.
     pub timestamp: i64,
 }
 
@@ -44,7 +44,7 @@ pub(crate) fn decode(bytes: &Bytes, compressors: &Compressors, offset: i64) -> R
     Ok(decoded)
 }
 
-/// Replays them; the records without their offsets.
+/// Replays the records onto `state`, and returns them without their offsets.
 pub(crate) fn replay(decoded: Decoded, state: &mut MetadataState) -> Result<Vec<MetadataRecord>, OpenError> {
     let mut records = Vec::with_capacity(decoded.records.len());
     for (offset, one) in decoded.records {

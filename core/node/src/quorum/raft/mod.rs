@@ -1,19 +1,31 @@
 //! KRaft: a replica of a replicated log, as a machine without IO (KIP-595, 630, 853, 996, 1166).
 //!
-//! [`Quorum`] keeps one log with the other voters. It is told requests, answers, completed syncs
-//! and the time, and asks for messages to be sent and files to be synced. What the records mean is
-//! no business of its own but for control records: the same machine keeps the cluster's metadata
+//! [`Quorum`] keeps one log with the other voters. It takes requests, responses, completed syncs
+//! and the time, and asks for messages to be sent and files to be synced. It interprets only
+//! control records, so the same machine keeps the cluster's metadata
 //! and may keep any other log.
 //!
-//! * `election` — who leads: pre-votes, votes, resigning.
-//! * `leader` — how far the others are, the high watermark, their fetches.
+//! * `election` — pre-votes, votes and resignation.
+//! * `leader` — the replicas' progress, the high watermark, serving fetches.
 //! * `follower` — fetching, truncating, fetching a snapshot.
 //! * `membership` — adding, removing and updating voters.
 //! * `log`, `snapshots`, `state_file` — the files on disk. `rpc` — the messages on the wire.
 //!
-//! **Durable first.** `quorum-state` is synced before anything leaves that was said after it
-//! changed: messages wait in an outbox. Records count for the high watermark once their replica has
-//! synced them: a follower does not fetch on before, a leader does not count itself.
+//! **Elections.** A voter that loses its leader first asks for pre-votes, which do not raise the
+//! epoch, so an isolated voter cannot disturb a working quorum. With a majority of them it raises
+//! the epoch and asks for votes. A voter grants one vote per epoch, and only to a candidate whose
+//! log is at least as up to date as its own: by last epoch, then by end offset. Two majorities
+//! overlap, so an epoch has at most one leader, and that leader has every committed record.
+//!
+//! **Replication.** Followers pull. A fetch names the follower's end offset and last epoch, and the
+//! leader responds with records, with the point where the two logs diverge, or with a snapshot to
+//! fetch. The high watermark is the offset that a majority of the voters has reached. It advances
+//! only once that includes a record of the leader's own epoch, because older records alone could
+//! still be replaced. A leader resigns if a majority stops fetching.
+//!
+//! **Durability.** No message leaves before the `quorum-state` that it relies on is on disk, so a
+//! restart forgets no vote. Records count for the high watermark only once their replica has synced
+//! them: a follower syncs before its next fetch, and a leader counts only its synced offset.
 
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects, clippy::unwrap_used, clippy::expect_used)]
 
@@ -61,78 +73,77 @@ use super::control::{KRAFT_VERSIONS, Voter};
 use super::quorum_state::QuorumState;
 use crate::effect::{SyncOutcome, SyncTarget};
 
-/// Identifies a request, so that the driver can route its answer.
+/// Identifies an incoming request, so that the driver can route its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(pub u64);
 
-/// What can happen to a replica.
+/// An input of a [`Quorum`].
 #[derive(Clone, Debug)]
 pub enum QuorumEvent {
     /// A request has arrived.
     Request {
-        /// To be answered.
+        /// The id to send the response to.
         from: RequestId,
-        /// Of the API.
+        /// The API version of the request.
         version: i16,
         request: Request,
     },
-    /// A request of this replica was answered, or will not be.
+    /// A request of this replica got its response, or failed.
     Response {
-        /// The request's.
+        /// The correlation id that the request was sent with.
         correlation: u64,
-        /// The answer.
+        /// The response, or the reason why there is none.
         outcome: Result<Response, Failure>,
     },
-    /// What [`QuorumEffect::Sync`] asked for.
+    /// A sync that [`QuorumEffect::Sync`] asked for has ended.
     Synced {
-        /// The effect's.
+        /// The token of the sync effect.
         token: u64,
         outcome: SyncOutcome,
     },
-    /// The state machine above has written down all that is committed below the end of this
-    /// snapshot: the whole file.
+    /// The state machine has encoded a snapshot of its committed state, for the replica to store.
     Snapshot {
         /// The end offset and epoch of the snapshot.
         id: SnapshotId,
-        /// The file.
+        /// The contents of the whole snapshot file.
         bytes: Bytes,
     },
     /// Gives up leading this epoch.
     Resign {
-        /// Nothing happens in another.
+        /// The epoch to resign from. The event is ignored in any other epoch.
         epoch: i32,
     },
     /// Stops: a leader hands over first, if that is possible in time.
     Stop {
-        /// How long it may take.
+        /// The longest time that the handover may take, ms.
         timeout_ms: i64,
     },
     /// A deadline has passed.
     Tick,
 }
 
-/// Why a request has no answer.
+/// The reason why a request got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
     /// The connection failed.
     Disconnected,
     /// No response came in time.
     TimedOut,
-    /// The other side has no version of the API that can say this.
+    /// The peer supports no API version that can carry the request.
     UnsupportedVersion,
 }
 
-/// What a replica asks for, and says.
+/// An output of a [`Quorum`]: IO for the driver, or a notification for the state machine.
 #[derive(Clone, Debug)]
 pub enum QuorumEffect<S: LogStore> {
     /// Send a request.
     Send {
         to: Peer,
-        /// To be handed back with the answer.
+        /// The correlation id, to be passed back with the response.
         correlation: u64,
         request: Request,
     },
-    /// Answer a request.
+    /// Send the response to a request.
     Reply {
         to: RequestId,
         response: Response,
@@ -140,7 +151,7 @@ pub enum QuorumEffect<S: LogStore> {
     /// Make files and directories durable.
     Sync {
         targets: Vec<SyncTarget<S>>,
-        /// To be handed back.
+        /// The token to pass back when the sync has ended.
         token: u64,
     },
     /// The leader has changed or is unknown. This replica is announced as leader only after all
@@ -149,9 +160,9 @@ pub enum QuorumEffect<S: LogStore> {
         leader_id: Option<i32>,
         epoch: i32,
     },
-    /// Everything below is committed.
+    /// The high watermark has advanced: all records below it are committed.
     HighWatermarkAdvanced {
-        /// Never goes back.
+        /// The new high watermark, which never decreases.
         high_watermark: i64,
     },
     /// A snapshot has replaced the log. The committed state now starts from it.
@@ -159,7 +170,7 @@ pub enum QuorumEffect<S: LogStore> {
         id: SnapshotId,
     },
     Stopped,
-    /// It cannot go on.
+    /// The replica hit a fatal error, and handles no more events.
     Failed {
         /// The reason to log.
         reason: String,
@@ -171,7 +182,7 @@ pub enum QuorumEffect<S: LogStore> {
 pub struct QuorumCx<'a, S: LogStore> {
     /// The clocks.
     pub now: Now,
-    /// Storage, lent.
+    /// The storage of the log, its snapshots and `quorum-state`.
     pub store: &'a mut S,
     pub effects: &'a mut Vec<QuorumEffect<S>>,
     /// The bug that is planted, if any.
@@ -192,38 +203,42 @@ pub enum QuorumError {
 /// Why nothing was appended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AppendError {
-    /// It does not lead in this epoch.
+    /// The replica is not the leader of the given epoch.
     NotLeader,
     /// The log refused.
     Log(LogError),
 }
 
-/// A replica of a replicated log.
+/// A replica of a replicated log: a voter or an observer of a KRaft quorum.
+///
+/// After [`Quorum::open`], pass each [`QuorumEvent`] to [`Quorum::handle`], perform the resulting
+/// [`QuorumEffect`]s in order, and send a tick at [`Quorum::deadline`]. The leader writes with
+/// [`Quorum::append`]; a record is committed once the high watermark has passed it.
 #[derive(Clone, Debug)]
 pub struct Quorum<S: LogStore> {
     config: Arc<QuorumConfig>,
     rng: Rng,
     role: Role,
     epoch: i32,
-    /// Whom it voted for in this epoch.
+    /// The candidate that this replica voted for in the current epoch.
     voted: Option<ReplicaKey>,
-    /// Known to be committed; `None` before anybody has said.
+    /// The offset below which all records are committed; `None` until it is known.
     high_watermark: Option<i64>,
-    /// Known to have been committed before this start.
+    /// The offset below which the log is known to have been committed before this start.
     committed_before: i64,
     log: QuorumLog<S>,
     state_file: StateFile,
     links: Links,
     /// Voters to whom the last connection failed.
     unreached: SmallSet<i32>,
-    /// A snapshot on its way from the leader.
+    /// The snapshot that is being fetched from the leader.
     download: Option<Download<S::File>>,
-    /// A snapshot on its way to the disk.
+    /// The snapshot that is being made durable.
     writing: Option<Writing<S::File>>,
-    /// What may leave once `quorum-state` has come so far.
+    /// Outgoing messages, each with the number of the `quorum-state` write that it waits for.
     outbox: VecDeque<(u64, Outgoing)>,
     next_token: u64,
-    /// Who was said to lead last.
+    /// The epoch and the leader that were last reported to the state machine.
     told: (i32, Option<i32>),
     stopping: Option<Instant>,
     has_ended: bool,
@@ -277,7 +292,7 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// When it wants to be woken.
+    /// Returns when the replica next needs a tick, if at all.
     pub fn deadline(&self, now: Instant) -> Option<Instant> {
         if self.has_ended {
             return None;
@@ -291,8 +306,8 @@ impl<S: LogStore> Quorum<S> {
             .min()
     }
 
-    /// Appends one batch of records as the leader of `epoch`: the offset of its first. It is
-    /// committed once the high watermark says so.
+    /// Appends one batch as the leader of `epoch`, and returns its base offset. The batch is
+    /// committed once the high watermark has passed it.
     pub fn append(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
@@ -312,7 +327,7 @@ impl<S: LogStore> Quorum<S> {
         Ok(base_offset)
     }
 
-    /// Committed batches from `offset` on, at least one if there is one.
+    /// Reads committed batches from `offset` on. Returns at least one, if there is any.
     pub fn read_committed(&mut self, store: &mut S, offset: i64, max_bytes: u64) -> Result<Bytes, LogError> {
         if self.high_watermark.is_none_or(|high_watermark| offset >= high_watermark) {
             return Ok(Bytes::new());
@@ -320,7 +335,7 @@ impl<S: LogStore> Quorum<S> {
         self.log.read(store, offset, max_bytes, FetchIsolation::HighWatermark)
     }
 
-    /// Batches from `offset` on, committed or not, at least one if there is one.
+    /// Reads batches from `offset` on, committed or not. Returns at least one, if there is any.
     pub fn read(&mut self, store: &mut S, offset: i64, max_bytes: u64) -> Result<Bytes, LogError> {
         self.log.read(store, offset, max_bytes, FetchIsolation::LogEnd)
     }
@@ -329,28 +344,28 @@ impl<S: LogStore> Quorum<S> {
         &self.config
     }
 
-    /// The epoch it is in.
+    /// Returns the replica's current epoch.
     pub fn epoch(&self) -> i32 {
         self.epoch
     }
 
-    /// Whom it voted for in this epoch.
+    /// Returns the candidate that this replica voted for in the current epoch, if any.
     pub fn voted(&self) -> Option<ReplicaKey> {
         self.voted
     }
 
-    /// Who leads, as far as it knows.
+    /// Returns the id of the current epoch's leader, if it is known.
     pub fn leader_id(&self) -> Option<i32> {
         self.role.leader_id(self.config.node_id)
     }
 
-    /// Where the leader is reached, if that is known and another one.
+    /// Returns the leader's address; `None` if it is unknown, or this replica is the leader.
     pub fn leader_peer(&self) -> Option<Peer> {
         let leader_id = self.leader_id().filter(|id| *id != self.config.node_id)?;
         Peer::leader(leader_id, self.role.leader_endpoints()?, &self.config)
     }
 
-    /// Where the epoch that it leads began; `None` if it does not lead.
+    /// Returns the first offset of the current epoch; `None` if this replica is not the leader.
     pub fn epoch_start_offset(&self) -> Option<i64> {
         match &self.role {
             Role::Leader(leader) => Some(leader.epoch_start_offset),
@@ -358,22 +373,23 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Whether it leads, and everything from before its epoch is committed.
+    /// Tells whether this replica leads, and all records of earlier epochs are committed.
     pub fn has_claimed(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.has_claimed)
     }
 
-    /// Whether what it has to remember about epochs, votes and leaders is on its disk.
+    /// Tells whether the current epoch, vote and leader are durable in `quorum-state`.
     pub fn is_remembered(&self) -> bool {
         self.state_file.is_durable()
     }
 
-    /// Everything below is committed; `None` before it has heard.
+    /// Returns the offset below which all records are committed; `None` until it is known.
     pub fn high_watermark(&self) -> Option<i64> {
         self.high_watermark
     }
 
-    /// The log was committed up to here before this start: no leader may have it cut.
+    /// Records that the log was committed up to `end_offset` before this start. The replica fails
+    /// rather than truncate below that offset.
     pub(crate) fn set_committed_before(&mut self, end_offset: i64) {
         self.committed_before = end_offset;
     }
@@ -382,27 +398,27 @@ impl<S: LogStore> Quorum<S> {
         &self.log
     }
 
-    /// What it is at the moment.
+    /// Returns the replica's current role.
     pub fn role(&self) -> RoleName {
         self.role.name()
     }
 
-    /// The latest voter set, committed or not.
+    /// Returns the latest voter set, committed or not.
     pub fn voters(&self) -> &VoterSet {
         self.log.voters().last()
     }
 
-    /// The finalized `kraft.version`.
+    /// Returns the finalized `kraft.version`.
     pub fn kraft_version(&self) -> i16 {
         self.log.voters().kraft_version()
     }
 
-    /// Whether it votes.
+    /// Tells whether this replica is in the latest voter set.
     pub fn is_voter(&self) -> bool {
         self.voters().is_voter(self.key())
     }
 
-    /// What the others know it by.
+    /// Returns this replica's node id and directory id.
     pub fn key(&self) -> ReplicaKey {
         ReplicaKey { id: self.config.node_id, directory_id: self.config.directory_id }
     }
@@ -507,7 +523,8 @@ impl<S: LogStore> Quorum<S> {
         Ok(())
     }
 
-    /// Whether the answer was of use; after one that was not its sender is left alone for a moment.
+    /// Handles a response or a failed request. Returns false if the next request to the peer has to
+    /// wait for the retry backoff.
     fn handle_response(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
@@ -538,7 +555,7 @@ impl<S: LogStore> Quorum<S> {
                 self.handle_api_versions(cx, peer, Some(&response))?;
                 Ok(true)
             }
-            // The leader has said what it thinks of it; whether it has come true the log will say.
+            // The log will show whether the voter change took effect.
             Ok(Response::AddRaftVoter(_) | Response::RemoveRaftVoter(_)) => Ok(true),
             Ok(Response::DescribeQuorum(_)) => Ok(false),
             Err(failure) => {
@@ -556,8 +573,8 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// What every answer is looked at for: `Some` if that was all there is to it, true if it was of
-    /// use.
+    /// Handles the error and the leader that every response carries. Returns `None` if the caller
+    /// has to handle the rest, and otherwise whether the peer may be asked again without a backoff.
     fn handle_answer(&mut self, cx: &mut QuorumCx<'_, S>, answer: &Answer) -> Option<bool> {
         let Answer { error, leader } = answer;
         let mut leader = leader.clone();
@@ -610,7 +627,7 @@ impl<S: LogStore> Quorum<S> {
             Some(id) if !leader.endpoints.is_empty() && is_news => {
                 self.become_follower(cx, leader.epoch, id, leader.endpoints.clone());
             }
-            // Without its address it cannot be followed.
+            // A leader without a known address cannot be followed.
             leader_id if is_newer => self.become_unattached(cx, leader.epoch, leader_id),
             _ => {}
         }
@@ -638,7 +655,8 @@ impl<S: LogStore> Quorum<S> {
         Ok(())
     }
 
-    /// Writes down what must not be forgotten.
+    /// Schedules a write of `quorum-state` if the epoch, the vote or the leader has changed, and
+    /// makes the new messages in the outbox wait for it.
     fn remember(&mut self) {
         let leader_id = self.leader_id().unwrap_or(-1);
         let voted = self.voted.unwrap_or(ReplicaKey { id: -1, ..ReplicaKey::default() });
@@ -649,7 +667,7 @@ impl<S: LogStore> Quorum<S> {
             voted_directory_id: voted.directory_id,
         };
         self.state_file.write(state, self.log.voters());
-        // Nothing of before the change waits for it.
+        // Messages of earlier polls keep waiting for their own write only.
         let number = self.state_file.number();
         for (waits_for, _) in self.outbox.iter_mut().filter(|(waits_for, _)| *waits_for == u64::MAX) {
             *waits_for = number;
@@ -718,7 +736,7 @@ impl<S: LogStore> Quorum<S> {
         self.outbox.push_back((u64::MAX, Outgoing::Reply(to, response)));
     }
 
-    /// Lets out what waits for nothing any more.
+    /// Sends the messages in the outbox whose `quorum-state` write is durable.
     fn release(&mut self, cx: &mut QuorumCx<'_, S>) {
         let durable = self.state_file.durable();
         while let Some((_, outgoing)) = self.outbox.pop_front_if(|(waits_for, _)| *waits_for <= durable) {

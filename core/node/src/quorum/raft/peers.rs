@@ -1,4 +1,4 @@
-//! Requests on their way: one at a time to each peer, with a timeout, and a pause after a failure.
+//! Requests in flight: one at a time to each peer, with a timeout, and a backoff after a failure.
 
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
@@ -18,14 +18,14 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// The one with this id at the address that the listener has.
+    /// Returns the peer at its endpoint for `listener`; `None` if it has no such endpoint.
     pub fn at(id: i32, endpoints: &Endpoints, listener: &Str) -> Option<Self> {
         let (_, host, port) = endpoints.iter().find(|(name, ..)| name == listener)?;
         Some(Self { id, host: host.clone(), port: *port })
     }
 
-    /// The same of a leader. A lone controller on every interface knows no name of its own and says
-    /// `localhost`: from another machine that is the bootstrap server with its port.
+    /// Returns the peer for a leader. A lone controller that is bound to every interface advertises
+    /// `localhost`, so the host of the one bootstrap server with the same port is used instead.
     pub(super) fn leader(id: i32, endpoints: &Endpoints, config: &QuorumConfig) -> Option<Self> {
         let told = Self::at(id, endpoints, &config.listener)?;
         let is_nameless = |host: &str| is_loopback(host) || is_wildcard(host);
@@ -64,12 +64,12 @@ impl Links {
         self.by_id.clear();
     }
 
-    /// Nothing is on its way to this one any more.
+    /// Forgets a peer's request in flight, or its backoff.
     pub fn reset(&mut self, id: i32) {
         self.by_id.remove(&id);
     }
 
-    /// A request may be sent.
+    /// Tells whether a request may be sent to a peer now.
     pub fn is_ready(&self, id: i32, now: Instant) -> bool {
         match self.by_id.get(&id) {
             None => true,
@@ -77,22 +77,22 @@ impl Links {
         }
     }
 
-    /// It has not answered in time.
+    /// Tells whether the request in flight to a peer has timed out.
     pub fn has_timed_out(&self, id: i32, now: Instant) -> bool {
         matches!(self.by_id.get(&id), Some(Link::Waiting { until, .. }) if *until <= now)
     }
 
-    /// It failed a moment ago.
+    /// Tells whether a peer is in its backoff after a failure.
     pub fn is_backing_off(&self, id: i32, now: Instant) -> bool {
         matches!(self.by_id.get(&id), Some(Link::BackingOff { until }) if *until > now)
     }
 
-    /// Whether any request still awaits its response.
+    /// Tells whether any request still awaits its response.
     pub fn any_in_flight(&self, now: Instant) -> bool {
         self.by_id.values().any(|link| matches!(link, Link::Waiting { until, .. } if *until > now))
     }
 
-    /// A request is sent: its number.
+    /// Records a request as in flight, and returns its correlation id.
     pub fn sent(&mut self, id: i32, now: Instant) -> u64 {
         self.next_correlation = self.next_correlation.saturating_add(1);
         let until = now.plus_ms(self.request_timeout_ms);
@@ -100,14 +100,14 @@ impl Links {
         self.next_correlation
     }
 
-    /// The peer that owes the response to this request. `None` after the timeout, because another
-    /// peer may have been asked the same.
+    /// Returns the peer that owes the response to this request. Returns `None` after the timeout,
+    /// because the request may have been sent to another peer since.
     pub fn expected_from(&self, correlation: u64, now: Instant) -> Option<i32> {
         let is_it = |link: &Link| matches!(link, Link::Waiting { correlation: sent, until } if *sent == correlation && *until > now);
         self.by_id.iter().find(|(_, link)| is_it(link)).map(|(id, _)| *id)
     }
 
-    /// It was answered; after a failure the peer is left alone for a moment.
+    /// Completes a request. Starts the peer's backoff unless `well` is true.
     pub fn answered(&mut self, correlation: u64, well: bool, now: Instant) {
         let Some(id) = self.expected_from(correlation, now) else { return };
         if well {
@@ -117,12 +117,12 @@ impl Links {
         }
     }
 
-    /// Forgets pauses that are over.
+    /// Forgets backoffs that are over.
     pub fn tick(&mut self, now: Instant) {
         self.by_id.retain(|_, link| !matches!(link, Link::BackingOff { until } if *until <= now));
     }
 
-    /// When something will have changed by itself.
+    /// Returns when the next request times out or the next backoff ends.
     pub fn deadline(&self, now: Instant) -> Option<Instant> {
         let until = self.by_id.values().map(|link| match link {
             Link::Waiting { until, .. } | Link::BackingOff { until } => *until,

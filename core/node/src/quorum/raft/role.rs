@@ -8,18 +8,18 @@ use super::leader::Leader;
 use super::voters::{ReplicaKey, VoterSet, majority};
 use crate::quorum::control::Endpoints;
 
-/// The role, by name.
+/// A replica's role, without the role's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RoleName {
     /// Knows no leader that it could follow.
     Unattached,
-    /// Asks whether it would be elected.
+    /// Asks for pre-votes, without raising the epoch (KIP-996).
     Prospective,
     /// Stands for election.
     Candidate,
-    /// Leads.
+    /// Leads the current epoch.
     Leader,
-    /// Follows.
+    /// Fetches from the leader of the current epoch.
     Follower,
     /// Led in this epoch, and does no longer.
     Resigned,
@@ -37,7 +37,7 @@ pub(super) enum Role {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Unattached {
-    /// Known by id only.
+    /// The epoch's leader, if its id is known but its address is not.
     pub leader_id: Option<i32>,
     /// When to ask for votes.
     pub election_at: Instant,
@@ -45,7 +45,7 @@ pub(super) struct Unattached {
 
 #[derive(Clone, Debug)]
 pub(super) struct Prospective {
-    /// The leader it followed, to be followed again if the others still do.
+    /// The previous leader, which is followed again if the pre-vote is lost.
     pub leader: Option<(i32, Endpoints)>,
     pub election: Election,
     pub timeout_at: Instant,
@@ -61,31 +61,31 @@ pub(super) struct Candidate {
 pub(super) struct Follower {
     pub leader_id: i32,
     pub endpoints: Endpoints,
-    /// When it gives the leader up.
+    /// The time at which the leader is given up, unless a fetch succeeds first.
     pub fetch_timeout_at: Instant,
-    /// It has heard from the leader itself.
+    /// Whether a fetch from this leader has succeeded.
     pub has_fetched: bool,
-    /// How often the connection to it has failed since.
+    /// The number of failed connections to the leader since the last successful fetch.
     pub refusals: u8,
-    /// Its process is gone: when it is this voter's turn to stand for election.
+    /// The time of this voter's turn to stand for election, once the leader seems to be gone.
     pub stands_at: Option<Instant>,
-    /// It has told the leader about itself, which is asked for where the log does not say it
-    /// (before `kraft.version` 1).
+    /// Whether the leader has accepted this voter's UpdateRaftVoter request. It matters before
+    /// `kraft.version` 1, when the log holds no voter set.
     pub has_told: bool,
-    /// When to see whether what the voters know of it is still right.
+    /// The time of the next check that this replica's entry in the voter set is up to date.
     pub update_voter_at: Instant,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct Resigned {
-    /// Who has not heard of it.
+    /// The voters that have not acknowledged the EndQuorumEpoch request.
     pub unacknowledged: SmallSet<i32>,
-    /// Who had best come next.
+    /// The preferred successors, the best first.
     pub preferred: Vec<ReplicaKey>,
     pub timeout_at: Instant,
 }
 
-/// Votes as they come in.
+/// The tally of a vote or a pre-vote.
 #[derive(Clone, Debug)]
 pub(super) struct Election {
     voters: Vec<i32>,
@@ -94,7 +94,7 @@ pub(super) struct Election {
 }
 
 impl Election {
-    /// One in which the candidate has its own vote, if it is among the voters.
+    /// Starts a tally with the candidate's own vote, if it is among the voters.
     pub fn new(voters: &VoterSet, own: i32) -> Self {
         let mut election = Self { voters: voters.ids(), granted: SmallSet::new(), rejected: SmallSet::new() };
         election.record(own, true);
@@ -116,7 +116,7 @@ impl Election {
         self.granted.len() >= majority(self.voters.len())
     }
 
-    /// It can no longer be won.
+    /// Tells whether so many voters have rejected the candidate that it can no longer win.
     pub fn is_rejected(&self) -> bool {
         self.voters.len().saturating_sub(self.rejected.len()) < majority(self.voters.len())
     }

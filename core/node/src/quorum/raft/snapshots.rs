@@ -1,5 +1,5 @@
-//! Snapshots on their way to the disk: synced under another name, then named, then the directory
-//! synced. What they make superfluous goes after that.
+//! Makes snapshots durable: syncs the temporary file, renames it, then syncs the directory. Older
+//! snapshots and segments are deleted only after that.
 
 use std::io::IoSlice;
 
@@ -21,20 +21,20 @@ pub(super) struct Writing<F> {
     step: Step,
 }
 
-/// What becomes of it.
+/// The origin of a snapshot, which decides what happens once it is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// The state machine above wrote it.
+    /// A snapshot that this node's state machine made.
     Own,
-    /// It takes the place of the log.
+    /// A snapshot from the leader, which replaces the log.
     Fetched,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// Its bytes are to be synced; the sync that does.
+    /// The file has to be synced. Holds the token once the sync is under way.
     Bytes(Option<u64>),
-    /// It has its name, and the directory is to be synced.
+    /// The file is renamed, and its directory has to be synced.
     Name(Option<u64>),
 }
 
@@ -45,18 +45,18 @@ impl<F> Writing<F> {
 }
 
 impl<S: LogStore> Quorum<S> {
-    /// A snapshot is about to take the place of the log.
+    /// Tells whether a fetched snapshot is about to replace the log.
     pub(super) fn is_installing(&self) -> bool {
         self.writing.as_ref().is_some_and(|writing| writing.purpose == Purpose::Fetched)
     }
 
-    /// Whether a snapshot of its own would be taken: one at a time.
+    /// Tells whether a new snapshot would be accepted: no other is being fetched or written.
     pub fn may_snapshot(&self) -> bool {
         self.writing.is_none() && self.download.is_none()
     }
 
-    /// Writes what the state machine above has made. Of something that is not committed, or older
-    /// than what there is, nothing comes.
+    /// Starts writing a snapshot that the state machine made. Ignores one that is not committed, or
+    /// not newer than the newest.
     pub(super) fn write_snapshot(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
@@ -81,7 +81,7 @@ impl<S: LogStore> Quorum<S> {
         let file = cx.store.create(&path).map_err(failed)?;
         match cx.store.append(&file, &[IoSlice::new(bytes)]) {
             Ok(()) => self.writing = Some(Writing::new(id, file, Purpose::Own)),
-            // The log has it all.
+            // The snapshot can be skipped: the log still has all its records.
             Err(StoreError::NoSpace) => _ = cx.store.remove(&path),
             Err(error) => return Err(failed(error)),
         }
@@ -136,7 +136,7 @@ impl<S: LogStore> Quorum<S> {
         }
         let is_ahead = (id.epoch, id.end_offset) > (self.log.last_epoch(), self.log.end_offset());
         if !is_ahead || matches!(self.role, Role::Leader(_)) {
-            // It caught up by other ways meanwhile.
+            // The replica has caught up in the meantime, so the snapshot is not needed.
             let path = join(&self.config.dir, &id.file_name());
             return cx.store.remove(&path).map_err(|error| QuorumError::Store(path, error));
         }

@@ -14,12 +14,12 @@ use crate::quorum::quorum_state::{FILE, QuorumState};
 
 const TEMPORARY_SUFFIX: &str = ".tmp";
 
-/// The file, and how far it has come.
+/// The writer of `quorum-state`. It numbers the writes and tracks which are durable.
 #[derive(Clone, Debug)]
 pub(super) struct StateFile {
     path: String,
     directories: Vec<String>,
-    /// What it is to say, and how often that has changed.
+    /// The latest state to write, with the number of its write.
     wanted: Option<(u64, QuorumState)>,
     /// The ids of the voters while they are static.
     static_voters: Vec<i32>,
@@ -36,7 +36,7 @@ enum Step {
         token: u64,
         number: u64,
     },
-    /// It has its name, and the directory is being synced.
+    /// The file is renamed, and its directory is being synced.
     Renamed {
         token: Option<u64>,
         number: u64,
@@ -44,7 +44,7 @@ enum Step {
 }
 
 impl StateFile {
-    /// Reads it. `None` if there is none.
+    /// Reads `quorum-state`. Returns the writer, and the stored state if the file exists.
     pub fn open<S: LogStore>(
         store: &mut S,
         config: &QuorumConfig,
@@ -96,28 +96,28 @@ impl StateFile {
         self.static_voters = if voters.kraft_version() == 0 { voters.last().ids() } else { Vec::new() };
     }
 
-    /// What was said last: something that depends on it goes out once [`StateFile::durable`] has
-    /// come so far.
+    /// Returns the number of the latest write. A message that relies on that write leaves once
+    /// [`StateFile::durable`] has reached the number.
     pub fn number(&self) -> u64 {
         self.number
     }
 
-    /// How far it is durable.
+    /// Returns the number of the latest write that is durable.
     pub fn durable(&self) -> u64 {
         self.durable
     }
 
-    /// Whether nothing waits for it.
+    /// Tells whether the latest write is durable.
     pub fn is_durable(&self) -> bool {
         self.durable >= self.number
     }
 
-    /// A planted bug takes what was written for durable.
+    /// Marks the latest write as durable without a sync. Only a planted bug calls it.
     pub fn pretend(&mut self) {
         self.durable = self.number;
     }
 
-    /// The next thing to sync, if it is time for one.
+    /// Takes the next step of a pending write, and returns the files or directories to sync for it.
     pub fn plan_sync<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -148,7 +148,7 @@ impl StateFile {
         }
     }
 
-    /// A sync has ended well. True if it was this file's.
+    /// Handles a successful sync. Returns true if the token was this file's.
     pub fn synced<S: LogStore>(&mut self, store: &mut S, token: u64) -> Result<bool, QuorumError> {
         match self.step {
             Step::Syncing { token: waiting, number } if waiting == token => {

@@ -11,7 +11,7 @@ use crate::quorum::control::{Endpoints, Voter};
 pub struct ReplicaKey {
     /// `node.id`; negative for a client that is no replica.
     pub id: i32,
-    /// Zero where it is not known.
+    /// The id of the log's directory; zero if it is unknown.
     pub directory_id: Uuid,
 }
 
@@ -20,22 +20,22 @@ pub struct ReplicaKey {
 pub struct VoterSet(SmallMap<i32, Voter>);
 
 impl VoterSet {
-    /// Of two voters with one id the last one counts.
+    /// Builds a set. If two voters have the same id, the last one is kept.
     pub fn new(voters: impl IntoIterator<Item = Voter>) -> Self {
         Self(voters.into_iter().map(|voter| (voter.id, voter)).collect())
     }
 
-    /// By id.
+    /// Iterates over the voters in the order of their ids.
     pub fn iter(&self) -> impl Iterator<Item = &Voter> {
         self.0.values()
     }
 
-    /// As a record lists them.
+    /// Returns the voters in the order of their ids, as a record lists them.
     pub fn to_vec(&self) -> Vec<Voter> {
         self.iter().cloned().collect()
     }
 
-    /// Rising.
+    /// Returns the voters' ids in ascending order.
     pub fn ids(&self) -> Vec<i32> {
         self.0.keys().copied().collect()
     }
@@ -48,50 +48,49 @@ impl VoterSet {
         self.0.is_empty()
     }
 
-    /// The voter with an id.
     pub fn get(&self, id: i32) -> Option<&Voter> {
         self.0.get(&id)
     }
 
-    /// Whether this replica votes. A voter with an unknown directory matches by id alone.
+    /// Tells whether a replica is a voter. A voter with an unknown directory matches by id alone.
     pub fn is_voter(&self, key: ReplicaKey) -> bool {
         self.get(key.id).is_some_and(|voter| key_of(voter).stands_for(key))
     }
 
-    /// Whether this replica votes and no other does.
+    /// Tells whether a replica is the only voter.
     pub fn is_only_voter(&self, key: ReplicaKey) -> bool {
         self.len() == 1 && self.is_voter(key)
     }
 
-    /// Voters that decide together.
+    /// Returns the number of voters that form a majority.
     pub fn majority(&self) -> usize {
         majority(self.len())
     }
 
-    /// The listeners of a voter; none if it is none.
+    /// Returns a voter's listeners; an empty list if `id` is not a voter.
     pub fn endpoints(&self, id: i32) -> Endpoints {
         self.get(id).map(|voter| voter.endpoints.clone()).unwrap_or_default()
     }
 
-    /// Where a voter is reached.
+    /// Returns a voter's address for `listener`, if it has one.
     pub fn peer(&self, id: i32, listener: &Str) -> Option<Peer> {
         Peer::at(id, &self.get(id)?.endpoints, listener)
     }
 
-    /// With one more; `None` if its id votes already.
+    /// Returns the set with this voter added; `None` if its id is in the set already.
     pub fn with(&self, voter: Voter) -> Option<Self> {
         let mut voters = self.0.clone();
         voters.insert(voter.id, voter).is_none().then_some(Self(voters))
     }
 
-    /// The set without this voter; `None` if it is not a voter, or is the last one.
+    /// Returns the set without this voter; `None` if it is not a voter, or is the last one.
     pub fn without(&self, key: ReplicaKey) -> Option<Self> {
         let mut voters = self.0.clone();
         let removed = voters.remove(&key.id).is_some_and(|voter| key_of(&voter) == key);
         (removed && !voters.is_empty()).then_some(Self(voters))
     }
 
-    /// The set with this voter's entry replaced; `None` if it is not a voter.
+    /// Returns the set with this voter's entry replaced; `None` if it is not a voter.
     pub fn updated(&self, voter: Voter) -> Option<Self> {
         self.is_voter(key_of(&voter)).then(|| {
             let mut voters = self.0.clone();
@@ -100,42 +99,43 @@ impl VoterSet {
         })
     }
 
-    /// With what a voter says about itself whose directory is not known; `None` if its id does not
-    /// vote.
+    /// Returns the set with the entry of this voter's id replaced, whatever its directory; `None`
+    /// if the id is not in the set.
     pub fn updated_by_id(&self, voter: Voter) -> Option<Self> {
         let mut voters = self.0.clone();
         voters.insert(voter.id, voter).is_some().then_some(Self(voters))
     }
 
-    /// As they are while they have not said what they support.
+    /// Returns the set with each voter supporting only `kraft.version` 0, as is assumed until the
+    /// voter reports its range.
     pub fn unheard(&self) -> Self {
         Self::new(self.iter().map(|voter| Voter { kraft_versions: (0, 0), ..voter.clone() }))
     }
 
-    /// Whether all of them support a `kraft.version`.
+    /// Tells whether all voters support a `kraft.version`.
     pub fn support(&self, version: i16) -> bool {
         self.iter().all(|voter| (voter.kraft_versions.0..=voter.kraft_versions.1).contains(&version))
     }
 
-    /// Whether a voter of it says something else about itself now.
+    /// Tells whether `voter` is in the set with an entry that differs from it.
     pub fn is_outdated(&self, voter: &Voter) -> bool {
         self.is_voter(key_of(voter)) && self.get(voter.id) != Some(voter)
     }
 }
 
 impl ReplicaKey {
-    /// Whether a replica that is known by this key can be the other one.
+    /// Tells whether this key matches `other`. If this key has no directory id, the node id
+    /// decides.
     pub fn stands_for(self, other: Self) -> bool {
         self.id == other.id && (self.directory_id.is_zero() || self.directory_id == other.directory_id)
     }
 }
 
-/// The key of a voter.
 pub fn key_of(voter: &Voter) -> ReplicaKey {
     ReplicaKey { id: voter.id, directory_id: voter.directory_id }
 }
 
-/// More than half of so many.
+/// Returns the smallest number that is more than half of `count`.
 pub fn majority(count: usize) -> usize {
     count.saturating_div(2).saturating_add(1)
 }
@@ -150,69 +150,70 @@ pub struct VoterHistory {
 }
 
 impl VoterHistory {
-    /// Before the log is read.
+    /// Creates an empty history, in which the configured voters apply.
     pub fn new(configured: VoterSet) -> Self {
         Self { configured, ..Self::default() }
     }
 
-    /// The latest voter set.
+    /// Returns the latest voter set.
     pub fn last(&self) -> &VoterSet {
         self.voters.values().next_back().unwrap_or(&self.configured)
     }
 
-    /// Whether any of the sets has this id.
+    /// Tells whether any voter set in the history has this id.
     pub(super) fn has_named(&self, id: i32) -> bool {
         self.voters.values().chain([self.last()]).any(|voters| voters.get(id).is_some())
     }
 
-    /// Where that is said; −1 in the snapshot that a node is formatted with.
+    /// Returns the offset of the latest voter set: −1 for that of the snapshot which formatting
+    /// wrote, `None` if the log has no voter set.
     pub fn last_offset(&self) -> Option<i64> {
         self.voters.keys().next_back().copied()
     }
 
-    /// Where the voters are named at `offset` or later.
+    /// Returns the offsets of the voter sets at or after `offset`.
     pub fn offsets_from(&self, offset: i64) -> impl Iterator<Item = i64> {
         self.voters.keys().copied().filter(move |own| *own >= offset)
     }
 
-    /// Who voted when the log ended before `end_offset`, if the log says so.
+    /// Returns the last voter set below `end_offset`, if the log has one.
     pub fn before(&self, end_offset: i64) -> Option<&VoterSet> {
         self.voters.last_before(&end_offset).map(|(_, voters)| voters)
     }
 
-    /// The `kraft.version` that holds.
+    /// Returns the latest `kraft.version`.
     pub fn kraft_version(&self) -> i16 {
         self.kraft_versions.values().next_back().copied().unwrap_or(0)
     }
 
-    /// The `kraft.version` that held when the log ended before `end_offset`.
+    /// Returns the last `kraft.version` below `end_offset`.
     pub fn kraft_version_before(&self, end_offset: i64) -> i16 {
         self.kraft_versions.last_before(&end_offset).map_or(0, |(_, version)| *version)
     }
 
-    /// A record at this offset names the voters.
+    /// Adds the voter set of the record at `offset`.
     pub fn voters_at(&mut self, offset: i64, voters: VoterSet) {
         self.voters.insert(offset, voters);
     }
 
-    /// A record at this offset names the `kraft.version`.
+    /// Adds the `kraft.version` of the record at `offset`.
     pub fn kraft_version_at(&mut self, offset: i64, version: i16) {
         self.kraft_versions.insert(offset, version);
     }
 
-    /// The log ends here now.
+    /// Drops the entries at or after `end_offset`.
     pub fn truncate_from_end(&mut self, end_offset: i64) {
         self.voters.split_off(&end_offset);
         self.kraft_versions.split_off(&end_offset);
     }
 
-    /// The log begins here now: what holds there stays.
+    /// Drops the entries below `start_offset`, except those that still apply there.
     pub fn truncate_from_start(&mut self, start_offset: i64) {
         keep_from(&mut self.voters, start_offset);
         keep_from(&mut self.kraft_versions, start_offset);
     }
 
-    /// The log is gone; a snapshot will say what holds.
+    /// Drops all entries, before a snapshot replaces the log.
     pub fn clear(&mut self) {
         self.voters.clear();
         self.kraft_versions.clear();

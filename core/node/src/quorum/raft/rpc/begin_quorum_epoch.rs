@@ -12,12 +12,12 @@ use super::{Answer, LeaderView, error_of, single};
 use crate::quorum::raft::QuorumConfig;
 use crate::quorum::raft::voters::ReplicaKey;
 
-/// Who leads, and the voter that is told.
+/// A parsed BeginQuorumEpoch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Begin {
-    /// With all its listeners, unless the request is too old for them.
+    /// The leader, with all its listeners unless the request's version lacks them.
     pub leader: LeaderView,
-    /// Who is told, if it says so.
+    /// The voter that the request is addressed to, if it names one.
     pub voter: Option<ReplicaKey>,
 }
 
@@ -39,7 +39,7 @@ pub fn request(config: &QuorumConfig, epoch: i32, voter: ReplicaKey) -> BeginQuo
     }
 }
 
-/// The error is one of the whole request.
+/// Parses the request. An error applies to the whole request.
 pub fn read(config: &QuorumConfig, request: &BeginQuorumEpochRequest) -> Result<Begin, ErrorCode> {
     config.check_cluster(request.cluster_id.as_ref())?;
     let topic = single(&request.topics).ok_or(ErrorCode::InvalidRequest)?;
@@ -84,7 +84,7 @@ pub fn response(
     }
 }
 
-/// The error is one of the whole answer.
+/// Parses the response. An error applies to the whole response.
 pub fn read_response(
     config: &QuorumConfig,
     response: &BeginQuorumEpochResponse,

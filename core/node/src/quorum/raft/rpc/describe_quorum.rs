@@ -28,7 +28,7 @@ pub fn refusal(request: &DescribeQuorumRequest, error: ErrorCode) -> DescribeQuo
     DescribeQuorumResponse { topics: topics.collect(), ..DescribeQuorumResponse::default() }
 }
 
-/// Whether the one partition that there is was asked for.
+/// Tells whether the request names exactly the quorum's one partition.
 pub fn is_valid(config: &QuorumConfig, request: &DescribeQuorumRequest) -> bool {
     let topic = single(&request.topics);
     let partition = topic.and_then(|topic| Some((topic, single(&topic.partitions)?)));

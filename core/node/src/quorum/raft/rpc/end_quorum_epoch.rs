@@ -12,12 +12,12 @@ use super::{Answer, LeaderView, error_of, single};
 use crate::quorum::raft::QuorumConfig;
 use crate::quorum::raft::voters::ReplicaKey;
 
-/// Who led, and who had best come after it, the best first.
+/// A parsed EndQuorumEpoch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct End {
-    /// With all its listeners, unless the request is too old for them.
+    /// The resigning leader, with all its listeners unless the request's version lacks them.
     pub leader: LeaderView,
-    /// An old request names ids only.
+    /// The preferred successors, the best first. Version 0 has no directory ids.
     pub preferred: Vec<ReplicaKey>,
 }
 
@@ -42,7 +42,7 @@ pub fn request(config: &QuorumConfig, epoch: i32, preferred: &[ReplicaKey]) -> E
     }
 }
 
-/// The error is one of the whole request.
+/// Parses the request. An error applies to the whole request.
 pub fn read(config: &QuorumConfig, request: &EndQuorumEpochRequest) -> Result<End, ErrorCode> {
     config.check_cluster(request.cluster_id.as_ref())?;
     let topic = single(&request.topics).ok_or(ErrorCode::InvalidRequest)?;
@@ -94,7 +94,7 @@ pub fn response(
     }
 }
 
-/// The error is one of the whole answer.
+/// Parses the response. An error applies to the whole response.
 pub fn read_response(config: &QuorumConfig, response: &EndQuorumEpochResponse) -> Result<Answer, ErrorCode> {
     if response.error_code != 0 {
         return Err(error_of(response.error_code));

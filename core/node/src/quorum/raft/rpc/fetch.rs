@@ -14,22 +14,22 @@ use crate::quorum::raft::QuorumConfig;
 use crate::quorum::raft::log::Validity;
 use crate::quorum::raft::voters::ReplicaKey;
 
-/// What a follower asks for.
+/// A parsed Fetch request of a follower or an observer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fetch {
-    /// Who asks; a negative id is no replica.
+    /// The fetching replica; a negative id stands for a client that is no replica.
     pub replica: ReplicaKey,
-    /// The epoch it is in.
+    /// The replica's current epoch.
     pub epoch: i32,
-    /// Where its log ends.
+    /// The replica's log end offset.
     pub offset: i64,
-    /// The epoch of its last record.
+    /// The epoch of the replica's last record.
     pub last_epoch: i32,
-    /// What it knows to be committed: −1 for nothing, the largest number if it does not say.
+    /// The replica's high watermark: −1 if it is unknown, `i64::MAX` if the request omits it.
     pub high_watermark: i64,
-    /// How long to wait for something, ms.
+    /// The longest time to wait for new records, ms.
     pub max_wait_ms: i32,
-    /// Bytes at most.
+    /// The most bytes of records to return.
     pub max_bytes: i32,
 }
 
@@ -38,9 +38,9 @@ pub struct Fetch {
 pub struct Fetched {
     /// The error code and the current leader.
     pub answer: Answer,
-    /// −1 while it is not known.
+    /// The leader's high watermark; −1 while it is unknown.
     pub high_watermark: i64,
-    /// What to do about a log that does not fit; records otherwise.
+    /// Whether the follower has to truncate or fetch a snapshot. If so, there are no records.
     pub validity: Validity,
     /// Whole batches, perhaps with the beginning of another.
     pub records: Bytes,
@@ -77,7 +77,7 @@ pub fn for_version(request: &mut FetchRequest, version: i16) {
     }
 }
 
-/// The error is one of the whole request.
+/// Parses the request. An error applies to the whole request.
 pub fn read(config: &QuorumConfig, version: i16, request: &FetchRequest) -> Result<Fetch, ErrorCode> {
     config.check_cluster(request.cluster_id.as_ref())?;
     let topic = single(&request.topics).ok_or(ErrorCode::InvalidRequest)?;
@@ -142,7 +142,7 @@ pub fn response(config: &QuorumConfig, version: i16, start_offset: i64, fetched:
     }
 }
 
-/// The error is one of the whole answer.
+/// Parses the response. An error applies to the whole response.
 pub fn read_response(config: &QuorumConfig, response: &FetchResponse) -> Result<Fetched, ErrorCode> {
     if response.error_code != 0 {
         return Err(error_of(response.error_code));

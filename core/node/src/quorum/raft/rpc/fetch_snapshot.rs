@@ -14,17 +14,17 @@ use crate::quorum::checkpoint::SnapshotId;
 use crate::quorum::raft::QuorumConfig;
 use crate::quorum::raft::voters::ReplicaKey;
 
-/// What a follower asks for.
+/// A parsed FetchSnapshot request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchSnapshot {
     /// The fetching replica.
     pub replica: ReplicaKey,
-    /// The epoch it is in.
+    /// The replica's current epoch.
     pub epoch: i32,
     pub id: SnapshotId,
     /// The first byte to fetch.
     pub position: i64,
-    /// Bytes at most.
+    /// The most bytes to return.
     pub max_bytes: i32,
 }
 
@@ -34,11 +34,11 @@ pub struct FetchedSnapshot {
     /// The error code and the current leader.
     pub answer: Answer,
     pub id: SnapshotId,
-    /// Bytes in all.
+    /// The size of the whole snapshot, in bytes.
     pub size: i64,
     /// The position of this chunk in the snapshot.
     pub position: i64,
-    /// A piece of it.
+    /// The chunk of the snapshot.
     pub bytes: Bytes,
 }
 
@@ -58,8 +58,8 @@ pub fn request(config: &QuorumConfig, fetch: &FetchSnapshot) -> FetchSnapshotReq
     }
 }
 
-/// The error is one of the whole request; [`ErrorCode::UnknownTopicOrPartition`] is said of the
-/// partition asked for.
+/// Parses the request. An error applies to the whole request, except
+/// [`ErrorCode::UnknownTopicOrPartition`], which applies to the requested partition.
 pub fn read(config: &QuorumConfig, request: &FetchSnapshotRequest) -> Result<FetchSnapshot, ErrorCode> {
     config.check_cluster(request.cluster_id.as_ref())?;
     let topic = single(&request.topics).ok_or(ErrorCode::InvalidRequest)?;
@@ -118,7 +118,7 @@ pub fn response(config: &QuorumConfig, version: i16, fetched: FetchedSnapshot) -
     }
 }
 
-/// The error is one of the whole answer.
+/// Parses the response. An error applies to the whole response.
 pub fn read_response(
     config: &QuorumConfig,
     response: &FetchSnapshotResponse,

@@ -39,8 +39,8 @@ pub enum Request {
 }
 
 impl Request {
-    /// What a client is told of whose request no leader was found; `None` of what replicas ask each
-    /// other.
+    /// Returns the response for a client whose request reached no leader; `None` for the requests
+    /// that only replicas send.
     pub fn refusal(&self) -> Option<Response> {
         let refused = || Err((ErrorCode::NotController, None));
         match self {
@@ -55,7 +55,7 @@ impl Request {
     }
 }
 
-/// The answer to a [`Request`].
+/// The response to a [`Request`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Response {
     Vote(VoteResponse),
@@ -70,12 +70,12 @@ pub enum Response {
     ApiVersions(ApiVersionsResponse),
 }
 
-/// Who leads, as the one that answers sees it.
+/// The leader and the epoch, as the sender of a message knows them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaderView {
-    /// −1 while it is not known.
+    /// The leader's id; −1 while it is unknown.
     pub leader_id: i32,
-    /// The epoch of the one that answers.
+    /// The sender's current epoch.
     pub epoch: i32,
     /// The leader's listeners, as far as they are known.
     pub endpoints: Endpoints,
@@ -84,20 +84,20 @@ pub struct LeaderView {
 /// The fields that all responses share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// Of the partition.
+    /// The error code of the partition.
     pub error: ErrorCode,
     /// The leader as the responder knows it.
     pub leader: LeaderView,
 }
 
 impl LeaderView {
-    /// The leader and where it listens, if that is known.
+    /// Returns the leader's id, host and port for `listener`, if they are known.
     pub fn node(&self, listener: &Str) -> Option<(i32, Str, u16)> {
         let (_, host, port) = self.endpoints.iter().find(|(name, ..)| name == listener)?;
         (self.leader_id >= 0).then(|| (self.leader_id, host.clone(), *port))
     }
 
-    /// What an answer says: it names one address, that of the listener by which it was asked.
+    /// Builds the view from a response, which has only the address for the request's listener.
     pub fn read(leader_id: i32, epoch: i32, listener: &Str, address: Option<(Str, u16)>) -> Self {
         let endpoints = address.map(|(host, port)| (listener.clone(), host, port)).into_iter().collect();
         Self { leader_id, epoch, endpoints }
@@ -105,19 +105,18 @@ impl LeaderView {
 }
 
 impl Answer {
-    /// Of an error code and who leads.
     pub fn new(error_code: i16, leader: LeaderView) -> Self {
         Self { error: error_of(error_code), leader }
     }
 }
 
-/// The error of a code; one that is not known is unexpected.
+/// Converts a wire code into an error; an unknown code becomes an unexpected server error.
 pub fn error_of(code: i16) -> ErrorCode {
     ErrorCode::of(code)
 }
 
 impl QuorumConfig {
-    /// Whether a request is meant for this cluster. One that does not say is.
+    /// Tells whether a request is meant for this cluster. A request without a cluster id is.
     pub(super) fn is_cluster(&self, cluster_id: Option<&Str>) -> bool {
         cluster_id.is_none_or(|id| *id == self.cluster_id)
     }
@@ -127,13 +126,13 @@ impl QuorumConfig {
         if self.is_cluster(cluster_id) { Ok(()) } else { Err(ErrorCode::InconsistentClusterId) }
     }
 
-    /// Whether these are the one topic and its one partition.
+    /// Tells whether a topic and partition are those of the quorum's log.
     pub(super) fn is_partition(&self, topic: &str, partition: i32) -> bool {
         *topic == *self.topic && partition == 0
     }
 }
 
-/// The one entry of a list with one.
+/// Returns the entry of a list that has exactly one.
 pub(super) fn single<T>(entries: &[T]) -> Option<&T> {
     match entries {
         [entry] => Some(entry),

@@ -15,15 +15,15 @@ use crate::quorum::raft::voters::ReplicaKey;
 pub struct Vote {
     /// The candidate.
     pub replica: ReplicaKey,
-    /// In which epoch; a pre-vote names the one it is in.
+    /// The epoch of the candidacy; in a pre-vote, the sender's current epoch.
     pub epoch: i32,
-    /// The epoch of its last record.
+    /// The epoch of the candidate's last record.
     pub last_epoch: i32,
-    /// Where its log ends.
+    /// The candidate's log end offset.
     pub last_offset: i64,
-    /// It wants to know only.
+    /// Whether this is a pre-vote, which does not bind the voter.
     pub pre_vote: bool,
-    /// Who is asked, if it says so.
+    /// The voter that the request is addressed to, if it names one.
     pub voter: Option<ReplicaKey>,
 }
 
@@ -46,7 +46,7 @@ pub fn request(config: &QuorumConfig, vote: &Vote) -> VoteRequest {
     }
 }
 
-/// The error is one of the whole request.
+/// Parses the request. An error applies to the whole request.
 pub fn read(config: &QuorumConfig, request: &VoteRequest) -> Result<Vote, ErrorCode> {
     config.check_cluster(request.cluster_id.as_ref())?;
     let topic = single(&request.topics).ok_or(ErrorCode::InvalidRequest)?;
@@ -94,7 +94,8 @@ pub fn response(
     }
 }
 
-/// Who leads, and whether the vote was granted. The error is one of the whole answer.
+/// Parses the response; the bool is true if the vote was granted. An error applies to the whole
+/// response.
 pub fn read_response(config: &QuorumConfig, response: &VoteResponse) -> Result<(Answer, bool), ErrorCode> {
     if response.error_code != 0 {
         return Err(error_of(response.error_code));

@@ -13,7 +13,7 @@ use crate::quorum::control::{Endpoints, Voter};
 use crate::quorum::raft::QuorumConfig;
 use crate::quorum::raft::voters::ReplicaKey;
 
-/// How a change of the voters ended: the error, and a sentence where Kafka has one.
+/// The result of a voter change. An error has a code, and a message where Kafka has one.
 pub type Outcome = Result<(), (ErrorCode, Option<String>)>;
 
 fn split(outcome: Outcome) -> (i16, Option<Str>) {
@@ -81,7 +81,7 @@ pub fn update_request(config: &QuorumConfig, epoch: i32, voter: &Voter) -> Updat
     }
 }
 
-/// What a voter says about itself.
+/// Parses the voter's description of itself from an UpdateRaftVoter request.
 pub fn read_update(request: &UpdateRaftVoterRequest) -> Voter {
     let listeners = request.listeners.iter();
     let feature = &request.kraft_version_feature;

@@ -6,8 +6,8 @@ use ottla_protocol::{ApiKey, Bytes, DecodeError, Decoder, EncodeError, Encoder, 
 use super::{Request, Response, fetch};
 use crate::request::bounds::ELEMENTS_MAX;
 
-/// The APIs by which replicas talk, and the versions at which they do. A Fetch of before 12 could
-/// not say how the log ends.
+/// The APIs that replicas use, with their lowest and highest versions. A Fetch before version 12
+/// lacks the last fetched epoch.
 pub const VERSIONS: [(ApiKey, i16, i16); 10] = [
     (ApiKey::Fetch, 12, 18),
     (ApiKey::ApiVersions, 0, 4),
@@ -43,13 +43,13 @@ impl Request {
         }
     }
 
-    /// Its body. A version that cannot say what it says is an error.
+    /// Encodes the request's body. Fails if `version` cannot carry its contents.
     pub fn encode(&self, version: i16) -> Result<Bytes, EncodeError> {
         match self {
             Self::Vote(request) => bytes_of(request, version),
             Self::BeginQuorumEpoch(request) => bytes_of(request, version),
             Self::EndQuorumEpoch(request) => {
-                // One list or the other.
+                // Each version has only one of the two lists of successors.
                 let mut request = request.clone();
                 let partitions = request.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
                 partitions.for_each(|partition| match version {
@@ -112,7 +112,7 @@ impl Request {
 }
 
 impl Response {
-    /// Its body.
+    /// Encodes the response's body.
     pub fn encode(&self, version: i16) -> Result<Bytes, EncodeError> {
         match self {
             Self::Vote(response) => bytes_of(response, version),
