@@ -1,5 +1,4 @@
-//! CreateAcls and DeleteAcls (KIP-140, KIP-290, KIP-801). Whether anybody obeys them is the
-//! brokers' business.
+//! CreateAcls and DeleteAcls (KIP-140, KIP-290, KIP-801). The brokers enforce the ACLs.
 
 use ottla_auth::subnet;
 use ottla_base::rng::Rng;
@@ -77,7 +76,7 @@ fn check_creation(creation: &AclCreation) -> Result<(), ApiError> {
     if name.is_empty() {
         return invalid("Invalid empty resource name".to_owned());
     }
-    // Neither of these says what exactly is allowed; a pattern may not be a filter either.
+    // An ACL has to be concrete: the values that only filters use are refused.
     let resource_type = named(&RESOURCE_TYPES, creation.resource_type);
     if ["UNKNOWN", "ANY"].contains(&resource_type) {
         return invalid(format!("Invalid resourceType {resource_type}"));
@@ -146,7 +145,7 @@ pub fn delete_acls(
     (records, DeleteAclsResponse { throttle_time_ms: 0, filter_results })
 }
 
-/// The entries that a filter matches, by resource.
+/// Returns the ACLs that a filter matches, grouped by resource.
 pub fn describe_acls(image: &MetadataImage, asked: DescribeAclsRequest) -> DescribeAclsResponse {
     let filter = DeleteAclsFilter {
         resource_type_filter: asked.resource_type_filter,

@@ -20,7 +20,7 @@ use crate::quorum::raft::QuorumEffect;
 use crate::quorum::{OpenError, records};
 use crate::replicated_log::{Appender, LogFormat, Replayed, Written};
 
-/// What the quorum asks for next. A node does not survive the error.
+/// The quorum's effects, still to be performed. An error is fatal for the node.
 type Next<S> = Result<Vec<QuorumEffect<S>>, OpenError>;
 
 impl<S: LogStore> MetadataReplica<S> {
@@ -39,8 +39,8 @@ impl<S: LogStore> MetadataReplica<S> {
         if leader_id == Some(self.config.node_id) { self.lead(cx, epoch) } else { Ok(Vec::new()) }
     }
 
-    /// All committed records have been replayed, and the log holds nothing else but this leader
-    /// change.
+    /// Becomes the active controller. All committed records must have been replayed, and the log
+    /// must hold nothing else but this leader change.
     fn lead(&mut self, cx: &mut Cx<'_, S, impl Told>, epoch: i32) -> Next<S> {
         let (version, records) = first_records(cx, &self.config, self.log.committed())?;
         let decisions = Decisions::new(self.config.clone(), cx.traces.planted());
@@ -50,7 +50,7 @@ impl<S: LogStore> MetadataReplica<S> {
         if let Some(unsupported) = image.features.unsupported() {
             return Err(OpenError::Unsupported(unsupported));
         }
-        // An earlier life of this node's own broker ended with the process that it was in.
+        // An earlier incarnation of this node's own broker exited with its process.
         let own = image.broker(self.config.node_id).filter(|_| self.config.process_roles.broker);
         let is_earlier =
             |broker: &&BrokerRegistration| Some(broker.incarnation_id) != self.broker_incarnation_id;
@@ -58,15 +58,15 @@ impl<S: LogStore> MetadataReplica<S> {
         if let Some(((id, epoch), runtime)) = earlier.zip(self.log.runtime_mut()) {
             runtime.coordinator_mut().lose(id, epoch);
         }
-        // The last leader may have taken its broker with it.
+        // The previous leader's broker may have failed with it.
         let others = self.published.unfenced_brokers().filter(|broker| broker.id != self.config.node_id);
         self.suspects.suspect(cx.now.monotonic, others.map(|broker| (broker.id, broker.epoch)));
         Ok(effects)
     }
 
-    /// Begins to decide as the only voter: all that is in the log counts, and so does that this
-    /// controller is there. Its broker registers as any other does, unless there is no other that
-    /// could have more of a partition than this one.
+    /// Becomes the active controller as the only voter: treats the whole log as committed, and
+    /// registers the controller. It registers the node's broker too, but only if there is no other
+    /// broker, which could have more of a partition.
     pub(super) fn lead_alone(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Next<S> {
         let mut effects = self.lead(cx, self.quorum().epoch())?;
         let image = self.log.tip().image().clone();

@@ -21,8 +21,8 @@ const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
 
-/// Decides which limits change. An entity that is named again is refused, but what was said of it
-/// first holds, as in Kafka.
+/// Decides which quotas change. A repeated entity is refused, but its first entry still takes
+/// effect, as in Kafka.
 pub fn alter_client_quotas(
     image: &MetadataImage,
     request: &AlterClientQuotasRequest,
@@ -94,7 +94,7 @@ fn alter(
     Ok(records)
 }
 
-/// The keys that an entity may have limits for.
+/// Validates an entity, and returns the scope of the quota keys that it may have.
 fn check_entity(entity: &QuotaEntity) -> Result<Scope, ApiError> {
     for (kind, name) in entity {
         if ![USER, CLIENT_ID, IP].contains(&&**kind) {
@@ -111,8 +111,7 @@ fn check_entity(entity: &QuotaEntity) -> Result<Scope, ApiError> {
             "Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId"
                 .to_owned(),
         )),
-        // Kafka would ask its resolver for a name; there is none in here, where addresses are all
-        // that is known of networks.
+        // Kafka would resolve a host name. The core has no resolver, so it takes only addresses.
         Some(Some(address)) if address.parse::<IpAddr>().is_err() => {
             Err(invalid(format!("{address} is not a valid IP or resolvable host.")))
         }
@@ -148,7 +147,7 @@ fn invalid(sentence: String) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, sentence)
 }
 
-/// As Kafka prints an entity.
+/// Formats an entity as Kafka does.
 fn shown(entity: &QuotaEntity) -> String {
     let part = |(kind, name): (&Str, &Option<Str>)| format!("{kind}={}", name.as_deref().unwrap_or("null"));
     let parts: Vec<String> = entity.iter().map(part).collect();

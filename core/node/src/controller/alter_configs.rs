@@ -74,7 +74,8 @@ pub fn alter_configs(
 
 type Outcomes = Vec<(i8, Str, Result<(), ApiError>)>;
 
-/// With `replace`, keys that are not given are removed.
+/// Alters the resources, and returns the records and each resource's outcome. With `replace`, keys
+/// that are not given are removed.
 fn alter(
     image: &MetadataImage,
     broker: &BrokerConfig,
@@ -99,8 +100,8 @@ fn alter(
     (records, outcomes)
 }
 
-/// Who was eligible under another `min.insync.replicas` may lack what was committed since
-/// (KIP-966).
+/// Returns the records that clear the eligible leader replicas where `min.insync.replicas` changes.
+/// They may lack records that are committed under the new value (KIP-966).
 fn clear_elr(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<MetadataRecord> {
     if !image.features.has_eligible_leader_replicas() {
         return Vec::new();
@@ -127,7 +128,7 @@ fn alter_resource(
         return Err(invalid_request(format!("Unknown resource type {kind}")));
     };
     if resource_type == ConfigResourceType::BrokerLogger {
-        // Who was asked for them has taken them out.
+        // The node that received the request has already taken its loggers out.
         return Err(invalid_request(format!("Unknown resource type {kind}")));
     }
     let mut alterations = parse(asked)?;
@@ -239,7 +240,7 @@ pub(crate) fn as_operations(resource: &AlterConfigsResource) -> Vec<AlterableCon
     operations.collect()
 }
 
-/// The resources that are named more than once.
+/// Returns the resources that are named more than once.
 pub fn duplicates<'a>(resources: impl Iterator<Item = (i8, &'a Str)>) -> BTreeSet<(i8, Str)> {
     let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
     for (kind, name) in resources {
@@ -250,7 +251,7 @@ pub fn duplicates<'a>(resources: impl Iterator<Item = (i8, &'a Str)>) -> BTreeSe
     twice
 }
 
-/// The changes of one resource, each of another key.
+/// Parses the changes of one resource. Refuses null values and duplicate keys.
 pub fn parse(asked: &[AlterableConfig]) -> Result<Vec<Alteration>, ApiError> {
     let is_null =
         |one: &&AlterableConfig| one.config_operation != AlterOp::Delete as i8 && one.value.is_none();
@@ -277,7 +278,7 @@ fn with_removals(mut alterations: Vec<Alteration>, current: &BTreeMap<String, St
     alterations
 }
 
-/// Names that no resource of its kind can have.
+/// Refuses a name that no resource of its type can have.
 fn check_name(
     image: &MetadataImage,
     broker: &BrokerConfig,
@@ -307,13 +308,13 @@ fn check_name(
                 Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, sentence))
             }
         },
-        // Never comes so far.
+        // Broker loggers were refused earlier.
         ConfigResourceType::BrokerLogger => Ok(()),
     }
 }
 
-/// With eligible leader replicas, `min.insync.replicas` belongs to the cluster and the topics
-/// (KIP-966).
+/// Refuses to change a broker's `min.insync.replicas`, or to remove the cluster's, while eligible
+/// leader replicas are enabled (KIP-966).
 fn check_elr(
     image: &MetadataImage,
     resource: &ConfigResource,
@@ -376,7 +377,7 @@ pub(super) fn invalid_config(error: ConfigError) -> ApiError {
     ApiError::new(ErrorCode::InvalidConfig, error.to_string())
 }
 
-/// Kafka calls some of these a wrong request and some a wrong configuration.
+/// Converts the error as Kafka does: some are invalid requests, others invalid configurations.
 fn client_metrics_error(error: ConfigError) -> ApiError {
     let sentence = error.to_string();
     let is_request = matches!(error, ConfigError::UnknownKey { .. }) || sentence.contains("interval must be");

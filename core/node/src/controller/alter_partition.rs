@@ -11,8 +11,8 @@ use super::partition_change::{Election, PartitionChange, RECOVERED, RECOVERING};
 use crate::metadata::topics::NO_LEADER_CHANGE;
 use crate::metadata::{MetadataImage, PartitionRegistration, TopicImage};
 
-/// Decides about the ISRs that a leader asks for. One that completes a reassignment may cost it the
-/// lead: then the change is written, and the leader told that there is another.
+/// Decides on the ISR changes that a leader proposes. A change that completes a reassignment may
+/// move the leadership: it is written, and the response says `NEW_LEADER_ELECTED`.
 pub fn alter_partition(
     cluster: Cluster<'_>,
     request: &AlterPartitionRequest,
@@ -52,7 +52,7 @@ pub fn alter_partition(
     (records, AlterPartitionResponse { throttle_time_ms: 0, error_code: 0, topics })
 }
 
-/// The partition as it is after the change, which may be none.
+/// Applies one partition's proposal, and returns its new state, which may be unchanged.
 fn alter(
     cluster: Cluster<'_>,
     leader: i32,
@@ -77,8 +77,8 @@ fn alter(
     if has_other_leader { Err(ErrorCode::NewLeaderElected) } else { Ok(altered) }
 }
 
-/// Members with the epochs of the lives that the leader has in mind; −1 where the version of the
-/// request has none.
+/// Returns the proposed ISR as (broker, broker epoch). The epoch is −1 if the request's version has
+/// none.
 fn isr_with_epochs(asked: &Asked) -> Vec<(i32, i64)> {
     let with = asked.new_isr_with_epochs.iter().map(|member| (member.broker_id, member.broker_epoch));
     asked.new_isr.iter().map(|broker| (*broker, -1)).chain(with).collect()
@@ -91,7 +91,7 @@ fn check(
     asked: &Asked,
     isr: &[(i32, i64)],
 ) -> Result<(), ErrorCode> {
-    // A leader that knows more than this controller has heard of a newer one.
+    // A leader with a newer epoch than this controller's has heard from a newer controller.
     if asked.leader_epoch > partition.leader_epoch || asked.partition_epoch > partition.partition_epoch {
         return Err(ErrorCode::NotController);
     }

@@ -19,8 +19,7 @@ use crate::security::scram::{ITERATIONS, Scram};
 const SCRAM_SHA_256: i8 = 1;
 const SCRAM_SHA_512: i8 = 2;
 
-/// Decides which credentials change. A user of whom more than one thing is said keeps what there
-/// is.
+/// Decides which credentials change. A user named more than once in the request is left unchanged.
 pub fn alter_user_scram_credentials(
     image: &MetadataImage,
     request: &AlterUserScramCredentialsRequest,
@@ -99,8 +98,9 @@ fn check(user: &str, mechanism: i8) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Both keys in the place of the password, told by iterations below zero, which Apache Kafka
-/// refuses: ZooKeeper's clients know no more.
+/// Returns the stored key and the server key if the request has them in place of the salted
+/// password, as for ZooKeeper's clients. Negative iterations, which Apache Kafka refuses, mark
+/// this.
 fn known_keys(asked: &ScramCredentialUpsertion) -> Option<(Bytes, Bytes)> {
     let length = if asked.mechanism == SCRAM_SHA_256 { 32 } else { 64 };
     let (stored, server) = asked.salted_password.split_at_checked(length)?;

@@ -8,7 +8,7 @@ use crate::effect::Frame;
 use crate::quorum::raft::rpc;
 use crate::request::RequestContext;
 
-/// Reads the active controller's answer to a forwarded request.
+/// Decodes the active controller's response to a forwarded request.
 pub(super) type ReadAnswer = fn(&Reply) -> Option<ControllerResponse>;
 
 /// Takes the message within a [`ControllerRequest`], of any type.
@@ -23,7 +23,8 @@ pub(crate) trait Received {
     fn frame<R: Response, L>(&self, response: &R) -> Frame<L>;
 }
 
-/// A row has the versions at which a node forwards its own requests.
+/// Generates the request and response enums. A row's versions are those at which a node forwards
+/// its own requests.
 macro_rules! apis {
     ($($(#[$doc:meta])* $name:ident($request:ident) $min:literal..=$max:literal $(by $by:ident: $kind:ty)?,)*) => {
         #[derive(Clone, Debug, PartialEq)]
@@ -33,14 +34,14 @@ macro_rules! apis {
             NextProducerId,
         }
 
-        /// The answer to the [`ControllerRequest`] of the same name.
+        /// The response to the [`ControllerRequest`] of the same name.
         #[derive(Clone, Debug, PartialEq)]
         pub enum ControllerResponse {
             $($name(<messages::$request as Request>::Response),)*
             NextProducerId(i64),
-            /// To [`super::ControllerEvent::Quorum`].
+            /// The response to a [`super::ControllerEvent::Quorum`].
             Quorum(rpc::Response),
-            /// To any: nothing was done, because the metadata log failed.
+            /// The failure of any request, with nothing done, as when the metadata log failed.
             Failed(ErrorCode),
         }
 
@@ -53,7 +54,8 @@ macro_rules! apis {
                 }
             }
 
-            /// False for a request that has no message. A principal travels in the envelope.
+            /// Hands the request's message to `to`. Returns false if it has none. A principal
+            /// travels in the envelope.
             pub(super) fn forward(self, to: impl Forward) -> bool {
                 match self {
                     $(Self::$name(.., request) => {
@@ -66,7 +68,7 @@ macro_rules! apis {
         }
 
         impl ControllerResponse {
-            /// `None` for an answer that is not in the table.
+            /// Encodes the response as a frame; `None` for one that is not in the table.
             pub(crate) fn frame<L>(&self, request: &impl Received) -> Option<Frame<L>> {
                 match self {
                     $(Self::$name(answer) => Some(request.frame(answer)),)*
@@ -78,15 +80,15 @@ macro_rules! apis {
 }
 
 apis! {
-    /// Also from brokers on behalf of clients, where topics are created on demand.
+    /// Creates topics. Brokers also send it for topics that are created on demand.
     CreateTopics(CreateTopicsRequest) 2..=7,
-    /// By name or id.
+    /// Deletes topics by name or id.
     DeleteTopics(DeleteTopicsRequest) 1..=6,
     /// More partitions for a topic.
     CreatePartitions(CreatePartitionsRequest) 0..=3,
-    /// Single keys (KIP-339).
+    /// Changes single configuration keys (KIP-339).
     IncrementalAlterConfigs(IncrementalAlterConfigsRequest) 0..=1,
-    /// All keys of a resource.
+    /// Replaces the whole configuration of a resource.
     AlterConfigs(AlterConfigsRequest) 0..=2,
     /// Finalized features (KIP-584).
     UpdateFeatures(UpdateFeaturesRequest) 0..=2,
@@ -96,11 +98,11 @@ apis! {
     AlterPartitionReassignments(AlterPartitionReassignmentsRequest) 0..=1,
     /// Reassignments under way.
     ListPartitionReassignments(ListPartitionReassignmentsRequest) 0..=0,
-    /// A broker wants to take part (KIP-631).
+    /// Registers a broker (KIP-631).
     BrokerRegistration(BrokerRegistrationRequest) 0..=4,
-    /// A broker is alive.
+    /// Keeps a broker's session alive.
     BrokerHeartbeat(BrokerHeartbeatRequest) 0..=2,
-    /// Another controller is there (KIP-919).
+    /// Registers a controller (KIP-919).
     ControllerRegistration(ControllerRegistrationRequest) 0..=0,
     /// A leader changes its ISR (KIP-497).
     AlterPartition(AlterPartitionRequest) 2..=3,
@@ -110,20 +112,20 @@ apis! {
     UnregisterBroker(UnregisterBrokerRequest) 0..=0,
     /// A controller is gone for good.
     UnregisterController(UnregisterControllerRequest) 0..=0,
-    /// Where a broker's replicas are (KIP-858).
+    /// Reports the log directories of a broker's replicas (KIP-858).
     AssignReplicasToDirs(AssignReplicasToDirsRequest) 0..=0,
-    /// Limits of clients (KIP-546).
+    /// Changes client quotas (KIP-546).
     AlterClientQuotas(AlterClientQuotasRequest) 0..=1,
-    /// Access control entries.
+    /// Creates ACLs.
     CreateAcls(CreateAclsRequest) 1..=3,
-    /// By filter.
+    /// Deletes the ACLs that match filters.
     DeleteAcls(DeleteAclsRequest) 1..=3,
-    /// What servers need to know of passwords (KIP-554).
+    /// Changes the SCRAM credentials of users (KIP-554).
     AlterUserScramCredentials(AlterUserScramCredentialsRequest) 0..=0,
-    /// A token, by the principal that asks (KIP-48).
+    /// Creates a delegation token, with the requesting principal (KIP-48).
     CreateDelegationToken(CreateDelegationTokenRequest) 1..=3 by principal: Str,
-    /// Another end for it.
+    /// Renews a delegation token, with the requesting principal.
     RenewDelegationToken(RenewDelegationTokenRequest) 1..=2 by principal: Str,
-    /// The same, or its end at once.
+    /// Changes a token's expiry time or expires it at once, with the requesting principal.
     ExpireDelegationToken(ExpireDelegationTokenRequest) 1..=2 by principal: Str,
 }

@@ -37,16 +37,17 @@ use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::quorum::OpenError;
 use crate::quorum::raft::QuorumEvent;
 
-/// The pause after a step if the metadata changes, and if it does not.
+/// The pause after a step if the metadata changes, ms. `IDLE_MS` is added if it does not.
 const PAUSE_MS: i64 = 20;
 const IDLE_MS: i64 = 1_000;
 /// A step reads every partition, so the pause grows with them.
 const PARTITIONS_PER_MS: usize = 200;
-/// After an operator's own reassignment or cancellation, which gives time to turn the balancer off.
+/// The pause after an operator's own reassignment or cancellation, ms. It gives time to turn the
+/// balancer off.
 const YIELD_MS: i64 = 15_000;
 const HEAL_THRESHOLD: &str = "confluent.balancer.heal.broker.failure.threshold.ms";
 
-/// All of it begins anew with each leadership.
+/// The balancer's state. It is not persisted, and starts anew with each leadership.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Balancer {
     due: Option<Instant>,
@@ -73,7 +74,7 @@ impl Balancer {
     }
 }
 
-/// The records of one step of the planner while these brokers are lost, for measurements.
+/// Returns the records of one step of the planner while these brokers are lost, for measurements.
 #[doc(hidden)]
 pub fn next_moves(image: &MetadataImage, config: &BrokerConfig, lost: Vec<i32>) -> Vec<MetadataRecord> {
     let cluster = Cluster { image, config, planted: Planted::default() };
@@ -81,7 +82,7 @@ pub fn next_moves(image: &MetadataImage, config: &BrokerConfig, lost: Vec<i32>) 
 }
 
 impl<S: LogStore> MetadataReplica<S> {
-    /// Follows each change of the log or of the leader.
+    /// Schedules a step, or stops the balancer, after a change of the log or of the leader.
     pub(super) fn wake_balancer(&mut self, cx: &mut Cx<'_, S, impl Told>) {
         let (now, offset) =
             (cx.now.monotonic, if self.log.leads() { self.quorum().log().end_offset() } else { 0 });
@@ -126,7 +127,8 @@ impl<S: LogStore> MetadataReplica<S> {
         }
     }
 
-    /// `None` for a request that is not for the balancer.
+    /// Handles a request for the balancer's report, or an order. Returns `None` for any other
+    /// request.
     pub(super) fn ask_balancer(
         &mut self,
         now: Now,
@@ -162,6 +164,7 @@ impl<S: LogStore> MetadataReplica<S> {
         }
     }
 
+    /// Publishes the balancer's report if it has changed.
     fn show_balance(&mut self, cx: &mut Cx<'_, S, impl Told>, report: Option<Report>) {
         self.balancer_linked(cx, None);
         if self.balancer.report.as_deref() != report.as_ref() && self.has_published {
@@ -188,7 +191,8 @@ impl<S: LogStore> MetadataReplica<S> {
         }
     }
 
-    /// A node is drained first, then loses its vote, and is unregistered last.
+    /// Plans the next step. A leaving node is drained first, then loses its vote, and is
+    /// unregistered last.
     fn step(&self, now: Now, facts: Facts<'_>) -> Step {
         let (Facts { cluster, goals, .. }, mut plan) = (&facts, planner::plan(&facts));
         let is_drained = |id: &i32| plan.brokers.iter().all(|it| it.id != *id || it.held == 0);

@@ -11,17 +11,17 @@ use super::leadership;
 use crate::metadata::goals::Goals;
 use crate::metadata::{BrokerRegistration, MetadataImage};
 
-/// What the controller thinks of a broker.
+/// A broker's state, as the controller sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Fenced,
     Unfenced,
     ControlledShutdown,
-    /// It is fenced, and may stop at once.
+    /// The broker is fenced, and may stop at once.
     ShutdownNow,
 }
 
-/// Hears of a broker, and decides what it may do from now on.
+/// Records a broker's heartbeat, and decides whether it is fenced, unfenced or may shut down.
 pub fn broker_heartbeat(
     cluster: Cluster<'_>,
     heartbeats: &mut Heartbeats,

@@ -17,9 +17,8 @@ use crate::metadata::features::{KRAFT_VERSION, METADATA_VERSION};
 use crate::metadata::goals::Goals;
 use crate::metadata::topics::is_reserved_directory;
 
-/// Decides whether a broker is let in. A new life of it begins fenced, in an epoch that is
-/// `next_offset`, and with what the one before had taken from it: its places in the ISRs, and
-/// unless it stopped cleanly those among the eligible replicas too.
+/// Decides on a broker's registration. A new incarnation starts fenced, with `next_offset` as its
+/// epoch. It leaves the ISRs, and also the eligible leader replicas unless it stopped cleanly.
 pub fn broker_registration(
     cluster: Cluster<'_>,
     heartbeats: &mut Heartbeats,
@@ -107,7 +106,7 @@ fn check(
     check_features(cluster, kraft_version, request)
 }
 
-/// A directory has one owner, and a broker has some.
+/// Checks that the broker has directories, and that none is repeated, reserved or another broker's.
 fn check_directories(cluster: Cluster<'_>, request: &BrokerRegistrationRequest) -> Result<(), ErrorCode> {
     let own: BTreeSet<_> = request.log_dirs.iter().copied().into_set();
     let others = cluster.image.brokers().filter(|broker| broker.id != request.broker_id);
@@ -118,8 +117,8 @@ fn check_directories(cluster: Cluster<'_>, request: &BrokerRegistrationRequest) 
     if is_taken || is_nonsense { Err(ErrorCode::InvalidRegistration) } else { Ok(()) }
 }
 
-/// Every finalized level has to be one that the broker supports; a feature that it does not name it
-/// supports at 0.
+/// Checks that the broker supports every finalized level. It supports only level 0 of a feature
+/// that it does not list.
 fn check_features(
     cluster: Cluster<'_>,
     kraft_version: i16,

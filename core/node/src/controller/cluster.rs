@@ -8,8 +8,8 @@ use crate::metadata::{
     BrokerRegistration, ConfigResource, ConfigResourceType, MetadataImage, PartitionRegistration, TopicImage,
 };
 
-/// The metadata with every appended record, and the controller's own settings for what it leaves
-/// open.
+/// The inputs of a decision: the metadata with every appended record, committed or not, and the
+/// controller's own settings as defaults.
 #[derive(Clone, Copy, Debug)]
 pub struct Cluster<'a> {
     /// The metadata.
@@ -20,7 +20,7 @@ pub struct Cluster<'a> {
     pub planted: Planted,
 }
 
-/// What matters of a topic's configuration when leaders change.
+/// The settings of a topic that affect leader elections.
 #[derive(Clone, Copy, Debug)]
 pub struct TopicRules {
     /// `min.insync.replicas`, but no more than the topic has replicas.
@@ -30,13 +30,13 @@ pub struct TopicRules {
 }
 
 impl<'a> Cluster<'a> {
-    /// A broker as it is registered, if with this epoch.
+    /// Returns a broker's registration, or `STALE_BROKER_EPOCH` if there is none with this epoch.
     pub fn registered(&self, id: i32, epoch: i64) -> Result<&'a BrokerRegistration, ErrorCode> {
         let broker = self.image.broker(id).filter(|broker| broker.epoch == epoch);
         broker.ok_or(ErrorCode::StaleBrokerEpoch)
     }
 
-    /// What holds for a topic.
+    /// Returns the election settings in force for a topic.
     pub fn rules(&self, topic: &TopicImage) -> TopicRules {
         let own = |key| self.setting(&topic.name, key);
         let min_isr = own("min.insync.replicas").and_then(|text| text.trim().parse().ok());
@@ -50,7 +50,7 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// A value set at run time: for the topic, for this node, or for all brokers.
+    /// Returns a dynamic setting: the topic's, else this node's, else the default of all brokers.
     fn setting(&self, topic: &Str, key: &str) -> Option<&'a Str> {
         let value = |kind, name: Str| self.image.configs.value(&ConfigResource::new(kind, name), key);
         value(ConfigResourceType::Topic, topic.clone())
@@ -59,7 +59,7 @@ impl<'a> Cluster<'a> {
     }
 }
 
-/// Who may lead: active brokers that have the replica's directory online.
+/// The brokers that may lead: those that are active and have the replica's directory online.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidates<'a> {
     image: &'a MetadataImage,
@@ -68,22 +68,22 @@ pub struct Candidates<'a> {
 }
 
 impl<'a> Candidates<'a> {
-    /// As the metadata stands.
+    /// Takes the candidates from the metadata as it is.
     pub fn new(image: &'a MetadataImage) -> Self {
         Self { image, without: None, with: None }
     }
 
-    /// A broker that is about to go never may.
+    /// Excludes a broker that is about to leave.
     pub fn without(self, broker: i32) -> Self {
         Self { without: Some(broker), ..self }
     }
 
-    /// A broker that is about to be unfenced may already.
+    /// Includes a broker that is about to be unfenced.
     pub fn with(self, broker: i32) -> Self {
         Self { with: Some(broker), ..self }
     }
 
-    /// Whether a broker may lead a partition.
+    /// Tells whether a broker may lead a partition.
     pub fn accepts(&self, partition: &PartitionRegistration, broker: i32) -> bool {
         let (Some(registration), Some(directory)) = (self.image.broker(broker), partition.directory(broker))
         else {

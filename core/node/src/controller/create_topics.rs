@@ -86,7 +86,7 @@ fn refused(name: Str, error: ApiError) -> CreatableTopicResult {
     }
 }
 
-/// How many partitions a topic asks for; nonsense counts as none.
+/// Returns the number of partitions that a topic asks for; an invalid number counts as 0.
 fn partitions_of(config: &BrokerConfig, topic: &CreatableTopic) -> i64 {
     if !topic.assignments.is_empty() {
         return i64::try_from(topic.assignments.len()).unwrap_or(i64::MAX);
@@ -97,7 +97,7 @@ fn partitions_of(config: &BrokerConfig, topic: &CreatableTopic) -> i64 {
     }
 }
 
-/// `in_force` is `config` with the settings that were made at run time.
+/// Validates and places one topic. `in_force` is `config` with the dynamic settings applied.
 fn create_topic(
     image: &MetadataImage,
     config: &BrokerConfig,
@@ -148,7 +148,7 @@ fn create_topic(
     Ok((records, created))
 }
 
-/// The last of several values for one key holds.
+/// Validates and returns a new topic's configuration. The last of several values for a key wins.
 fn creation_configs(config: &BrokerConfig, topic: &CreatableTopic) -> Result<BTreeMap<Str, Str>, ApiError> {
     let nulls: Vec<&str> =
         topic.configs.iter().filter(|config| config.value.is_none()).map(|config| &*config.name).collect();
@@ -169,7 +169,7 @@ fn creation_configs(config: &BrokerConfig, topic: &CreatableTopic) -> Result<BTr
     Ok(texts.into_iter().map(|(key, value)| (key.into(), value.into())).into_map())
 }
 
-/// Every key of the topic with its value and where that comes from (KIP-525).
+/// Describes every key of the topic with its value and the value's source (KIP-525).
 fn describe(in_force: &BrokerConfig, own: &BTreeMap<Str, Str>) -> Vec<CreatableTopicConfigs> {
     let described = config::describe_topic(in_force, own.iter().map(|(key, value)| (&**key, &**value)));
     described

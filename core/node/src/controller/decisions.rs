@@ -35,20 +35,21 @@ use crate::config::BrokerConfig;
 use crate::coordinator::{Coordinator, DecideCx, Decision, ReplayAt, Token};
 use crate::metadata::{MetadataImage, MetadataState, record};
 
-/// What the controller knows besides its log.
+/// The active controller's logic: turns requests and timers into metadata records and responses. It
+/// holds the state that is not in the log, such as sessions, and is rebuilt with each leadership.
 #[derive(Clone, Debug)]
 pub struct Decisions {
     config: Arc<BrokerConfig>,
     quorum: QuorumFacts,
-    /// The `kraft.version` that the last decision wants the quorum to go over to.
+    /// The `kraft.version` that the last decision wants the quorum to upgrade to.
     kraft_upgrade: Option<i16>,
-    /// Producer ids that are this node's to give: the next, and the end.
+    /// The unused producer ids of this node's block.
     producer_ids: std::ops::Range<i64>,
     heartbeats: Heartbeats,
     mutation_quotas: MutationQuotas,
     /// The sender of the next request to be decided.
     asker: Asker,
-    /// Whose session the last decision ended.
+    /// The broker whose session the last decision ended.
     expired: Option<i32>,
     /// When preferred replicas are next given the lead; never without
     /// `auto.leader.rebalance.enable`.
@@ -61,7 +62,7 @@ pub struct Decisions {
 }
 
 impl Decisions {
-    /// For a node that has just begun to lead.
+    /// Creates the state of a node that has just become the active controller.
     pub fn new(config: Arc<BrokerConfig>, planted: Planted) -> Self {
         Self {
             heartbeats: Heartbeats::new(i64::from(config.broker_session_timeout_ms)),
@@ -79,7 +80,7 @@ impl Decisions {
         }
     }
 
-    /// What the quorum is by now.
+    /// Updates the quorum's state for the next decision.
     pub fn set_quorum(&mut self, quorum: QuorumFacts) {
         self.quorum = quorum;
     }
@@ -89,18 +90,18 @@ impl Decisions {
         self.asker = asker;
     }
 
-    /// What the last decision wants of the quorum.
+    /// Takes the `kraft.version` upgrade that the last decision asked for, if any.
     pub fn take_kraft_upgrade(&mut self) -> Option<i16> {
         self.kraft_upgrade.take()
     }
 
-    /// A broker is known to be gone.
+    /// Ends the session of a broker that is known to be gone.
     pub fn lose(&mut self, broker: i32, epoch: i64) {
         self.heartbeats.lose(broker, epoch);
     }
 
-    /// A broker seems to be gone. Where its partitions could only go to replicas that may lack
-    /// records, its session has to tell.
+    /// Ends the session of a broker that seems to be gone, unless that would cause an unclean
+    /// election. In that case the session has to time out.
     pub fn suspect(&mut self, image: &MetadataImage, broker: i32, epoch: i64) {
         let cluster = Cluster { image, config: &self.config, planted: self.planted };
         if !leadership::is_irreplaceable(cluster, broker) {
@@ -108,7 +109,8 @@ impl Decisions {
         }
     }
 
-    /// When to look at leaders again after so many were elected: at once when there may be more.
+    /// Returns the time of the next preferred leader elections: at once if the last round hit its
+    /// limit, `None` if they are disabled.
     fn rebalance_after(&self, now: Instant, elected: usize) -> Option<Instant> {
         let interval_ms = self.config.leader_imbalance_check_interval_seconds.saturating_mul(1_000);
         let due = now.plus_ms(if elected < ELECTIONS_MAX { interval_ms } else { 0 });
@@ -280,7 +282,7 @@ impl Coordinator for Decisions {
         Decision { is_atomic, ..Decision::write(records, token, response) }
     }
 
-    /// One thing at a time, so that each sees what became of the one before.
+    /// Does one due task per call, so that each sees the records of the one before.
     fn tick(&mut self, cx: &mut DecideCx<'_, MetadataState>) -> Decision<Self> {
         let now = cx.now.monotonic;
         let cluster = Cluster { image: cx.tip.tip(), config: &self.config, planted: self.planted };

@@ -21,7 +21,7 @@ use crate::metadata::tokens::DelegationToken;
 
 /// The only kind of principal that may renew.
 const USER: &str = "User";
-/// As many expired tokens go at once.
+/// The most expired tokens that one decision removes.
 pub const EXPIRATIONS_MAX: usize = 1_000;
 
 /// The inputs of a decision on tokens: the tokens, their lifetimes and the current time.
@@ -31,14 +31,14 @@ pub struct Tokens<'a> {
     pub image: &'a MetadataImage,
     /// The controller's settings.
     pub config: &'a BrokerConfig,
-    /// Now.
+    /// The current time, in ms since the epoch.
     pub now: i64,
 }
 
 type Mac512 = Hmac<Sha512>;
 
 impl Tokens<'_> {
-    /// A new token, for the principal that asks or for another.
+    /// Creates a token for the requester, or for the owner that the request names.
     pub fn create(
         self,
         rng: &mut Rng,
@@ -86,7 +86,7 @@ impl Tokens<'_> {
         (vec![token.to_record(&response.token_id).into()], response)
     }
 
-    /// A later end for a token.
+    /// Renews a token, up to its maximum lifetime.
     pub fn renew(
         self,
         principal: &str,
@@ -104,7 +104,7 @@ impl Tokens<'_> {
         (records, RenewDelegationTokenResponse { error_code, expiry_timestamp_ms, throttle_time_ms: 0 })
     }
 
-    /// Another end for a token: at once, where the period is negative.
+    /// Changes a token's expiry time. A negative period removes the token at once.
     pub fn expire(
         self,
         principal: &str,
@@ -130,7 +130,8 @@ impl Tokens<'_> {
         expired.take(EXPIRATIONS_MAX).map(|(id, _)| removal(id)).collect()
     }
 
-    /// What makes HMACs, where there are tokens at all.
+    /// Returns the HMAC keyed with the cluster's secret. Fails if tokens are disabled or
+    /// unsupported.
     fn mac(self) -> Result<Mac512, ErrorCode> {
         let secret = self.config.delegation_token_secret_key.as_ref().and_then(|key| key.bytes());
         let mac = secret.and_then(|secret| Mac512::new_from_slice(secret).ok());
@@ -148,7 +149,8 @@ impl Tokens<'_> {
         found.ok_or(ErrorCode::DelegationTokenNotFound)
     }
 
-    /// The token with an end after this period, but no later than it may live, and that end.
+    /// Returns the token's record with a new expiry time, and that time: `period_ms` from now,
+    /// capped at the token's maximum.
     fn until(self, id: &Str, token: &DelegationToken, period_ms: i64) -> (MetadataRecord, i64) {
         let expiration_timestamp = token.max_timestamp.min(self.after(period_ms));
         let token = DelegationToken { expiration_timestamp, ..token.clone() };
@@ -160,8 +162,8 @@ impl Tokens<'_> {
     }
 }
 
-/// Who a token is for: who asks, unless another is named. `None` where that one has a name and no
-/// type.
+/// Returns a new token's owner: the principal that the request names, or else the requester.
+/// Returns `None` if the named principal has no type.
 pub fn token_owner(requester: &Str, request: &CreateDelegationTokenRequest) -> Option<Str> {
     match request.owner_principal_name.as_deref() {
         None | Some("") => Some(requester.detached()),
@@ -169,12 +171,12 @@ pub fn token_owner(requester: &Str, request: &CreateDelegationTokenRequest) -> O
     }
 }
 
-/// Type and name of a principal.
+/// Splits a principal into its type and its name.
 pub fn split_principal(principal: &str) -> (&str, &str) {
     principal.split_once(':').unwrap_or(("", principal))
 }
 
-/// `asked` capped at `most`, or `most` if `asked` is not positive.
+/// Returns `asked` capped at `most`, or `most` if `asked` is not positive.
 fn at_most(most: i64, asked: i64) -> i64 {
     if asked > 0 { asked.min(most) } else { most }
 }
@@ -192,7 +194,7 @@ fn removal(id: &Str) -> MetadataRecord {
     RemoveDelegationTokenRecord { token_id: id.clone() }.into()
 }
 
-/// Records, error code and end of a token.
+/// Splits an outcome into the records, the error code and the expiry time.
 fn split(outcome: Result<(MetadataRecord, i64), ErrorCode>) -> (Vec<MetadataRecord>, i16, i64) {
     match outcome {
         Ok((record, end)) => (vec![record], 0, end),

@@ -93,7 +93,7 @@ pub fn delete_topics(
     (records, DeleteTopicsResponse { throttle_time_ms, ..answers.into() })
 }
 
-/// The answers so far. (Kafka shuffles them: their order is nothing.)
+/// The results per topic so far. Their order has no meaning: Kafka shuffles them.
 #[derive(Debug, Default)]
 struct Answers(Vec<DeletableTopicResult>);
 

@@ -19,8 +19,8 @@ pub const ELECTIONS_MAX: usize = 1_000;
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-/// Decides which partitions get another leader. Without partitions, all of them are asked for, and
-/// those that need none are not mentioned.
+/// Decides which partitions get another leader. A request without a list means all partitions, and
+/// its response omits those that need no election.
 pub fn elect_leaders(
     cluster: Cluster<'_>,
     request: &ElectLeadersRequest,
@@ -58,7 +58,7 @@ pub fn elect_leaders(
     (records, ElectLeadersResponse { throttle_time_ms: 0, error_code, replica_election_results: results })
 }
 
-/// The record that elects, or why none does.
+/// Returns the record of one partition's election, or the error that prevents it.
 fn elect(
     cluster: Cluster<'_>,
     name: &str,
@@ -97,7 +97,7 @@ fn elected(
     change.build(topic.id, partition_id).map(MetadataRecord::from)
 }
 
-/// Preferred replicas that are in sync take over from others, [`ELECTIONS_MAX`] at a time
+/// Elects the preferred replicas that are in sync but do not lead, [`ELECTIONS_MAX`] at a time
 /// (`auto.leader.rebalance.enable`).
 pub fn rebalance(cluster: Cluster<'_>) -> Vec<MetadataRecord> {
     let imbalanced = partitions(cluster).filter(|(_, _, partition)| !partition.has_preferred_leader());
@@ -109,8 +109,8 @@ pub fn rebalance(cluster: Cluster<'_>) -> Vec<MetadataRecord> {
         .collect()
 }
 
-/// Partitions without a leader get any replica that is alive, [`ELECTIONS_MAX`] at a time, where
-/// their topic allows it (`unclean.leader.election.enable`).
+/// Elects any live replica for leaderless partitions, [`ELECTIONS_MAX`] at a time, where their
+/// topic allows it (`unclean.leader.election.enable`).
 pub fn elect_uncleanly(cluster: Cluster<'_>) -> Vec<MetadataRecord> {
     partitions(cluster)
         .filter(|(_, _, partition)| partition.leader == NO_LEADER)

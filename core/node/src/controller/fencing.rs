@@ -12,13 +12,13 @@ use crate::metadata::cluster::BrokerRegistration;
 use crate::quorum::OpenError;
 
 impl<S: LogStore> MetadataReplica<S> {
-    /// When something is due for a broker, or for tokens, which are given to clients of other
-    /// brokers; never on a node that is alone with its broker, which lives and dies with it.
+    /// Returns when the next session, election or token expiry is due. Returns `None` on a
+    /// follower, and in a cluster of one node, whose broker exits together with its controller.
     pub(super) fn brokers_deadline(&self) -> Option<Instant> {
         self.log.runtime().filter(|_| !self.is_alone || self.published.brokers().count() > 1)?.deadline()
     }
 
-    /// Looks whether brokers are there whose connection has closed.
+    /// Fences brokers whose heartbeats have stopped, and probes those whose connection has closed.
     pub(super) fn look_at_suspects(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<(), OpenError> {
         let now = cx.now.monotonic;
         if !self.log.leads() || !self.config.ottla_broker_fast_fencing_enable {
@@ -43,11 +43,12 @@ impl<S: LogStore> MetadataReplica<S> {
         self.take_answers(cx)
     }
 
+    /// Tells whether a broker's process may pause, as a JVM does, so that silence proves nothing.
     pub(super) fn may_pause(&self, broker: i32) -> bool {
         self.published.broker(broker).is_none_or(BrokerRegistration::may_pause)
     }
 
-    /// Whether the controllers know each other by addresses that lead nowhere but to this machine.
+    /// Tells whether the voters use loopback addresses, so that the cluster is on this machine.
     pub(super) fn is_local(&self) -> bool {
         let (voters, quorum) = (self.quorum().voters(), self.quorum().config());
         // A lone controller on every interface says `localhost` only for want of a name.
@@ -58,7 +59,7 @@ impl<S: LogStore> MetadataReplica<S> {
         !is_nameless && peers.any(|peer| is_loopback(&peer.host))
     }
 
-    /// A broker is gone, or hangs.
+    /// Fences a broker that is gone or hangs, unless that would cause an unclean election.
     pub(super) fn lose(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -71,6 +72,7 @@ impl<S: LogStore> MetadataReplica<S> {
         self.look_after_brokers(cx)
     }
 
+    /// Runs the next due task: a session's expiry, automatic elections or the expiry of tokens.
     pub(super) fn look_after_brokers(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<(), OpenError> {
         if self.brokers_deadline().is_none_or(|due| due > cx.now.monotonic) {
             return Ok(());

@@ -10,39 +10,39 @@ use ottla_base::time::Instant;
 
 /// The heartbeat intervals to measure before a broker's silence counts.
 const INTERVALS_MIN: u32 = 4;
-/// Heartbeats that may be missing, and deviations of their interval besides.
+/// The mean intervals of silence that are tolerated. `DEVIATIONS` mean deviations are added.
 const MISSING: i64 = 3;
 const DEVIATIONS: i64 = 8;
-/// No silence is shorter, µs: a machine may be busy.
+/// The shortest silence that counts, µs, since a machine may be busy.
 const LIMIT_MIN_US: i64 = 1_500_000;
 /// A check this late means that the controller itself was not listening, µs.
 const LATE_US: i64 = 200_000;
 
-/// How often brokers are heard of.
+/// The statistics of the intervals between each broker's heartbeats.
 #[derive(Clone, Debug)]
 pub struct HeartbeatIntervals {
     limit_max_us: i64,
     brokers: SmallMap<i32, Rhythm>,
 }
 
-/// The heartbeats of one life of a broker.
+/// The heartbeat statistics of one incarnation of a broker.
 #[derive(Clone, Copy, Debug)]
 struct Rhythm {
     epoch: i64,
     last: Instant,
-    /// Of the intervals, and of how far they are from it, µs.
+    /// The moving average of the intervals, µs. `deviation_us` is that of their deviation from it.
     mean_us: i64,
     deviation_us: i64,
     intervals: u32,
 }
 
 impl HeartbeatIntervals {
-    /// None; no silence may be longer than a session.
+    /// Creates empty statistics. No tolerated silence is longer than the session timeout.
     pub fn new(session_timeout_ms: i64) -> Self {
         Self { limit_max_us: session_timeout_ms.saturating_mul(1_000), brokers: SmallMap::new() }
     }
 
-    /// A heartbeat came.
+    /// Records a broker's heartbeat.
     pub fn heard(&mut self, now: Instant, broker: i32, epoch: i64) {
         let Some(rhythm) = self.brokers.get_mut(&broker).filter(|rhythm| rhythm.epoch == epoch) else {
             let first = Rhythm { epoch, last: now, mean_us: 0, deviation_us: 0, intervals: 0 };
@@ -61,11 +61,11 @@ impl HeartbeatIntervals {
         rhythm.intervals = rhythm.intervals.saturating_add(1);
     }
 
-    /// Forgets one that is silent for too long: broker and epoch.
+    /// Removes a broker that has been silent for too long, and returns its id and epoch.
     pub fn take_silent(&mut self, now: Instant) -> Option<(i32, i64)> {
         let due = self.deadline()?;
         if us_between(due, now) >= LATE_US {
-            // What was said may still wait to be read.
+            // Heartbeats may still be waiting to be read.
             self.brokers.values_mut().for_each(|rhythm| rhythm.last = now);
             return None;
         }
@@ -76,12 +76,12 @@ impl HeartbeatIntervals {
         Some((broker, epoch))
     }
 
-    /// When the next silence is too long.
+    /// Returns when the next broker will have been silent for too long.
     pub fn deadline(&self) -> Option<Instant> {
         self.brokers.values().filter_map(|rhythm| self.silent_at(rhythm)).min()
     }
 
-    /// Another node is the active controller.
+    /// Forgets all brokers, when this node is not the active controller.
     pub fn forget(&mut self) {
         self.brokers.clear();
     }

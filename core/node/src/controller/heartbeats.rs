@@ -17,26 +17,25 @@ pub struct Heartbeats {
 #[derive(Clone, Copy, Debug)]
 struct Heartbeat {
     epoch: i64,
-    /// Where its registration stands in the log: it is caught up once it has read that.
+    /// The offset of the broker's registration. The broker is caught up once it has read that far.
     registered_at: i64,
-    /// When it was heard of last; `None` before its first heartbeat and after its session has
-    /// ended.
+    /// The time of the last heartbeat; `None` before the first and after the session has ended.
     contact: Option<Instant>,
-    /// It is known to be gone: its session is over.
+    /// Whether the broker is known to be gone, so that its session ends at once.
     is_lost: bool,
-    /// The last metadata that it has, −1 while it has not said.
+    /// The broker's current metadata offset; −1 until it reports one.
     metadata_offset: i64,
-    /// Where the move of its leaderships ended in the log, while it is in controlled shutdown.
+    /// In a controlled shutdown, the offset of the last record that moved the broker's leaderships.
     shutdown_offset: Option<i64>,
 }
 
 impl Heartbeats {
-    /// None.
+    /// Creates a tracker without brokers.
     pub fn new(session_timeout_ms: i64) -> Self {
         Self { session_timeout_ms, brokers: SmallMap::new() }
     }
 
-    /// Begins anew: a session for every broker that is not fenced.
+    /// Resets the tracker from the metadata: every unfenced broker gets a new session.
     pub fn load(&mut self, now: Instant, image: &MetadataImage) {
         self.brokers.clear();
         for broker in image.brokers() {
@@ -49,8 +48,8 @@ impl Heartbeats {
         }
     }
 
-    /// A broker registers; the record is at the offset `at`. An amendment of a registration leaves
-    /// the session as it is.
+    /// Tracks a registration whose record is at the offset `at`. An amended registration keeps its
+    /// session.
     pub fn register(&mut self, broker: i32, epoch: i64, at: i64) {
         let known = self.brokers.get(&broker).filter(|known| known.epoch == epoch);
         let contact = known.and_then(|known| known.contact);
@@ -65,28 +64,27 @@ impl Heartbeats {
         self.brokers.insert(broker, heartbeat);
     }
 
-    /// A broker is registered in this epoch, whatever was last said of it here: that may not have
-    /// been written.
+    /// Makes sure that a broker is tracked with the epoch in the metadata. It may be tracked with
+    /// another if the write of a later registration failed.
     pub fn know(&mut self, broker: i32, epoch: i64) {
         if self.brokers.get(&broker).is_none_or(|known| known.epoch != epoch) {
             self.register(broker, epoch, epoch);
         }
     }
 
-    /// A broker is unregistered.
+    /// Forgets an unregistered broker.
     pub fn remove(&mut self, broker: i32) {
         self.brokers.remove(&broker);
     }
 
-    /// Whether this life of a broker was heard of within the session timeout.
+    /// Tells whether this incarnation of a broker sent a heartbeat within the session timeout.
     pub fn has_session(&self, now: Instant, broker: i32, epoch: i64) -> bool {
         let known = self.brokers.get(&broker).filter(|known| known.epoch == epoch);
         let contact = known.and_then(|known| known.contact);
         contact.is_some_and(|contact| now < contact.plus_ms(self.session_timeout_ms))
     }
 
-    /// A broker was heard of: it has the metadata up to `metadata_offset`. One that is fenced is in
-    /// no controlled shutdown any more.
+    /// Records a heartbeat and its metadata offset. Fencing ends a controlled shutdown.
     pub fn touch(&mut self, now: Instant, broker: i32, metadata_offset: i64, is_fenced: bool) {
         let Some(heartbeat) = self.brokers.get_mut(&broker) else { return };
         heartbeat.contact = Some(now);
@@ -97,7 +95,7 @@ impl Heartbeats {
         }
     }
 
-    /// What a broker has of the metadata counts from its next heartbeat on: its registration has
+    /// Forgets a broker's metadata offset until its next heartbeat, as its registration has
     /// changed.
     pub fn registration_changed(&mut self, broker: i32) {
         if let Some(heartbeat) = self.brokers.get_mut(&broker) {
@@ -105,32 +103,33 @@ impl Heartbeats {
         }
     }
 
-    /// A broker was told to stop: the next life of it need not wait for the session to end.
+    /// Ends the session of a broker that was told to stop, so that it can register again at once.
     pub fn end(&mut self, broker: i32) {
         if let Some(heartbeat) = self.brokers.get_mut(&broker) {
             heartbeat.contact = None;
         }
     }
 
-    /// Where a broker's registration stands in the log.
+    /// Returns the offset of a broker's registration; `i64::MAX` for an unknown broker.
     pub fn registered_at(&self, broker: i32) -> i64 {
         self.brokers.get(&broker).map_or(i64::MAX, |known| known.registered_at)
     }
 
-    /// Where the move of a broker's leaderships ended, if it is in controlled shutdown.
+    /// Returns the offset at which a broker's leaderships had moved, if it is in controlled
+    /// shutdown.
     pub fn shutdown_offset(&self, broker: i32) -> Option<i64> {
         self.brokers.get(&broker)?.shutdown_offset
     }
 
-    /// A broker is in controlled shutdown, its leaderships gone at `offset`.
+    /// Records that a broker is in controlled shutdown, with its leaderships moved by `offset`.
     pub fn begin_shutdown(&mut self, broker: i32, offset: i64) {
         if let Some(heartbeat) = self.brokers.get_mut(&broker) {
             heartbeat.shutdown_offset = Some(offset);
         }
     }
 
-    /// The least that any broker has of the metadata, of those that are neither fenced nor in
-    /// controlled shutdown.
+    /// Returns the lowest metadata offset of the brokers that are neither fenced nor in controlled
+    /// shutdown.
     pub fn lowest_active_offset(&self, image: &MetadataImage) -> i64 {
         let is_fenced = |broker: i32| image.broker(broker).is_none_or(|registration| registration.fenced);
         let active =
@@ -138,7 +137,8 @@ impl Heartbeats {
         active.map(|(_, one)| one.metadata_offset).min().unwrap_or(i64::MAX)
     }
 
-    /// This life of a broker is known to be gone: its session ends now.
+    /// Makes the session of this incarnation of a broker expire now, because it is known to be
+    /// gone.
     pub fn lose(&mut self, broker: i32, epoch: i64) {
         let known = self.brokers.get_mut(&broker).filter(|known| known.epoch == epoch);
         if let Some(heartbeat) = known.filter(|known| known.contact.is_some()) {
@@ -146,7 +146,7 @@ impl Heartbeats {
         }
     }
 
-    /// When the next session ends.
+    /// Returns when the next session expires.
     pub fn deadline(&self) -> Option<Instant> {
         if self.brokers.values().any(|one| one.is_lost) {
             return Some(Instant(0));
@@ -155,7 +155,7 @@ impl Heartbeats {
         contacts.min().map(|contact| contact.plus_ms(self.session_timeout_ms))
     }
 
-    /// Ends one session that is over: whose.
+    /// Ends one expired session, and returns its broker's id and epoch.
     pub fn take_expired(&mut self, now: Instant) -> Option<(i32, i64)> {
         let timeout_ms = self.session_timeout_ms;
         let is_over = |contact: &Instant| contact.plus_ms(timeout_ms) <= now;
@@ -170,7 +170,7 @@ impl Heartbeats {
         Some((*broker, heartbeat.epoch))
     }
 
-    /// The end of a session could not be written: it begins anew.
+    /// Restarts a broker's session after the write of its fencing has failed.
     pub fn renew(&mut self, now: Instant, broker: i32) {
         if let Some(heartbeat) = self.brokers.get_mut(&broker) {
             heartbeat.contact = Some(now);

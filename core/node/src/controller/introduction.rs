@@ -11,7 +11,7 @@ const RETRY_MS: i64 = 100;
 /// How long a registration that was accepted may take to arrive in the metadata, ms.
 const ARRIVES_WITHIN_MS: i64 = 5_000;
 
-/// How far it has come.
+/// The retry state of this controller's registration with the active one.
 #[derive(Clone, Debug)]
 pub struct Introduction {
     incarnation_id: Uuid,
@@ -20,12 +20,12 @@ pub struct Introduction {
 }
 
 impl Introduction {
-    /// Of a life with this id.
+    /// Creates the state for the controller's incarnation with this id.
     pub fn new(incarnation_id: Uuid) -> Self {
         Self { incarnation_id, retry_at: None }
     }
 
-    /// The id of this life of the controller.
+    /// Returns the id of this run of the controller.
     pub fn incarnation_id(&self) -> Uuid {
         self.incarnation_id
     }
@@ -35,12 +35,12 @@ impl Introduction {
         self.retry_at = None;
     }
 
-    /// Whether to try now.
+    /// Tells whether a registration may be sent now.
     pub fn is_due(&self, now: Instant) -> bool {
         self.retry_at.is_none_or(|at| at <= now)
     }
 
-    /// An attempt is under way.
+    /// Records that a registration was sent, to be retried after `timeout_ms`.
     pub fn sent(&mut self, now: Instant, timeout_ms: i64) {
         self.retry_at = Some(now.plus_ms(timeout_ms));
     }
@@ -51,13 +51,13 @@ impl Introduction {
         self.retry_at = Some(now.plus_ms(if is_accepted { ARRIVES_WITHIN_MS } else { RETRY_MS }));
     }
 
-    /// When there may be something to do.
+    /// Returns when the next attempt is due, if any.
     pub fn deadline(&self) -> Option<Instant> {
         self.retry_at
     }
 }
 
-/// As a request states what the record would.
+/// Converts a registration record into the request for it.
 pub fn request(record: RegisterControllerRecord) -> ControllerRegistrationRequest {
     let listeners = record.end_points.into_iter().map(|endpoint| Listener {
         name: endpoint.name,

@@ -447,6 +447,7 @@ impl<S: LogStore> MetadataReplica<S> {
         self.take_answers(cx)
     }
 
+    /// Handles the outcomes of requests to other nodes.
     fn take_answers(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<(), OpenError> {
         for answer in self.peers.take_answers() {
             match answer {
@@ -574,6 +575,7 @@ impl<S: LogStore> MetadataReplica<S> {
         Ok(())
     }
 
+    /// Passes the pending link effects on to the shell.
     fn use_links(&mut self, cx: &mut Cx<'_, S, impl Told>) {
         for effect in self.peers.take_effects() {
             cx.effects.push(Effect::Link { owner: LinkOwner::Controller, effect });

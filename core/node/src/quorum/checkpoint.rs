@@ -9,12 +9,12 @@ use ottla_protocol::records::MetadataRecord;
 use super::control::{self, Control, Voter};
 use crate::metadata::{MetadataVersion, record};
 
-/// What a snapshot is called by: everything below `end_offset`, whose last record was of `epoch`.
+/// The id of a snapshot, which covers all records below `end_offset`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SnapshotId {
-    /// The first offset that is not in it.
+    /// The first offset that the snapshot does not cover.
     pub end_offset: i64,
-    /// Leader epoch of its last record.
+    /// The leader epoch of the last record that the snapshot covers.
     pub epoch: i32,
 }
 
@@ -24,7 +24,7 @@ const SUFFIX: &str = ".checkpoint";
 const BATCH_RECORDS_MAX: usize = 1_000;
 
 impl SnapshotId {
-    /// `00000000000000000000-0000000000.checkpoint`
+    /// Returns the file name, such as `00000000000000000000-0000000000.checkpoint`.
     pub fn file_name(&self) -> String {
         format!("{:020}-{:010}{SUFFIX}", self.end_offset, self.epoch)
     }
@@ -37,10 +37,10 @@ impl SnapshotId {
     }
 }
 
-/// What a snapshot holds.
+/// The contents of a snapshot.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Checkpoint {
-    /// Timestamp in ms of the last record that it stands for; 0 for none.
+    /// The timestamp of the last record that the snapshot covers, ms; 0 for none.
     pub last_contained_log_timestamp: i64,
     /// `kraft.version`, where the snapshot states it.
     pub kraft_version: Option<i16>,
@@ -51,7 +51,7 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// The file.
+    /// Encodes the whole snapshot file.
     pub fn encode(&self, epoch: i32, version: MetadataVersion, now: i64) -> Vec<u8> {
         let (mut bytes, mut next_offset) = self.header(epoch, now);
         for records in self.records.chunks(BATCH_RECORDS_MAX) {
@@ -63,7 +63,7 @@ impl Checkpoint {
         bytes
     }
 
-    /// The batch that the file begins with, and the offset of the next.
+    /// Returns the header batch, and the offset of the batch after it.
     pub(crate) fn header(&self, epoch: i32, now: i64) -> (Vec<u8>, i64) {
         let mut header = BatchBuilder::control(0, epoch);
         let value = control::snapshot_header(self.last_contained_log_timestamp);
@@ -82,7 +82,7 @@ impl Checkpoint {
         (header.build(&Compressors::default()).to_vec(), next_offset)
     }
 
-    /// Reads a file. The error says where in it and what: nothing is skipped.
+    /// Decodes a snapshot file. Skips nothing: any damage is an error that names its place.
     pub fn decode(bytes: &Bytes, compressors: &Compressors) -> Result<Self, String> {
         let mut checkpoint = Self::default();
         let mut ended = false;
@@ -115,14 +115,14 @@ impl Checkpoint {
     }
 }
 
-/// The batch that the file ends with.
+/// Returns the footer batch, which ends a snapshot file.
 pub(crate) fn footer(next_offset: i64, epoch: i32, now: i64) -> Bytes {
     let mut footer = BatchBuilder::control(next_offset, epoch);
     footer.append_control(now, ControlRecordType::SnapshotFooter, &control::snapshot_footer());
     footer.build(&Compressors::default())
 }
 
-/// Metadata records as one batch, not yet built.
+/// Puts metadata records into one batch, which the caller builds.
 ///
 /// # Panics
 /// If a record does not encode: what the image holds always does.

@@ -12,11 +12,11 @@ use ottla_protocol::{Bytes, Decoder, Encoder, Message, Str, Uuid};
 pub struct Voter {
     /// `node.id`.
     pub id: i32,
-    /// The directory of its metadata log; zero when `kraft.version` is 0.
+    /// The id of the voter's metadata log directory; zero when `kraft.version` is 0.
     pub directory_id: Uuid,
     /// Name, host and port of each of its controller listeners.
     pub endpoints: Endpoints,
-    /// The levels of `kraft.version` that it supports: first and last.
+    /// The lowest and the highest `kraft.version` that the voter supports.
     pub kraft_versions: (i16, i16),
 }
 
@@ -31,7 +31,7 @@ pub const KRAFT_VERSIONS: (i16, i16) = (0, 1);
 pub enum Control {
     /// An epoch began.
     LeaderChange,
-    /// A snapshot begins; the largest timestamp of what it stands for.
+    /// A snapshot begins. Holds the timestamp of the last record that it covers.
     SnapshotHeader(i64),
     /// A snapshot ends.
     SnapshotFooter,
@@ -42,7 +42,7 @@ pub enum Control {
 }
 
 impl Control {
-    /// Reads one. The error is a sentence.
+    /// Decodes a control record. The error is a message.
     pub fn decode(key: &[u8], value: &Bytes) -> Result<Self, String> {
         let kind = ControlRecordType::from_key(key).ok_or("a control record of an unknown type")?;
         let mut decoder = Decoder::new(value.clone());
@@ -68,12 +68,12 @@ impl Control {
     }
 }
 
-/// The control records of a batch; none if it is not a control batch.
+/// Decodes the control records of a batch; none if it is not a control batch.
 pub(super) fn read(batch: BatchView<'_>) -> Result<Vec<Control>, String> {
     keys_and_values(batch)?.iter().map(|(key, value)| Control::decode(key, value)).collect()
 }
 
-/// The ids of the voters, sorted, if this batch begins a leader's epoch.
+/// Returns the sorted ids of the voters, if this batch begins a leader's epoch.
 pub(super) fn voters_of_leader(batch: BatchView<'_>) -> Option<Vec<i32>> {
     let (key, value) = keys_and_values(batch).ok()?.into_iter().next()?;
     ControlRecordType::from_key(&key).filter(|kind| *kind == ControlRecordType::LeaderChange)?;
@@ -138,8 +138,8 @@ fn encode(message: &impl Message) -> Bytes {
     }
 }
 
-/// The value of [`ControlRecordType::LeaderChange`]: who leads, who votes, and who of them voted
-/// for it.
+/// Encodes a [`ControlRecordType::LeaderChange`]: the leader, the voters, and those that elected
+/// it.
 pub fn leader_change(leader_id: i32, voters: &[i32], granting: &[i32]) -> Bytes {
     let voter = |id: &i32| leader_change_message::Voter { voter_id: *id, ..Default::default() };
     encode(&LeaderChangeMessage {
@@ -150,22 +150,22 @@ pub fn leader_change(leader_id: i32, voters: &[i32], granting: &[i32]) -> Bytes 
     })
 }
 
-/// The value of [`ControlRecordType::KRaftVersion`].
+/// Encodes the value of a [`ControlRecordType::KRaftVersion`].
 pub fn kraft_version(kraft_version: i16) -> Bytes {
     encode(&KRaftVersionRecord { version: 0, kraft_version })
 }
 
-/// The value of [`ControlRecordType::KRaftVoters`].
+/// Encodes the value of a [`ControlRecordType::KRaftVoters`].
 pub fn voters(voters: &[Voter]) -> Bytes {
     encode(&VotersRecord { version: 0, voters: voters.iter().map(Voter::to_record).collect() })
 }
 
-/// The value of [`ControlRecordType::SnapshotHeader`].
+/// Encodes the value of a [`ControlRecordType::SnapshotHeader`].
 pub fn snapshot_header(last_contained_log_timestamp: i64) -> Bytes {
     encode(&SnapshotHeaderRecord { version: 0, last_contained_log_timestamp })
 }
 
-/// The value of [`ControlRecordType::SnapshotFooter`].
+/// Encodes the value of a [`ControlRecordType::SnapshotFooter`].
 pub fn snapshot_footer() -> Bytes {
     encode(&SnapshotFooterRecord { version: 0 })
 }

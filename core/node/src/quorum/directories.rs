@@ -22,7 +22,7 @@ use crate::config::zookeeper::ZOOKEEPER_LISTENER;
 /// The key by which an operator gives up log directories and partitions.
 pub(crate) const LOST_KEY: &str = "ottla.log.lost";
 
-/// Whether [`LOST_KEY`] names a directory's id or a partition.
+/// Tells whether [`LOST_KEY`] lists `entry`, a directory id or a partition.
 pub(crate) fn is_given_up(config: &BrokerConfig, entry: &str) -> bool {
     config.settings.text(LOST_KEY).is_some_and(|list| list.split(',').any(|named| named.trim() == entry))
 }
@@ -40,7 +40,8 @@ pub fn check_start<S: LogStore>(store: &mut S, config: &BrokerConfig) -> Result<
     Ok(())
 }
 
-/// The same for a format. One with nothing to do is not refused.
+/// Says why formatting would refuse these directories, and changes nothing. Succeeds if all of them
+/// are formatted already.
 #[doc(hidden)]
 pub fn check_format<S: LogStore>(
     store: &mut S,
@@ -57,7 +58,8 @@ fn is_unformatted<S: LogStore>(store: &mut S, path: &str) -> bool {
     matches!(MetaProperties::read(store, path), Ok(None))
 }
 
-/// A node that is told of other controllers belongs to their cluster, even if its disk is empty.
+/// Tells whether the node may format itself as a new cluster. A node that is configured with other
+/// controllers belongs to their cluster, even if its disk is empty.
 pub(super) fn may_begin_cluster(config: &BrokerConfig) -> bool {
     config.process_roles.broker && config.process_roles.controller && other_controllers(config).is_empty()
 }
@@ -65,16 +67,16 @@ pub(super) fn may_begin_cluster(config: &BrokerConfig) -> bool {
 /// The contents of a node's `meta.properties` files.
 #[derive(Debug)]
 pub(super) struct Directories<F> {
-    /// Of the cluster.
     pub cluster_id: String,
-    /// Ids by directory; those that are offline are missing.
+    /// The id of each directory, by path. Offline directories are missing.
     pub ids: SmallMap<String, Uuid>,
-    /// What was written and is to be synced before anything is promised.
+    /// The written files and directories, which must be synced before anything relies on them.
     pub sync: ToSync<F>,
 }
 
-/// Reads `meta.properties` everywhere, formats a node without any, and gives directories that came
-/// later, or from before they had ids, an id. [`check`] comes first, and knows which are not new.
+/// Reads each directory's `meta.properties`, formats a node that has none, and gives an id to
+/// directories that are new or lack one. [`check`] runs first, and refuses those that only look
+/// new.
 pub(super) fn open<S: LogStore>(
     store: &mut S,
     now: Now,
@@ -91,7 +93,7 @@ pub(super) fn open<S: LogStore>(
                 Some(MetaProperties::parse(&text).map_err(bad)?)
             }
             Err(StoreError::NotFound) => None,
-            // It is offline, as the keeper of the directories will find.
+            // The directory is offline, which the broker finds out when it opens it.
             Err(StoreError::Io(_)) if directory != config.metadata_log_dir => continue,
             Err(error) => return Err(OpenError::Store(path, error)),
         };

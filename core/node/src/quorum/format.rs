@@ -23,7 +23,7 @@ pub const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
 /// The port that a controller without a listener states.
 const CONTROLLER_PORT: u16 = 9093;
 
-/// What a format is asked for.
+/// The options of `ottla format`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FormatOptions {
     /// `--cluster-id`; without one, that of the formatted directories or a random one.
@@ -53,11 +53,11 @@ impl Default for FormatOptions {
     }
 }
 
-/// Who votes in a quorum before it has a leader (KIP-853).
+/// The initial voters of a new quorum (KIP-853).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum FirstVoters {
-    /// Those of `controller.quorum.voters` if it names any. Otherwise the node joins the other
-    /// controllers that it is told of, and votes alone only if there are none.
+    /// The voters of `controller.quorum.voters`, if it names any. Otherwise the node joins the
+    /// other configured controllers, and votes alone only if there are none.
     #[default]
     Configured,
     /// `--standalone`: the node alone.
@@ -69,8 +69,8 @@ pub enum FirstVoters {
 }
 
 impl FirstVoters {
-    /// The level of a new cluster whose operator names none. Where it takes other nodes to form
-    /// the cluster, they may run an earlier release.
+    /// Returns the default `metadata.version` of a new cluster. It is the compatible one if other
+    /// nodes help to form the cluster, because they may run an earlier release.
     #[doc(hidden)]
     pub fn metadata_version(&self, config: &BrokerConfig) -> MetadataVersion {
         let has_others = matches!(self, Self::Initial(voters) if voters.len() > 1);
@@ -81,7 +81,7 @@ impl FirstVoters {
         }
     }
 
-    /// [`Self::Unknown`] in the place of [`Self::Configured`], if the node joins a dynamic quorum.
+    /// Turns [`Self::Configured`] into [`Self::Unknown`] if the node joins a dynamic quorum.
     #[doc(hidden)]
     pub fn resolve(&self, config: &BrokerConfig) -> &Self {
         let joins = static_voters(config).is_empty() && !other_controllers(config).is_empty();
@@ -89,39 +89,39 @@ impl FirstVoters {
     }
 }
 
-/// Why a second process does not get a log directory.
+/// Returns the error message for a log directory that another process has locked.
 pub fn in_use(directory: &str) -> String {
     format!("{directory}: another process uses this log directory")
 }
 
-/// What a format did.
+/// The result of formatting.
 #[derive(Clone, Debug)]
 pub struct Formatted<F> {
     pub cluster_id: String,
     /// The directories that were formatted, with their ids.
     pub directories: Vec<(String, Uuid)>,
-    /// What has to be synced before anything relies on it.
+    /// The files and directories that must be synced before anything relies on them.
     pub sync: ToSync<F>,
 }
 
 /// Why nothing, or not everything, was formatted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FormatError {
-    /// It holds a `meta.properties`.
+    /// This directory has a `meta.properties` already.
     AlreadyFormatted(String),
-    /// A directory cannot be had; the sentence says which, and why.
+    /// A directory cannot be used; the message says which, and why.
     Unavailable(String),
     /// No such feature.
     UnknownFeature(String),
     /// A level that this build does not support.
     UnsupportedLevel(String, i16),
-    /// A level that there is not.
+    /// A level that does not exist for this feature.
     UnknownLevel(String, i16),
-    /// A directory is of another cluster: its file, the id that was given, its own.
+    /// A directory belongs to another cluster: its file, the given cluster id, and the stored one.
     OtherCluster(String, String, String),
     /// The first voters do not name this node.
     NotAmongVoters(i32),
-    /// It is written into `meta.properties`, a line each.
+    /// A cluster id that does not fit a line of `meta.properties`.
     BadClusterId(String),
     /// Storage failed.
     Store(String, StoreError),
@@ -155,8 +155,8 @@ impl std::fmt::Display for FormatError {
 
 impl std::error::Error for FormatError {}
 
-/// Formats every log directory of a node. One that stands where a disk is missing is refused, as
-/// scripts format before every start.
+/// Formats every log directory of a node. Refuses an empty directory in the place of a missing
+/// disk, because scripts format before every start.
 pub fn format<S: LogStore>(
     store: &mut S,
     now: Now,
@@ -253,7 +253,7 @@ pub fn format<S: LogStore>(
     Ok(formatted)
 }
 
-/// The levels that a new cluster begins with, and `kraft.version`, which is not among them.
+/// Returns a new cluster's `kraft.version`, and the records of its other feature levels.
 fn bootstrap_records(
     options: &FormatOptions,
     default_kraft_version: i16,
@@ -301,7 +301,7 @@ fn bootstrap_records(
     Ok((kraft_version, levels.into_iter().map(record).collect()))
 }
 
-/// The voters of `controller.quorum.voters`, `id@host:port` each.
+/// Parses `controller.quorum.voters`, whose entries are `id@host:port`.
 pub(super) fn static_voters(config: &BrokerConfig) -> Vec<Voter> {
     let voters = config.settings.text("controller.quorum.voters").unwrap_or_default();
     let listener = Str::from(config.controller_listener_names.first().map_or("CONTROLLER", String::as_str));
@@ -318,13 +318,14 @@ pub(super) fn static_voters(config: &BrokerConfig) -> Vec<Voter> {
     voters.split(',').filter_map(parse).collect()
 }
 
-/// The controllers of `controller.quorum.bootstrap.servers`.
+/// Parses `controller.quorum.bootstrap.servers` into hosts and ports.
 pub fn bootstrap_servers(config: &BrokerConfig) -> Vec<(Str, u16)> {
     let servers = config.settings.text("controller.quorum.bootstrap.servers").unwrap_or_default();
     servers.split(',').filter_map(host_and_port).collect()
 }
 
-/// The voters that hold while the log names none. A node with both roles and no list votes alone.
+/// Returns the voters that apply while the log names none. A node with both roles and no configured
+/// controllers votes alone.
 pub(super) fn configured_voters(config: &BrokerConfig, directory_id: Uuid) -> Vec<Voter> {
     let (listed, roles) = (static_voters(config), &config.process_roles);
     let is_alone =
@@ -332,7 +333,7 @@ pub(super) fn configured_voters(config: &BrokerConfig, directory_id: Uuid) -> Ve
     if is_alone { vec![own_voter(config, directory_id)] } else { listed }
 }
 
-/// Host and port of the controllers that a node is told of, other than itself.
+/// Returns the host and port of each configured controller other than this node.
 #[doc(hidden)]
 pub fn other_controllers(config: &BrokerConfig) -> Vec<(Str, u16)> {
     let voters = static_voters(config);
@@ -344,7 +345,8 @@ pub fn other_controllers(config: &BrokerConfig) -> Vec<(Str, u16)> {
     others.flat_map(|voter| voter.endpoints).map(|(_, host, port)| (host, port)).collect()
 }
 
-/// No name is resolved here. A shell first gives a listener on every interface the machine's name.
+/// Tells whether an address is this node's own controller listener. It resolves no names: a shell
+/// first gives a listener on every interface the machine's name.
 fn is_own_controller(config: &BrokerConfig, host: &str, port: u16) -> bool {
     let is_named = |own: &str| {
         let is_localhost = [own, host].iter().any(|name| name.eq_ignore_ascii_case("localhost"));
@@ -384,15 +386,14 @@ pub fn initial_voter(config: &BrokerConfig, text: &str) -> Option<Voter> {
     })
 }
 
-/// Where other controllers would find this one. A node without a controller listener states the
-/// default port.
+/// Returns this node as a voter. Without a controller listener it states the default port.
 pub(super) fn own_voter(config: &BrokerConfig, directory_id: Uuid) -> Voter {
     let endpoints = controller_endpoints(config);
     Voter { id: config.node_id, directory_id, endpoints, kraft_versions: KRAFT_VERSIONS }
 }
 
-/// Name, host and port of each controller listener. One on every interface has the host by which
-/// `controller.quorum.voters` knows this node.
+/// Returns the name, host and port of each controller listener. One that is bound to every
+/// interface gets this node's host in `controller.quorum.voters`.
 pub(crate) fn controller_endpoints(config: &BrokerConfig) -> Vec<(Str, Str, u16)> {
     let listed = static_voters(config).into_iter().find(|voter| voter.id == config.node_id);
     let host = |host: &str| match listed.as_ref().and_then(|voter| voter.endpoints.first()) {

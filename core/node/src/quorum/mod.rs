@@ -28,12 +28,12 @@ pub use quorum_state::QuorumState;
 
 use crate::config::BrokerConfig;
 
-/// What has to be made durable.
+/// The files and directories that have to be synced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ToSync<F> {
-    /// Bytes of these files.
+    /// The files whose contents have to be synced.
     pub files: Vec<F>,
-    /// Entries of these directories.
+    /// The directories whose entries have to be synced.
     pub directories: Vec<String>,
 }
 
@@ -48,17 +48,17 @@ pub const METADATA_DIR: &str = "__cluster_metadata-0";
 /// The topic of the metadata log.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// The path of the metadata log.
+/// Returns the path of the metadata log.
 pub fn metadata_dir(config: &BrokerConfig) -> String {
     join(&config.metadata_log_dir, METADATA_DIR)
 }
 
-/// `directory/name`.
+/// Returns `directory/name`.
 pub fn join(directory: &str, name: &str) -> String {
     format!("{}/{name}", directory.trim_end_matches('/'))
 }
 
-/// The directories of a node that carry `meta.properties`: `log.dirs` and `metadata.log.dir`.
+/// Returns the directories that carry `meta.properties`: `log.dirs` and `metadata.log.dir`.
 pub fn log_dirs(config: &BrokerConfig) -> Vec<String> {
     let mut dirs = config.log_dirs.clone();
     if !dirs.contains(&config.metadata_log_dir) {

@@ -25,17 +25,18 @@ use crate::metadata::{ConfigResourceType, MetadataImage, MetadataState, Metadata
 /// Bytes of the log that are replayed at a time.
 const REPLAY_BYTES: u64 = 8 << 20;
 
-/// A voter with an empty log votes for any candidate, also for one that lacks committed records.
+/// The advice for replacing a disk. A voter with an empty log votes for any candidate, even one
+/// that lacks committed records.
 pub(super) const NEW_DISK: &str = "Replace the disk of one controller at a time, while the others run";
 
-/// A replica of the metadata log, and what of it is known to hold.
+/// An opened replica of the metadata log, and the metadata replayed so far.
 #[derive(Debug)]
 pub struct Opened<S: LogStore> {
     /// The replica. A voter that is alone leads already.
     pub quorum: Quorum<S>,
-    /// What the replica asks for.
+    /// The replica's first effects, which the caller has to perform.
     pub effects: Vec<QuorumEffect<S>>,
-    /// What the log says below `next_offset`: its newest snapshot, or all of it if the replica
+    /// The metadata below `next_offset`: the newest snapshot, or the whole log if the replica
     /// leads.
     pub state: MetadataState,
     /// The next offset to replay.
@@ -51,19 +52,19 @@ pub enum OpenError {
     Format(FormatError),
     /// A `meta.properties` that is not readable.
     BadMetaProperties(String, String),
-    /// `node.id` is another one's.
+    /// A directory belongs to another `node.id`.
     WrongNode { directory: String, expected: i32, found: i32 },
     /// Directories of two clusters.
     WrongCluster { directory: String, expected: String, found: String },
     /// The directory with the metadata log is not formatted, though others are.
     NotFormatted(String),
-    /// It is one of several, which have to be formatted for one cluster.
+    /// The node is unformatted, and cannot format itself because it joins other nodes.
     FormatFirst(String),
     /// A snapshot that is not readable: file, reason.
     BadSnapshot(String, String),
-    /// A record that is not readable or does not follow: where, and why.
+    /// A record that cannot be read or replayed: where, and why.
     BadRecord(String),
-    /// There is nothing to begin a cluster with.
+    /// The metadata log is empty, and the bootstrap file at this path is missing.
     NoBootstrap(String),
     /// A finalized feature that this build cannot run with.
     Unsupported(ReplayError),
@@ -71,12 +72,12 @@ pub enum OpenError {
     Store(String, StoreError),
     /// The metadata log failed.
     Log(LogError),
-    /// The quorum cannot take its place.
+    /// The Raft replica failed, for this reason.
     Quorum(String),
 }
 
 impl OpenError {
-    /// The disk is full.
+    /// Tells whether the cause is a full disk.
     pub fn is_no_space(&self) -> bool {
         matches!(self, Self::Store(_, StoreError::NoSpace) | Self::Log(LogError::Store(StoreError::NoSpace)))
     }
@@ -170,10 +171,10 @@ pub fn open<S: LogStore, M>(
     }
     let next_offset = snapshot.map_or(0, |id| id.end_offset);
     let mut opened = Opened { quorum, effects, state, next_offset, directories };
-    // A voter that is alone.
+    // Only a sole voter leads right after opening.
     if opened.quorum.role() == RoleName::Leader {
-        // What was in the log is published before it is synced again. It was synced before anybody
-        // was answered; what was not was never acknowledged.
+        // The log is published before it is synced again. That is safe: every acknowledged record
+        // was synced before its response.
         while opened.next_offset < opened.quorum.log().end_offset() {
             let bytes = opened.quorum.read(cx.store, opened.next_offset, REPLAY_BYTES)?;
             let before = opened.next_offset;
@@ -188,8 +189,8 @@ pub fn open<S: LogStore, M>(
     Ok(opened)
 }
 
-/// What a quorum's log stands in goes to the disk before, or with, the first that the quorum asks
-/// for.
+/// Adds `sync` to the quorum's first sync, or appends a sync for it, so that the directories of a
+/// quorum's log are durable no later than the log.
 pub fn sync_first<S: LogStore>(effects: &mut Vec<QuorumEffect<S>>, sync: ToSync<S::File>) {
     let more = sync.files.into_iter().map(SyncTarget::File);
     let more = more.chain(sync.directories.into_iter().map(SyncTarget::Directory));
@@ -262,8 +263,8 @@ pub(super) fn read_checkpoint<S: LogStore>(
     checkpoint.map_err(|reason| OpenError::BadSnapshot(path.to_owned(), reason))
 }
 
-/// What a new leader writes before anything else: the end of a transaction that the one before left
-/// open, and the bootstrap records of a new cluster; and the `metadata.version` to write it with.
+/// Returns the records that a new leader writes first, and their `metadata.version`. They abort a
+/// transaction that the previous leader left open, and bootstrap a new cluster.
 pub(crate) fn first_records<S: LogStore, M>(
     cx: &mut Cx<'_, S, M>,
     config: &BrokerConfig,
@@ -305,8 +306,8 @@ pub(crate) fn first_records<S: LogStore, M>(
     Ok((version, records))
 }
 
-/// With eligible leader replicas, `min.insync.replicas` is the cluster's and no longer each
-/// broker's (KIP-966).
+/// Returns the record of a cluster-wide `min.insync.replicas`, which eligible leader replicas
+/// require (KIP-966).
 fn cluster_min_insync_replicas(config: &BrokerConfig) -> MetadataRecord {
     ConfigRecord {
         resource_type: ConfigResourceType::Broker.code(),

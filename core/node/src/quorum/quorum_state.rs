@@ -3,24 +3,24 @@
 
 use ottla_protocol::Uuid;
 
-/// Its name beside the metadata log.
+/// The file's name in the directory of the metadata log.
 pub const FILE: &str = "quorum-state";
 
 /// The contents of `quorum-state`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumState {
-    /// −1 while there is none.
+    /// The leader's id; −1 while there is none.
     pub leader_id: i32,
     /// The newest epoch this node has seen.
     pub leader_epoch: i32,
-    /// −1 without a vote in this epoch.
+    /// The id of the candidate voted for; −1 without a vote in this epoch.
     pub voted_id: i32,
-    /// The directory of the one voted for.
+    /// The directory id of the candidate voted for.
     pub voted_directory_id: Uuid,
 }
 
 impl QuorumState {
-    /// The state of the leader of an epoch.
+    /// Returns the state of an epoch with a known leader and no vote.
     pub fn leader(leader_id: i32, leader_epoch: i32) -> Self {
         Self { leader_id, leader_epoch, voted_id: -1, voted_directory_id: Uuid::ZERO }
     }
@@ -51,7 +51,7 @@ impl QuorumState {
         })
     }
 
-    /// The text of the file.
+    /// Returns the file's text in version 1.
     pub fn to_text(&self) -> String {
         format!(
             "{{\"leaderId\":{},\"leaderEpoch\":{},\"votedId\":{},\"votedDirectoryId\":\"{}\",\"data_version\":1}}",
@@ -59,7 +59,7 @@ impl QuorumState {
         )
     }
 
-    /// The text in version 0, which Kafka writes for a static quorum. It has the voters.
+    /// Returns the text in version 0, which Kafka writes for a static quorum. It lists the voters.
     pub(super) fn to_static_text(&self, voters: &[i32]) -> String {
         let Self { leader_id, leader_epoch, voted_id, .. } = self;
         let voters: Vec<String> = voters.iter().map(|id| format!(r#"{{"voterId":{id}}}"#)).collect();
@@ -70,7 +70,7 @@ impl QuorumState {
     }
 }
 
-/// The ids of the voters in a text of version 0, sorted.
+/// Returns the sorted ids of the voters in a text of version 0.
 pub(super) fn current_voters(text: &str) -> Vec<i32> {
     let mut ids: Vec<i32> =
         text.split('{').filter_map(|voter| raw_value(voter, "voterId")?.parse().ok()).collect();
@@ -78,7 +78,7 @@ pub(super) fn current_voters(text: &str) -> Vec<i32> {
     ids
 }
 
-/// The text of a scalar in a flat object whose keys are distinct at every depth.
+/// Returns the text of a scalar in a JSON object whose keys are distinct at every depth.
 fn raw_value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
     let (_, after) = text.split_once(&format!("\"{key}\""))?;
     let value = after.trim_start().strip_prefix(':')?.trim_start();

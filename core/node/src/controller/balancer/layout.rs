@@ -14,21 +14,21 @@ use crate::controller::{placement, reassignments};
 use crate::metadata::goals::Goals;
 use crate::metadata::{MetadataRecord, PartitionRegistration, TopicImage};
 
-/// The replicas that one broker copies at a time.
+/// The most replicas that one broker copies at a time.
 const INCOMING_MAX: usize = 2;
-/// They are appended as one batch.
+/// The most records in one step, since they are appended as one batch.
 const RECORDS_MAX: usize = 1_000;
-/// No move takes the last twentieth of a disk, up to this.
+/// The cap on a disk's reserve: its last twentieth, which no move may use.
 const RESERVE_BYTES_MAX: i64 = 1 << 30;
 
-/// All that the planner knows.
+/// The inputs of the planner.
 #[derive(Clone)]
 pub(super) struct Facts<'a> {
     pub cluster: Cluster<'a>,
     pub goals: Goals,
     /// The brokers that have been down for too long.
     pub lost: Vec<i32>,
-    /// Any of them may be missing.
+    /// The disk usage by broker id. Any broker may be missing.
     pub disks: &'a SmallMap<i32, Disk>,
 }
 
@@ -36,9 +36,10 @@ pub(super) struct Facts<'a> {
 pub(super) struct Plan {
     pub records: Vec<MetadataRecord>,
     pub brokers: Vec<Broker>,
-    /// How many things each cause concerns, and the first of them.
+    /// For each cause, the number of affected partitions, topics or brokers, and the first one's
+    /// name.
     pub causes: SmallMap<Cause, (usize, String)>,
-    /// The ordered factors that are not reached yet.
+    /// The requested replication factors that are not reached yet, by topic id.
     pub factors: Vec<(Uuid, usize)>,
     pub under_way: usize,
     pub planned: usize,
@@ -61,17 +62,17 @@ pub(super) enum Standing {
 pub(super) struct Broker {
     pub id: i32,
     pub standing: Standing,
-    /// 0 everywhere, unless all brokers have a rack.
+    /// The index of the broker's rack; 0 for all brokers unless each has a rack.
     pub rack: usize,
-    /// The partitions that name it now, and that it leads now.
+    /// The number of replicas that the broker has now. `led` counts those that it leads.
     pub held: usize,
     pub led: usize,
-    /// After all moves.
+    /// The number of replicas after all moves. `preferred` counts the preferred leaders among them.
     pub replicas: i64,
     pub preferred: i64,
     incoming: usize,
     used_bytes: i64,
-    /// 0 if it is not known.
+    /// The capacity of the broker's disks, in bytes; 0 if it is unknown.
     pub total_bytes: i64,
 }
 
@@ -79,18 +80,19 @@ pub(super) struct Partition<'a> {
     pub topic: &'a TopicImage,
     pub index: i32,
     pub state: &'a PartitionRegistration,
-    /// It has a leader, does not move, and has no move planned.
+    /// Whether the partition has a leader, and no move under way or planned.
     pub is_free: bool,
     slots: Range<u32>,
 }
 
-/// Brokers and partitions are named by their positions in it.
+/// The placement of all replicas after the current and planned moves. Brokers and partitions are
+/// referred to by their positions in its lists.
 pub(super) struct Layout<'a> {
     pub facts: &'a Facts<'a>,
     pub plan: Plan,
     pub partitions: Vec<Partition<'a>>,
     pub topics: Vec<Range<usize>>,
-    /// The racks that can get replicas.
+    /// The number of racks that can get replicas.
     pub racks: usize,
     slots: Vec<usize>,
 }
@@ -110,7 +112,7 @@ impl Broker {
         matches!(self.standing, Standing::Lost | Standing::Leaving)
     }
 
-    /// How full its disks are with so many bytes more.
+    /// Returns how full the broker's disks would be with `bytes` more, in percent.
     pub(super) fn percent(&self, bytes: i64) -> i64 {
         (self.used_bytes + bytes).saturating_mul(100).checked_div(self.total_bytes).unwrap_or(0)
     }
@@ -165,7 +167,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// A partition may name a broker that was unregistered.
+    /// Returns a broker's position. Adds an unregistered broker, which a partition may still name.
     pub(super) fn position(&mut self, id: i32) -> usize {
         let brokers = &mut self.plan.brokers;
         let guess = brokers.first().map_or(0, |first| first.id.abs_diff(id) as usize);
@@ -197,7 +199,7 @@ impl<'a> Layout<'a> {
         &self.slots[start as usize..end as usize]
     }
 
-    /// That of its largest replica.
+    /// Returns the size of a partition's largest replica, in bytes.
     pub(super) fn size(&self, at: usize) -> i64 {
         self.partitions[at].state.replicas.iter().map(|id| self.size_at(at, *id)).max().unwrap_or(0)
     }
@@ -212,7 +214,7 @@ impl<'a> Layout<'a> {
             .unwrap_or(0)
     }
 
-    /// Whether a broker's rack has another replica, apart from one that goes.
+    /// Tells whether another replica of the partition, apart from `going`, is in a broker's rack.
     pub(super) fn shares_rack(&self, at: usize, broker: usize, going: Option<usize>) -> bool {
         let is_beside = |it: &usize| {
             *it != broker
@@ -222,7 +224,7 @@ impl<'a> Layout<'a> {
         self.replicas(at).iter().any(is_beside)
     }
 
-    /// Whether a move leaves the partition in at least as many racks.
+    /// Tells whether a move leaves the partition in at least as many racks.
     pub(super) fn keeps_racks(&self, at: usize, from: usize, to: usize) -> bool {
         !self.shares_rack(at, to, Some(from)) || self.shares_rack(at, from, None)
     }
@@ -232,8 +234,8 @@ impl<'a> Layout<'a> {
         self.plan.note(cause, || format!("{}-{index}", topic.name));
     }
 
-    /// Plans to add, drop or replace one replica, or to swap the places of two. It begins now if
-    /// its broker has a turn.
+    /// Plans to add, drop or replace one replica, or to swap the places of two. The move begins now
+    /// unless its target broker is copying too many replicas already.
     pub(super) fn shift(&mut self, cause: Cause, at: usize, from: Option<usize>, to: Option<usize>) {
         let (bytes, added) = (self.size(at), to.filter(|it| !self.replicas(at).contains(it)));
         let swapped = |it: &usize| {
@@ -288,7 +290,7 @@ impl<'a> Layout<'a> {
     }
 }
 
-/// The registered brokers, and the number of racks of those that are up.
+/// Returns the registered brokers, and the number of racks with a broker that is up.
 fn brokers(Facts { cluster: Cluster { image, .. }, goals, lost, disks }: &Facts<'_>) -> (Vec<Broker>, usize) {
     let staying = || image.brokers().filter(|it| !goals.removed.contains(&it.id));
     // Half of the brokers at once is more likely an outage that passes.

@@ -1,7 +1,7 @@
 //! Levels replicas and then preferred leaders, within each topic and then over all.
 //!
-//! A move narrows a gap of two or more, and widens none that an earlier stage has closed. So it
-//! ends.
+//! A move narrows a gap of two or more, and widens none that an earlier stage has closed, so
+//! levelling terminates.
 
 use std::ops::Range;
 
@@ -21,7 +21,7 @@ const WIDE_GAP: i64 = 8;
 pub(super) struct Counts {
     by_broker: Vec<i64>,
     topic: Range<usize>,
-    /// The last partition that they were asked for, with the replicas that it was counted with.
+    /// The partition of the last lookup, with the replicas that it was counted with.
     last: (usize, Vec<usize>),
 }
 
@@ -33,7 +33,7 @@ struct Stage {
 
 #[derive(Clone, Copy)]
 struct Move {
-    /// In the stage's own counts, and in the others.
+    /// The gaps between source and target: in the counts that the stage levels, and in the others.
     gaps: (i64, i64),
     at: usize,
     from: usize,
@@ -50,7 +50,8 @@ impl Counts {
         self.topic = topic;
     }
 
-    /// The counts of a partition's topic. Until the next call, only that partition may change.
+    /// Returns the replicas per broker of a partition's topic. Until the next call, only that
+    /// partition may change.
     pub(super) fn of_topic_with(&mut self, layout: &Layout<'_>, at: usize) -> &[i64] {
         let (last, before) = std::mem::replace(&mut self.last, (at, layout.replicas(at).to_vec()));
         if self.topic.contains(&at) {
@@ -99,7 +100,8 @@ impl Layout<'_> {
         2 - i64::from(stage.is_of_leaders && self.facts.cluster.planted.is(Mutation::LevelsGapOfOne))
     }
 
-    /// Each move crosses the widest gap, or the first that is wide `enough`.
+    /// Plans moves until none helps or the budget is spent. Each move crosses the widest gap, or
+    /// the first that is wide `enough`.
     fn narrow(
         &mut self,
         stage: Stage,
@@ -195,7 +197,8 @@ impl Layout<'_> {
                 .all(|it| self.plan.brokers[*it].is_up() && !self.shares_rack(at, *it, None))
     }
 
-    /// No move fills a disk, unless the other is as full: nodes on one machine share theirs.
+    /// Tells whether racks and disks allow a move. It may fill a disk only if the source is as
+    /// full, since nodes on one machine share their disk.
     fn allows(&self, &Move { at, from, to, .. }: &Move) -> bool {
         let (source, target) = (self.plan.brokers[from].percent(0), &self.plan.brokers[to]);
         let are_alike = source + 1 >= FULL_PERCENT.max(target.percent(0));

@@ -16,7 +16,7 @@ use crate::quorum::raft::Quorum;
 /// Each list of the goals has to fit the value of one setting. The oldest removal is forgotten.
 const LIST_MAX: usize = 1_000;
 
-/// The records to write, and the message of the response.
+/// Turns an order into goals. Returns the records to write, and the message of the response.
 pub(super) fn decide<S: LogStore>(
     mut facts: Facts<'_>,
     quorum: &Quorum<S>,
@@ -135,7 +135,7 @@ fn replicate(facts: &mut Facts<'_>, name: &str, factor: i32) -> Result<String, S
     Ok(String::new())
 }
 
-/// Plans the removals alone, without the obstacles of healing.
+/// Checks that the removals can succeed, by planning them without the obstacles of healing.
 fn check(facts: &Facts<'_>) -> Result<(), String> {
     let plan = planner::plan(&Facts { lost: Vec::new(), ..facts.clone() });
     let obstacle = plan

@@ -11,7 +11,8 @@ use crate::controller::partition_change::Election;
 use crate::controller::reassignments;
 use crate::metadata::goals::{COPIES, is_internal};
 
-/// A fuller disk is relieved, onto one that then stays well below, so that nothing moves back.
+/// The disk usage above which replicas are moved away. Their target has to stay well below it, so
+/// that nothing moves back.
 pub(super) const FULL_PERCENT: i64 = 80;
 const ROOMY_PERCENT: i64 = 75;
 
@@ -74,6 +75,7 @@ impl Layout<'_> {
         }
     }
 
+    /// Plans to replace or drop a partition's replica on a broker that is lost or leaving.
     fn evacuate(&mut self, at: usize, counts: &mut Counts, standing: Standing, cause: Cause) {
         let Some(&from) = self.replicas(at).iter().find(|it| self.plan.brokers[**it].standing == standing)
         else {
@@ -102,7 +104,7 @@ impl Layout<'_> {
         }
     }
 
-    /// Towards the factor that was ordered, or that an internal topic needs.
+    /// Plans moves towards a topic's requested replication factor, or that of an internal topic.
     fn replicate(&mut self, partitions: Range<usize>, counts: &mut Counts) {
         let (topic, Facts { cluster, goals, .. }) = (self.partitions[partitions.start].topic, self.facts);
         let ordered = goals.factors.iter().find(|it| it.0 == topic.id).copied();
@@ -139,7 +141,7 @@ impl Layout<'_> {
         }
     }
 
-    /// Into a further rack.
+    /// Plans to move a replica that shares its rack into a rack that the partition lacks.
     fn spread(&mut self, at: usize, counts: &mut Counts) {
         let brokers = &self.plan.brokers;
         let crowded =
@@ -217,7 +219,7 @@ impl Layout<'_> {
         }
     }
 
-    /// One that is in sync goes only while all others are.
+    /// Plans to drop a replica. One that is in sync is dropped only while all others are in sync.
     fn drop_replica(&mut self, cause: Cause, at: usize, from: usize) {
         let Partition { state, is_free, .. } = self.partitions[at];
         let id = self.plan.brokers[from].id;
@@ -229,6 +231,7 @@ impl Layout<'_> {
         }
     }
 
+    /// Lists the brokers that are up and have no replica of the partition.
     fn takers(&self, at: usize) -> impl Iterator<Item = usize> {
         (0..self.plan.brokers.len())
             .filter(move |it| self.plan.brokers[*it].is_up() && !self.replicas(at).contains(it))

@@ -10,7 +10,7 @@ use crate::metadata::features::SOFTWARE_PREFIX;
 use crate::metadata::goals::{ENABLE, Goals};
 use crate::quorum::raft::{Quorum, QuorumEvent};
 
-/// First the work, then the obstacles, then the warnings.
+/// A reason in the balancer's report. The variants are ordered: work, obstacles, then warnings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
     Copying,
@@ -34,7 +34,7 @@ pub(super) enum Cause {
 }
 
 impl Cause {
-    /// Its word and its sentence, for so many things of which one is named.
+    /// Returns the cause's keyword and its message, which names the first of `count` subjects.
     #[rustfmt::skip]
     pub(super) fn reason(self, (count, first): &(usize, String)) -> (String, String) {
         let (word, sentence) = match self {
@@ -116,7 +116,7 @@ pub(super) fn of<S: LogStore>(
     }
 }
 
-/// A cluster without goals is balanced only if the balancer would have nothing to do.
+/// Marks the report as blocked if the balancer is off and would otherwise move something.
 pub(super) fn if_off(facts: &Facts<'_>, mut report: Report) -> Report {
     let goals = Goals { is_automatic: true, ..facts.goals.clone() };
     if !facts.goals.is_automatic

@@ -11,14 +11,14 @@ use ottla_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use crate::config::BrokerConfig;
 use crate::metadata::MetadataImage;
 
-/// The pause between two questions to a broker while replicas move, and at rest.
+/// The pause between two requests to a broker while replicas move, ms.
 const MOVING_MS: i64 = 1_000;
 const RESTING_MS: i64 = 10_000;
 const MS_PER_REPLICA: i64 = 2;
 const TIMEOUT_MS: i64 = 30_000;
 /// A broker deletes the files of a replica some time after it has stopped to list it.
 const DELETION_MS: i64 = 120_000;
-/// A larger number is not believed, so no sum overflows.
+/// The cap on reported sizes, so that no sum overflows.
 const BYTES_MAX: i64 = 1 << 50;
 
 #[derive(Clone, Debug)]
@@ -119,7 +119,7 @@ impl Disk {
         ));
     }
 
-    /// The used bytes of replicas that have moved away, or are about to.
+    /// Returns the used bytes of replicas that have moved away, or are about to.
     pub(super) fn going_bytes(&self, image: &MetadataImage, broker: i32) -> i64 {
         let stays = |&(topic, index): &(Uuid, i32)| {
             image

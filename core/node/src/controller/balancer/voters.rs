@@ -12,8 +12,8 @@ use crate::quorum::raft::{Quorum, QuorumEvent, ReplicaView, Request, RequestId};
 pub(super) const STATIC: &str = "The voters are fixed by controller.quorum.voters. Run kafka-features upgrade \
     --feature kraft.version=1, and list the controllers in controller.quorum.bootstrap.servers instead.";
 
-/// The next request to the quorum itself, which may refuse it for now. The error says why one of
-/// the `leaving` nodes has to keep its vote.
+/// Returns the next voter change as a request to the quorum, which may refuse it for now; `None` if
+/// none is needed. The error says why one of the `leaving` nodes has to keep its vote.
 pub(crate) fn next_change<S: LogStore>(
     quorum: &Quorum<S>,
     now: Now,

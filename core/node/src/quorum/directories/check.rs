@@ -19,10 +19,10 @@ use crate::quorum::format::{FirstVoters, other_controllers};
 use crate::quorum::open::NEW_DISK;
 use crate::quorum::{METADATA_DIR, OpenError, Voter, join, log_dirs};
 
-/// Partitions that a message names.
+/// The most partitions that an error message names.
 const NAMED_MAX: usize = 3;
 
-/// Why the directories are looked at.
+/// The operation that the directories are checked for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Purpose<'a> {
     Start,
@@ -30,21 +30,21 @@ pub(crate) enum Purpose<'a> {
     Format(&'a FirstVoters),
 }
 
-/// Directories that a node may go on with.
+/// The findings of a check that the directories have passed.
 #[derive(Debug)]
 pub(crate) struct Checked {
     /// Where the metadata log is. Disks may have traded places since it was begun.
     pub metadata_log_dir: String,
-    /// Replicas went with a directory, so the broker must not claim a clean stop.
+    /// Whether replicas were lost with a directory, so that the broker must not claim a clean stop.
     pub lacks_replicas: bool,
-    /// The metadata log was committed at least up to here.
+    /// An offset up to which the metadata log is known to have been committed.
     pub committed_end: i64,
     /// Directories that may be older than the others, each with the reason.
     pub doubts: Vec<(String, String)>,
 }
 
 impl Checked {
-    /// Nothing is amiss.
+    /// Returns the result of a check that found nothing wrong.
     pub fn sound(metadata_log_dir: &str) -> Self {
         let metadata_log_dir = metadata_log_dir.to_owned();
         Self { metadata_log_dir, lacks_replicas: false, committed_end: 0, doubts: Vec::new() }
@@ -56,21 +56,21 @@ struct Directories<'a> {
     config: &'a BrokerConfig,
     purpose: Purpose<'a>,
     listings: Vec<Listing>,
-    /// How many could not. They are offline, and their ids unknown.
+    /// The number of directories that could not be read. They are offline, and their ids unknown.
     unreadable: usize,
 }
 
 /// A replica that the metadata assigns to this broker.
 struct Replica {
-    /// Of its folder.
+    /// The name of the replica's folder.
     name: String,
     topic_id: Uuid,
     directory: Option<Uuid>,
-    /// No other broker has one.
+    /// Whether this is the partition's only replica.
     is_sole: bool,
 }
 
-/// Reads only. The error is a message for the operator, with the way to go on.
+/// Checks a node's directories without writing. The error tells the operator how to go on.
 pub(crate) fn check<S: LogStore>(
     store: &mut S,
     config: &BrokerConfig,
@@ -113,7 +113,8 @@ impl<'a> Directories<'a> {
         Ok(directories)
     }
 
-    /// All are of this node and of one cluster, none is there twice, and none has data but no name.
+    /// Checks that all directories belong to this node and to one cluster, that no two have the
+    /// same id, and that none has data without a `meta.properties`.
     fn check_identities<S: LogStore>(&self, store: &mut S) -> Result<(), String> {
         let first = self.listings.iter().find_map(|listing| listing.properties.as_ref());
         for (index, listing) in self.listings.iter().enumerate() {
@@ -143,8 +144,8 @@ impl<'a> Directories<'a> {
         Ok(())
     }
 
-    /// The directory with the metadata log. It is followed within `log.dirs`, whose order and mount
-    /// points may change, but not to or from a directory of its own.
+    /// Finds the directory with the metadata log. The log may have moved within `log.dirs`, whose
+    /// order and mount points may change, but not to or from a directory of its own.
     fn metadata_directory<S: LogStore>(&self, store: &mut S) -> Result<&Listing, String> {
         let wanted = &self.config.metadata_log_dir;
         let configured = self.listings.iter().find(|listing| listing.path == *wanted);
@@ -177,8 +178,8 @@ impl<'a> Directories<'a> {
         Ok(home)
     }
 
-    /// The metadata is not missing, and not older than the partitions. Only the quorum's single
-    /// voter is held to that: any other node fetches its metadata again.
+    /// Checks that the metadata is neither missing nor older than the partitions. This applies only
+    /// to a quorum's sole voter: any other node fetches its metadata again.
     fn check_metadata<S: LogStore>(
         &self,
         store: &mut S,
@@ -228,7 +229,8 @@ impl<'a> Directories<'a> {
         }
     }
 
-    /// A broker creates folders only for committed topics.
+    /// Returns an offset up to which the metadata was committed. A replica's folder proves that its
+    /// topic's record was, since a broker creates folders only for committed topics.
     fn committed_end<S: LogStore>(&self, store: &mut S, stored: &StoredMetadata) -> i64 {
         let newest = stored.created.iter().rev().find(|(_, topic_id)| {
             stored.image.topic_by_id(*topic_id).is_some_and(|topic| {
@@ -252,8 +254,8 @@ impl<'a> Directories<'a> {
         config.process_roles.controller && is_named_alone && !has_others
     }
 
-    /// No directory is missing whose place an empty one would take, or which has a partition's only
-    /// replica. True if replicas are missing that the node goes on without.
+    /// Refuses a missing directory if an empty one would take its place, or if it held a
+    /// partition's only replica. Returns true if the node goes on without some of its replicas.
     fn check_missing<S: LogStore>(
         &self,
         store: &mut S,
@@ -320,8 +322,8 @@ impl<'a> Directories<'a> {
         }
     }
 
-    /// A directory that was away brings no partition that has begun again in another one. Which of
-    /// the two logs is wanted only the operator knows.
+    /// Refuses a directory that was absent and brings back a partition which has begun again in
+    /// another directory. Only the operator knows which of the two logs is wanted.
     fn check_returned<S: LogStore>(
         &self,
         store: &mut S,
@@ -352,8 +354,9 @@ impl<'a> Directories<'a> {
         Ok(())
     }
 
-    /// No directory with a partition's only replica has missed a run of the broker. Returns those
-    /// for which a power loss, a failed partition or a run without them would explain it too.
+    /// Refuses a directory with a partition's only replica that has missed a run of the broker.
+    /// Returns the doubtful ones, each with a reason: a power loss, a failed partition or a run
+    /// without them would explain those too.
     fn check_ages(
         &self,
         replicas: &[Replica],

@@ -11,7 +11,7 @@ use crate::quorum::{METADATA_DIR, OpenError, SnapshotId, join};
 #[derive(Debug)]
 pub(super) struct Listing {
     pub path: String,
-    /// `None` if it is not formatted.
+    /// The contents of `meta.properties`; `None` if the directory is not formatted.
     pub properties: Option<MetaProperties>,
     /// The broker's epoch at the directory's last stop, if that was clean.
     pub stopped_in: Option<i64>,
@@ -20,7 +20,7 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    /// A directory that does not exist is an empty one.
+    /// Lists a directory. One that does not exist counts as empty.
     pub fn read<S: LogStore>(store: &mut S, path: &str) -> Result<Self, OpenError> {
         let file = join(path, META_PROPERTIES);
         let properties = match store.read(&file) {
@@ -38,7 +38,7 @@ impl Listing {
         Ok(Self { path: path.to_owned(), properties, stopped_in, folders: folders.collect() })
     }
 
-    /// `directory.id`.
+    /// Returns the `directory.id`, if there is one.
     pub fn id(&self) -> Option<Uuid> {
         self.properties.as_ref()?.directory_id
     }
@@ -47,7 +47,7 @@ impl Listing {
         self.folders.binary_search_by(|folder| folder.as_str().cmp(name)).is_ok()
     }
 
-    /// Whether the folder is there, and not that of another topic of the same name.
+    /// Tells whether a replica's folder is there, and not that of another topic of the same name.
     pub fn has_replica<S: LogStore>(&self, store: &mut S, name: &str, topic_id: Uuid) -> bool {
         self.has_folder(name)
             && match partition_metadata::read(store, &join(&self.path, name)) {
@@ -56,7 +56,7 @@ impl Listing {
             }
     }
 
-    /// Whether a folder has more than a format leaves in it.
+    /// Tells whether a folder holds records or a snapshot, beyond what formatting leaves in it.
     pub fn has_records<S: LogStore>(&self, store: &mut S, name: &str) -> bool {
         self.has_folder(name)
             && store.list(&join(&self.path, name)).unwrap_or_default().iter().any(|file| {
@@ -65,7 +65,7 @@ impl Listing {
             })
     }
 
-    /// The first partition with records, other than the metadata log.
+    /// Returns the first partition with records, other than the metadata log.
     pub fn first_with_records<S: LogStore>(&self, store: &mut S) -> Option<&str> {
         let mut names = self.folders.iter().map(String::as_str);
         names.find(|name| *name != METADATA_DIR && self.has_records(store, name))
@@ -81,6 +81,6 @@ fn parse(file: &str, bytes: &[u8]) -> Result<MetaProperties, OpenError> {
     parsed.map_err(|reason| OpenError::BadMetaProperties(file.to_owned(), format!("{reason}. {RESTORE}")))
 }
 
-/// The way on for a directory that has lost its `meta.properties`.
+/// The advice for a directory that has lost its `meta.properties`.
 pub(super) const RESTORE: &str = "If the directory is this node's, restore the file, or write it anew with \
     version=1, the node.id and the cluster.id; otherwise take it out of the configuration";

@@ -11,7 +11,7 @@ use crate::quorum::control::{self, Control};
 use crate::quorum::open::read_checkpoint;
 use crate::quorum::{SnapshotId, Voter, join, quorum_state, records};
 
-/// The newest snapshot and the records behind it, committed or not.
+/// The newest snapshot and the records after it, committed or not.
 #[derive(Debug)]
 pub(super) struct StoredMetadata {
     pub image: MetadataImage,
@@ -21,9 +21,9 @@ pub(super) struct StoredMetadata {
     pub voters_of_leader: Vec<i32>,
     /// The ids of the static voters in the node's last run. Empty if it had an earlier release.
     pub voters_of_last_run: Vec<i32>,
-    /// Where the snapshot ends.
+    /// The end offset of the snapshot.
     pub snapshot_end: i64,
-    /// The topics that were created behind it, each with the offset of its record.
+    /// The ids of the topics created after the snapshot, each with the offset of its record.
     pub created: Vec<(i64, Uuid)>,
 }
 

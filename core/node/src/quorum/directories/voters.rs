@@ -9,7 +9,7 @@ use crate::config::zookeeper::ZOOKEEPER_LISTENER;
 use crate::quorum::format::configured_voters;
 use crate::quorum::raft::VoterSet;
 
-/// The error is a message for the operator.
+/// Checks the configured voters against the stored ones. The error is a message for the operator.
 pub(super) fn check(config: &BrokerConfig, stored: &StoredMetadata) -> Result<(), String> {
     let listed = VoterSet::new(configured_voters(config, Uuid::ZERO));
     let known = match &stored.voters {

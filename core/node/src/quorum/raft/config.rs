@@ -5,21 +5,20 @@ use ottla_protocol::{Str, Uuid};
 
 use crate::quorum::control::{Endpoints, Voter};
 
-/// What a replica acts on.
+/// The settings of a Raft replica.
 #[derive(Clone, Debug)]
 pub struct QuorumConfig {
     /// `node.id`.
     pub node_id: i32,
-    /// Of the directory that the log is in.
+    /// The id of the directory that the log is in.
     pub directory_id: Uuid,
-    /// Of the cluster.
     pub cluster_id: Str,
     /// The topic that the log counts as; it has one partition.
     pub topic: Str,
     pub topic_id: Uuid,
     /// The directory of the log's files; `quorum-state` and the snapshots are there too.
     pub dir: String,
-    /// What the log acts on.
+    /// The settings of the underlying log.
     pub log: LogConfig,
     /// The listener by which replicas reach each other: the first of `controller.listener.names`.
     pub listener: Str,
@@ -27,12 +26,12 @@ pub struct QuorumConfig {
     pub endpoints: Endpoints,
     /// `controller.quorum.voters`.
     pub static_voters: Vec<Voter>,
-    /// `controller.quorum.bootstrap.servers`: whom to ask who leads. Without any, the voters.
+    /// `controller.quorum.bootstrap.servers`: the nodes to ask for the leader, or else the voters.
     pub bootstrap_servers: Vec<(Str, u16)>,
     /// `controller.quorum.auto.join.enable`, of a node that can vote.
     pub auto_join: bool,
-    /// `ottla.broker.fast.fencing.enable`: a leader that refuses connections is given up before its
-    /// time.
+    /// `ottla.broker.fast.fencing.enable`: a leader that refuses connections is given up before the
+    /// fetch timeout.
     pub fast_election: bool,
     /// `controller.quorum.election.timeout.ms`
     pub election_timeout_ms: i64,

@@ -21,7 +21,7 @@ use crate::quorum::control::{self, Endpoints};
 use crate::quorum::quorum_state::QuorumState;
 
 impl<S: LogStore> Quorum<S> {
-    /// Takes the place that the disk remembers.
+    /// Restores the epoch, the vote and the role from `found`, the stored `quorum-state`.
     pub(super) fn begin(&mut self, now: Instant, found: Option<QuorumState>) {
         let own = self.key();
         let last_epoch = self.log.last_epoch();
@@ -51,8 +51,8 @@ impl<S: LogStore> Quorum<S> {
             Some(leader_id) if !endpoints.is_empty() => {
                 Role::Follower(self.new_follower(now, leader_id, endpoints))
             }
-            // Records of the epoch for which it stood: it was decided, though that did not come to
-            // be written down.
+            // A candidacy resumes only if the log has no record of its epoch. Such a record means
+            // that the election was decided, though `quorum-state` does not say so.
             None if has_own_vote && last_epoch < self.epoch => {
                 let election = Election::new(self.voters(), own.id);
                 Role::Candidate(Candidate { election, timeout_at: election_at })
@@ -62,7 +62,7 @@ impl<S: LogStore> Quorum<S> {
         self.begin_alone(now);
     }
 
-    /// A sole voter starts its election at once.
+    /// Starts the election at once if this replica is the only voter.
     fn begin_alone(&mut self, now: Instant) {
         let is_candidate = matches!(self.role, Role::Candidate(_));
         if self.voters().is_only_voter(self.key()) && !is_candidate {
@@ -72,8 +72,9 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// A voter stands for election until it knows that its removal is committed. The others may
-    /// still count it, and it votes for none of them while only its log has that record.
+    /// Tells whether this replica may stand for election. A removed voter may until it knows that
+    /// its removal is committed: the others may still count it, and it votes for none of them while
+    /// only its log has that record.
     pub(super) fn may_stand(&self) -> bool {
         if self.is_voter() {
             return true;
@@ -84,7 +85,7 @@ impl<S: LogStore> Quorum<S> {
         before.is_some_and(|voters| voters.is_voter(self.key()))
     }
 
-    /// Does what the role asks for by now. True if it is another one now.
+    /// Does the work that is due in the current role. Returns true if the role has changed.
     pub(super) fn poll_role(&mut self, cx: &mut QuorumCx<'_, S>) -> Result<bool, QuorumError> {
         let now = cx.now.monotonic;
         let is_stopping = self.stopping.is_some();
@@ -141,7 +142,7 @@ impl<S: LogStore> Quorum<S> {
         Ok(false)
     }
 
-    /// When the role asks for something by itself.
+    /// Returns when the current role next has work to do, if ever.
     pub(super) fn role_deadline(&self, now: Instant) -> Option<Instant> {
         if self.stopping.is_some() {
             return None;
@@ -156,7 +157,7 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Whether a stopping replica may stop now: it has nothing to hand over, or the remaining
+    /// Tells whether a stopping replica may stop now: it has nothing to hand over, or the remaining
     /// voters are too few to elect a leader.
     pub(super) fn may_stop(&self) -> bool {
         let voters = self.voters();
@@ -188,7 +189,8 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Knows no leader that it could follow, in this epoch.
+    /// Enters `epoch` without a leader to follow. The leader's id may be known, but not its
+    /// address.
     pub(super) fn become_unattached(&mut self, cx: &mut QuorumCx<'_, S>, epoch: i32, leader_id: Option<i32>) {
         // The running timeout is kept, so that peers cannot delay an election by naming new epochs.
         let election_at = match &self.role {
@@ -202,7 +204,6 @@ impl<S: LogStore> Quorum<S> {
         self.set_role(cx, Role::Unattached(Unattached { leader_id, election_at }));
     }
 
-    /// Follows a leader.
     pub(super) fn become_follower(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
@@ -230,7 +231,7 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Asks whether it would be elected.
+    /// Starts a pre-vote, which leaves the epoch unchanged.
     pub(super) fn become_prospective(&mut self, cx: &mut QuorumCx<'_, S>) {
         let leader = match &self.role {
             Role::Follower(role) => Some((role.leader_id, role.endpoints.clone())),
@@ -251,6 +252,7 @@ impl<S: LogStore> Quorum<S> {
         self.set_role(cx, Role::Candidate(Candidate { election, timeout_at }));
     }
 
+    /// Returns to the previous leader after a lost pre-vote, or becomes unattached without one.
     fn lose_pre_vote(&mut self, cx: &mut QuorumCx<'_, S>) {
         let Role::Prospective(role) = &self.role else { return };
         match role.leader.clone() {
@@ -261,7 +263,7 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Leads: the first record of its epoch says so, and which voters it found.
+    /// Becomes the leader, and appends the epoch's first record: a leader change with the voters.
     fn become_leader(&mut self, cx: &mut QuorumCx<'_, S>) -> Result<(), QuorumError> {
         let Role::Candidate(candidate) = &self.role else { return Ok(()) };
         // A candidate votes for itself, and grants no other vote until its epoch ends.
@@ -290,8 +292,8 @@ impl<S: LogStore> Quorum<S> {
         Ok(())
     }
 
-    /// Appends control records of the leader's own: where they begin. What they say about voters
-    /// holds at once.
+    /// Appends a control batch as the leader, and returns its base offset. A voter set in it takes
+    /// effect at once, before it is committed.
     pub(super) fn append_control(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
@@ -308,7 +310,7 @@ impl<S: LogStore> Quorum<S> {
         Ok(base_offset)
     }
 
-    /// Leads no longer, and tells the voters, so that they need not find out.
+    /// Gives up the leadership. The voters are then told, so that they need not wait for a timeout.
     pub(super) fn resign(&mut self, cx: &mut QuorumCx<'_, S>) {
         let Role::Leader(leader) = &self.role else { return };
         let preferred = leader.voters_by_progress();
@@ -345,6 +347,7 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
+    /// Sends BeginQuorumEpoch, when due, to the voters that have not fetched lately.
     fn say_that_it_leads(&mut self, cx: &mut QuorumCx<'_, S>) {
         let (now, pause) = (cx.now.monotonic, self.config.fetch_timeout_ms.saturating_div(2));
         let Role::Leader(leader) = &mut self.role else { return };
@@ -364,6 +367,7 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
+    /// Sends EndQuorumEpoch to the voters that have not acknowledged the resignation.
     fn say_that_it_resigned(&mut self, cx: &mut QuorumCx<'_, S>) {
         let Role::Resigned(role) = &self.role else { return };
         let preferred = role.preferred.clone();
@@ -379,7 +383,7 @@ impl<S: LogStore> Quorum<S> {
         self.links.is_ready(id, cx.now.monotonic)
     }
 
-    // What others ask.
+    // Incoming requests, and responses.
 
     pub(super) fn handle_vote(
         &mut self,
@@ -397,7 +401,7 @@ impl<S: LogStore> Quorum<S> {
         vote::response(&self.config, version, error, &self.leader_view(), granted)
     }
 
-    /// Whether it votes for the one that asks, and would, if it only wants to know.
+    /// Decides on a vote or a pre-vote, and returns whether it is granted. Only a vote is recorded.
     fn vote(&mut self, cx: &mut QuorumCx<'_, S>, asked: &vote::Vote) -> Result<bool, ErrorCode> {
         let is_epoch_possible =
             if asked.pre_vote { asked.last_epoch <= asked.epoch } else { asked.last_epoch < asked.epoch };
@@ -451,7 +455,7 @@ impl<S: LogStore> Quorum<S> {
         Ok(is_granted)
     }
 
-    /// What must hold of any request of a voter.
+    /// Checks the epoch and the sender of a request from another voter.
     fn check_voter_request(&self, remote_id: i32, epoch: i32) -> Result<(), ErrorCode> {
         if epoch < self.epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
@@ -459,14 +463,14 @@ impl<S: LogStore> Quorum<S> {
         if remote_id < 0 {
             return Err(ErrorCode::InvalidRequest);
         }
-        // Only a sole voter itself can have added others, so this one has a list of its own making.
+        // Only a sole voter itself can add voters, so an unknown sender has another voter set.
         if self.voters().is_only_voter(self.key()) && !self.log.voters().has_named(remote_id) {
             return Err(ErrorCode::InconsistentVoterSet);
         }
         Ok(())
     }
 
-    /// Whether a request that names whom it is for is for this replica.
+    /// Tells whether a request is addressed to this replica. One that names no voter is.
     fn is_meant(&self, voter: Option<ReplicaKey>) -> bool {
         voter.is_none_or(|key| key.stands_for(self.key()))
     }
@@ -515,6 +519,7 @@ impl<S: LogStore> Quorum<S> {
         begin_quorum_epoch::response(&self.config, version, error, &self.leader_view())
     }
 
+    /// Adopts the leader and epoch of a BeginQuorumEpoch or EndQuorumEpoch request.
     fn hear_of_leader(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
@@ -549,7 +554,8 @@ impl<S: LogStore> Quorum<S> {
         end_quorum_epoch::response(&self.config, version, error, &self.leader_view())
     }
 
-    /// The one with the longest log stands at once, the others each later than the one before.
+    /// Returns how long to wait before standing for election after the leader resigned, ms. The
+    /// first preferred successor stands at once, and the others each later than the one before.
     fn wait_after_resignation(&self, preferred: &[ReplicaKey]) -> i64 {
         let longest = self.config.election_backoff_max_ms;
         let Some(position) = preferred.iter().position(|key| key.stands_for(self.key())) else {
@@ -580,14 +586,15 @@ impl<S: LogStore> Quorum<S> {
         answer.error == ErrorCode::None
     }
 
-    /// Between one and two times `controller.quorum.election.timeout.ms` from now.
+    /// Returns a time between one and two `controller.quorum.election.timeout.ms` from now.
     pub(super) fn random_timeout(&mut self, now: Instant) -> Instant {
         let timeout_ms = self.config.election_timeout_ms.max(1);
         let jitter = self.rng.below(u64::try_from(timeout_ms).unwrap_or(1));
         now.plus_ms(timeout_ms.saturating_add(i64::try_from(jitter).unwrap_or(0)))
     }
 
-    /// Whom to ask who leads: bootstrap servers, which have negative ids, or else the voters.
+    /// Returns the peers to ask for the leader: the bootstrap servers, which have negative ids, and
+    /// the other voters. A static quorum asks the voters only if it has no bootstrap servers.
     pub(super) fn anybody(&self) -> Vec<Peer> {
         let bootstrap =
             (2..).zip(&self.config.bootstrap_servers).map(|(number, (host, port)): (i32, &(Str, u16))| {

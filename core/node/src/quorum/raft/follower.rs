@@ -21,25 +21,25 @@ use crate::quorum::checkpoint::SnapshotId;
 use crate::quorum::control::{self, Control};
 use crate::quorum::join;
 
-/// Failed connections to the leader, one after the other, that a follower takes for an accident.
+/// The consecutive failed connections to the leader that a follower tolerates.
 const REFUSALS_BORNE: u8 = 1;
 /// The gap between the candidacies of voters that lost their leader, ms. Simultaneous candidates
 /// split the vote and then wait for `controller.quorum.election.timeout.ms`.
 const TURN_MS: i64 = 50;
-/// How long a leader without news may take to answer a fetch, ms.
+/// The longest time that the leader may hold a fetch while it has nothing new, ms.
 const FETCH_WAIT_MAX_MS: i32 = 500;
 
-/// A snapshot on its way from the leader.
+/// A snapshot that is being fetched from the leader.
 #[derive(Clone, Debug)]
 pub(super) struct Download<F> {
     pub id: SnapshotId,
     pub file: F,
-    /// Bytes that have come.
+    /// The number of bytes received so far.
     pub position: i64,
 }
 
 impl<S: LogStore> Quorum<S> {
-    /// Fetches on, or gives the leader up. True if the role is another one now.
+    /// Sends the next fetch, or gives up on the leader. Returns true if the role has changed.
     pub(super) fn poll_follower(&mut self, cx: &mut QuorumCx<'_, S>) -> bool {
         let now = cx.now.monotonic;
         let Role::Follower(role) = &self.role else { return false };
@@ -55,9 +55,8 @@ impl<S: LogStore> Quorum<S> {
         false
     }
 
-    /// The connection to the leader failed, or was refused. When that happens again at once its
-    /// process is gone: the others are asked whether they think so too, by one voter after the
-    /// other.
+    /// Counts a failed connection to the leader. After the second in a row its process is presumed
+    /// gone, and the voters start their pre-votes in turn, in the order of their ids.
     pub(super) fn leader_refused(&mut self, now: Instant, peer: i32) {
         let (is_enabled, is_voter) = (self.config.fast_election, self.is_voter());
         let (own, voters) = (self.config.node_id, self.voters().ids());
@@ -142,7 +141,8 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// What it has told is durable: the leader counts on it.
+    /// Tells whether a fetch may be sent. The log must be synced first, because the leader counts
+    /// the fetch offset as durable, and no snapshot may be about to replace it.
     fn may_fetch(&self, cx: &QuorumCx<'_, S>) -> bool {
         let is_synced = self.log.is_synced() || cx.planted.is(Mutation::FetchBeforeSync);
         is_synced && !self.is_installing()
@@ -230,8 +230,8 @@ impl<S: LogStore> Quorum<S> {
         Ok(true)
     }
 
-    /// A static voter that its leader does not count could later elect a second leader with its
-    /// like.
+    /// Fails if this replica is a static voter that the leader's voter set lacks. Together with
+    /// other such voters it could later elect a second leader.
     fn check_is_counted(&self, records: &Bytes) -> Result<(), QuorumError> {
         if self.kraft_version() > 0 || !self.is_voter() {
             return Ok(());
@@ -293,7 +293,7 @@ impl<S: LogStore> Quorum<S> {
 
     pub(super) fn drop_download(&mut self, cx: &mut QuorumCx<'_, S>) {
         if let Some(download) = self.download.take() {
-            // What cannot be removed now is at the next start.
+            // A file that cannot be removed now is removed at the next start.
             _ = cx.store.remove(&self.part_path(download.id));
         }
     }
@@ -312,7 +312,7 @@ impl<S: LogStore> Quorum<S> {
         }
         let error = fetched.answer.error;
         if error == ErrorCode::SnapshotNotFound || fetched.id.end_offset < 0 || fetched.id.epoch < 0 {
-            // The leader has a newer one by now.
+            // The leader has a newer snapshot by now.
             self.drop_download(cx);
             self.heard_from_leader(cx);
             return Ok(true);

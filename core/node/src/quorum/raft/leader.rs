@@ -20,32 +20,32 @@ use super::{Quorum, QuorumConfig, QuorumCx, QuorumError, RequestId};
 use crate::quorum::checkpoint::SnapshotId;
 use crate::quorum::join;
 
-/// Without fetches of a majority for so many halves of `controller.quorum.fetch.timeout.ms` a
-/// leader gives up.
+/// The time without fetches from a majority after which a leader resigns, in halves of
+/// `controller.quorum.fetch.timeout.ms`.
 const CHECK_QUORUM_HALVES: i64 = 3;
-/// An observer that has not fetched for so long is forgotten, ms.
+/// The time without a fetch after which an observer is forgotten, ms.
 const OBSERVER_SESSION_TIMEOUT_MS: i64 = 300_000;
-/// Observers that are remembered.
+/// The most observers whose progress is tracked.
 const OBSERVERS_MAX: usize = 10_000;
-/// Fetches that wait for something new.
+/// The most fetches that may wait for new records or a new high watermark.
 const PARKED_MAX: usize = 10_000;
-/// Bytes in an answer, whatever is asked for (but always one whole batch).
+/// The most bytes in a response, whatever the request allows. One whole batch is always returned.
 const FETCH_BYTES_MAX: i32 = 8 << 20;
 
-/// How far a replica is.
+/// The replication progress of a voter or an observer.
 #[derive(Clone, Debug)]
 struct Progress {
     key: ReplicaKey,
-    /// What it has on its disk ends here.
+    /// The end offset of the replica's synced log; `None` until it is known.
     end_offset: Option<i64>,
     last_fetch: Option<Now>,
-    /// Where the leader's log ended when it fetched last.
+    /// The leader's log end offset at the replica's last fetch.
     leader_end_offset: i64,
-    /// Wall clock, ms; −1 if it never had all that there was.
+    /// The wall-clock time at which the replica was last caught up, ms; −1 for never.
     last_caught_up: i64,
 }
 
-/// A fetch that waits.
+/// A fetch that waits for new records or a new high watermark.
 #[derive(Clone, Debug)]
 struct Parked {
     from: RequestId,
@@ -56,53 +56,53 @@ struct Parked {
 
 #[derive(Clone, Debug)]
 pub(super) struct Leader {
-    /// Where the record is that began its epoch.
+    /// The offset of the leader change record that began this epoch.
     pub epoch_start_offset: i64,
-    /// Known to be committed since it leads.
+    /// The high watermark; `None` until a record of this epoch is committed.
     pub high_watermark: Option<i64>,
-    /// Everything from before its epoch is committed, and it was said that it leads.
+    /// Whether all records of earlier epochs are committed, so that the leader may be announced.
     pub has_claimed: bool,
-    /// The voters want another leader.
+    /// Whether the leader has to resign, because its removal from the voters is committed.
     pub is_to_resign: bool,
-    /// When to tell voters that do not fetch that it leads.
+    /// The time to send BeginQuorumEpoch again to the voters that do not fetch.
     pub begin_at: Instant,
-    /// The change of the voters that waits for something.
+    /// The pending addition or removal of a voter.
     pub change: Option<Change>,
-    /// What the voters have said about themselves, to be written with `kraft.version` 1: before
-    /// that the log does not say who votes.
+    /// The voters as they have described themselves. The upgrade to `kraft.version` 1 writes this
+    /// set, since the log has none before that.
     pub said: VoterSet,
     own_id: i32,
     voters: SmallMap<i32, Progress>,
     observers: SmallMap<ReplicaKey, Progress>,
-    /// Voters that have fetched since a majority had last.
+    /// The voters that have fetched since the check-quorum timer was last reset.
     fetched: SmallSet<i32>,
     check_quorum_at: Instant,
     check_quorum_ms: i64,
     parked: Vec<Parked>,
 }
 
-/// What a leader knows of the replicas.
+/// The leader's view of the quorum, as DescribeQuorum reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
     /// The leader's epoch.
     pub epoch: i32,
-    /// −1 while it is not known.
+    /// The high watermark; −1 while it is unknown.
     pub high_watermark: i64,
-    /// By id.
+    /// The voters, sorted by id.
     pub voters: Vec<ReplicaView>,
-    /// By key.
+    /// The observers, sorted by key.
     pub observers: Vec<ReplicaView>,
 }
 
-/// What a leader knows of a replica.
+/// The leader's view of one replica's progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaView {
     pub key: ReplicaKey,
-    /// Where its log ends; −1 while it is not known.
+    /// The replica's log end offset; −1 while it is unknown.
     pub end_offset: i64,
-    /// Wall clock, ms; −1 for never.
+    /// The wall-clock time of the replica's last fetch, ms; −1 for never.
     pub last_fetch_timestamp: i64,
-    /// Wall clock, ms; −1 for never.
+    /// The wall-clock time at which the replica was last caught up, ms; −1 for never.
     pub last_caught_up_timestamp: i64,
 }
 
@@ -115,7 +115,7 @@ impl Progress {
         if offset >= leader_end_offset {
             self.last_caught_up = self.last_caught_up.max(now.wall);
         } else if self.leader_end_offset > 0 && offset >= self.leader_end_offset {
-            // It has by now what there was when it fetched before.
+            // The replica has reached the leader's end offset as of its previous fetch.
             let before = self.last_fetch.map_or(-1, |fetch| fetch.wall);
             self.last_caught_up = self.last_caught_up.max(before);
         }
@@ -157,12 +157,12 @@ impl Leader {
         }
     }
 
-    /// The voters besides itself. A leader that removes itself has no entry among them.
+    /// Iterates over the other voters. A leader that removes itself has no entry among the voters.
     fn others(&self) -> impl Iterator<Item = &Progress> {
         self.voters.values().filter(|progress| progress.key.id != self.own_id)
     }
 
-    /// A majority of the voters has not fetched for too long.
+    /// Tells whether a majority of the voters has not fetched for too long.
     pub fn has_lost_quorum(&self, now: Instant) -> bool {
         self.others().next().is_some() && self.check_quorum_at <= now
     }
@@ -174,7 +174,7 @@ impl Leader {
         others.into_iter().chain(change).chain(parked).min()
     }
 
-    /// The other voters that have not fetched for so long, ms.
+    /// Returns the other voters that have not fetched for `pause_ms`.
     pub fn silent_voters(&self, now: Instant, pause_ms: i64) -> Vec<ReplicaKey> {
         let is_silent = |progress: &&Progress| {
             progress.last_fetch.is_none_or(|fetch| now.ms_since(fetch.monotonic) >= pause_ms)
@@ -182,14 +182,14 @@ impl Leader {
         self.others().filter(is_silent).map(|progress| progress.key).collect()
     }
 
-    /// The other voters, those with the longest logs first.
+    /// Returns the other voters, those with the longest logs first.
     pub fn voters_by_progress(&self) -> Vec<ReplicaKey> {
         let mut others: Vec<_> = self.others().collect();
         others.sort_unstable_by_key(|progress| (std::cmp::Reverse(progress.end_offset), progress.key));
         others.into_iter().map(|progress| progress.key).collect()
     }
 
-    /// Whether an observer has had all that there was, within the last hour.
+    /// Tells whether an observer has caught up at some time, and has fetched within the last hour.
     pub fn is_caught_up(&self, key: ReplicaKey, now: Now) -> bool {
         const RECENTLY_MS: i64 = 3_600_000;
         self.observers.get(&key).is_some_and(|progress| {
@@ -239,7 +239,7 @@ impl Leader {
         });
     }
 
-    /// A voter has shown that it follows.
+    /// Counts a voter's fetch, and resets the check-quorum timer once a majority has fetched.
     fn heard_from(&mut self, key: ReplicaKey, own: ReplicaKey, now: Instant) {
         if self.voters.get(&key.id).is_some_and(|progress| progress.key.stands_for(key)) {
             self.fetched.insert(key.id);
@@ -257,7 +257,7 @@ impl Leader {
         }
     }
 
-    /// What a majority of the voters has on its disks.
+    /// Returns the highest offset that a majority of the voters has synced, if it is known.
     fn majority_offset(&self) -> Option<i64> {
         let mut offsets: Vec<Option<i64>> =
             self.voters.values().map(|progress| progress.end_offset).collect();
@@ -267,8 +267,8 @@ impl Leader {
 }
 
 impl<S: LogStore> Quorum<S> {
-    /// Something was appended: it is there for the others at once, and for the leader when it is on
-    /// its disk.
+    /// Follows up on an append by the leader. Waiting fetches get the records at once; the leader
+    /// itself counts for them only after its sync.
     pub(super) fn appended(&mut self, cx: &mut QuorumCx<'_, S>) {
         let voters = self.log.voters().last().clone();
         if let Role::Leader(leader) = &mut self.role {
@@ -278,7 +278,7 @@ impl<S: LogStore> Quorum<S> {
         self.local_progress(cx);
     }
 
-    /// More of its own log is on its disk, perhaps.
+    /// Counts the leader's own synced offset towards the high watermark.
     pub(super) fn local_progress(&mut self, cx: &mut QuorumCx<'_, S>) {
         let own = self.key();
         let counts_unsynced = cx.planted.is(Mutation::OwnAppendNotSynced);
@@ -294,8 +294,8 @@ impl<S: LogStore> Quorum<S> {
         self.maybe_commit(cx);
     }
 
-    /// Commits what a majority has, if that includes something of this epoch: older records alone
-    /// may yet be replaced.
+    /// Advances the high watermark to the majority's offset, if that covers a record of this epoch.
+    /// Older records alone could still be replaced.
     fn maybe_commit(&mut self, cx: &mut QuorumCx<'_, S>) {
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(offset) = leader.majority_offset() else { return };
@@ -313,7 +313,7 @@ impl<S: LogStore> Quorum<S> {
         self.answer_parked(cx);
     }
 
-    /// Answers the fetches that have something to hear now.
+    /// Responds to the parked fetches for which there are new records or a new high watermark.
     fn answer_parked(&mut self, cx: &mut QuorumCx<'_, S>) {
         let end_offset = self.log.end_offset();
         let Role::Leader(leader) = &mut self.role else { return };
@@ -334,7 +334,7 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Answers what has waited long enough.
+    /// Responds to parked fetches and a voter change that have timed out; forgets idle observers.
     pub(super) fn expire(&mut self, cx: &mut QuorumCx<'_, S>) {
         let now = cx.now.monotonic;
         let Role::Leader(leader) = &mut self.role else { return };
@@ -358,7 +358,7 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// What must hold of any request that is meant for the leader.
+    /// Checks that this replica is the leader of `epoch`, and is not stopping.
     pub(super) fn check_leader_request(&self, epoch: i32) -> Result<(), ErrorCode> {
         if epoch < self.epoch {
             Err(ErrorCode::FencedLeaderEpoch)
@@ -373,7 +373,7 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// The answer, or none yet: the fetch waits for something new.
+    /// Handles a Fetch request. Returns `None` if it is parked until there is something new.
     pub(super) fn handle_fetch(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
@@ -420,7 +420,7 @@ impl<S: LogStore> Quorum<S> {
         Ok(Some(fetch::response(&self.config, version, self.log.start_offset(), fetched)))
     }
 
-    /// What a replica fetches from it has on its disk: that may commit something.
+    /// Records a replica's fetch offset as synced there, which may advance the high watermark.
     fn follower_is_at(&mut self, cx: &mut QuorumCx<'_, S>, asked: &fetch::Fetch) {
         let (own, now) = (self.key(), cx.now);
         let is_valid = self.validate(asked) == Validity::Valid;
@@ -445,6 +445,7 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
+    /// Builds the result of a fetch: records, a diverging epoch or a snapshot's id.
     fn fetched(&mut self, cx: &mut QuorumCx<'_, S>, asked: &fetch::Fetch) -> fetch::Fetched {
         let validity = self.validate(asked);
         let records = match validity {
@@ -465,6 +466,7 @@ impl<S: LogStore> Quorum<S> {
         fetch::Fetched { answer, high_watermark, validity, records }
     }
 
+    /// Builds the result of a fetch that failed with `error`.
     fn not_fetched(&self, error: ErrorCode) -> fetch::Fetched {
         let answer = Answer { error, leader: self.leader_view() };
         fetch::Fetched { answer, high_watermark: -1, validity: Validity::Valid, records: Bytes::new() }
@@ -508,7 +510,7 @@ impl<S: LogStore> Quorum<S> {
         Ok(fetch_snapshot::response(&self.config, version, fetched))
     }
 
-    /// Its size, and the bytes asked for.
+    /// Returns a snapshot's total size, and the requested chunk of it.
     fn snapshot_piece(
         &self,
         cx: &mut QuorumCx<'_, S>,
@@ -531,7 +533,7 @@ impl<S: LogStore> Quorum<S> {
         Ok((i64::try_from(size).unwrap_or(i64::MAX), Bytes::from(bytes)))
     }
 
-    /// What it knows of the replicas, if it leads.
+    /// Returns the progress of all replicas; `None` if this replica is not the leader.
     pub fn describe(&self, now: Now) -> Option<Description> {
         let Role::Leader(leader) = &self.role else { return None };
         let own = self.key();

@@ -19,22 +19,22 @@ use crate::quorum::join;
 #[allow(clippy::expect_used)]
 mod tests;
 
-/// Snapshots that are kept: the log begins at the older one, so that a follower need not fetch the
-/// newest while it is the only one.
+/// The number of snapshots to keep. The log starts at the older one, so that a follower that is
+/// slightly behind the newest can still fetch records.
 const SNAPSHOTS_KEPT: usize = 2;
 /// Bytes read at a time while a log is opened.
 const REPLAY_BYTES: u64 = 8 << 20;
-/// What a snapshot is called until it is whole and durable.
+/// The suffix of a snapshot file until it is complete and durable.
 pub(super) const PART_SUFFIX: &str = ".part";
 
-/// Where a follower's log stands against its leader's (KIP-595, KIP-630).
+/// The result of comparing a follower's log with its leader's (KIP-595, KIP-630).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Validity {
-    /// It is the beginning of the leader's.
+    /// The follower's log is a prefix of the leader's.
     Valid,
-    /// It is not: of this epoch the leader has records up to here.
+    /// The logs diverge: the leader's records of `epoch` end at `end_offset`.
     Diverging { epoch: i32, end_offset: i64 },
-    /// The leader no longer has what follows; this snapshot stands for it.
+    /// The leader has deleted the records that the follower needs; this snapshot replaces them.
     Snapshot(SnapshotId),
 }
 
@@ -42,7 +42,7 @@ pub enum Validity {
 #[derive(Clone, Debug)]
 pub struct QuorumLog<S: LogStore> {
     log: Log<S>,
-    /// Durable, rising.
+    /// The durable snapshots, oldest first.
     snapshots: Vec<SnapshotId>,
     voters: VoterHistory,
     /// The sync under way, and its token.
@@ -95,27 +95,27 @@ impl<S: LogStore> QuorumLog<S> {
         Ok(opened)
     }
 
-    /// The first offset that can be read.
+    /// Returns the first offset that can be read.
     pub fn start_offset(&self) -> i64 {
         self.log.log_start_offset()
     }
 
-    /// Where the next record goes.
+    /// Returns the offset that the next record gets.
     pub fn end_offset(&self) -> i64 {
         self.log.log_end_offset()
     }
 
-    /// Everything below is on the disk.
+    /// Returns the offset below which all records are synced.
     pub fn synced_offset(&self) -> i64 {
         self.log.recovery_point()
     }
 
-    /// Whether nothing is lost with the power.
+    /// Tells whether all records are synced.
     pub fn is_synced(&self) -> bool {
         self.log.recovery_point() >= self.log.log_end_offset()
     }
 
-    /// The epoch of the last record, be it in a snapshot; 0 without any.
+    /// Returns the epoch of the last record, in the log or in a snapshot; 0 if there is none.
     pub fn last_epoch(&self) -> i32 {
         let of_snapshot = self.snapshots.last().filter(|id| id.end_offset >= self.end_offset());
         match self.log.latest_epoch() {
@@ -124,22 +124,22 @@ impl<S: LogStore> QuorumLog<S> {
         }
     }
 
-    /// Voters and `kraft.version` along the log.
+    /// Returns the history of the voter sets and of `kraft.version`.
     pub fn voters(&self) -> &VoterHistory {
         &self.voters
     }
 
-    /// Snapshots that are durable, oldest first.
+    /// Returns the durable snapshots, oldest first.
     pub fn snapshots(&self) -> &[SnapshotId] {
         &self.snapshots
     }
 
-    /// Bytes appended since the newest snapshot.
+    /// Returns the bytes appended since the newest snapshot.
     pub fn bytes_since_snapshot(&self) -> u64 {
         self.bytes_since_snapshot
     }
 
-    /// The snapshot that would stand for everything below an offset.
+    /// Returns the id for a snapshot that ends at `end_offset`; `None` if that is outside the log.
     pub fn snapshot_id(&self, end_offset: i64) -> Option<SnapshotId> {
         if let Some(id) = self.snapshots.iter().find(|id| id.end_offset == end_offset) {
             return Some(*id);
@@ -149,7 +149,7 @@ impl<S: LogStore> QuorumLog<S> {
         (end_offset <= self.end_offset()).then_some(SnapshotId { end_offset, epoch })
     }
 
-    /// The largest epoch up to `epoch` that has records, and its end offset.
+    /// Returns the largest epoch up to `epoch` that has records, and its end offset.
     pub fn end_offset_for_epoch(&self, epoch: i32) -> (i32, i64) {
         let (found, end_offset) = self.log.end_offset_for_epoch(epoch);
         if found < 0 {
@@ -161,13 +161,13 @@ impl<S: LogStore> QuorumLog<S> {
         }
     }
 
-    /// The first snapshot that the log follows on: one that was fetched leaves older ones behind,
-    /// which the log no longer touches.
+    /// Returns the oldest snapshot that the log continues without a gap. Installing a fetched
+    /// snapshot can leave older ones behind that end before the log starts.
     fn oldest_snapshot(&self) -> Option<&SnapshotId> {
         self.snapshots.iter().find(|id| id.end_offset >= self.start_offset())
     }
 
-    /// How a follower's log that ends at `offset` with a record of `epoch` stands against this one.
+    /// Compares this log with a follower's, which ends at `offset` with a record of `epoch`.
     pub fn validate(&self, offset: i64, epoch: i32) -> Validity {
         let start_offset = self.start_offset();
         if start_offset == 0 && offset == 0 && epoch == 0 {
@@ -187,8 +187,7 @@ impl<S: LogStore> QuorumLog<S> {
         Validity::Valid
     }
 
-    /// Appends one batch as the leader of `epoch`: the offset of its first record. Its control
-    /// records hold at once.
+    /// Appends one batch as the leader of `epoch`, and returns its base offset.
     pub fn append_as_leader(
         &mut self,
         store: &mut S,
@@ -230,12 +229,12 @@ impl<S: LogStore> QuorumLog<S> {
         Ok(())
     }
 
-    /// Notes what the control records of a batch that was just appended say.
+    /// Adds the control records of a batch that was just appended to the voter history.
     pub fn note_control(&mut self, batch: BatchView<'_>, base_offset: i64) -> Result<(), QuorumError> {
         note_control_at(&mut self.voters, batch, base_offset, i64::MIN)
     }
 
-    /// Whole batches from `offset` on, at least one if there is one.
+    /// Reads whole batches from `offset` on. Returns at least one, if there is any.
     pub fn read(
         &mut self,
         store: &mut S,
@@ -250,8 +249,8 @@ impl<S: LogStore> QuorumLog<S> {
         }
     }
 
-    /// Drops what the leader does not have: of `epoch` it has records up to `end_offset`. Answers
-    /// where the log ends now.
+    /// Truncates the records that diverge from the leader, whose `epoch` ends at `end_offset`.
+    /// Returns the new end offset.
     pub fn truncate_to_end_of(
         &mut self,
         store: &mut S,
@@ -266,7 +265,7 @@ impl<S: LogStore> QuorumLog<S> {
         Ok(self.end_offset())
     }
 
-    /// Drops the whole log if the newest snapshot is ahead of it.
+    /// Drops the whole log if the newest snapshot is ahead of it. Returns whether it did.
     pub fn truncate_to_newest_snapshot(&mut self, store: &mut S, now: Now) -> Result<bool, LogError> {
         let Some(newest) = self.snapshots.last().copied() else { return Ok(false) };
         let latest_epoch = self.log.latest_epoch();
@@ -280,7 +279,8 @@ impl<S: LogStore> QuorumLog<S> {
         Ok(false)
     }
 
-    /// What to sync so that everything appended is durable; nothing while a sync is under way.
+    /// Returns the files and directories to sync so that all appended records are durable; `None`
+    /// if no sync is needed or one is under way.
     pub fn plan_sync(&mut self, store: &mut S, now: Now, token: u64) -> Result<Option<Sync<S>>, LogError> {
         let is_needed = !self.is_synced() || self.log.flush_due(now.monotonic).is_some();
         if self.flushing.is_some() || !is_needed {
@@ -292,7 +292,7 @@ impl<S: LogStore> QuorumLog<S> {
         Ok(Some(sync))
     }
 
-    /// A sync has ended well. True if it was this log's.
+    /// Handles a successful sync. Returns true if the token was this log's.
     pub fn synced(&mut self, store: &mut S, token: u64) -> Result<bool, LogError> {
         let Some((_, plan)) = self.flushing.take_if(|(waiting, _)| *waiting == token) else {
             return Ok(false);
@@ -302,13 +302,12 @@ impl<S: LogStore> QuorumLog<S> {
         Ok(true)
     }
 
-    /// Everything below is committed.
     pub fn set_high_watermark(&mut self, high_watermark: i64) {
         self.log.set_high_watermark(high_watermark);
     }
 
-    /// A snapshot is durable under its own name: older ones and the segments that they stand for
-    /// may go.
+    /// Adds a snapshot that is durable under its final name, and deletes the snapshots and segments
+    /// that are no longer needed.
     pub fn add_snapshot(&mut self, store: &mut S, now: Now, id: SnapshotId) -> Result<(), LogError> {
         if self.snapshots.last() < Some(&id) {
             self.snapshots.push(id);
@@ -331,7 +330,7 @@ impl<S: LogStore> QuorumLog<S> {
         Ok(())
     }
 
-    /// A snapshot that was fetched takes the place of the log.
+    /// Replaces the log with a snapshot that was fetched from the leader.
     pub fn install(&mut self, store: &mut S, now: Now, id: SnapshotId) -> Result<(), QuorumError> {
         let dir = self.log.dir().to_owned();
         self.snapshots.push(id);
@@ -342,12 +341,12 @@ impl<S: LogStore> QuorumLog<S> {
         Ok(self.add_snapshot(store, now, id)?)
     }
 
-    /// Files whose time has come to be removed.
+    /// Removes the files whose deletion is due.
     pub fn tick(&mut self, store: &mut S, now: Now) -> Result<(), LogError> {
         self.log.tick(store, now)
     }
 
-    /// The deadline of the underlying log.
+    /// Returns the deadline of the underlying log.
     pub fn deadline(&self) -> Option<ottla_base::time::Instant> {
         self.log.deadline()
     }
@@ -386,8 +385,8 @@ fn list_snapshots<S: LogStore>(store: &mut S, dir: &str) -> Result<Vec<SnapshotI
     Ok(ids)
 }
 
-/// Reads what a snapshot says about voters. The whole file is looked at: one that a power loss has
-/// torn is [`QuorumError::Broken`].
+/// Replaces `voters` with a snapshot's voter set and `kraft.version`. Checks the whole file: one
+/// that a power loss has torn is [`QuorumError::Broken`].
 fn read_control<S: LogStore>(
     store: &mut S,
     path: &str,

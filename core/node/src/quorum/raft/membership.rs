@@ -27,7 +27,7 @@ const KRAFT_VERSION: &str = "kraft.version";
 pub(super) struct Change {
     from: RequestId,
     kind: Kind,
-    /// Where the record is that makes it; `None` while the new voter is asked what it supports.
+    /// The offset of the change's record; `None` while the new voter's ApiVersions is awaited.
     offset: Option<i64>,
     /// When the request times out. The change may still take effect.
     pub until: Instant,
@@ -40,7 +40,7 @@ enum Kind {
 }
 
 impl<S: LogStore> Quorum<S> {
-    /// How it ended, or nothing yet.
+    /// Starts adding a voter. Returns the refusal, or `None` if the response comes later.
     pub(super) fn handle_add_voter(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
@@ -95,7 +95,8 @@ impl<S: LogStore> Quorum<S> {
         Ok(())
     }
 
-    /// What the new voter supports; `None` if it did not say.
+    /// Continues adding a voter with its ApiVersions response, which is `None` if the request
+    /// failed. Appends the new voter set if the voter supports `kraft.version` and has caught up.
     pub(super) fn handle_api_versions(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
@@ -149,7 +150,7 @@ impl<S: LogStore> Quorum<S> {
         Ok(())
     }
 
-    /// How it ended, or nothing yet.
+    /// Starts removing a voter. Returns the refusal, or `None` while the change awaits its commit.
     pub(super) fn handle_remove_voter(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
@@ -199,7 +200,7 @@ impl<S: LogStore> Quorum<S> {
         let voter = rpc::read_update(request);
         let error = match self.check_update(cx, request, &voter) {
             Err(error) => error,
-            // The log says it once `kraft.version` is 1.
+            // The log holds voter sets only from `kraft.version` 1 on.
             Ok(()) if self.kraft_version() == 0 => self.remember_voter(voter),
             Ok(()) => match self.voters().updated(voter.clone()) {
                 None => ErrorCode::VoterNotFound,
@@ -224,8 +225,8 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Why the quorum cannot go over to a `kraft.version`: a leader knows only of voters that have
-    /// told it about themselves.
+    /// Returns why the quorum cannot upgrade to a `kraft.version`, if this leader would refuse. A
+    /// voter counts as supporting a version only once it has told the leader so.
     pub fn upgrade_refusal(&self, version: i16) -> Option<String> {
         let Role::Leader(leader) = &self.role else { return None };
         (!leader.said.support(version)).then(|| {
@@ -235,7 +236,8 @@ impl<S: LogStore> Quorum<S> {
         })
     }
 
-    /// Goes over to a `kraft.version` that all voters support: from then on the log says who votes.
+    /// Upgrades to a `kraft.version` if all voters support it. From then on the log names the
+    /// voters.
     pub fn upgrade(&mut self, cx: &mut QuorumCx<'_, S>, version: i16) -> Result<(), QuorumError> {
         let Role::Leader(leader) = &self.role else { return Ok(()) };
         if version <= self.kraft_version() || !leader.said.support(version) {
@@ -292,9 +294,8 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// A change begins only when none is under way, this epoch has committed something, and the
-    /// last change is committed. Two changes that are not committed could give two majorities that
-    /// do not meet.
+    /// Checks that a voter change may begin: none is under way, this epoch has committed a record,
+    /// and the last change is committed. Two uncommitted changes could give disjoint majorities.
     fn check_no_change(&self, cx: &QuorumCx<'_, S>, doing: &str) -> Result<(), (ErrorCode, Option<String>)> {
         let Role::Leader(leader) = &self.role else { return Err((ErrorCode::NotLeaderOrFollower, None)) };
         let timed_out = |sentence: String| Err((ErrorCode::RequestTimedOut, Some(sentence)));
@@ -324,8 +325,8 @@ impl<S: LogStore> Quorum<S> {
         Ok(())
     }
 
-    /// More is committed: a change that is gets its answer, and a leader that is no voter any more
-    /// has done its work.
+    /// Responds to a voter change that is now committed, and makes the leader resign if it is no
+    /// longer a voter.
     pub(super) fn change_committed(&mut self, high_watermark: i64) {
         let is_voter = self.is_voter();
         let are_committed = self.log.voters().last_offset().is_none_or(|offset| offset < high_watermark);

@@ -677,6 +677,7 @@ impl<S: LogStore> Quorum<S> {
         debug_assert!(self.outbox.iter().is_sorted_by_key(|(waits_for, _)| *waits_for));
     }
 
+    /// Reports a change of the leader or the epoch to the state machine.
     fn tell_leader(&mut self, cx: &mut QuorumCx<'_, S>) {
         let leader_id = match &self.role {
             Role::Leader(leader) => leader.has_claimed.then_some(self.config.node_id),

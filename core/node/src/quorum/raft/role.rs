@@ -125,6 +125,7 @@ impl Election {
         self.granted.iter().copied().collect()
     }
 
+    /// Returns the voters that have neither granted nor rejected the vote yet.
     pub fn unrecorded(&self) -> Vec<i32> {
         let is_open = |voter: &&i32| !self.granted.contains(voter) && !self.rejected.contains(voter);
         self.voters.iter().filter(is_open).copied().collect()
