@@ -2,8 +2,7 @@
 //!
 //! [`Quorum`] keeps one log with the other voters. It takes requests, responses, completed syncs
 //! and the time, and asks for messages to be sent and files to be synced. It interprets only
-//! control records, so the same machine keeps the cluster's metadata
-//! and may keep any other log.
+//! control records, so the same machine keeps the cluster's metadata and may keep any other log.
 //!
 //! * `election` — pre-votes, votes and resignation.
 //! * `leader` — the replicas' progress, the high watermark, serving fetches.
