@@ -19,20 +19,18 @@ use ottla_protocol::{ErrorCode, Str};
 pub use replicated::Replicated;
 pub use runtime::{Append, Appended, Runtime};
 
-/// A producer of one epoch.
+/// A producer id and epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Producer {
-    /// Its id.
     pub id: i64,
-    /// Its epoch.
     pub epoch: i16,
 }
 
 impl Producer {
-    /// Stands in records and answers that have no producer.
+    /// The placeholder in records and responses that have no producer.
     pub const NONE: Self = Self { id: -1, epoch: -1 };
 
-    /// The same id with the next epoch.
+    /// Returns the producer with its epoch raised by one.
     #[must_use]
     pub fn bumped(self) -> Self {
         Self { epoch: self.epoch.saturating_add(1), ..self }
@@ -50,7 +48,7 @@ pub enum Action {
     DeleteRecordsBelow(i64),
 }
 
-/// Identifies a parked request, so that its answer finds the way back.
+/// Identifies a request, so that its response can be routed to its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token {
     /// The connection that asked.
@@ -59,7 +57,7 @@ pub struct Token {
     pub request: u64,
 }
 
-/// What a decision may look at, besides its request and its own soft state.
+/// The inputs of a decision, besides its request and the coordinator's soft state.
 #[derive(Debug)]
 pub struct DecideCx<'a, State> {
     /// The clocks.
@@ -74,47 +72,45 @@ pub struct DecideCx<'a, State> {
     pub committed: &'a State,
 }
 
-/// Records to write, and answers that wait for them.
+/// Records to write, and the responses and actions that wait for their commit.
 #[derive(Clone, Debug)]
 pub struct Decision<C: Coordinator> {
     /// To be appended, in order.
     pub records: Vec<C::Record>,
-    /// All of the records or none. Where any number of the first makes sense without the others,
-    /// they may become several writes.
+    /// Whether the records must be one write. If not, every prefix of them must be valid alone.
     pub is_atomic: bool,
     /// The records are part of this producer's open transaction.
     pub producer: Option<Producer>,
-    /// To be sent once the records (or, without any, the last write before) are committed.
+    /// The responses, sent once the records (or, without any, the last write before) are committed.
     pub replies: Vec<(Token, C::Response)>,
-    /// To be carried out at the same point, however long that takes.
+    /// The actions, carried out once the same records are committed, without a timeout.
     pub actions: Vec<Action>,
-    /// The replies speak of nothing that is not committed: they wait for no write.
+    /// Whether the responses use only committed state, and so wait for no write.
     pub is_read: bool,
 }
 
-/// Where a record stands in its log.
+/// The offset, timestamp and producer of a record that is being replayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplayAt {
-    /// Its offset.
     pub offset: i64,
-    /// Its timestamp in ms.
+    /// The record's timestamp in ms.
     pub timestamp: i64,
-    /// −1 outside transactions.
+    /// The transaction's producer id; −1 outside transactions.
     pub producer_id: i64,
-    /// −1 outside transactions.
+    /// The transaction's producer epoch; −1 outside transactions.
     pub producer_epoch: i16,
 }
 
 /// A replicated state machine: `Self` is its soft state, [`Coordinator::State`] what its log says.
 pub trait Coordinator: Clone + Debug + Sized {
-    /// What the log says; cloning it is O(1).
+    /// The state replayed from the log; cloning it is O(1).
     type State: Clone + Debug;
     /// One entry of its log.
     type Record: Clone + Debug;
     type Request;
     type Response: Clone + Debug;
 
-    /// Decides about a request. Parking it is keeping `token` in soft state.
+    /// Handles a request. To park it, keep `token` in soft state and respond in a later decision.
     fn decide(
         &mut self,
         cx: &mut DecideCx<'_, Self::State>,
@@ -122,19 +118,19 @@ pub trait Coordinator: Clone + Debug + Sized {
         request: Self::Request,
     ) -> Decision<Self>;
 
-    /// Decides what a passed deadline asks for. Called repeatedly while `deadline()` has passed.
+    /// Handles an expired timer. Called repeatedly while `deadline()` has passed.
     fn tick(&mut self, cx: &mut DecideCx<'_, Self::State>) -> Decision<Self>;
 
-    /// When it wants to be woken.
+    /// Returns when `tick` is next due.
     fn deadline(&self) -> Option<Instant>;
 
     /// Applies one record: the same at run time, at load and on followers.
     fn replay(state: &mut Self::State, at: ReplayAt, record: &Self::Record);
 
-    /// The log was loaded up to its end: rebuild soft state from `state`.
+    /// Rebuilds soft state from `state`, once the log is loaded to its end.
     fn loaded(&mut self, now: Now, state: &Self::State);
 
-    /// The append of a decision failed with `error`: the answers to give instead of `replies`.
+    /// Handles a failed append of a decision. Returns the error responses that replace `replies`.
     fn append_failed(
         &mut self,
         now: Now,
@@ -144,7 +140,7 @@ pub trait Coordinator: Clone + Debug + Sized {
 }
 
 impl<C: Coordinator> Decision<C> {
-    /// Nothing to write, nothing to say: the request is parked, or the event changed nothing.
+    /// Creates an empty decision: the request is parked, or the event changed nothing.
     pub fn none() -> Self {
         Self {
             records: Vec::new(),
@@ -156,17 +152,17 @@ impl<C: Coordinator> Decision<C> {
         }
     }
 
-    /// An answer that needs no record.
+    /// Creates a response without records. It still waits for earlier writes to commit.
     pub fn reply(token: Token, response: C::Response) -> Self {
         Self { replies: vec![(token, response)], ..Self::none() }
     }
 
-    /// An answer read from the committed state.
+    /// Creates a response from committed state, which is sent at once.
     pub fn read(token: Token, response: C::Response) -> Self {
         Self { is_read: true, ..Self::reply(token, response) }
     }
 
-    /// Records and the answer that waits for them.
+    /// Creates a decision that writes records and responds once they are committed.
     pub fn write(records: Vec<C::Record>, token: Token, response: C::Response) -> Self {
         Self { records, replies: vec![(token, response)], ..Self::none() }
     }
@@ -188,7 +184,7 @@ impl<C: Coordinator> Decision<C> {
         Self { is_atomic: false, ..self }
     }
 
-    /// Both decisions, this one first.
+    /// Combines two decisions, this one first.
     pub fn and(mut self, mut other: Self) -> Self {
         self.is_atomic |= other.is_atomic;
         self.is_read &= other.is_read;
@@ -199,7 +195,7 @@ impl<C: Coordinator> Decision<C> {
     }
 }
 
-/// The error for a client when the partition of its coordinator refused a write with `error`.
+/// Maps the error of a write to a coordinator's partition to the error for the client.
 pub(crate) fn write_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::UnknownTopicOrPartition

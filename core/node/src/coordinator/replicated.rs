@@ -17,12 +17,12 @@ impl<S: Clone> Replicated<S> {
         Self { committed: state.clone(), pending: VecDeque::new(), tip: state }
     }
 
-    /// Every record up to the high watermark.
+    /// Returns the state up to the high watermark.
     pub fn committed(&self) -> &S {
         &self.committed
     }
 
-    /// Every appended record.
+    /// Returns the state with every appended record.
     pub fn tip(&self) -> &S {
         &self.tip
     }
@@ -33,12 +33,12 @@ impl<S: Clone> Replicated<S> {
         &mut self.tip
     }
 
-    /// A write ended at `last_offset`.
+    /// Saves the tip as the state after the write that ended at `last_offset`.
     pub fn appended(&mut self, last_offset: i64) {
         self.pending.push_back((last_offset, self.tip.clone()));
     }
 
-    /// Everything below `high_watermark` is committed.
+    /// Commits every write that ended below `high_watermark`.
     pub fn committed_up_to(&mut self, high_watermark: i64) {
         while self.pending.front().is_some_and(|(offset, _)| *offset < high_watermark) {
             if let Some((_, state)) = self.pending.pop_front() {

@@ -8,20 +8,19 @@ use ottla_protocol::ErrorCode;
 
 use super::{Action, Coordinator, DecideCx, Decision, Producer, ReplayAt, Replicated, Token};
 
-/// Records in one write of a decision that may become several (Kafka's controller takes as many
-/// into a batch).
+/// The most records in one write of a divisible decision, as in Kafka's controller.
 const RECORDS_PER_WRITE_MAX: usize = 10_000;
 
 /// The log that a coordinator writes to.
 pub trait Append<Record> {
-    /// Where the next record goes.
+    /// Returns the offset that the next record will get.
     fn next_offset(&self) -> i64;
 
     /// Appends the records as one write, or nothing.
     fn append(&mut self, now: Now, records: &[Record]) -> Result<Appended, ErrorCode>;
 
-    /// The same, as part of a producer's open transaction. Of the logs of coordinators only that of
-    /// groups has such records.
+    /// Appends the records as one write within a producer's open transaction. Only the group
+    /// coordinator's log supports this.
     fn append_within(
         &mut self,
         _now: Now,
@@ -32,7 +31,7 @@ pub trait Append<Record> {
     }
 }
 
-/// Where a write went.
+/// The result of a successful append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// Offset of its first record.
@@ -41,10 +40,11 @@ pub struct Appended {
     pub high_watermark: i64,
 }
 
-/// A coordinator, its replicated state and the answers that wait for the high watermark.
+/// Drives a coordinator over one log, and holds its responses until their records are committed.
 ///
-/// In: requests, time and the log's high watermark. Out: records appended to the log, then answers
-/// and actions once their records are committed.
+/// In: requests, time and the log's high watermark. Out: records appended to the log, then
+/// responses and actions once their records are committed. A failed append changes no replicated
+/// state, and turns its decision's responses into errors.
 ///
 /// Start with [`Runtime::loaded`] or [`Runtime::resumed`]. Call [`Runtime::submit`] per request,
 /// [`Runtime::tick`] at [`Runtime::deadline`] and [`Runtime::high_watermark_advanced`] on commits;
@@ -57,33 +57,33 @@ pub struct Runtime<C: Coordinator> {
     rng: Rng,
     parked: VecDeque<Parked<C>>,
     ready: Vec<(Token, C::Response)>,
-    /// Each with the offset of the last record that it waits for.
+    /// The pending actions, each with the offset of the last record that it waits for.
     actions: VecDeque<(i64, Action)>,
 }
 
-/// Answers that wait for the high watermark.
+/// Responses that wait for the high watermark.
 #[derive(Clone, Debug)]
 struct Parked<C: Coordinator> {
-    /// Of the last record waited for.
+    /// The offset of the last record that the responses wait for.
     offset: i64,
     since: Instant,
     replies: Vec<(Token, C::Response)>,
 }
 
 impl<C: Coordinator> Runtime<C> {
-    /// A runtime over a state that was loaded from the log.
+    /// Creates a runtime over a state that was loaded from the log and is fully committed.
     pub fn loaded(coordinator: C, state: C::State, now: Now, rng: Rng) -> Self {
         Self::resumed(coordinator, Replicated::new(state), now, rng)
     }
 
-    /// A runtime over a log that ends in a predecessor's uncommitted writes.
+    /// Creates a runtime over a log that ends in a previous leader's uncommitted writes.
     pub fn resumed(mut coordinator: C, state: Replicated<C::State>, now: Now, rng: Rng) -> Self {
         coordinator.loaded(now, state.tip());
         Self { coordinator, state, rng, parked: VecDeque::new(), ready: Vec::new(), actions: VecDeque::new() }
     }
 
-    /// The log went elsewhere: what waited for it to be committed is refused, as if it had not been
-    /// appended. Nothing is submitted any more.
+    /// Ends the runtime after leadership is lost. Returns the ready responses, and errors for those
+    /// that waited for a commit. Submit nothing afterwards.
     pub fn abandon(&mut self, now: Now, error: ErrorCode) -> Vec<(Token, C::Response)> {
         let parked = std::mem::take(&mut self.parked).into_iter().flat_map(|parked| parked.replies);
         let mut refused = std::mem::take(&mut self.ready);
@@ -91,8 +91,8 @@ impl<C: Coordinator> Runtime<C> {
         refused
     }
 
-    /// Asks the coordinator something. Answers appear in [`Runtime::take_ready`], at once or after
-    /// later calls.
+    /// Passes a request to the coordinator. Responses appear in [`Runtime::take_ready`], at once or
+    /// after later calls.
     pub fn submit(&mut self, now: Now, log: &mut impl Append<C::Record>, token: Token, request: C::Request) {
         let mut cx = DecideCx {
             now,
@@ -105,7 +105,7 @@ impl<C: Coordinator> Runtime<C> {
         self.carry_out(now, log, decision);
     }
 
-    /// Lets passed deadlines decide.
+    /// Handles all of the coordinator's expired timers.
     pub fn tick(&mut self, now: Now, log: &mut impl Append<C::Record>) {
         while self.deadline().is_some_and(|deadline| deadline <= now.monotonic) {
             let mut cx = DecideCx {
@@ -120,18 +120,19 @@ impl<C: Coordinator> Runtime<C> {
         }
     }
 
-    /// When [`Runtime::tick`] is due.
+    /// Returns when [`Runtime::tick`] is next due.
     pub fn deadline(&self) -> Option<Instant> {
         self.coordinator.deadline()
     }
 
-    /// Something was appended to the log by others, at `offset`, that changes the state.
+    /// Applies to the tip a record that another writer appended at `offset`, such as a transaction
+    /// marker.
     pub fn appended_elsewhere(&mut self, offset: i64, change: impl FnOnce(&mut C::State)) {
         change(self.state.tip_mut());
         self.state.appended(offset);
     }
 
-    /// Everything below `high_watermark` is committed: frees the answers that waited for it.
+    /// Commits the state below `high_watermark`, and releases the responses that waited for it.
     pub fn high_watermark_advanced(&mut self, high_watermark: i64) {
         self.state.committed_up_to(high_watermark);
         while let Some(parked) = self.parked.pop_front_if(|parked| parked.offset < high_watermark) {
@@ -150,13 +151,13 @@ impl<C: Coordinator> Runtime<C> {
         self.parked.push_back(Parked { offset, since: now.monotonic, replies });
     }
 
-    /// Since when the first of the answers waits that wait for the high watermark.
+    /// Returns when the oldest response that waits for the high watermark was parked.
     pub fn parked_since(&self) -> Option<Instant> {
         self.parked.front().map(|parked| parked.since)
     }
 
-    /// Gives up those that wait since `since` or longer, as if they were given: what they speak of
-    /// is appended, and may be committed later.
+    /// Takes the responses that were parked at or before `since`, so that the caller can time them
+    /// out. Their records stay appended, and may still be committed.
     pub fn take_parked_since(&mut self, since: Instant) -> Vec<(Token, C::Response)> {
         let mut taken = Vec::new();
         while let Some(parked) = self.parked.pop_front_if(|parked| parked.since <= since) {
@@ -165,17 +166,18 @@ impl<C: Coordinator> Runtime<C> {
         taken
     }
 
-    /// The answers that may be sent.
+    /// Takes the responses that may be sent.
     pub fn take_ready(&mut self) -> Vec<(Token, C::Response)> {
         std::mem::take(&mut self.ready)
     }
 
-    /// The next action whose records are committed.
+    /// Takes the next action whose records are committed.
     pub fn take_action(&mut self) -> Option<Action> {
         let state = &self.state;
         self.actions.pop_front_if(|(offset, _)| state.is_committed(*offset)).map(|(_, action)| action)
     }
 
+    /// Queues actions until everything appended so far is committed.
     fn plan(&mut self, actions: Vec<Action>) {
         let offset = self.state.last_pending().unwrap_or(-1);
         self.actions.extend(actions.into_iter().map(|action| (offset, action)));
@@ -240,7 +242,7 @@ impl<C: Coordinator> Runtime<C> {
         }
     }
 
-    /// Replays a write onto the tip: the offset of its last record.
+    /// Replays a write onto the tip, and returns the offset of its last record.
     fn replay(
         &mut self,
         now: Now,

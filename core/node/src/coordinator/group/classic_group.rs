@@ -15,7 +15,7 @@ use super::timers::JoinPhase;
 /// The protocol type of Kafka's consumers.
 pub(super) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
-/// Where a classic group is in its life.
+/// The state of a classic group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ClassicGroupState {
     /// No members; offsets may remain.
@@ -31,7 +31,7 @@ pub enum ClassicGroupState {
 }
 
 impl ClassicGroupState {
-    /// Kafka's name for it.
+    /// Returns Kafka's name for the state.
     pub fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -49,7 +49,7 @@ impl ClassicGroupState {
 pub(super) struct ClassicGroup {
     state: ClassicGroupState,
     previous_state: ClassicGroupState,
-    /// When it entered its state, in ms; −1 when an old record does not say.
+    /// The time of the last state change, in ms; −1 when an old record lacks it.
     pub state_timestamp: Timestamp,
     pub protocol_type: Option<Str>,
     pub protocol_name: Option<Str>,
@@ -62,7 +62,7 @@ pub(super) struct ClassicGroup {
     pending_join: BTreeSet<Str>,
     /// Members that have not asked for this generation's assignment.
     pub pending_sync: BTreeSet<Str>,
-    /// `None`: not known.
+    /// The topics that the members subscribe to; `None` if unknown.
     subscribed_topics: Option<BTreeSet<Str>>,
     /// A member came during the initial rebalance since its deadline was last extended.
     pub new_member_added: bool,
@@ -74,7 +74,6 @@ pub(super) struct ClassicGroup {
 }
 
 impl ClassicGroup {
-    /// An empty group.
     pub fn new(now: Timestamp) -> Self {
         Self {
             state: ClassicGroupState::Empty,
@@ -96,7 +95,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The group as the log remembers it: Empty or Stable.
+    /// Restores a group from its record, in the state Empty or Stable.
     pub fn from_record(value: &GroupMetadataValue) -> Self {
         let mut group = Self::new(value.current_state_timestamp);
         group.generation_id = value.generation;
@@ -115,7 +114,7 @@ impl ClassicGroup {
         group
     }
 
-    /// How the log is to remember it.
+    /// Returns the record that stores the group.
     pub fn to_record(&self) -> GroupMetadataValue {
         GroupMetadataValue {
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
@@ -168,7 +167,8 @@ impl ClassicGroup {
         self.members.get(member_id)
     }
 
-    /// A member to be changed in what the group does not count (its assignment, its parked sync).
+    /// Returns a member, for changes that do not affect the group's counts (its assignment, its
+    /// parked SyncGroup).
     pub fn member_mut(&mut self, member_id: &str) -> Option<&mut ClassicGroupMember> {
         self.members.get_mut(member_id)
     }
@@ -222,7 +222,7 @@ impl ClassicGroup {
         self.pending_sync.is_empty()
     }
 
-    /// The longest time that a member asked for to join again.
+    /// Returns the longest rebalance timeout of any member.
     pub fn rebalance_timeout_ms(&self) -> i32 {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0).max(0)
     }
@@ -297,7 +297,7 @@ impl ClassicGroup {
         self.insert(ClassicGroupMember { awaiting_join: None, awaiting_sync: None, ..old });
     }
 
-    /// What a member says when it joins again.
+    /// Stores the protocols, timeouts and parked request of a member that rejoins.
     pub fn update_member(
         &mut self,
         member_id: &str,
@@ -328,6 +328,7 @@ impl ClassicGroup {
         self.members.get_mut(member_id)?.awaiting_sync.take()
     }
 
+    /// Adds a member to the counts of parked joins and supported protocols.
     fn count(&mut self, member: &ClassicGroupMember) {
         self.awaiting_join_count =
             self.awaiting_join_count.saturating_add(usize::from(member.is_awaiting_join()));
@@ -337,6 +338,7 @@ impl ClassicGroup {
         }
     }
 
+    /// Subtracts a member from the counts of parked joins and supported protocols.
     fn discount(&mut self, member: &ClassicGroupMember) {
         self.awaiting_join_count =
             self.awaiting_join_count.saturating_sub(usize::from(member.is_awaiting_join()));
@@ -352,7 +354,7 @@ impl ClassicGroup {
 
     // ---- checks ----
 
-    /// Whether this is a member of the group, and its static identity is still its own.
+    /// Checks that the member exists and still owns its `group.instance.id`, if it has one.
     pub fn validate_member(&self, member_id: &str, group_instance_id: Option<&Str>) -> Result<(), ErrorCode> {
         if let Some(instance_id) = group_instance_id {
             match self.static_members.get(instance_id) {
@@ -364,8 +366,7 @@ impl ClassicGroup {
         if self.has_member(member_id) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
     }
 
-    /// Whether a member with these protocols fits: some protocol of its must be one that everybody
-    /// supports.
+    /// Tells whether a member may join: one of its protocols must be supported by all members.
     pub fn supports_protocols(&self, protocol_type: &Str, protocols: &[JoinGroupRequestProtocol]) -> bool {
         if self.is(ClassicGroupState::Empty) {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -389,8 +390,8 @@ impl ClassicGroup {
         true
     }
 
-    /// The protocol that most members prefer among those that all support. A tie goes to the one
-    /// that the leader prefers.
+    /// Returns the protocol that most members prefer among those that all support. The leader's
+    /// preference breaks a tie.
     pub fn select_protocol(&self) -> Option<Str> {
         let candidates: BTreeSet<&Str> = self
             .supported_protocols
@@ -430,7 +431,7 @@ impl ClassicGroup {
         self.transition_to(next, now);
     }
 
-    /// What the leader is told of the members.
+    /// Returns the member list for the leader's JoinGroup response.
     pub fn join_response_members(&self) -> Vec<JoinGroupResponseMember> {
         self.members
             .values()

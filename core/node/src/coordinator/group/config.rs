@@ -16,8 +16,8 @@ pub struct GroupConfig {
     pub initial_rebalance_delay_ms: i32,
     /// `group.max.size`: members beyond it are refused with GROUP_MAX_SIZE_REACHED.
     pub max_size: i32,
-    /// `message.max.bytes`: what members bring to a group is stored in one record, and one that
-    /// could not be stored is not kept either.
+    /// `message.max.bytes`: the limit on a member's metadata. A group is stored in one record, so
+    /// larger metadata could not be written.
     pub member_metadata_max_bytes: i32,
     /// `offset.metadata.max.bytes`
     pub offset_metadata_max_bytes: i32,
@@ -32,7 +32,7 @@ pub struct GroupConfig {
 }
 
 impl GroupConfig {
-    /// What groups obey of a broker's configuration.
+    /// Extracts the group settings from a broker's configuration.
     pub fn of(config: &BrokerConfig) -> Self {
         Self {
             min_session_timeout_ms: config.group_min_session_timeout_ms,

@@ -12,10 +12,10 @@ use super::state::GroupState;
 use super::{Cx, Decided, GroupCoordinator, GroupKind};
 use crate::coordinator::Token;
 
-/// From here on a group that does not exist is an error and not merely dead (KIP-1043).
+/// The first version in which an unknown group is an error instead of Dead (KIP-1043).
 const NOT_FOUND_VERSION: i16 = 6;
 
-/// How ListGroups calls the groups of this protocol.
+/// The group type of classic groups in ListGroups.
 const CLASSIC_TYPE: &str = "classic";
 const TYPES: [&str; 4] = [CLASSIC_TYPE, "consumer", "share", "streams"];
 /// The states of groups of all types.
@@ -69,8 +69,8 @@ impl GroupCoordinator {
     }
 }
 
-/// A request that lists the same groups, with a few names in each filter: every coordinator gets a
-/// copy, and holds it against each of its groups.
+/// Reduces the filters to distinct, known names without changing the result. This bounds the work:
+/// every coordinator compares each of its groups with the filters.
 pub(crate) fn with_short_filters(mut request: ListGroupsRequest) -> ListGroupsRequest {
     let shorten = |filter: &mut Vec<Str>, known: &[&str]| {
         let is_known = |name: &&Str| known.iter().any(|known| known.eq_ignore_ascii_case(name.trim()));
@@ -103,7 +103,7 @@ impl super::GroupCoordinator {
     }
 }
 
-/// The members' metadata is shown when the group has settled on a protocol.
+/// Describes a classic group. The members' metadata is included only while it is Stable.
 fn describe(group_id: &Str, group: &ClassicGroup) -> DescribedGroup {
     let protocol = group.protocol_name.as_ref().filter(|_| group.is(ClassicGroupState::Stable));
     DescribedGroup {

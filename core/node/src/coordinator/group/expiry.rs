@@ -13,12 +13,12 @@ use super::timers::Timer;
 use super::{Cx, Decided, GroupCoordinator, GroupKind, ModernGroup, Undo};
 use crate::metadata::Published;
 
-/// Tombstones in one write; a sweep that needs more goes on with another.
+/// The most tombstones in one write; a sweep that needs more continues in the next.
 const TOMBSTONES_MAX: usize = 1_000;
 /// Groups looked at in one turn.
 const GROUPS_PER_TURN_MAX: usize = 1_000;
 
-/// How far the present sweep has come.
+/// The progress of a sweep over all groups.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sweep {
     /// The last group that was finished.
@@ -30,7 +30,7 @@ pub(super) struct Sweep {
 }
 
 impl GroupCoordinator {
-    /// Topics were deleted: their offsets follow at the next tick, which is due now.
+    /// Schedules the deletion of these topics' offsets for the next tick, which is due at once.
     pub fn topics_deleted(&mut self, now: Instant, topics: impl IntoIterator<Item = Str>) {
         for topic in topics {
             self.topic_sweep.deleted_topics.insert(topic);
@@ -112,7 +112,7 @@ impl GroupCoordinator {
         self.swept(records)
     }
 
-    /// A sweep could not write: it begins again later.
+    /// Restarts the sweeps after the check interval, because a write failed.
     pub(super) fn postpone_sweeps(&mut self, now: Instant) {
         self.expiry_sweep.after = None;
         self.topic_sweep.after = None;
@@ -123,6 +123,7 @@ impl GroupCoordinator {
         }
     }
 
+    /// Turns a sweep's tombstones into a decision; a failed append restarts the sweep.
     fn swept(&mut self, records: Vec<GroupRecord>) -> Decided {
         if !records.is_empty() {
             self.undo = Some(Undo::Sweep);
@@ -130,7 +131,8 @@ impl GroupCoordinator {
         Decided::records(records)
     }
 
-    /// False when the write is full and the group is not finished.
+    /// Adds tombstones for a group's expired offsets, and for the group if it is left unused.
+    /// Returns false if the write is full before the group is finished.
     fn expire_group(&mut self, cx: &Cx<'_>, id: &Str, records: &mut Vec<GroupRecord>) -> bool {
         if let Some(group) = cx.tip.modern_group(id) {
             return self.expire_modern_group(cx, id, group, records);
@@ -154,7 +156,8 @@ impl GroupCoordinator {
         true
     }
 
-    /// A share group stays until it is deleted: its progress is not in offsets.
+    /// Expires the offsets of a consumer, share or streams group; false if the write is full. A
+    /// share group itself stays until it is deleted, since its progress is not in offsets.
     fn expire_modern_group(
         &self,
         cx: &Cx<'_>,
@@ -170,7 +173,8 @@ impl GroupCoordinator {
         all_expired.is_some()
     }
 
-    /// Whether the group is left without offsets; `None` when the write is full before the end.
+    /// Adds tombstones for expired offsets. Returns whether the group is left without offsets, or
+    /// `None` if the write is full first.
     fn expire_offsets(
         &self,
         cx: &Cx<'_>,
@@ -197,7 +201,7 @@ impl GroupCoordinator {
     }
 }
 
-/// From when an offset's retention counts.
+/// The moment from which an offset's retention counts.
 enum Base {
     /// Since the group became empty.
     Since(Timestamp),
@@ -206,7 +210,7 @@ enum Base {
 }
 
 impl Base {
-    /// `None`: offsets of this group do not expire now.
+    /// Returns the base for a group, or `None` if its offsets do not expire in its current state.
     fn of(group: &ClassicGroup) -> Option<Self> {
         if group.protocol_type.is_none() {
             return Some(Self::Commit);

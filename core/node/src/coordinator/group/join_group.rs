@@ -13,14 +13,14 @@ use super::turn::Turn;
 use super::{Cx, Decided, GroupCoordinator, Undo};
 use crate::coordinator::Token;
 
-/// From here on a new dynamic member is sent back with an id before it may join (KIP-394).
+/// The first version in which a new dynamic member must rejoin with an assigned id (KIP-394).
 pub(super) const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
-/// From here on the protocol's name may be null.
+/// The first version in which the protocol name may be null.
 const NULLABLE_PROTOCOL_NAME_VERSION: i16 = 7;
-/// From here on a returning static leader is told not to assign anew (KIP-814).
+/// The first version that tells a returning static leader to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_VERSION: i16 = 9;
 
-/// Who joins, beside what the message says.
+/// The API version, client id and host of a JoinGroup request.
 pub struct Client {
     pub version: i16,
     pub client_id: Str,
@@ -28,7 +28,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// The member that its request describes.
+    /// Builds the member that a JoinGroup request describes.
     pub(super) fn member(&self, member_id: Str, request: &JoinGroupRequest) -> ClassicGroupMember {
         ClassicGroupMember {
             member_id,
@@ -226,8 +226,8 @@ impl Turn<'_> {
         );
     }
 
-    /// A static member is back under a new id (KIP-345). In a stable group whose protocol it does
-    /// not change, it takes its place without a rebalance.
+    /// Gives a returning static member its new id (KIP-345). A stable group does not rebalance
+    /// unless its protocol changes.
     fn replace_static_member(
         &mut self,
         waiting: Waiting,
@@ -251,7 +251,7 @@ impl Turn<'_> {
                 if waiting.version >= SKIP_ASSIGNMENT_VERSION {
                     response.skip_assignment = self.group.is_leader(new_member_id);
                 } else {
-                    // Not to be asked for an assignment, it must not learn that it leads.
+                    // Hide that the member is the leader, or it would compute an assignment.
                     response.leader = old_leader.unwrap_or_default();
                     response.members = Vec::new();
                 }
@@ -270,7 +270,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Refuses what a replaced member is still waiting for.
+    /// Fails a replaced member's parked requests with FENCED_INSTANCE_ID.
     fn fence(&mut self, old: &ClassicGroupMember) {
         if let Some(waiting) = old.awaiting_join {
             self.refuse_join(waiting, old.member_id.clone(), ErrorCode::FencedInstanceId);
@@ -287,7 +287,7 @@ impl Turn<'_> {
     }
 }
 
-/// What a member learns of its generation; the leader also of the members.
+/// Builds a successful JoinGroup response. Only the leader's lists the members.
 pub(super) fn joined(group: &ClassicGroup, member_id: &Str) -> JoinGroupResponse {
     JoinGroupResponse {
         generation_id: group.generation_id,
@@ -300,18 +300,18 @@ pub(super) fn joined(group: &ClassicGroup, member_id: &Str) -> JoinGroupResponse
     }
 }
 
-/// A join refused.
+/// Builds a JoinGroup error response.
 pub(super) fn refusal(version: i16, member_id: Str, error: ErrorCode) -> JoinGroupResponse {
     let protocol_name = if version < NULLABLE_PROTOCOL_NAME_VERSION { Some(Str::default()) } else { None };
     JoinGroupResponse { error_code: error.code(), member_id, protocol_name, ..JoinGroupResponse::default() }
 }
 
-/// A parked join whose member was removed: the client may begin again.
+/// Builds the UNKNOWN_MEMBER_ID response for the parked join of a removed member.
 pub(super) fn unknown_member(version: i16) -> JoinGroupResponse {
     refusal(version, Str::default(), ErrorCode::UnknownMemberId)
 }
 
-/// `prefix` and a random (version 4) UUID in hexadecimal.
+/// Returns `prefix` followed by a random (version 4) UUID in hexadecimal.
 fn new_member_id(rng: &mut Rng, prefix: &Str) -> Str {
     let high = (rng.next_u64() & 0xffff_ffff_ffff_0fff) | 0x4000;
     let low = (rng.next_u64() & 0x3fff_ffff_ffff_ffff) | 0x8000_0000_0000_0000;

@@ -1,5 +1,5 @@
-//! LeaveGroup: members go, alone or in a batch, by their id or (an administrator's) by their
-//! instance id.
+//! LeaveGroup: removes one or several members, by member id or (for an administrator) by instance
+//! id.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
@@ -11,7 +11,7 @@ use super::turn::Turn;
 use super::{Cx, Decided, GroupCoordinator};
 use crate::coordinator::Token;
 
-/// From here on several members may leave at once (KIP-345).
+/// The first version in which several members may leave at once (KIP-345).
 const BATCH_VERSION: i16 = 3;
 
 impl GroupCoordinator {
@@ -72,6 +72,7 @@ impl Turn<'_> {
     }
 }
 
+/// Builds one member's entry in the response.
 pub(super) fn left(member: &MemberIdentity, error: ErrorCode) -> MemberResponse {
     MemberResponse {
         member_id: member.member_id.clone(),
@@ -80,7 +81,7 @@ pub(super) fn left(member: &MemberIdentity, error: ErrorCode) -> MemberResponse 
     }
 }
 
-/// Before batches, the only member's error is the answer's.
+/// Builds the response. Before version 3, the single member's error is the top-level error.
 pub(super) fn respond(version: i16, members: Vec<MemberResponse>) -> LeaveGroupResponse {
     if version >= BATCH_VERSION {
         return LeaveGroupResponse { members, ..LeaveGroupResponse::default() };

@@ -9,21 +9,21 @@ use ottla_protocol::records::group::group_metadata_value::MemberMetadata;
 
 use crate::coordinator::Token;
 
-/// A request that is answered later, and the version in which it was asked.
+/// A parked request and its API version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Waiting {
     pub token: Token,
     pub version: i16,
 }
 
-/// One protocol that a member supports, with what it wants the leader to know.
+/// A protocol that a member supports, with the member's metadata for the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct MemberProtocol {
     pub name: Str,
     pub metadata: Bytes,
 }
 
-/// A member: what it said when it joined, what it was assigned, what it waits for.
+/// A member of a classic group: its JoinGroup data, its assignment and its parked requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ClassicGroupMember {
     pub member_id: Str,
@@ -33,20 +33,21 @@ pub(super) struct ClassicGroupMember {
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
     pub protocol_type: Str,
-    /// In the member's order of preference.
+    /// The supported protocols, in the member's order of preference.
     pub protocols: Vec<MemberProtocol>,
-    /// Empty until the leader assigned something.
+    /// The member's assignment; empty until the leader sends one.
     pub assignment: Bytes,
-    /// Its parked SyncGroup.
+    /// The member's parked SyncGroup.
     pub awaiting_sync: Option<Waiting>,
-    /// It has not finished its first join: it does not know its id yet and cannot send heartbeats.
+    /// Whether the member is still in its first join, so it lacks its id and cannot send
+    /// heartbeats.
     pub is_new: bool,
-    /// Its parked JoinGroup; [`super::classic_group::ClassicGroup`] counts these.
+    /// The member's parked JoinGroup; [`super::classic_group::ClassicGroup`] counts these.
     pub(super) awaiting_join: Option<Waiting>,
 }
 
 impl ClassicGroupMember {
-    /// The member as the log remembers it.
+    /// Restores a member from its group's record.
     pub fn from_record(member: &MemberMetadata, protocol_type: &Str, protocol: Option<&Str>) -> Self {
         let rebalance_timeout_ms = match member.rebalance_timeout {
             -1 => member.session_timeout,
@@ -71,7 +72,7 @@ impl ClassicGroupMember {
         }
     }
 
-    /// How the log is to remember it.
+    /// Returns the member's entry in its group's record.
     pub fn to_record(&self, protocol: Option<&Str>) -> MemberMetadata {
         MemberMetadata {
             member_id: self.member_id.clone(),
@@ -85,7 +86,7 @@ impl ClassicGroupMember {
         }
     }
 
-    /// How DescribeGroups shows it; the metadata only when the group's protocol is settled.
+    /// Returns the member's entry for DescribeGroups, with its metadata for `protocol`.
     pub fn describe(&self, protocol: Option<&Str>) -> DescribedGroupMember {
         DescribedGroupMember {
             member_id: self.member_id.clone(),
@@ -97,7 +98,7 @@ impl ClassicGroupMember {
         }
     }
 
-    /// What it said for `protocol`; empty when it does not support it.
+    /// Returns the member's metadata for `protocol`; empty if it does not support it.
     pub fn metadata(&self, protocol: Option<&Str>) -> Bytes {
         self.protocols
             .iter()
@@ -105,7 +106,7 @@ impl ClassicGroupMember {
             .map_or_else(Bytes::new, |supported| supported.metadata.clone())
     }
 
-    /// Its protocols' names, each once.
+    /// Returns the distinct names of the member's protocols.
     pub fn protocol_names(&self) -> BTreeSet<&Str> {
         self.protocols.iter().map(|protocol| &protocol.name).collect()
     }
@@ -117,18 +118,18 @@ impl ClassicGroupMember {
                 .all(|(ours, theirs)| ours.name == theirs.name && ours.metadata == theirs.metadata)
     }
 
-    /// Whether its JoinGroup is parked.
     pub fn is_awaiting_join(&self) -> bool {
         self.awaiting_join.is_some()
     }
 
-    /// Whether it needs no heartbeat now: it is parked in a rebalance, and not for the first time.
+    /// Tells whether the member is exempt from heartbeats: it is parked in a rebalance and is not
+    /// new.
     pub fn has_satisfied_heartbeat(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }
 }
 
-/// The protocols of a request in memory of their own.
+/// Copies a request's protocols, so that they do not keep its frame alive.
 pub(super) fn own_protocols(protocols: &[JoinGroupRequestProtocol]) -> Vec<MemberProtocol> {
     protocols
         .iter()

@@ -77,8 +77,8 @@ use crate::config::BrokerConfig;
 use crate::coordinator::{Coordinator, DecideCx, Decision, ReplayAt, Token};
 use crate::metadata::{MetadataImage, Published};
 
-/// The partition of `__consumer_offsets` whose leader coordinates `group`, of `partitions` in all:
-/// Kafka's rule, Java's string hash.
+/// Returns the partition of `__consumer_offsets` whose leader coordinates `group`: Java's string
+/// hash modulo `partitions`, as in Kafka.
 pub fn partition_for(group: &str, partitions: i32) -> i32 {
     let hash =
         group.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
@@ -99,18 +99,18 @@ pub struct GroupCoordinator {
     config: GroupConfig,
     /// Groups that have members, or other state that is not in the log.
     groups: BTreeMap<Str, ClassicGroup>,
-    /// Of the consumer, share and streams groups that have members.
+    /// The soft state of the consumer, share and streams groups that have members.
     notes: BTreeMap<Str, Notes>,
     cluster: Cluster,
     timers: Timers,
     expiry_sweep: Sweep,
     topic_sweep: Sweep,
-    /// What to take back should the last decision's records not be written.
+    /// The change to revert if the last decision's records cannot be appended.
     undo: Option<Undo>,
     traces: Vec<TraceEvent>,
 }
 
-/// What a failed append takes back.
+/// A change of soft state that a failed append must revert.
 #[derive(Clone, Debug)]
 enum Undo {
     /// A group that did not exist.
@@ -130,7 +130,7 @@ enum Undo {
 }
 
 impl GroupCoordinator {
-    /// A coordinator that knows of no group yet; see [`Coordinator::loaded`].
+    /// Creates a coordinator without groups; see [`Coordinator::loaded`].
     pub fn new(config: GroupConfig) -> Self {
         Self::in_cluster(
             config,
@@ -139,7 +139,8 @@ impl GroupCoordinator {
         )
     }
 
-    /// The same, with the settings and topics that consumer, share and streams groups need.
+    /// Creates a coordinator with the broker settings and metadata that consumer, share and streams
+    /// groups need.
     pub fn in_cluster(config: GroupConfig, broker: BrokerConfig, published: Arc<Published>) -> Self {
         Self {
             config,
@@ -154,17 +155,17 @@ impl GroupCoordinator {
         }
     }
 
-    /// The state of a group that has members or is getting them, as Kafka names it.
+    /// Returns Kafka's name for the state of a classic group that is held in soft state.
     pub fn state_of(&self, group: &str) -> Option<&'static str> {
         self.groups.get(group).map(|group| group.state().name())
     }
 
-    /// New settings; they count from the next request on.
+    /// Replaces the settings, effective from the next request.
     pub fn set_config(&mut self, config: GroupConfig) {
         self.config = config;
     }
 
-    /// New metadata. Each group takes it in with its next heartbeat.
+    /// Replaces the cluster metadata. Each group reacts to it at its next heartbeat.
     pub fn set_metadata(&mut self, now: Instant, published: &Arc<Published>) {
         let delta = &published.delta;
         if !delta.topics_created.is_empty() || !delta.topics_deleted.is_empty() || delta.acls_changed {
@@ -174,12 +175,13 @@ impl GroupCoordinator {
         self.topics_deleted(now, delta.topics_deleted.values().cloned());
     }
 
-    /// What happened to groups and offsets since the last call.
+    /// Takes the trace events of groups and offsets since the last call.
     pub fn take_traces(&mut self) -> Vec<TraceEvent> {
         std::mem::take(&mut self.traces)
     }
 
-    /// The node does not lead the partition any more: everybody who waits is told NOT_COORDINATOR.
+    /// Drops all soft state after leadership is lost. Returns NOT_COORDINATOR responses for all
+    /// parked requests.
     pub fn unloaded(&mut self) -> Vec<(Token, GroupResponse)> {
         let mut replies = Vec::new();
         for (_, mut group) in std::mem::take(&mut self.groups) {
@@ -194,8 +196,7 @@ impl GroupCoordinator {
         self.groups.contains_key(id) || state.has_group(id)
     }
 
-    /// The group as it is now, to be looked at; `None` too when the name belongs to a group of
-    /// another type.
+    /// Returns a classic group for reading; `None` if it does not exist or is of another type.
     fn view(&self, state: &GroupState, id: &Str) -> Option<Cow<'_, ClassicGroup>> {
         if state.is_other_group(id) {
             return None;
@@ -207,12 +208,13 @@ impl GroupCoordinator {
         }
     }
 
-    /// The group as it is now, if the committed log knows of it.
+    /// Returns a classic group for reading, if it exists in the committed state.
     fn committed_view(&self, cx: &Cx<'_>, id: &Str) -> Option<Cow<'_, ClassicGroup>> {
         if cx.committed.has_group(id) { self.view(cx.committed, id) } else { None }
     }
 
-    /// The group as it is now, to be changed.
+    /// Borrows a classic group for changing, restoring it from `tip` if needed; `None` if there is
+    /// no such classic group.
     fn turn<'a>(&'a mut self, tip: &GroupState, now: Now, id: &'a Str) -> Option<Turn<'a>> {
         if !self.groups.contains_key(id) {
             if !tip.has_group(id) || tip.is_other_group(id) {
@@ -246,6 +248,8 @@ impl GroupCoordinator {
         Some(group)
     }
 
+    /// Prepares for a decision: clears the last undo, and drops the traces if too many are
+    /// uncollected.
     fn begin(&mut self) {
         self.undo = None;
         if self.traces.len() > TRACES_MAX {
@@ -412,12 +416,12 @@ impl Coordinator for GroupCoordinator {
     }
 }
 
-/// A group that soft state does not know: what the log says, or a simple group.
+/// Builds a classic group from its record, or an empty one if it has only offsets.
 fn from_state(state: &GroupState, id: &Str) -> ClassicGroup {
     state.group_metadata(id).map_or_else(|| ClassicGroup::new(-1), |value| ClassicGroup::from_record(value))
 }
 
-/// The record of a group that was just created.
+/// Returns the record of a newly created group.
 fn empty_group_record(id: &Str, now: Timestamp) -> GroupRecord {
     let value = GroupMetadataValue { current_state_timestamp: now, ..GroupMetadataValue::default() };
     GroupRecord::GroupMetadata { group: id.clone(), value: Some(value.into()) }

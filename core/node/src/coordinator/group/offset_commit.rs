@@ -23,19 +23,21 @@ pub struct Committer<'a> {
     pub group_id: &'a Str,
     pub member_id: &'a Str,
     pub instance_id: Option<&'a Str>,
-    /// Its generation or member epoch; negative for none.
+    /// The sender's generation or member epoch; negative for none.
     pub epoch: i32,
-    /// Of the request.
+    /// The API version of the request.
     pub version: i16,
 }
 
 impl Committer<'_> {
-    /// Whether it knows GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-848, KIP-1319).
+    /// Tells whether the request's version has GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-848,
+    /// KIP-1319).
     pub(crate) fn knows_epochs(&self, is_transactional: bool) -> bool {
         self.version >= if is_transactional { 6 } else { 9 }
     }
 
-    /// An administrator, a consumer without a group, or a producer from before KIP-447.
+    /// Tells whether the sender names no member: an administrator, a consumer without a group, or a
+    /// producer from before KIP-447.
     pub fn is_anonymous(&self) -> bool {
         self.epoch < 0 && self.member_id.is_empty() && self.instance_id.is_none()
     }
@@ -110,8 +112,8 @@ impl GroupCoordinator {
         Decided { producer, ..Decided::write(records, token, reply(response)) }
     }
 
-    /// Whether the sender may commit these (topic, partition), in a group of any kind. An error
-    /// is for the whole request.
+    /// Checks that the sender may commit these partitions, in a group of any kind. An error applies
+    /// to the whole request.
     pub(super) fn validate_commit<'a>(
         &mut self,
         cx: &Cx<'_>,
@@ -133,8 +135,8 @@ impl GroupCoordinator {
 }
 
 impl Turn<'_> {
-    /// Members commit in their generation, any client into an empty group. A commit outside a
-    /// transaction keeps the member's session alive.
+    /// Checks a commit to a classic group: members commit in their generation, and any client into
+    /// an empty group. A commit outside a transaction extends the member's session.
     fn validate_commit(&mut self, by: &Committer<'_>, is_transactional: bool) -> Result<(), ErrorCode> {
         if by.epoch < 0 && self.group.is(ClassicGroupState::Empty) || is_transactional && by.is_anonymous() {
             return Ok(());

@@ -113,7 +113,7 @@ fn answer(topic: &OffsetDeleteRequestTopic, error: ErrorCode) -> OffsetDeleteRes
     OffsetDeleteResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
 }
 
-/// A tombstone for every offset of the group, those in open transactions too.
+/// Adds a tombstone for every offset of the group, including those in open transactions.
 fn delete_all_offsets(state: &GroupState, group: &Str, records: &mut Vec<GroupRecord>) {
     if let Some(topics) = state.offsets().of_group(group) {
         for (topic, partition, _) in offsets::partitions(topics) {

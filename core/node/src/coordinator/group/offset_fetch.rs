@@ -17,12 +17,12 @@ use super::{Cx, Decided};
 use crate::coordinator::Token;
 use crate::metadata::Published;
 
-/// From here on a request asks for several groups at once (KIP-709).
+/// The first version that fetches several groups at once (KIP-709).
 const GROUPS_VERSION: i16 = 8;
-/// From here on an answer has an error of its own, beside its partitions'.
+/// The first version whose response has a top-level error code.
 const TOP_LEVEL_ERROR_VERSION: i16 = 2;
 
-/// The groups that a request of any version asks for.
+/// Returns the groups that a request of any version asks for.
 pub fn groups_of(request: OffsetFetchRequest, version: i16) -> Vec<OffsetFetchRequestGroup> {
     if version >= GROUPS_VERSION {
         return request.groups;
@@ -40,9 +40,8 @@ pub fn groups_of(request: OffsetFetchRequest, version: i16) -> Vec<OffsetFetchRe
     vec![OffsetFetchRequestGroup { group_id: request.group_id, topics, ..OffsetFetchRequestGroup::default() }]
 }
 
-/// The answer to a request of any version, from the answers for its groups in their order. `asked`
-/// is what [`groups_of`] gave: before errors had a place of their own, every partition that was
-/// asked for carries them.
+/// Builds the response of any version from the groups' results, in their order. `asked` is the
+/// result of [`groups_of`]: before version 2, a group's error is repeated for each partition in it.
 pub fn response_of(
     groups: Vec<OffsetFetchResponseGroup>,
     asked: &[OffsetFetchRequestGroup],

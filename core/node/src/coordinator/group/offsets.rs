@@ -7,27 +7,27 @@ use ottla_protocol::{Str, Uuid};
 
 use crate::metadata::Published;
 
-/// A committed offset and what was said with it.
+/// A committed offset with its metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetAndMetadata {
     /// The next record to read.
     pub committed_offset: i64,
     /// Epoch of the leader that the last read record came from; −1 when not known.
     pub leader_epoch: i32,
-    /// The client's own words.
+    /// The metadata string that the client committed.
     pub metadata: Str,
     /// When it was committed, in ms.
     pub commit_timestamp: Timestamp,
-    /// When it expires, by the client's wish; −1: by the broker's retention.
+    /// The expiry time that the client requested, in ms; −1 to use the broker's retention.
     pub expire_timestamp: Timestamp,
-    /// Zero when the client did not say.
+    /// The topic's id; zero if unknown.
     pub topic_id: Uuid,
-    /// Where the commit stands in `__consumer_offsets`.
+    /// The offset of the commit's record in `__consumer_offsets`.
     pub record_offset: i64,
 }
 
 impl OffsetAndMetadata {
-    /// The offset that a record at `record_offset` speaks of.
+    /// Reads a committed offset from the record at `record_offset`.
     pub fn from_record(value: &OffsetCommitValue, record_offset: i64) -> Self {
         Self {
             committed_offset: value.offset,
@@ -62,12 +62,10 @@ pub type TopicOffsets = RedBlackTreeMapSync<Str, PartitionOffsets>;
 pub struct Offsets(RedBlackTreeMapSync<Str, TopicOffsets>);
 
 impl Offsets {
-    /// The offsets of one group.
     pub fn of_group(&self, group: &str) -> Option<&TopicOffsets> {
         self.0.get(group)
     }
 
-    /// One offset.
     pub fn get(&self, group: &str, topic: &str, partition: i32) -> Option<&OffsetAndMetadata> {
         self.0.get(group)?.get(topic)?.get(&partition)
     }
@@ -107,7 +105,6 @@ impl Offsets {
         self.0.iter()
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

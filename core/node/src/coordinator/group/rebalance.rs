@@ -1,4 +1,18 @@
-//! The rebalance: join phase, sync phase, and what the deadlines do to them.
+//! The rebalance of a classic group: its join phase, sync phase and deadlines.
+//!
+//! A change of members or of their protocols moves the group to PreparingRebalance. Members learn
+//! of it from their heartbeats and send JoinGroup, which is parked. The join phase ends when all
+//! have rejoined, or at the rebalance timeout, which removes the dynamic members that have not. An
+//! empty group first waits `group.initial.rebalance.delay.ms` for more members.
+//!
+//! The generation then rises, and the group is in CompletingRebalance. Each member gets its
+//! JoinGroup response, the leader's with all subscriptions, and sends SyncGroup. The leader's
+//! SyncGroup carries the assignment and makes the group Stable. A member that does not sync within
+//! the rebalance timeout is removed, and another rebalance begins.
+//!
+//! The parked SyncGroup responses are released only once the assignment's record is committed, so
+//! the next coordinator loads the generation that they belong to. If the append fails, the group
+//! rebalances again. Heartbeats, syncs and commits of another generation get ILLEGAL_GENERATION.
 
 use bytes::Bytes;
 use ottla_base::planted::Mutation;
@@ -20,8 +34,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Asks everybody to join again. The first members of an empty group wait for others
-    /// (`group.initial.rebalance.delay.ms`, KIP-134).
+    /// Starts the join phase, in which all members must rejoin. The first members of an empty group
+    /// wait for others (`group.initial.rebalance.delay.ms`, KIP-134).
     pub fn prepare_rebalance(&mut self) {
         if self.group.is(ClassicGroupState::CompletingRebalance) {
             self.propagate_error(ErrorCode::RebalanceInProgress);
@@ -42,7 +56,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Ends the join phase if everybody is there. An initial rebalance waits for its deadline.
+    /// Ends the join phase if all members have joined. An initial rebalance waits for its deadline.
     pub fn maybe_complete_join(&mut self) {
         if self.group.is(ClassicGroupState::PreparingRebalance)
             && !self.group.is_initial_rebalance()
@@ -52,7 +66,8 @@ impl Turn<'_> {
         }
     }
 
-    /// The deadline of the join phase passed.
+    /// Ends the join phase at its deadline, or extends an initial one while new members keep
+    /// arriving.
     pub fn join_deadline_passed(&mut self) {
         match std::mem::take(&mut self.group.join_phase) {
             JoinPhase::Initial { delay_ms, remaining_ms }
@@ -70,8 +85,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Ends the join phase: who has not joined is out (static members stay), the next generation
-    /// begins, and everybody learns of it, the leader of all members.
+    /// Ends the join phase: removes the dynamic members that have not rejoined, starts the next
+    /// generation and responds to every parked JoinGroup.
     pub fn complete_join(&mut self) {
         self.timers.cancel(&Timer::Join { group: self.id.clone() });
         self.group.join_phase = JoinPhase::Complete;
@@ -86,7 +101,7 @@ impl Turn<'_> {
         }
 
         if !self.group.maybe_elect_new_joined_leader() && self.group.member_count() > 0 {
-            // Only static members that are away: their sessions decide.
+            // Only absent static members remain: wait until they rejoin or their sessions expire.
             self.set_join_deadline(JoinPhase::Complete, self.group.rebalance_timeout_ms());
             return;
         }
@@ -118,8 +133,7 @@ impl Turn<'_> {
         self.timers.set(Timer::Sync { group: self.id.clone() }, deadline);
     }
 
-    /// The deadline of the sync phase passed: members that never asked for their assignment are
-    /// out.
+    /// Removes the members that have not sent SyncGroup by the deadline, and rebalances.
     pub fn sync_deadline_passed(&mut self) {
         let settling =
             matches!(self.group.state(), ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable);
@@ -132,7 +146,7 @@ impl Turn<'_> {
         self.prepare_rebalance();
     }
 
-    /// A session ended without a heartbeat, or a pending member did not come back.
+    /// Removes a member whose session expired, or a pending member that did not rejoin.
     pub fn session_expired(&mut self, member_id: &Str) {
         if self.group.is_pending(member_id) {
             self.group.remove(member_id);

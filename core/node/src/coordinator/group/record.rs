@@ -53,13 +53,13 @@ pub enum GroupRecord {
 }
 
 impl GroupRecord {
-    /// The record that says that an offset was committed.
+    /// Creates the record of a committed offset.
     pub fn offset_commit(group: &Str, topic: &Str, partition: i32, value: OffsetCommitValue) -> Self {
         let key = OffsetCommitKey { group: group.clone(), topic: topic.clone(), partition };
         Self::OffsetCommit { key, value: Some(value) }
     }
 
-    /// The record that deletes an offset.
+    /// Creates the tombstone of an offset.
     pub fn offset_tombstone(group: &Str, topic: &Str, partition: i32) -> Self {
         let key = OffsetCommitKey { group: group.clone(), topic: topic.clone(), partition };
         Self::OffsetCommit { key, value: None }
@@ -100,7 +100,7 @@ impl GroupRecord {
         })
     }
 
-    /// Key and value as Apache Kafka 4.3 writes them.
+    /// Encodes key and value as Apache Kafka 4.3 writes them.
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         match self {
             Self::OffsetCommit { key, value } => {

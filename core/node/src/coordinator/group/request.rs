@@ -31,8 +31,8 @@ use super::{GroupKind, ModernGroup, ShareGroupView, ShareInitialization, ShareSt
 use crate::request::ApiError;
 use crate::request::RequestContext;
 
-/// A request to the coordinator of its group. Topics are known, names are resolved and access is
-/// granted: that is the broker's part.
+/// A request to a group's coordinator. The broker has already checked topics and permissions, and
+/// resolved topic names.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GroupRequest {
     /// Become a member, or join again in a rebalance. Parked until the join phase completes.
@@ -46,7 +46,8 @@ pub enum GroupRequest {
         /// The message.
         request: JoinGroupRequest,
     },
-    /// Hand in (the leader) and ask for the assignment. Parked until the leader has spoken.
+    /// Fetch the assignment, which the leader's request supplies. Parked until the leader's
+    /// arrives.
     SyncGroup {
         /// API version: from 5 on, protocol type and name are mandatory.
         version: i16,
@@ -90,14 +91,14 @@ pub enum GroupRequest {
     DescribeGroups {
         /// API version: from 6 on, a group that does not exist is GROUP_ID_NOT_FOUND.
         version: i16,
-        /// Their names.
+        /// The group ids.
         groups: Vec<Str>,
     },
     /// List this coordinator's groups.
     ListGroups(ListGroupsRequest),
     /// Delete groups of this coordinator.
     DeleteGroups {
-        /// Their names.
+        /// The group ids.
         groups: Vec<Str>,
     },
     /// Delete committed offsets.
@@ -110,64 +111,53 @@ pub enum GroupRequest {
     StreamsGroupHeartbeat(RequestContext, StreamsGroupHeartbeatRequest),
     /// Hand over groups as they are committed.
     DescribeModernGroups {
-        /// A group of another kind is not found.
+        /// The kind to describe; a group of another kind is not found.
         kind: GroupKind,
-        /// Their names.
+        /// The group ids.
         groups: Vec<Str>,
     },
     /// Read or change in which partitions a share group has state.
     ShareState {
-        /// Its name.
+        /// The group id.
         group: Str,
-        /// The news.
         change: ShareStateChange,
     },
 }
 
-/// The answer to the request of the same name.
+/// The response to the `GroupRequest` variant of the same name.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GroupResponse {
-    /// To JoinGroup.
     JoinGroup(JoinGroupResponse),
-    /// To SyncGroup.
     SyncGroup(SyncGroupResponse),
-    /// To Heartbeat.
     Heartbeat(HeartbeatResponse),
-    /// To LeaveGroup.
     LeaveGroup(LeaveGroupResponse),
-    /// To OffsetCommit.
     OffsetCommit(OffsetCommitResponse),
-    /// To OffsetFetch: one group's part.
+    /// One group's part of an OffsetFetch response.
     OffsetFetch(OffsetFetchResponseGroup),
-    /// To DescribeGroups: one coordinator's part.
+    /// One coordinator's part of a DescribeGroups response.
     DescribeGroups(Vec<DescribedGroup>),
-    /// To ListGroups: one coordinator's part.
+    /// One coordinator's part of a ListGroups response.
     ListGroups(ListGroupsResponse),
-    /// To DeleteGroups: one coordinator's part.
+    /// One coordinator's part of a DeleteGroups response.
     DeleteGroups(Vec<DeletableGroupResult>),
-    /// To OffsetDelete.
     OffsetDelete(OffsetDeleteResponse),
-    /// To ConsumerGroupHeartbeat.
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
-    /// To ShareGroupHeartbeat.
     ShareGroupHeartbeat {
-        /// For the member.
+        /// The response for the member.
         response: ShareGroupHeartbeatResponse,
-        /// For the share coordinators.
+        /// The partitions that the share coordinators must initialize.
         initialize: Option<ShareInitialization>,
     },
-    /// To StreamsGroupHeartbeat.
     StreamsGroupHeartbeat {
-        /// For the member.
+        /// The response for the member.
         response: StreamsGroupHeartbeatResponse,
-        /// The field that version 1 adds to it.
+        /// The field that version 1 adds to the response.
         acceptable_recovery_lag: i64,
         /// For the controller: the internal topics that are missing.
         create: Vec<CreatableTopic>,
     },
-    /// To DescribeModernGroups, by name.
+    /// Each requested group id, with the group or an error.
     DescribeModernGroups(Vec<(Str, Result<ModernGroup, ApiError>)>),
-    /// To ShareState.
     ShareState {
         /// The group's name.
         group: Str,
@@ -177,8 +167,8 @@ pub enum GroupResponse {
 }
 
 impl GroupRequest {
-    /// The error of a request that is invalid at any coordinator. An offset commit may use the
-    /// empty group id.
+    /// Returns the error of a request that is invalid at any coordinator. An offset commit may use
+    /// the empty group id.
     pub fn fault(&self) -> Option<ErrorCode> {
         let group_id = match self {
             Self::SyncGroup { version, request } if !super::sync_group::names_protocol(*version, request) => {
@@ -194,9 +184,8 @@ impl GroupRequest {
         group_id.is_empty().then_some(ErrorCode::InvalidGroupId)
     }
 
-    /// The answer of a broker that cannot decide: NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS,
-    /// COORDINATOR_NOT_AVAILABLE. A heartbeat during loading is answered as if all were well, as
-    /// Kafka does.
+    /// Builds an error response, as for NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS or
+    /// COORDINATOR_NOT_AVAILABLE. A heartbeat during loading succeeds, as in Kafka.
     pub fn refusal(&self, error: ErrorCode) -> GroupResponse {
         let error_code = error.code();
         match self {
@@ -261,7 +250,7 @@ impl GroupRequest {
 }
 
 impl GroupResponse {
-    /// The answer when what it speaks of could not be written.
+    /// Turns the response into an error response, because its records could not be written.
     pub fn failed(self, error: ErrorCode) -> Self {
         let error_code = error.code();
         match self {
@@ -319,7 +308,7 @@ impl GroupResponse {
 }
 
 impl GroupKind {
-    /// The answer to a refused heartbeat.
+    /// Builds the error response to a heartbeat of this kind of group.
     pub fn refuse_heartbeat(self, error: ApiError) -> GroupResponse {
         // A sentence that quotes the request may be too long for a string of the protocol.
         let error_message = error.message.filter(|sentence| i16::try_from(sentence.len()).is_ok());
@@ -343,7 +332,7 @@ impl GroupKind {
     }
 }
 
-/// Every partition of a commit, refused.
+/// Builds a response that fails every partition of a commit with `error`.
 pub(super) fn refuse_commit(request: &OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse {
     let topics = request.topics.iter().map(|topic| OffsetCommitResponseTopic {
         name: topic.name.clone(),

@@ -15,7 +15,7 @@ use crate::coordinator::ReplayAt;
 /// O(1).
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GroupState {
-    /// `None`: a simple group, known by its offsets alone.
+    /// The classic groups; `None` for a simple group, which has only offsets.
     groups: RedBlackTreeMapSync<Str, Option<Arc<GroupMetadataValue>>>,
     offsets: Offsets,
     /// Offsets inside open transactions, by producer id.
@@ -45,8 +45,8 @@ impl GroupState {
         self.modern.iter()
     }
 
-    /// The tombstones that end a group of another type, if it is one of consumers or of streams
-    /// without members: it then becomes a classic one, and keeps its offsets.
+    /// Returns the tombstones that delete an empty consumer or streams group, but not its offsets;
+    /// `None` for any other group.
     pub fn end_of_empty(&self, group: &str) -> Option<Vec<GroupRecord>> {
         let (id, group) = self.modern.get_key_value(group)?;
         (group.kind != GroupKind::Share && group.members.is_empty()).then(|| group.tombstones(id))
@@ -81,7 +81,7 @@ impl GroupState {
         self.transactional.values().any(|offsets| offsets.get(group, topic, partition).is_some())
     }
 
-    /// All partitions with such an offset, for a request that asks about many.
+    /// Returns all partitions for which an open transaction holds an offset of the group.
     pub(super) fn pending_partitions(&self, group: &str) -> BTreeSet<(&Str, i32)> {
         // A request may name many groups that do not exist.
         if !self.has_group(group) && !self.is_other_group(group) {
@@ -121,8 +121,8 @@ impl GroupState {
         }
     }
 
-    /// A transaction of `producer_id` ended: its offsets count if it committed, unless a later
-    /// commit was there first.
+    /// Applies a transaction marker. On commit the producer's pending offsets take effect, except
+    /// where a later offset commit exists.
     pub fn replay_end_marker(&mut self, producer_id: i64, committed: bool) {
         let Some(pending) = self.transactional.get(&producer_id).cloned() else { return };
         self.transactional.remove_mut(&producer_id);
@@ -164,7 +164,7 @@ impl GroupState {
         }
     }
 
-    /// A deleted offset is deleted from open transactions too; an emptied transaction stays open.
+    /// Removes an offset from all open transactions; an emptied transaction stays open.
     fn remove_transactional(&mut self, group: &Str, topic: &Str, partition: i32) {
         let holders: Vec<i64> = self
             .transactional
@@ -180,7 +180,8 @@ impl GroupState {
         }
     }
 
-    /// After compaction any record may be a group's first, and a tombstone may find no group.
+    /// Applies a record of a consumer, share or streams group. After compaction any record may be a
+    /// group's first, and a tombstone may find no group.
     fn replay_modern(&mut self, id: &Str, kind: GroupKind, change: &Change) {
         match self.modern.get_mut(id).filter(|group| group.kind == kind) {
             Some(_) if matches!(change, Change::Epoch(None)) => _ = self.modern.remove_mut(id),

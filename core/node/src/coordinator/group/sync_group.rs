@@ -14,10 +14,10 @@ use super::turn::Turn;
 use super::{Cx, Decided, GroupCoordinator, Undo};
 use crate::coordinator::Token;
 
-/// From here on a member says for which protocol it asks (KIP-559).
+/// The first version in which the request must name its protocol (KIP-559).
 const MANDATORY_PROTOCOL_VERSION: i16 = 5;
 
-/// Whether it says for which protocol it asks, where it has to.
+/// Tells whether the request names its protocol type and name, if its version requires them.
 pub(super) fn names_protocol(version: i16, request: &SyncGroupRequest) -> bool {
     version < MANDATORY_PROTOCOL_VERSION
         || (request.protocol_type.is_some() && request.protocol_name.is_some())
@@ -97,7 +97,8 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// The leader has spoken: members that it forgot get nothing. The answers wait for the record.
+    /// Stores the leader's assignment; members that it omits get an empty one. The responses wait
+    /// for the record's commit.
     fn assign(&mut self, request: &SyncGroupRequest) {
         let mut assignments: BTreeMap<&Str, &Bytes> = BTreeMap::new();
         for assignment in &request.assignments {
@@ -126,7 +127,7 @@ impl Turn<'_> {
     }
 }
 
-/// A member's assignment in the present generation.
+/// Builds the response with a member's assignment in the current generation.
 pub(super) fn assigned(group: &ClassicGroup, member_id: &Str) -> SyncGroupResponse {
     SyncGroupResponse {
         protocol_type: group.protocol_type.clone(),
@@ -136,7 +137,7 @@ pub(super) fn assigned(group: &ClassicGroup, member_id: &Str) -> SyncGroupRespon
     }
 }
 
-/// A sync refused.
+/// Builds a SyncGroup error response.
 pub(super) fn refusal(error: ErrorCode) -> SyncGroupResponse {
     SyncGroupResponse { error_code: error.code(), ..SyncGroupResponse::default() }
 }

@@ -2,7 +2,7 @@
 
 use ottla_protocol::Str;
 
-/// What a deadline is for; setting it again moves it.
+/// A timer of the group coordinator; setting it again moves its deadline.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
     /// A member's session, or a pending member's time to come back with its id.
@@ -13,11 +13,11 @@ pub enum Timer {
     Sync { group: Str },
     /// The next look for expired offsets.
     Expiry,
-    /// Offsets of deleted topics are to go.
+    /// The next step in deleting the offsets of deleted topics.
     DeletedTopics,
-    /// A member of a consumer or streams group has to have given up its units.
+    /// The deadline for a member of a consumer or streams group to revoke its units.
     Revocation { group: Str, member: Str },
-    /// A classic member of a consumer group has to have joined again, or synced.
+    /// The deadline for a classic member of a consumer group to rejoin or sync.
     Rejoin { group: Str, member: Str },
     /// A streams group stops waiting for its first members.
     FirstAssignment { group: Str },

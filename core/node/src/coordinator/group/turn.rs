@@ -14,7 +14,8 @@ use super::timers::{JoinPhase, Timer, Timers};
 use super::{Decided, Undo};
 use crate::coordinator::Token;
 
-/// A group, lent together with its timers; what follows is collected in `decided`.
+/// A classic group and its timers, borrowed to handle one event. Records and responses collect in
+/// `decided`.
 pub(super) struct Turn<'a> {
     pub id: &'a Str,
     pub group: &'a mut ClassicGroup,
@@ -42,13 +43,13 @@ impl Turn<'_> {
         self.decided.records.push(GroupRecord::GroupMetadata { group: self.id.clone(), value });
     }
 
-    /// Moves on, and says so.
+    /// Changes the group's state and emits a trace event.
     pub fn transition_to(&mut self, state: ClassicGroupState) {
         self.group.transition_to(state, self.now.wall);
         self.trace();
     }
 
-    /// Tells who watches where the group is.
+    /// Emits a trace event with the group's state.
     pub fn trace(&mut self) {
         self.traces.push(TraceEvent::GroupChanged {
             group: self.id.clone(),
@@ -70,7 +71,7 @@ impl Turn<'_> {
         self.timers.set(timer, self.now.monotonic.plus_ms(i64::from(timeout_ms)));
     }
 
-    /// Ends a member's session without a word.
+    /// Cancels a member's session timer.
     pub fn cancel_session(&mut self, member_id: &Str) {
         self.timers.cancel(&Timer::Session { group: self.id.clone(), member: member_id.clone() });
     }
@@ -81,7 +82,7 @@ impl Turn<'_> {
         self.timers.set(Timer::Join { group: self.id.clone() }, self.now.monotonic.plus_ms(i64::from(in_ms)));
     }
 
-    /// Removes a member; a join of its that is still parked is told that it is not one any more.
+    /// Removes a member, and fails its parked JoinGroup with UNKNOWN_MEMBER_ID.
     pub fn remove_member(&mut self, member_id: &Str) -> Option<ClassicGroupMember> {
         if let Some(waiting) = self.group.take_awaiting_join(member_id) {
             let response = super::join_group::unknown_member(waiting.version);

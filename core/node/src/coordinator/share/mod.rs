@@ -29,7 +29,7 @@ pub type ShareStates = RedBlackTreeMapSync<ShareKey, Stored>;
 pub struct StateRequest {
     pub key: ShareKey,
     pub operation: Operation,
-    /// The part of it that the operation names.
+    /// The fields of the state that the operation's request carries.
     pub state: ShareState,
 }
 
@@ -62,7 +62,7 @@ impl StateResponse {
 /// The soft state beside [`ShareStates`].
 #[derive(Clone, Debug)]
 pub struct ShareCoordinator {
-    /// Says which partitions exist.
+    /// The cluster metadata, used to check which partitions exist.
     pub published: Arc<Published>,
     updates_per_snapshot: i32,
     prune_interval_ms: i64,
@@ -118,7 +118,7 @@ impl ShareCoordinator {
         }
     }
 
-    /// The record of a request that has passed its check, if it changes anything.
+    /// Returns the record for a validated request; `None` if it changes nothing.
     fn record(&self, cx: &Cx<'_>, request: StateRequest, stored: Option<&Stored>) -> Option<ShareRecord> {
         let StateRequest { key, operation, state } = request;
         // `check` has fenced a replaced leader, and a write from before an administrator's reset.
@@ -181,7 +181,8 @@ impl Coordinator for ShareCoordinator {
         Decision::write(self.record(cx, request, stored).into_iter().collect(), token, response)
     }
 
-    /// Prunes: one new snapshot a call, and then the cut. A log that has not grown gets none.
+    /// Prunes the log: each call replaces one stale snapshot, and the last deletes the records that
+    /// are no longer needed. A log that has not grown gets no new snapshots.
     fn tick(&mut self, cx: &mut Cx<'_>) -> Decision<Self> {
         let mut stale = self.stale.take().unwrap_or_else(|| {
             let is_old = |stored: &Stored| {

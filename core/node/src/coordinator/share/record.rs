@@ -51,8 +51,8 @@ impl ShareRecord {
         Self { key, value: Some(value.into()) }
     }
 
-    /// The share-partition after this record at `offset`. An update whose snapshot was pruned says
-    /// nothing: a newer snapshot or a deletion follows it.
+    /// Returns the share-partition after this record at `offset`. Returns `None` for a deletion,
+    /// and for an update whose snapshot was pruned: a newer snapshot or a deletion follows that.
     pub(super) fn applied(&self, before: Option<&Stored>, offset: i64) -> Option<Stored> {
         Some(match self.value.as_ref()? {
             ShareValue::ShareSnapshot(value) => Stored {

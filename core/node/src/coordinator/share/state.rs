@@ -33,9 +33,9 @@ impl std::fmt::Display for ShareKey {
 pub struct ShareState {
     /// Rises when an administrator sets the start offset.
     pub state_epoch: i32,
-    /// Of the last partition leader that has read the state.
+    /// The epoch of the last partition leader that read the state.
     pub leader_epoch: i32,
-    /// Delivery is over for every record below; −1 until the group has begun.
+    /// The offset below which delivery is complete; −1 until the group has begun.
     pub start_offset: i64,
     /// Records from the start offset on whose delivery is over; −1 if unknown.
     pub delivery_complete_count: i32,
@@ -80,7 +80,7 @@ pub(super) use batches;
 pub struct Stored {
     pub state: ShareState,
     pub snapshot_epoch: i32,
-    /// The log is needed from here on.
+    /// The offset of the latest snapshot, from which the log must be kept.
     pub snapshot_offset: i64,
     pub created_at: Timestamp,
     /// Records since the snapshot.
@@ -100,7 +100,8 @@ impl Default for ShareState {
 }
 
 impl ShareState {
-    /// The state after a change. Changes may come twice or late, so nothing goes back.
+    /// Returns the state after a change. Changes may come twice or late, so the start offset and
+    /// the leader epoch never decrease.
     #[must_use]
     pub fn changed(&self, change: &Self) -> Self {
         let start_offset = self.start_offset.max(change.start_offset);
@@ -114,8 +115,8 @@ impl ShareState {
     }
 }
 
-/// Batches from `start_offset` on, in order and without overlaps. Where several cover a record,
-/// the later delivery counts, and of one delivery the later state.
+/// Merges batches from `start_offset` on into sorted ones without overlaps. Where several cover a
+/// record, the higher delivery count wins, then the later state.
 pub fn flattened<'a>(batches: impl Iterator<Item = &'a StateBatch>, start_offset: i64) -> Vec<StateBatch> {
     let mut edges = Vec::new();
     for (number, batch) in batches.enumerate() {

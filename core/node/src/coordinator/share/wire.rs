@@ -18,8 +18,8 @@ pub(crate) trait StateApi: Request + Send + Sync + 'static {
     ) -> Option<Result<ShareState, ApiError>>;
 }
 
-/// Each side: its module, message and topic entry, the fields of [`ShareState`] that it carries,
-/// and its field for batches if it has one.
+/// Implements `StateApi`. The request and the response each give their module, message and topic
+/// entry, the fields of [`ShareState`] that they carry, and their field for batches, if any.
 macro_rules! state_api {
     ($operation:ident:
      $asks:ident::{$request:ident, $data:ident} [$($given:ident),*] $($given_batches:ident)?,

@@ -1,9 +1,15 @@
 //! The transaction coordinator over one partition of `__transaction_state` (KIP-98, KIP-890).
 //!
-//! A producer's step is queued at its transactional id. [`TransactionCoordinator::advance`] then
-//! makes one decision at a time for that id, from the state at the tip: answer the first step, send
-//! markers, complete, time out, or forget. A new coordinator and a failed write need nothing more
-//! than another call of it.
+//! A transaction becomes Ongoing with its first partitions, and ends in two phases. The coordinator
+//! first writes the outcome (PrepareCommit or PrepareAbort). Once that record is committed, it
+//! sends a marker to every partition, retries those that fail, and then writes the completion. No
+//! marker leaves before the outcome is committed, so a new coordinator finds the same outcome and
+//! sends the markers again. A transaction that times out is aborted, and its producer is fenced.
+//!
+//! Each request of a producer (a *step*) is queued at its transactional id.
+//! [`TransactionCoordinator::advance`] makes one decision at a time for that id, from the state at
+//! the tip: respond to the first step, send markers, complete, time out, or expire the id. Recovery
+//! from a failover or a failed write is just another call of it.
 
 mod record;
 mod request;
@@ -37,7 +43,7 @@ use crate::config::BrokerConfig;
 const RETRY_MS: i64 = 50;
 /// How long a step waits for a producer id.
 const ALLOCATION_WAIT_MS: i64 = 5_000;
-/// Steps that wait at one transactional id.
+/// The most steps that may wait at one transactional id.
 const WAITING_MAX: usize = 1_000;
 
 type Cx<'a> = DecideCx<'a, Transactions>;
@@ -54,7 +60,7 @@ pub struct TransactionCoordinator {
     planted: Planted,
     sessions: BTreeMap<Str, Session>,
     timers: Timers<Str>,
-    /// The id of the last write, for [`Coordinator::append_failed`].
+    /// The transactional id of the last write, for [`Coordinator::append_failed`].
     written: Str,
 }
 
@@ -62,7 +68,7 @@ pub struct TransactionCoordinator {
 #[derive(Clone, Debug)]
 pub struct Markers {
     pub transactional_id: Str,
-    /// To be handed back in [`TransactionRequest::Marked`].
+    /// The id of this round of markers, to be returned in [`TransactionRequest::Marked`].
     pub round: u64,
     pub producer: Producer,
     pub is_commit: bool,
@@ -87,7 +93,7 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Another broker coordinates now: the refusals of all steps that wait.
+    /// Returns NOT_COORDINATOR responses for all waiting steps, after leadership is lost.
     pub fn unloaded(&mut self) -> Vec<(Token, TransactionResponse)> {
         let refusals = std::mem::take(&mut self.sessions).into_iter().flat_map(|(id, session)| {
             let waiting = session.waiting.into_iter();
@@ -124,8 +130,8 @@ impl TransactionCoordinator {
         advanced.unwrap_or_else(|_| Decided::none())
     }
 
-    /// A step that meets markers under way waits for them briefly. Apache Kafka refuses it at
-    /// once, which costs most transactions a client's retry backoff.
+    /// Decides on the first waiting step. While markers are being written, the step waits briefly;
+    /// Apache Kafka refuses it at once, which costs most transactions a client's retry backoff.
     fn answer_first(&mut self, now: Instant, turn: &mut Turn<'_>) -> Advanced {
         let first = turn.session.waiting.pop_front().ok_or(None)?;
         let (wait_ms, error, obstacle) = match turn.take(&first.step, first.token.connection) {
@@ -133,7 +139,7 @@ impl TransactionCoordinator {
                 let records = next.map(|next| self.record(turn, Some(next)));
                 return Ok(Decided::write(records.into_iter().collect(), first.token, answer));
             }
-            // A refusal ends a producer, so it waits for a write like any other answer.
+            // The error is fatal to the producer, so it waits for a write like any other response.
             Err(Obstacle::Refused(error)) if !turn.is_outdated(&first.step) => {
                 let same = self.record(turn, turn.transaction.cloned());
                 return Ok(Decided::write(vec![same], first.token, first.step.refusal(turn.id, error)));
@@ -155,7 +161,7 @@ impl TransactionCoordinator {
         }
     }
 
-    /// The coordinator's own steps: markers, the timeout, and the expiry of the id.
+    /// Takes the coordinator's own next step: writes markers, aborts on timeout, or expires the id.
     fn look_after(&mut self, cx: &mut Cx<'_>, turn: &mut Turn<'_>) -> Advanced {
         let (now, known) = (cx.now, turn.transaction.ok_or(None)?);
         if turn.session.retry_at > now.monotonic {
@@ -176,7 +182,8 @@ impl TransactionCoordinator {
         Ok(Decided::records(vec![self.record(turn, next)]))
     }
 
-    /// Markers leave once the outcome is committed, and again until each of them is.
+    /// Sends the unsent markers once the outcome is committed, and completes the transaction when
+    /// all are acknowledged.
     fn write_markers(&mut self, cx: &mut Cx<'_>, turn: &mut Turn<'_>, known: &Transaction) -> Advanced {
         // `look_after` asks for markers only after the outcome was appended.
         debug_assert!(known.state.is_ending(), "markers for a transaction that is {:?}", known.state);
@@ -218,6 +225,7 @@ impl TransactionCoordinator {
     }
 }
 
+/// Requests a new producer id, unless a request is in flight or backing off.
 fn allocate(now: Instant, turn: &mut Turn<'_>) -> Advanced {
     if turn.session.retry_at > now {
         return Err(Some(turn.session.retry_at));
@@ -228,7 +236,8 @@ fn allocate(now: Instant, turn: &mut Turn<'_>) -> Advanced {
     }
 }
 
-/// Whether `span_ms` have passed on the wall clock; if not, when they will have.
+/// Returns `Ok` if `span_ms` have passed on the wall clock since `since`, or else the time to check
+/// again.
 fn has_passed(now: Now, since: i64, span_ms: i64) -> Result<(), Option<Instant>> {
     match since.saturating_add(span_ms).saturating_sub(now.wall) {
         ..=0 => Ok(()),

@@ -21,7 +21,7 @@ use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::{Cx, Decided, GroupCoordinator, GroupResponse, leave_group, sync_group};
 
 impl GroupCoordinator {
-    /// The consumer group with this id, if it has members.
+    /// Returns a draft of the consumer group with this id, if it has members.
     pub(crate) fn living_consumer_group(&self, cx: &Cx<'_>, id: &Str) -> Option<Draft> {
         let group =
             cx.tip.modern_group(id).filter(|it| it.kind == GroupKind::Consumer && !it.members.is_empty())?;
@@ -64,7 +64,8 @@ impl GroupCoordinator {
         self.keep(draft).and(Decided::reply(token, GroupResponse::Heartbeat(response)))
     }
 
-    /// An administrator removes members of either protocol in this way.
+    /// Handles LeaveGroup in a consumer group. An administrator can remove members of either
+    /// protocol with it.
     pub(crate) fn leave_consumer_group(
         &mut self,
         mut draft: Draft,
@@ -141,7 +142,8 @@ impl GroupCoordinator {
         Ok(())
     }
 
-    /// The rebalance timeout counts from the first time that the member is told.
+    /// Returns REBALANCE_IN_PROGRESS, and starts the member's rebalance timeout unless it is
+    /// already running.
     fn ask_to_rejoin(&self, draft: &mut Draft, member_id: Str, member: &Member) -> ErrorCode {
         let timer = Timer::Rejoin { group: draft.id.clone(), member: member_id };
         if !self.timers.is_set(&timer) {
@@ -197,7 +199,8 @@ impl Draft {
         })
     }
 
-    /// The classic members need a protocol in common, for the day of a downgrade.
+    /// Tells whether a classic member may join: migration must be enabled, and all classic members
+    /// need a common protocol in case of a downgrade.
     fn accepts_protocols(&self, request: &JoinGroupRequest) -> bool {
         let mut common = request.protocols.iter().map(|protocol| &protocol.name).into_set();
         for member in self.group.members.values().filter(|member| member.is_classic()) {

@@ -58,6 +58,7 @@ impl Draft {
         Ok(())
     }
 
+    /// Adds a classic member with its assignment. The error is the reason why the upgrade fails.
     fn adopt(&mut self, member: &ClassicGroupMember, epoch: i32) -> Result<(), &'static str> {
         let assignment = match member.assignment.is_empty() {
             true => ConsumerProtocolAssignment::default(),
@@ -80,7 +81,8 @@ impl Draft {
         Ok(())
     }
 
-    /// A classic member's description and owned partitions, if its subscription can be read.
+    /// Returns a classic member's metadata and owned partitions; `None` if its subscription is
+    /// malformed.
     pub(super) fn read_classic(&self, member: &ClassicGroupMember) -> Option<(MemberMetadata, Units)> {
         let (subscription, _) = unembed::<ConsumerProtocolSubscription>(&member.protocols.first()?.metadata)?;
         let owned =
@@ -109,7 +111,8 @@ impl Draft {
         known.flat_map(|(id, partitions)| Source::Topic(id).units(partitions)).collect()
     }
 
-    /// A member's partitions as a leader would have written them, in the version that it speaks.
+    /// Encodes a member's partitions as a classic leader would, in the version of the member's
+    /// subscription.
     pub(super) fn classic_assignment(&self, member: &Member) -> Bytes {
         let subscription =
             protocols(member).first().and_then(|it| unembed::<ConsumerProtocolSubscription>(&it.metadata));
@@ -124,7 +127,7 @@ impl Draft {
         assignment.encode(&mut encoder, version).and_then(|()| encoder.into_bytes()).unwrap_or_default()
     }
 
-    /// Whether only classic members are left, and may have a classic group again.
+    /// Tells whether only classic members are left and the settings allow a downgrade.
     pub(crate) fn may_downgrade(&self) -> bool {
         let (members, broker) = (&self.group.members, &self.cluster.broker);
         (1..=usize::try_from(broker.group_max_size).unwrap_or(0)).contains(&members.size())

@@ -100,8 +100,9 @@ impl Draft {
         })
     }
 
-    /// A member that waits for targets, or for another's partitions, returns at the pace of
-    /// assignments. At the usual pace each step of a rebalance would take a whole interval.
+    /// Returns a member's heartbeat interval. It is shortened to the assignment interval while the
+    /// member waits for a target or for another member's partitions; otherwise each step of a
+    /// rebalance would take a whole heartbeat interval.
     fn heartbeat_interval_ms(&self, current: &CurrentAssignment) -> i32 {
         let usual = self.setting("heartbeat.interval.ms");
         let waits = self.group.needs_targets() || current.state == MemberState::Unreleased;
@@ -159,7 +160,7 @@ impl Draft {
         Ok(())
     }
 
-    /// The member, unless its instance id has gone to another.
+    /// Returns the member, or an error if it is unknown or another member owns its instance id.
     fn identify(&self, member_id: &Str, instance_id: Option<&Str>) -> Result<Member, ApiError> {
         let Some(instance_id) = instance_id else { return self.member(member_id) };
         match self.group.static_member(instance_id) {
@@ -177,7 +178,8 @@ impl Draft {
         }
     }
 
-    /// An instance id is free once its owner has left. Classic members never say that they leave.
+    /// Checks that no other member still holds the instance id. A classic owner does not block it,
+    /// since static classic members never announce that they leave.
     fn check_released(&self, member_id: &Str, instance_id: &Str) -> Result<(), ApiError> {
         // The owner itself joins again after a lost answer, or after it was fenced.
         let owner = self.group.static_member(instance_id).filter(|owner| *owner != member_id);
@@ -221,7 +223,8 @@ impl Draft {
 }
 
 impl ModernGroup {
-    /// The assignor that most members ask for; in a tie, the one that the broker lists first.
+    /// Returns the assignor that most members request; in a tie, the one that the broker lists
+    /// first.
     pub fn consumer_assignor(&self, broker: &BrokerConfig) -> &'static str {
         let wishes = || self.members.values().filter_map(|member| member.metadata.server_assignor.as_deref());
         let offered = broker.consumer_assignors().into_iter().rev();

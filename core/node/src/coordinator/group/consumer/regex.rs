@@ -38,7 +38,8 @@ impl Draft {
         Ok(has_changed)
     }
 
-    /// The only place where a member comes to topics that its request did not name.
+    /// Returns the matching topics that the sender may describe. The ACL check is here because the
+    /// request does not name these topics.
     fn matching_topics(&self, context: &RequestContext, pattern: &Re2Pattern) -> Vec<Str> {
         let access = Access { config: &self.cluster.broker, image: self.image(), context };
         let is_visible = |name: &str| access.allows(Operation::Describe, Resource::Topic(name));
@@ -47,7 +48,8 @@ impl Draft {
     }
 }
 
-/// A released signature. The node itself matches with [`Re2Pattern`].
+/// Compiles a subscription's regular expression. Kept for API compatibility: the node itself
+/// matches with [`Re2Pattern`].
 pub fn topic_regex(text: &str) -> Result<regex_lite::Regex, String> {
     let pattern = Re2Pattern::new(text).map_err(|error| error.to_string())?;
     regex_lite::Regex::new(pattern.translated()).map_err(|error| error.to_string())

@@ -12,7 +12,8 @@ use crate::metadata::MetadataImage;
 /// Levelling one pool can unbalance another that shares members with it; this bounds the work.
 const ROUNDS_MAX: usize = 16;
 
-/// Even loads with few moves. With equal subscriptions, loads differ by at most one partition.
+/// Balances partitions over the members with few moves. With equal subscriptions, loads differ by
+/// at most one partition.
 pub fn uniform(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
     let mut pools = pools(group, image);
     let mut loads = vec![0; group.members.size()];
@@ -26,7 +27,7 @@ pub fn uniform(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
     targets(group, pools)
 }
 
-/// Like `uniform`, but partitions are shared so that every subscriber has at least one.
+/// Balances a share group's partitions, sharing them so that every subscriber has at least one.
 pub fn simple(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
     let mut pools = pools(group, image);
     for pool in &mut pools {
@@ -38,7 +39,7 @@ pub fn simple(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
     targets(group, pools)
 }
 
-/// Consecutive partitions of each topic, so that topics of one size are read side by side.
+/// Assigns consecutive partitions of each topic, so that topics of equal size are co-partitioned.
 pub fn range(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
     let instances: Vec<_> = group.members.values().map(|member| &member.metadata.instance_id).collect();
     let mut targets = vec![Units::new(); instances.len()];
@@ -61,7 +62,7 @@ struct Topic {
     subscribers: Vec<usize>,
 }
 
-/// The subscribed topics that exist. A share group gets only partitions in which it has state.
+/// Returns the subscribed topics that exist. A share group gets only its initialized partitions.
 fn topics(group: &ModernGroup, image: &MetadataImage) -> Vec<Topic> {
     let mut by_name: BTreeMap<&Str, Vec<usize>> = BTreeMap::new();
     for (place, member) in group.members.values().enumerate() {
@@ -85,13 +86,14 @@ fn topics(group: &ModernGroup, image: &MetadataImage) -> Vec<Topic> {
 
 /// The partitions of all topics that have the same subscribers.
 struct Pool {
-    /// Each with the number of readers that it still lacks.
+    /// The partitions, each with the number of readers that it still lacks.
     units: Vec<(Unit, usize)>,
     /// For each subscriber, its places in `units`.
     held: BTreeMap<usize, BTreeSet<usize>>,
 }
 
-/// The pools, those with the least choice first. Members begin with their last targets.
+/// Builds the pools, those with the fewest subscribers first. Members start with their last
+/// targets.
 fn pools(group: &ModernGroup, image: &MetadataImage) -> Vec<Pool> {
     let mut by_subscribers: BTreeMap<(usize, Vec<usize>), Vec<Unit>> = BTreeMap::new();
     for Topic { id, partitions, subscribers } in topics(group, image) {
@@ -172,6 +174,7 @@ impl Pool {
     }
 }
 
+/// Changes a member's load by `step`, keeping `by_load` in order.
 fn shift(by_load: &mut BTreeSet<(usize, usize)>, loads: &mut [usize], member: usize, step: isize) {
     by_load.remove(&(loads[member], member));
     loads[member] = loads[member].saturating_add_signed(step);

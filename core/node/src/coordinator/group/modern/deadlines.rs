@@ -46,6 +46,8 @@ impl GroupCoordinator {
         }
     }
 
+    /// Handles an expired timer: removes the late member, or makes a streams group's first
+    /// assignment.
     pub(crate) fn modern_deadline_passed(
         &mut self,
         now: Now,

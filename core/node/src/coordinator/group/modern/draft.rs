@@ -22,7 +22,7 @@ use crate::metadata::group_configs::GroupSettings;
 use crate::metadata::{MetadataImage, Published};
 use crate::request::ApiError;
 
-/// The surroundings of a coordinator.
+/// The broker's configuration and the cluster metadata, as a group coordinator sees them.
 #[derive(Clone, Debug)]
 pub struct Cluster {
     pub broker: Arc<BrokerConfig>,
@@ -31,24 +31,25 @@ pub struct Cluster {
     pub names_offset: i64,
 }
 
-/// The soft state of a group with members. The next coordinator does without it.
+/// The soft state of a consumer, share or streams group with members. It is lost on failover.
 #[derive(Clone, Debug, Default)]
 pub struct Notes {
-    /// The offset of the image with which the group's metadata hash was found to be right.
+    /// The offset of the image against which the group's metadata hash was last verified.
     hashed_at: Option<i64>,
-    /// Until then, the state of a share group's new partitions is not asked for again.
+    /// The time before which a share group does not retry initializing its new partitions.
     pub initializing_until: Instant,
     /// The layout of a streams group's topology, and the offset of the image that it is for.
     pub layout: Option<(i64, Arc<Layout>)>,
-    /// Until then, a streams group that was empty waits for more members.
+    /// The end of a streams group's initial rebalance delay.
     pub delayed_until: Instant,
     /// The member that asked the whole stream application to stop.
     pub shutdown_by: Option<Str>,
-    /// How far the stores of a streams group's members are.
+    /// The changelog offsets that a streams group's members reported.
     pub reports: Reports,
 }
 
-/// A group with the records that a decision has for it so far. Dropping it changes nothing.
+/// A working copy of a group, with the records and timers that a decision has produced so far.
+/// Dropping it changes nothing.
 pub struct Draft {
     pub id: Str,
     pub group: ModernGroup,
@@ -65,14 +66,14 @@ pub struct Draft {
 /// How a consumer group lost its last member of the consumer protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Downgrade {
-    /// Its partitions need new owners.
+    /// The member was removed, so its partitions need new owners.
     Removed,
     /// A static member of the classic protocol has taken its place.
     Replaced,
 }
 
 impl GroupState {
-    /// The group, if it exists and is of this kind.
+    /// Returns the group, or GROUP_ID_NOT_FOUND if it is missing or of another kind.
     pub fn group_of_kind(&self, id: &str, kind: GroupKind) -> Result<&ModernGroup, ApiError> {
         let sentence = match self.modern_group(id) {
             Some(group) if group.kind == kind => return Ok(group),
@@ -98,7 +99,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// The group that a heartbeat with `member_epoch` is for. Joining creates or converts it.
+    /// Returns a draft of the group for a heartbeat. A join creates the group, or converts a
+    /// classic one.
     pub(crate) fn open(
         &self,
         cx: &Cx<'_>,
@@ -140,7 +142,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Takes over the soft part of a draft; its records are the decision.
+    /// Applies a draft's timers and soft state, and returns its records as a decision.
     pub(crate) fn keep(&mut self, mut draft: Draft) -> Decided {
         for (timer, deadline) in draft.timers.drain(..) {
             self.timers.set(timer, deadline);
@@ -162,7 +164,7 @@ impl GroupCoordinator {
 }
 
 impl ModernGroup {
-    /// Where the group stands, for `/events`.
+    /// Returns the group's state as a trace event for `/events`.
     pub fn trace(&self, id: &Str) -> TraceEvent {
         TraceEvent::GroupChanged {
             group: id.clone(),
@@ -178,7 +180,7 @@ impl Draft {
         &self.cluster.published.image
     }
 
-    /// The number in force for this group under a key such as `session.timeout.ms`.
+    /// Returns the group's effective value of a numeric setting such as `session.timeout.ms`.
     pub fn setting(&self, name: &str) -> i32 {
         self.settings().number(self.group.kind.name(), name)
     }
@@ -187,6 +189,7 @@ impl Draft {
         GroupSettings { broker: &self.cluster.broker, image: self.image(), group: &self.id }
     }
 
+    /// Applies a change to the draft's group and adds its record.
     pub fn write(&mut self, change: Change) {
         self.group.apply(change.clone());
         self.records.push(GroupRecord::Modern { group: self.id.clone(), kind: self.group.kind, change });
@@ -212,7 +215,7 @@ impl Draft {
         Err(ApiError::new(ErrorCode::GroupMaxSizeReached, sentence))
     }
 
-    /// Records a member's description if it is new or has changed, and returns whether so.
+    /// Writes a member's metadata if it is new or has changed. Returns whether it was written.
     pub fn describe_member(&mut self, member_id: &Str, metadata: MemberMetadata) -> bool {
         let old = self.group.members.get(member_id).map(|member| member.metadata.clone());
         if old.as_deref() == Some(&metadata) {
@@ -223,9 +226,9 @@ impl Draft {
         true
     }
 
-    /// Has a join that changes nothing write its member again. Its answer then waits for a commit,
-    /// which a coordinator that was replaced unawares never sees; that one would go on to tell the
-    /// member old offsets.
+    /// Rewrites the member's record if a join changed nothing, so that the response waits for a
+    /// commit. A coordinator that was replaced without noticing cannot commit, and so cannot admit
+    /// the member and serve it stale offsets.
     pub fn confirm_join(&mut self, member_id: &Str, member_epoch: i32) {
         if member_epoch == JOIN_EPOCH && self.records.is_empty() {
             let metadata = self.group.members.get(member_id).map(|member| member.metadata.clone());
@@ -270,7 +273,8 @@ impl Draft {
         self.update_epoch_to(self.group.epoch, have_changed);
     }
 
-    /// The same, also if `facts` are not those of the present epoch.
+    /// Raises the group epoch if the members `have_changed`, the topics have, or `facts` differ
+    /// from those of the current epoch.
     pub fn update_epoch_to(&mut self, mut facts: GroupEpoch, have_changed: bool) {
         let offset = Some(self.cluster.published.offset);
         if have_changed || self.notes.hashed_at != offset {
@@ -279,17 +283,18 @@ impl Draft {
         if have_changed || facts != self.group.epoch {
             self.write(Change::Epoch(Some(GroupEpoch { number: facts.number.saturating_add(1), ..facts })));
         } else {
-            // Not noted beside a record, whose append may fail.
+            // Cache the check only when no record is written, since an append may fail.
             self.notes.hashed_at = offset;
         }
     }
 
-    /// Has the next heartbeat look at the topics again.
+    /// Makes the next heartbeat recompute the metadata hash.
     pub fn doubt_metadata_hash(&mut self) {
         self.notes.hashed_at = None;
     }
 
-    /// Covers all that assignors know of topics: ids and numbers of partitions. 0 without topics.
+    /// Hashes all that assignors know of the subscribed topics: ids and partition counts. Returns 0
+    /// without topics.
     pub fn metadata_hash(&self) -> i64 {
         let topics = self.group.subscribed_topics().into_iter().filter_map(|name| self.image().topic(name));
         topics.fold(0, |hash, topic| {

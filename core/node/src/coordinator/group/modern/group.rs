@@ -25,7 +25,8 @@ pub enum GroupKind {
 }
 
 impl GroupKind {
-    /// The group type and protocol type in ListGroups, and the prefix of configuration keys.
+    /// Returns the group type and protocol type in ListGroups, which also prefixes configuration
+    /// keys.
     pub fn name(self) -> &'static str {
         match self {
             Self::Consumer => "consumer",
@@ -35,24 +36,24 @@ impl GroupKind {
     }
 }
 
-/// One record of such a group. `None` is a tombstone.
+/// One record of a consumer, share or streams group. `None` is a tombstone.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
-    /// Its tombstone ends the group.
+    /// The group epoch. A tombstone deletes the group.
     Epoch(Option<GroupEpoch>),
-    /// By member id. Its tombstone removes the member.
+    /// A member's metadata, by member id. A tombstone removes the member.
     Member(Str, Option<Arc<MemberMetadata>>),
-    /// Follows the targets that it dates.
+    /// The assignment epoch, written after the targets that it covers.
     TargetEpoch(Option<TargetEpoch>),
-    /// By member id.
+    /// A member's target assignment, by member id.
     Target(Str, Option<Arc<Units>>),
-    /// By member id.
+    /// A member's current assignment, by member id.
     Current(Str, Option<Arc<CurrentAssignment>>),
     /// The topics that a regular expression matches, in a consumer group.
     Regex(Str, Option<Arc<ConsumerGroupRegularExpressionValue>>),
-    /// In a share group.
+    /// The partitions in which a share group has state.
     SharePartitions(Option<Arc<SharePartitions>>),
-    /// In a streams group.
+    /// The topology of a streams group.
     Topology(Option<Arc<StreamsGroupTopologyValue>>),
 }
 
@@ -78,7 +79,7 @@ impl Change {
 pub struct GroupEpoch {
     /// The epoch itself.
     pub number: i32,
-    /// Of the topics that the group uses.
+    /// The hash of the topics that the group uses.
     pub metadata_hash: i64,
     /// The epoch of a topology whose topics are all in place, or −1.
     pub validated_topology_epoch: i32,
@@ -92,12 +93,12 @@ impl GroupEpoch {
         Self { number: 1, metadata_hash: 0, validated_topology_epoch: -1, standby_replicas: None };
 }
 
-/// When the targets were computed.
+/// The group epoch and the time at which the target assignment was computed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TargetEpoch {
-    /// The group epoch then.
+    /// The group epoch that the targets were computed for.
     pub number: i32,
-    /// In ms; 0 when not known.
+    /// The time of the computation in ms; 0 if unknown.
     pub timestamp: Timestamp,
 }
 
@@ -114,22 +115,22 @@ pub struct ModernGroup {
     pub epoch: GroupEpoch,
     /// The assignment epoch.
     pub target_epoch: TargetEpoch,
-    /// By member id.
+    /// The members, by member id.
     pub members: Map<Str, Member>,
-    /// By member id.
+    /// The target assignments, by member id.
     pub targets: Map<Str, Arc<Units>>,
     /// The matches of the members' regular expressions.
     pub regexes: Map<Str, Arc<ConsumerGroupRegularExpressionValue>>,
     /// The partitions in which a share group has state.
     pub share_partitions: Arc<SharePartitions>,
-    /// Of a streams group.
+    /// The topology of a streams group.
     pub topology: Arc<StreamsGroupTopologyValue>,
     /// Soft state of a streams group, filled in only where the group is described.
     pub(crate) reports: streams::Reports,
     index: Index,
 }
 
-/// Follows from the members, and spares a heartbeat a walk over all of them.
+/// Lookup tables derived from the members, so that a heartbeat need not scan them all.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Index {
     /// (`group.instance.id`, member id). While a compacted log is replayed, an instance id or a
@@ -159,7 +160,7 @@ impl ModernGroup {
         }
     }
 
-    /// Kafka's name for its state.
+    /// Returns Kafka's name for the group's state.
     pub fn state(&self) -> &'static str {
         let has_reached = |member: &Member| member.current.has_reached(self.target_epoch.number);
         match self.kind {
@@ -177,7 +178,7 @@ impl ModernGroup {
         self.epoch.number > self.target_epoch.number
     }
 
-    /// The units that a member is to have in the end.
+    /// Returns a member's target assignment; empty if it has none.
     pub fn target(&self, member_id: &str) -> &Units {
         static NONE: Units = Units::new();
         self.targets.get(member_id).map_or(&NONE, |target| target)
@@ -213,8 +214,8 @@ impl ModernGroup {
         self.index.regexes.contains_key(regex)
     }
 
-    /// Changes whenever an endpoint or its tasks change; 0 without endpoints. Unlike a counter in
-    /// memory, it means the same to the next coordinator.
+    /// Returns a hash of the members' endpoints and their tasks; 0 without endpoints. Unlike a
+    /// counter in memory, it survives a failover.
     pub fn endpoints_digest(&self) -> i32 {
         self.index.endpoints_digest
     }

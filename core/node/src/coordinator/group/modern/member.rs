@@ -30,20 +30,20 @@ pub type Units = BTreeSet<Unit>;
 /// The thing that is partitioned.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
-    /// In consumer and share groups.
+    /// A topic, in consumer and share groups.
     Topic(Uuid),
-    /// In streams groups.
+    /// A subtopology in one role, in streams groups.
     Subtopology(Role, Str),
 }
 
 /// How a member runs a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// It processes the input.
+    /// The member processes the task's input.
     Active,
-    /// It keeps a copy of the state.
+    /// The member keeps a copy of the task's state.
     Standby,
-    /// It copies the state in order to take over.
+    /// The member copies the task's state in order to take over.
     Warmup,
 }
 
@@ -53,7 +53,7 @@ impl Role {
 }
 
 impl Unit {
-    /// The task in the role `to`, if this is a task in the role `from`.
+    /// Returns the same task in the role `to`; `None` unless this is a task in the role `from`.
     pub fn recast(&self, from: Role, to: Role) -> Option<Self> {
         match &self.source {
             Source::Subtopology(role, id) if *role == from => {
@@ -76,7 +76,7 @@ impl Source {
     }
 }
 
-/// Partitions as messages and records list them: one `entry` for each topic.
+/// Groups partitions by topic, calling `entry` once for each topic.
 pub fn by_topic<'a, T>(
     units: impl IntoIterator<Item = &'a Unit>,
     entry: impl Fn(Uuid, Vec<i32>) -> T,
@@ -89,7 +89,7 @@ pub fn by_topic<'a, T>(
     entries.collect()
 }
 
-/// The tasks of one role as messages and records list them: one `entry` for each subtopology.
+/// Groups the tasks of one role by subtopology, calling `entry` once for each subtopology.
 pub fn by_subtopology<'a, T>(
     units: impl IntoIterator<Item = &'a Unit>,
     role: Role,
@@ -116,7 +116,7 @@ fn by_source<'a>(units: &mut dyn Iterator<Item = &'a Unit>) -> BTreeMap<&'a Sour
 pub struct Member {
     /// The member's description of itself.
     pub metadata: Arc<MemberMetadata>,
-    /// How far it has come towards its target.
+    /// The member's current assignment, which moves towards its target.
     pub current: Arc<CurrentAssignment>,
 }
 
@@ -136,21 +136,21 @@ pub struct MemberMetadata {
     pub rack_id: Option<Str>,
     /// `client.id`
     pub client_id: Str,
-    /// As Kafka prints it (`/127.0.0.1`).
+    /// The client's address as Kafka prints it (`/127.0.0.1`).
     pub client_host: Str,
-    /// How long it may take to give up units.
+    /// The time that the member may take to revoke units.
     pub rebalance_timeout_ms: i32,
-    /// Subscribed by name.
+    /// The topics subscribed to by name.
     pub topics: BTreeSet<Str>,
     /// Subscribed by regular expression; empty for none.
     pub regex: Str,
     /// `group.remote.assignor`
     pub server_assignor: Option<Str>,
-    /// Set for a member of the classic protocol.
+    /// The session timeout and protocols of a member that uses the classic protocol.
     pub classic: Option<ClassicMemberMetadata>,
-    /// Of the topology that it runs.
+    /// The epoch of the topology that the member runs.
     pub topology_epoch: i32,
-    /// Members of one process share a state directory.
+    /// The id of the member's process. Members of one process share a state directory.
     pub process_id: Str,
     /// `application.server`: host and port for interactive queries.
     pub endpoint: Option<(Str, u16)>,
@@ -159,7 +159,8 @@ pub struct MemberMetadata {
 }
 
 impl MemberMetadata {
-    /// A copy with the fields that all heartbeats carry. Null and −1 mean "unchanged".
+    /// Returns a copy updated with the fields that all heartbeats carry. Null and −1 mean
+    /// "unchanged".
     pub(crate) fn updated(
         &self,
         context: &RequestContext,
@@ -184,13 +185,13 @@ impl MemberMetadata {
 pub struct CurrentAssignment {
     /// The member epoch.
     pub epoch: i32,
-    /// Still accepted, since the answer with the new epoch may have been lost.
+    /// The previous member epoch, still accepted because the response with the new one may be lost.
     pub previous_epoch: i32,
-    /// The step that comes next.
+    /// The member's reconciliation state.
     pub state: MemberState,
-    /// The member may work on these.
+    /// The units that the member may work on.
     pub assigned: BTreeMap<Unit, i32>,
-    /// The member has to give these up, and has not confirmed it.
+    /// The units whose revocation the member has not confirmed yet.
     pub revoking: BTreeMap<Unit, i32>,
 }
 
@@ -200,7 +201,7 @@ impl CurrentAssignment {
         self.assigned.keys().chain(self.revoking.keys())
     }
 
-    /// Whether it is the whole target of `target_epoch`.
+    /// Tells whether the member holds its whole target of `target_epoch`.
     pub fn has_reached(&self, target_epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == target_epoch
     }
@@ -209,11 +210,11 @@ impl CurrentAssignment {
 /// Where a member stands on its way to a target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MemberState {
-    /// It has the target of its epoch.
+    /// The member holds the target of its epoch.
     #[default]
     Stable,
-    /// It has to give up units.
+    /// The member has to revoke units.
     Unrevoked,
-    /// It waits for units that other members hold.
+    /// The member waits for units that other members still hold.
     Unreleased,
 }

@@ -1,8 +1,15 @@
 //! The membership that consumer (KIP-848), share (KIP-932) and streams (KIP-1071) groups share.
 //!
 //! A change of members or topics raises the *group epoch*. The coordinator then computes a *target*
-//! for every member, and each heartbeat moves one member a step towards its target: first it gives
-//! up units of work, then it gets those that the others have given up.
+//! assignment for every member, at most once per `assignment.interval.ms`. Each heartbeat moves its
+//! sender one step towards its target. A member that holds units (partitions or tasks) outside its
+//! target is told to revoke them, and stays in its epoch until a heartbeat confirms that. It then
+//! moves to the target's epoch, and gets each new unit once no other member holds it.
+//!
+//! So a partition of a consumer group, or an active task, never has two owners, and members whose
+//! target is unchanged keep working throughout. A member that does not revoke within its rebalance
+//! timeout is removed, and member epochs fence its commits. Share groups share partitions, so their
+//! members never wait for each other.
 //!
 //! All of this is in the log. A decision works on a [`Draft`], a copy of the group that every
 //! record changes as replay will, so a refusal or a failed append has nothing to take back.

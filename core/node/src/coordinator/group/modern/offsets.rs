@@ -9,7 +9,8 @@ use crate::coordinator::group::streams;
 use crate::metadata::MetadataImage;
 
 impl ModernGroup {
-    /// An older epoch may commit the partitions that the member has held ever since (KIP-1251).
+    /// Checks the member and epoch of an offset commit. An older epoch may commit the partitions
+    /// that the member has held ever since (KIP-1251).
     pub(crate) fn validate_commit<'a>(
         &self,
         image: &MetadataImage,
@@ -43,7 +44,8 @@ impl ModernGroup {
         Err(if by.knows_epochs(is_transactional) { stale(member) } else { ErrorCode::IllegalGeneration })
     }
 
-    /// An administrator names no member, and may always read.
+    /// Checks the member and epoch of an OffsetFetch. An administrator names no member, and may
+    /// always read.
     pub(crate) fn validate_fetch(&self, member_id: Option<&Str>, epoch: i32) -> Result<(), ErrorCode> {
         if self.kind == GroupKind::Share || member_id.is_none() && epoch < 0 {
             return Ok(());
@@ -52,7 +54,7 @@ impl ModernGroup {
         if epoch == member.current.epoch { Ok(()) } else { Err(stale(member)) }
     }
 
-    /// By topic, the id of the first subtopology that reads it.
+    /// Maps each topic to the id of the first subtopology that reads it.
     fn readers(&self) -> BTreeMap<&Str, &Str> {
         let subtopologies = self.topology.subtopologies.iter().rev();
         subtopologies

@@ -15,8 +15,8 @@ use crate::request::ApiError;
 const COPIES: [Role; 2] = [Role::Standby, Role::Warmup];
 
 impl Draft {
-    /// The sender of a heartbeat, unless its epoch fences it; a blank member for a new one.
-    /// `owned` is its own account of its units, if the heartbeat has one.
+    /// Returns the sender of a heartbeat (a blank member if it is new), or an error if it is
+    /// unknown or its epoch is fenced. `owned` holds the units that the heartbeat reports, if any.
     pub fn sender(&self, member_id: &Str, epoch: i32, owned: Option<&Units>) -> Result<Member, ApiError> {
         if epoch == JOIN_EPOCH {
             return Ok(self.member(member_id).unwrap_or_default());
@@ -43,7 +43,7 @@ impl Draft {
         Err(ApiError::new(ErrorCode::FencedMemberEpoch, sentence))
     }
 
-    /// Takes a member one step towards its target, and returns where it stands then.
+    /// Moves a member one step towards its target, and returns its resulting assignment.
     pub fn reconcile(
         &mut self,
         member_id: &Str,
@@ -74,6 +74,8 @@ impl Draft {
         next
     }
 
+    /// Computes a member's next assignment: revocations first, then the target's units that are
+    /// free.
     fn step(&self, member_id: &Str, member: &Member, owned: Option<&Units>) -> CurrentAssignment {
         let current = &*member.current;
         let may_own = |units: &BTreeMap<Unit, i32>| {

@@ -21,7 +21,7 @@ use crate::request::ApiError;
 pub struct ShareTopic {
     /// The topic's name.
     pub name: Str,
-    /// Their indexes.
+    /// The partition indexes.
     pub partitions: BTreeSet<i32>,
 }
 
@@ -31,9 +31,9 @@ pub type ShareTopics = BTreeMap<Uuid, ShareTopic>;
 /// Kafka's ShareGroupStatePartitionMetadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SharePartitions {
-    /// Their state was asked for, and may or may not exist.
+    /// The partitions whose state was requested, and may or may not exist.
     pub initializing: ShareTopics,
-    /// Their state exists. Only these are assigned.
+    /// The partitions whose state exists. Only these are assigned.
     pub initialized: ShareTopics,
     /// Names, by id, of the topics whose state is being deleted in all partitions.
     pub deleting: BTreeMap<Uuid, Str>,
@@ -52,14 +52,15 @@ pub struct ShareInitialization {
     pub grown: BTreeSet<Uuid>,
 }
 
-/// News of a share group's state, for its group coordinator.
+/// A step in initializing or deleting a share group's state, reported to its group coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareStateChange {
     /// No change: only the answer is wanted.
     None,
     /// An administrator is about to set start offsets. The group has to be empty, or is created.
     Initializing(ShareTopics),
-    /// Their state exists. Partitions that are not initializing any more are passed over.
+    /// The state of these partitions exists. Partitions that are no longer initializing are
+    /// ignored.
     Initialized(ShareTopics),
     /// Initialising failed: the next heartbeat names the partitions again.
     InitializationFailed,
@@ -75,9 +76,9 @@ pub enum ShareStateChange {
 pub struct ShareGroupView {
     /// The group epoch, which is the state epoch of new state.
     pub epoch: i32,
-    /// It has no members.
+    /// Whether the group has no members.
     pub is_empty: bool,
-    /// Where it has state.
+    /// The partitions in which the group has state.
     pub partitions: Arc<SharePartitions>,
 }
 
@@ -127,7 +128,8 @@ impl Draft {
         Ok(ShareGroupView { epoch: self.group.epoch.number, is_empty, partitions })
     }
 
-    /// Notes the subscribed partitions that have no state, unless it was asked for a moment ago.
+    /// Marks the subscribed partitions without state as initializing, and returns them. Partitions
+    /// that were requested within the retry interval are skipped.
     pub(super) fn begin_initialization(&mut self) -> Option<ShareInitialization> {
         let state = &self.group.share_partitions;
         let is_waiting = self.now.monotonic < self.notes.initializing_until;
@@ -219,7 +221,7 @@ impl SharePartitions {
     }
 }
 
-/// A topic without partitions gets no entry.
+/// Adds partitions to a topic's entry. A topic without partitions gets no entry.
 fn add(topics: &mut ShareTopics, id: Uuid, name: &Str, partitions: impl IntoIterator<Item = i32>) {
     for partition in partitions {
         let new = || ShareTopic { name: name.detached(), partitions: BTreeSet::new() };

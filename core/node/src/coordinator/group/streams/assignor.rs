@@ -6,8 +6,8 @@ use ottla_protocol::Str;
 use super::Layout;
 use crate::coordinator::group::modern::{ModernGroup, Role, Source, Unit, Units};
 
-/// One target for every member, in the order of their ids. A task with state gets standbys in as
-/// many other processes as are asked for and there are.
+/// Returns one target for every member, in the order of their ids. A stateful task gets the
+/// configured number of standbys, at most one in each other process.
 pub(super) fn sticky(group: &ModernGroup, layout: &Layout) -> Vec<Units> {
     let (mut all, mut stateful) = (Vec::new(), Vec::new());
     for subtopology in &group.topology.subtopologies {
@@ -31,6 +31,7 @@ pub(super) fn unit(role: Role, (subtopology, partition): Task<'_>) -> Unit {
     Unit { source: Source::Subtopology(role, subtopology.clone()), partition }
 }
 
+/// A member and the target that is being built for it.
 struct Seat<'a> {
     process: &'a Str,
     /// The member's place within its process. Ties go by it, so that processes take turns.
@@ -38,6 +39,7 @@ struct Seat<'a> {
     target: Units,
 }
 
+/// An assignment of tasks under construction.
 #[derive(Default)]
 struct Plan<'a> {
     seats: Vec<Seat<'a>>,

@@ -14,12 +14,12 @@ use crate::request::ApiError;
 
 /// The assignment of more tasks would not fit into a batch of the log.
 const TASKS_MAX: i64 = 100_000;
-/// The tasks, each counted for every topic that it reads: members are told of them in this form.
+/// The limit on tasks, each counted once per topic that it reads, as responses list them.
 const INPUTS_MAX: i64 = 1_000_000;
 /// Passes over a topology while sizes travel along its repartition topics.
 const PASSES_MAX: usize = 100;
 
-/// A topology laid over the topics that exist.
+/// The task and partition counts of a topology, given the topics that exist.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Layout {
     /// The number of tasks by subtopology; empty while there is an obstacle.
@@ -127,7 +127,8 @@ impl Sizes<'_> {
         Err(Fault::Topics(StreamsStatus::MissingSourceTopics, detail))
     }
 
-    /// A repartition topic without a size of its own is as wide as the input of its writer.
+    /// Sizes the repartition topics. One without a fixed size gets the partition count of its
+    /// writer's widest input.
     fn size_repartition_topics(&mut self) -> Result<(), Fault> {
         const FAILED: &str = "Failed to compute number of partitions for all repartition topics";
         let mut read = self.subtopologies.iter().flat_map(|it| &it.repartition_source_topics);
@@ -156,7 +157,8 @@ impl Sizes<'_> {
         Ok(())
     }
 
-    /// Topics that are joined need one size. Repartition topics without one of their own adapt.
+    /// Checks that co-partitioned topics have equal partition counts, and resizes the repartition
+    /// topics that have no fixed size.
     fn align(&mut self, subtopology: &Subtopology, group: &CopartitionGroup) -> Result<(), Fault> {
         let misfit = |detail| Err(Fault::Topics(StreamsStatus::IncorrectlyPartitionedTopics, detail));
         let internal = pick(&subtopology.repartition_source_topics, &group.repartition_source_topics)?;
@@ -228,7 +230,7 @@ fn creatable(topic: &TopicInfo, num_partitions: i32) -> CreatableTopic {
     }
 }
 
-/// The first three names, and how many more there are.
+/// Formats the first three names and the number of the others.
 fn some_of<'a>(mut names: impl Iterator<Item = &'a Str>) -> String {
     let shown = names.by_ref().take(3).map(Str::as_str).collect::<Vec<_>>().join(", ");
     match names.count() {

@@ -155,7 +155,8 @@ impl Draft {
         Ok(layout)
     }
 
-    /// The first member waits for others, so that it does not restore state only to give it away.
+    /// Starts the initial rebalance delay of an empty group, so that its first member does not
+    /// restore state only to give it away.
     fn delay_first_assignment(&mut self) {
         if self.group.members.is_empty() {
             let delay_ms = self.setting("initial.rebalance.delay.ms");
@@ -214,11 +215,12 @@ impl Draft {
     }
 }
 
-/// All that an assignor may know of a member.
+/// Returns the fields of a member that may affect its assignment.
 fn placement(member: &MemberMetadata) -> impl PartialEq {
     (member.topology_epoch, &member.rack_id, &member.client_tags, &member.process_id)
 }
 
+/// Returns a member's metadata, updated from its heartbeat.
 fn described(
     old: &MemberMetadata,
     context: &RequestContext,

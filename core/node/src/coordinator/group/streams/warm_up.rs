@@ -16,7 +16,7 @@ use crate::coordinator::group::modern::{
     Draft, JOIN_EPOCH, MemberMetadata, ModernGroup, Role, Source, Unit, Units,
 };
 
-/// Its value is the number of changelog records that the member may lack when it takes over.
+/// The client tag that gives how many changelog records a member may lag when it takes over a task.
 const ACCEPTABLE_LAG_TAG: &str = "ottla.acceptable.recovery.lag";
 
 /// The members' last reports. A new coordinator has them again after one heartbeat of each.
@@ -30,7 +30,7 @@ struct Report {
     ends: BTreeMap<(Str, i32), i64>,
 }
 
-/// `None` for a member that does not warm tasks up.
+/// Returns the lag from a member's client tag; `None` if the member does not warm tasks up.
 pub(super) fn acceptable_lag(member: &MemberMetadata) -> Option<i32> {
     member.client_tags.get(ACCEPTABLE_LAG_TAG)?.parse().ok().filter(|lag| *lag >= 0)
 }
@@ -112,7 +112,8 @@ impl Reports {
             && self.is_behind(group, next, task, end).unwrap_or_else(is_warming_up)
     }
 
-    /// `None` if the end of the task's changelogs is known neither to the member nor as `end`.
+    /// Tells whether a member lags more than is acceptable in a task. Returns `None` if the member
+    /// is unknown, or neither its report nor `end` gives the end of the changelogs.
     fn is_behind(&self, group: &ModernGroup, id: &Str, task: Task<'_>, end: Option<i64>) -> Option<bool> {
         let Some(acceptable) = acceptable_lag(&group.members.get(id)?.metadata) else { return Some(false) };
         let (report, task) = (self.0.get(id), (task.0.clone(), task.1));

@@ -12,7 +12,7 @@ use super::{GroupKind, MemberState};
 /// The only assignment setting that a streams group records.
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
 
-/// Streams groups number the states from 1, the others from 0.
+/// Returns a member state's code in a record: streams groups count from 1, the others from 0.
 fn state_code(kind: GroupKind, state: MemberState) -> i8 {
     state as i8 + i8::from(kind == GroupKind::Streams)
 }

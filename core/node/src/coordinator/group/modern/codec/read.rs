@@ -13,7 +13,7 @@ use crate::coordinator::group::modern::{
 };
 use crate::coordinator::group::{GroupRecord, SharePartitions};
 
-/// `None` for a record that says nothing of a consumer, share or streams group of today.
+/// Decodes a record of a consumer, share or streams group; `None` for any other or retired type.
 pub fn decode(key: Key, value: Option<Value>) -> Option<GroupRecord> {
     let (kind, group, change) = match key {
         Key::ConsumerGroupMetadata(key) => (Consumer, key.group_id, Change::Epoch(epoch(value))),
@@ -213,7 +213,7 @@ fn current(value: Option<Value>) -> Option<Arc<CurrentAssignment>> {
     Some(Arc::new(CurrentAssignment { epoch, previous_epoch, state, assigned, revoking }))
 }
 
-/// A unit without an epoch of its own counts as assigned in the member's epoch.
+/// Maps each unit to its assignment epoch, which defaults to the member's epoch.
 fn held(entries: Vec<Entry>, member_epoch: i32) -> BTreeMap<Unit, i32> {
     let mut held = BTreeMap::new();
     for (source, partitions, epochs) in entries {
@@ -223,7 +223,8 @@ fn held(entries: Vec<Entry>, member_epoch: i32) -> BTreeMap<Unit, i32> {
     held
 }
 
-/// A member in a state of a later release has to confirm its units, like one that revokes.
+/// Decodes a member state. An unknown code counts as Unrevoked, so the member must confirm its
+/// units.
 fn state(kind: GroupKind, code: i8) -> MemberState {
     let mut others = [MemberState::Stable, MemberState::Unreleased].into_iter();
     others.find(|state| state_code(kind, *state) == code).unwrap_or(MemberState::Unrevoked)

@@ -13,7 +13,7 @@ use crate::coordinator::group::modern::{
     by_subtopology, by_topic,
 };
 
-/// The record of a change. All values have version 0.
+/// Returns the key and value of a change's record. All values have version 0.
 pub fn encode(group: &Str, kind: GroupKind, change: &Change) -> (GroupKey, Option<GroupValue>) {
     let value = match change {
         Change::Epoch(value) => value.map(|value| epoch(kind, value)),
