@@ -167,12 +167,12 @@ impl<C: Coordinator> Decision<C> {
         Self { records, replies: vec![(token, response)], ..Self::none() }
     }
 
-    /// A decision that writes records and answers no request.
+    /// Creates a decision that writes records and responds to no request.
     pub fn records(records: Vec<C::Record>) -> Self {
         Self { records, ..Self::none() }
     }
 
-    /// An action that waits until everything written so far is committed.
+    /// Creates a decision with one action, which waits until all earlier writes are committed.
     pub fn action(action: Action) -> Self {
         Self { actions: vec![action], ..Self::none() }
     }

@@ -12,7 +12,7 @@ pub struct Replicated<S> {
 }
 
 impl<S: Clone> Replicated<S> {
-    /// A state that is committed as it stands.
+    /// Wraps a state that is fully committed.
     pub fn new(state: S) -> Self {
         Self { committed: state.clone(), pending: VecDeque::new(), tip: state }
     }
@@ -27,8 +27,8 @@ impl<S: Clone> Replicated<S> {
         &self.tip
     }
 
-    /// The tip, to be changed by replay; call [`Replicated::appended`] after the last record of the
-    /// write.
+    /// Returns the tip, to be changed by replay; call [`Replicated::appended`] after the last
+    /// record of the write.
     pub fn tip_mut(&mut self) -> &mut S {
         &mut self.tip
     }
@@ -47,12 +47,12 @@ impl<S: Clone> Replicated<S> {
         }
     }
 
-    /// The offset of the last write that is not committed.
+    /// Returns the offset of the last write that is not committed.
     pub fn last_pending(&self) -> Option<i64> {
         self.pending.back().map(|(offset, _)| *offset)
     }
 
-    /// Whether the write that ended at `last_offset` is committed.
+    /// Tells whether the write that ended at `last_offset` is committed.
     pub fn is_committed(&self, last_offset: i64) -> bool {
         self.pending.front().is_none_or(|(offset, _)| *offset > last_offset)
     }

@@ -183,22 +183,22 @@ impl<C: Coordinator> Runtime<C> {
         self.actions.extend(actions.into_iter().map(|action| (offset, action)));
     }
 
-    /// The state up to the high watermark.
+    /// Returns the state up to the high watermark.
     pub fn committed(&self) -> &C::State {
         self.state.committed()
     }
 
-    /// The state with every appended record.
+    /// Returns the state with every appended record.
     pub fn tip(&self) -> &C::State {
         self.state.tip()
     }
 
-    /// The soft state.
+    /// Returns the soft state.
     pub fn coordinator(&self) -> &C {
         &self.coordinator
     }
 
-    /// The soft state, for events that need no record (a new image, a closed connection).
+    /// Returns the soft state, for events that need no record (a new image, a closed connection).
     pub fn coordinator_mut(&mut self) -> &mut C {
         &mut self.coordinator
     }

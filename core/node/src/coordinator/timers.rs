@@ -29,7 +29,7 @@ impl<T: Clone + Ord> Timers<T> {
         self.deadlines.contains_key(timer)
     }
 
-    /// The earliest deadline.
+    /// Returns the earliest deadline.
     pub fn next(&self) -> Option<Instant> {
         self.queue.first().map(|(deadline, _)| *deadline)
     }

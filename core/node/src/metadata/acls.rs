@@ -6,13 +6,12 @@ use ottla_base::tree::RedBlackTreeMapSync;
 use ottla_protocol::records::metadata::AccessControlEntryRecord;
 use ottla_protocol::{Str, Uuid};
 
-/// Kafka's names of the numbers in entries and filters, from 0; a number without a name is the
-/// first.
+/// Kafka's names of resource types, indexed by code. An unknown code gets the first name.
 pub const RESOURCE_TYPES: [&str; 8] =
     ["UNKNOWN", "ANY", "TOPIC", "GROUP", "CLUSTER", "TRANSACTIONAL_ID", "DELEGATION_TOKEN", "USER"];
-/// The same.
+/// Kafka's names of pattern types, indexed by code.
 pub const PATTERN_TYPES: [&str; 5] = ["UNKNOWN", "ANY", "MATCH", "LITERAL", "PREFIXED"];
-/// The same.
+/// Kafka's names of operations, indexed by code.
 pub const OPERATIONS: [&str; 16] = [
     "UNKNOWN",
     "ANY",
@@ -31,7 +30,7 @@ pub const OPERATIONS: [&str; 16] = [
     "DESCRIBE_TOKENS",
     "TWO_PHASE_COMMIT",
 ];
-/// The same.
+/// Kafka's names of permission types, indexed by code.
 pub const PERMISSION_TYPES: [&str; 4] = ["UNKNOWN", "ANY", "DENY", "ALLOW"];
 
 /// The pattern type of an entry for one name.
@@ -41,7 +40,7 @@ pub const PREFIXED: i8 = 4;
 /// Every resource of a type, or every host.
 pub const WILDCARD: &str = "*";
 
-/// The name of a number.
+/// Returns the name of a code, or the first name if the code is unknown.
 pub fn named(names: &[&'static str], number: i8) -> &'static str {
     let at = usize::try_from(number).ok().and_then(|at| names.get(at));
     at.or(names.first()).copied().unwrap_or_default()
@@ -67,7 +66,7 @@ pub struct Acl {
 }
 
 impl Acl {
-    /// As a record states it.
+    /// Copies an entry from its record.
     pub fn from_record(record: &AccessControlEntryRecord) -> Self {
         Self {
             resource_type: record.resource_type,
@@ -80,7 +79,7 @@ impl Acl {
         }
     }
 
-    /// As a record.
+    /// Returns the entry's record.
     pub fn to_record(&self, id: Uuid) -> AccessControlEntryRecord {
         AccessControlEntryRecord {
             id,
@@ -101,18 +100,18 @@ pub type AclsImage = RedBlackTreeMapSync<Uuid, Acl>;
 /// The entries of one resource pattern, by principal.
 pub(crate) type PatternAcls = RedBlackTreeMapSync<Str, AclsImage>;
 
-/// The entries by resource type, pattern type, name and principal, so that a decision reads only
-/// its own.
+/// The ACLs by resource type, pattern type, name and principal, so that an authorization check
+/// reads only those that can apply.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AclIndex(RedBlackTreeMapSync<(i8, i8), RedBlackTreeMapSync<Str, PatternAcls>>);
 
 impl AclIndex {
-    /// The entries that hold for a resource: of its name, of the wildcard, and of its prefixes.
+    /// Returns the ACLs that apply to a resource: by its name, by the wildcard, or by a prefix.
     pub fn of<'a>(&'a self, resource_type: i8, name: &'a str) -> impl Iterator<Item = &'a Acl> {
         self.patterns_of(resource_type, name).flat_map(PatternAcls::values).flat_map(AclsImage::values)
     }
 
-    /// The same entries, pattern by pattern. No pattern is without entries.
+    /// Returns the ACLs that apply to a resource, grouped by pattern. No group is empty.
     pub(crate) fn patterns_of<'a>(
         &'a self,
         resource_type: i8,
@@ -144,7 +143,8 @@ impl AclIndex {
         self.change(acl, |acls| _ = acls.remove_mut(&id));
     }
 
-    /// Leaves no empty map behind, so that equal entries make equal indexes.
+    /// Changes the entries with the pattern and principal of `acl`. Empty maps are removed, so that
+    /// equal entries make equal indexes.
     fn change(&mut self, acl: &Acl, change: impl FnOnce(&mut AclsImage)) {
         let kind = (acl.resource_type, acl.pattern_type);
         let mut names = self.0.get(&kind).cloned().unwrap_or_default();

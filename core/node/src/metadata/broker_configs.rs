@@ -67,7 +67,8 @@ impl MetadataImage {
     }
 }
 
-/// A broker may have any number of unknown keys, and each warning is a line in the log.
+/// The most warnings per resource: a broker may have any number of unknown keys, and each warning
+/// is a line in the log.
 const WARNINGS_MAX: usize = 100;
 
 impl Published {

@@ -7,7 +7,7 @@ use super::features::OTTLA_VERSION;
 use super::topics::{DIRECTORY_LOST, DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED};
 use crate::config::zookeeper;
 
-/// Where a node listens.
+/// The address and security protocol of a node's listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     /// Name of the listener.
@@ -23,9 +23,9 @@ pub struct Endpoint {
 /// The levels of a feature that a node supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VersionRange {
-    /// Lowest.
+    /// The lowest supported level.
     pub min: i16,
-    /// Highest.
+    /// The highest supported level.
     pub max: i16,
 }
 
@@ -35,17 +35,17 @@ pub struct BrokerRegistration {
     pub id: i32,
     /// Offset of the registration record: grows with every restart.
     pub epoch: i64,
-    /// Drawn at random by each life of the broker.
+    /// A random id, new for each start of the broker.
     pub incarnation_id: Uuid,
-    /// Left over from the days of ZooKeeper; kept because snapshots carry it.
+    /// Whether the broker was migrating from ZooKeeper; kept because snapshots carry it.
     pub is_migrating_zk_broker: bool,
-    /// Its listeners, in the order of its registration.
+    /// The broker's listeners, in the order of its registration.
     pub endpoints: Vec<Endpoint>,
     /// The supported levels of each feature.
     pub features: RedBlackTreeMapSync<Str, VersionRange>,
     /// `broker.rack`.
     pub rack: Option<Str>,
-    /// A fenced broker serves no clients and leads nothing.
+    /// Whether the broker is fenced, so that it serves no clients and leads nothing.
     pub fenced: bool,
     /// Whether it is handing over its leaderships before it stops.
     pub in_controlled_shutdown: bool,
@@ -57,19 +57,20 @@ pub struct BrokerRegistration {
 }
 
 impl BrokerRegistration {
-    /// The endpoint of a listener; where ZooKeeper used to listen one is told of the first.
+    /// Returns the endpoint of a listener. For the listener at ZooKeeper's port, returns the first
+    /// endpoint.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
         let is_meant = |endpoint: &&Endpoint| endpoint.name == *listener || zookeeper::is_at_port(listener);
         self.endpoints.iter().find(is_meant)
     }
 
-    /// Where it serves clients of a listener, if it does.
+    /// Returns the endpoint of a listener, unless the broker is fenced.
     pub fn serves(&self, listener: &str) -> Option<&Endpoint> {
         self.endpoint(listener).filter(|_| !self.fenced)
     }
 
-    /// Whether a replica in this directory can be served. A broker without any registered when
-    /// clusters knew no directories.
+    /// Tells whether a replica in this directory can be served. A broker that lists no directories
+    /// registered before KIP-858, and all its directories count as online.
     pub fn has_online_directory(&self, directory: Uuid) -> bool {
         match directory {
             DIRECTORY_UNASSIGNED | DIRECTORY_MIGRATING => true,
@@ -78,12 +79,13 @@ impl BrokerRegistration {
         }
     }
 
-    /// Whether its process may be silent for seconds and go on, as a JVM may.
+    /// Tells whether the broker may pause for seconds and then resume, as a JVM may: true unless it
+    /// is an Ottla broker.
     pub fn may_pause(&self) -> bool {
         !self.features.contains_key(OTTLA_VERSION)
     }
 
-    /// Whether it may lead partitions and serve clients.
+    /// Tells whether it may lead partitions and serve clients.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
     }
@@ -94,11 +96,11 @@ impl BrokerRegistration {
 pub struct ControllerRegistration {
     /// `node.id`.
     pub id: i32,
-    /// Drawn at random by each life of the controller.
+    /// A random id, new for each start of the controller.
     pub incarnation_id: Uuid,
-    /// Left over from the days of ZooKeeper.
+    /// Whether the controller was ready for a migration from ZooKeeper.
     pub zk_migration_ready: bool,
-    /// Its listeners.
+    /// The controller's listeners.
     pub endpoints: Vec<Endpoint>,
     /// The supported levels of each feature.
     pub features: RedBlackTreeMapSync<Str, VersionRange>,

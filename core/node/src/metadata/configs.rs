@@ -19,7 +19,7 @@ pub enum ConfigResourceType {
 }
 
 impl ConfigResourceType {
-    /// Kafka's number.
+    /// Returns Kafka's code for the resource type.
     pub fn code(self) -> i8 {
         match self {
             Self::Topic => 2,
@@ -30,14 +30,14 @@ impl ConfigResourceType {
         }
     }
 
-    /// By Kafka's number.
+    /// Returns the resource type with this code; `None` if it is unknown.
     pub fn from_code(code: i8) -> Option<Self> {
         [Self::Topic, Self::Broker, Self::BrokerLogger, Self::ClientMetrics, Self::Group]
             .into_iter()
             .find(|kind| kind.code() == code)
     }
 
-    /// Kafka's name of it, as in its messages.
+    /// Returns the name that Kafka's error messages use for the type.
     pub fn name(self) -> &'static str {
         match self {
             Self::Topic => "TOPIC",
@@ -49,16 +49,16 @@ impl ConfigResourceType {
     }
 }
 
-/// Something that carries configuration.
+/// A topic, broker, group or other resource that has configuration.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConfigResource {
-    /// What it is, by Kafka's number: a record may carry one that this build does not know.
+    /// Kafka's code for the resource type. A record may carry one that this build does not know.
     pub kind: i8,
     pub name: Str,
 }
 
 impl ConfigResource {
-    /// A resource of a known kind.
+    /// Creates a resource of a known type.
     pub fn new(kind: ConfigResourceType, name: impl Into<Str>) -> Self {
         Self { kind: kind.code(), name: name.into() }
     }
@@ -79,13 +79,13 @@ pub struct ConfigurationsImage {
 }
 
 impl ConfigurationsImage {
-    /// What was set for a resource.
+    /// Returns a resource's dynamic configuration.
     pub fn of(&self, resource: &ConfigResource) -> BTreeMap<Str, Str> {
         let configs = self.resources.get(resource);
         configs.into_iter().flatten().map(|(key, value)| (key.clone(), value.clone())).into_map()
     }
 
-    /// One value.
+    /// Returns the value of one key, if it is set for the resource.
     pub fn value(&self, resource: &ConfigResource, key: &str) -> Option<&Str> {
         self.resources.get(resource)?.get(key)
     }

@@ -7,8 +7,8 @@ use ottla_protocol::{Str, Uuid};
 use super::configs::{ConfigResource, ConfigResourceType};
 use super::{MetadataImage, MetadataRecord};
 
-/// What changed, by name; the values are in the image. It may name what ended as it began, never
-/// miss a change.
+/// The names of what changed between two images; the values are in the image. It may name something
+/// that ended up unchanged, but never misses a change.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MetadataDelta {
     /// Topics that are new.
@@ -23,20 +23,20 @@ pub struct MetadataDelta {
     pub controllers_changed: BTreeSet<i32>,
     /// Resources that had a configuration key set or removed.
     pub configs_changed: BTreeSet<ConfigResource>,
-    /// Finalized features.
+    /// Whether finalized features changed.
     pub features_changed: bool,
-    /// Client quotas.
+    /// Whether client quotas changed.
     pub client_quotas_changed: bool,
-    /// Access control entries.
+    /// Whether ACLs changed.
     pub acls_changed: bool,
-    /// SCRAM credentials.
+    /// Whether SCRAM credentials changed.
     pub scram_changed: bool,
-    /// Delegation tokens.
+    /// Whether delegation tokens changed.
     pub delegation_tokens_changed: bool,
 }
 
 impl MetadataDelta {
-    /// Everything in an image: what its first reader has to take in.
+    /// Returns a delta in which everything in `image` is new.
     pub fn everything(image: &MetadataImage) -> Self {
         Self {
             topics_created: image.topics.by_id.keys().copied().into_set(),
@@ -58,7 +58,8 @@ impl MetadataDelta {
         }
     }
 
-    /// Everything in `after`, which stands for something else than `before`.
+    /// Returns the delta for replacing `before` as a whole: everything in `after` is new, and what
+    /// only `before` has is deleted or changed.
     pub fn replacing(before: &MetadataImage, after: &MetadataImage) -> Self {
         let mut delta = Self::everything(after);
         let gone = before.topics.by_id.values().filter(|topic| !after.topics.by_id.contains_key(&topic.id));
@@ -69,7 +70,7 @@ impl MetadataDelta {
         delta
     }
 
-    /// What `records` changed on the way from `before` to `after`.
+    /// Returns the changes that `records` made between `before` and `after`.
     pub fn between<'a>(
         before: &MetadataImage,
         after: &MetadataImage,
@@ -86,12 +87,12 @@ impl MetadataDelta {
         delta
     }
 
-    /// Whether nothing changed.
+    /// Tells whether nothing changed.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Whether any configuration of this topic changed.
+    /// Tells whether any configuration of this topic changed.
     pub fn topic_configs_changed(&self, name: &str) -> bool {
         self.configs_changed.contains(&ConfigResource::new(ConfigResourceType::Topic, name))
     }

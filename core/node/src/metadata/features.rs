@@ -10,7 +10,8 @@ pub const METADATA_VERSION: &str = "metadata.version";
 /// `kraft.version`, finalized by control records of the quorum and not by metadata records
 /// (KIP-853).
 pub const KRAFT_VERSION: &str = "kraft.version";
-/// 1 has tagged fields in `__transaction_state`, 2 an epoch for each transaction (KIP-890).
+/// `transaction.version`: level 1 has tagged fields in `__transaction_state`, level 2 an epoch for
+/// each transaction (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// Eligible leader replicas (KIP-966).
 pub const ELIGIBLE_LEADER_REPLICAS_VERSION: &str = "eligible.leader.replicas.version";
@@ -21,8 +22,8 @@ pub const SHARE_VERSION: &str = "share.version";
 /// Streams groups (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
 
-/// What brokers of Ottla, and only these, name in their registrations: nothing in them pauses as a
-/// JVM may.
+/// The feature that only Ottla brokers register. It tells the controller that the broker does not
+/// pause as a JVM may.
 pub const OTTLA_VERSION: &str = "ottla.version";
 
 /// A node registers a feature whose name is this prefix and its software's version. Its only level
@@ -62,7 +63,7 @@ pub const DEFAULTS: [(&str, i16, i16); 6] = [
     (STREAMS_VERSION, 29, 1),
 ];
 
-/// The level of a feature in a new cluster with this `metadata.version`.
+/// Returns the level of a feature in a new cluster with this `metadata.version`.
 #[doc(hidden)]
 pub fn default_level(feature: &str, metadata_version: i16) -> i16 {
     let mut steps = DEFAULTS.iter().chain(&[(SHARE_VERSION, 31, 2)]);
@@ -79,12 +80,12 @@ pub struct FeaturesImage {
 }
 
 impl FeaturesImage {
-    /// `metadata.version`, or the lowest one when there is none yet.
+    /// Returns `metadata.version`, or the lowest one when there is none yet.
     pub fn metadata_version(&self) -> MetadataVersion {
         self.metadata_version.unwrap_or(MetadataVersion::MINIMUM)
     }
 
-    /// The finalized level of any feature, 0 when it is not finalized.
+    /// Returns the finalized level of any feature, 0 when it is not finalized.
     pub fn level(&self, name: &str) -> i16 {
         match name {
             METADATA_VERSION => self.metadata_version.map_or(0, MetadataVersion::level),
@@ -92,7 +93,7 @@ impl FeaturesImage {
         }
     }
 
-    /// Every finalized feature in order of name, `metadata.version` included.
+    /// Returns every finalized feature in order of name, `metadata.version` included.
     pub fn iter(&self) -> Vec<(Str, i16)> {
         let mut levels: Vec<_> = self.finalized.iter().map(|(name, level)| (name.clone(), *level)).collect();
         levels.extend(self.metadata_version.map(|version| (Str::from(METADATA_VERSION), version.level())));
@@ -100,7 +101,7 @@ impl FeaturesImage {
         levels
     }
 
-    /// Whether Kafka should keep eligible leader replicas.
+    /// Tells whether eligible leader replicas are enabled (KIP-966).
     pub fn has_eligible_leader_replicas(&self) -> bool {
         self.level(ELIGIBLE_LEADER_REPLICAS_VERSION) >= 1
     }

@@ -15,12 +15,14 @@ pub(crate) const ENABLE: &str = "confluent.balancer.enable";
 const LAST_NODE: &str = "ottla.balancer.v1.last.node";
 const REMOVED: &str = "ottla.balancer.v1.removed.nodes";
 const FACTORS: &str = "ottla.balancer.v1.factors";
-/// The replicas of an internal topic, and the voters, of a cluster that has so many nodes.
+/// The target number of voters and of an internal topic's replicas, if the cluster has enough
+/// nodes.
 pub(crate) const COPIES: usize = 3;
 
+/// The balancer's settings and the operators' standing orders.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Goals {
-    /// Without it only the orders below move anything.
+    /// Whether the balancer acts on its own; otherwise it moves replicas only for explicit orders.
     pub is_automatic: bool,
     /// The highest id that a join has taken. No id is given twice.
     pub last_node: Option<i32>,
@@ -31,6 +33,8 @@ pub struct Goals {
 }
 
 impl Goals {
+    /// Reads the goals from the metadata. The node's configuration decides on automatic balancing
+    /// if the cluster has no setting.
     pub fn of(image: &MetadataImage, config: &BrokerConfig) -> Self {
         let stored = Self::stored(image);
         Self {
@@ -40,7 +44,7 @@ impl Goals {
         }
     }
 
-    /// Without the settings of any node's file.
+    /// Reads the goals from the metadata alone, ignoring the node's configuration.
     pub fn stored(image: &MetadataImage) -> Self {
         let list = |key| setting(image, key).into_iter().flat_map(|it| it.split(','));
         let factor =
@@ -53,7 +57,7 @@ impl Goals {
         }
     }
 
-    /// Whether the balancer may move replicas.
+    /// Tells whether the balancer may move replicas.
     pub(crate) fn is_active(&self, image: &MetadataImage) -> bool {
         self.is_automatic
             || !self.factors.is_empty()
@@ -64,7 +68,7 @@ impl Goals {
         self.removed.contains(&broker) && image.broker(broker).is_none()
     }
 
-    /// The records that store its orders.
+    /// Returns the records that store the changed orders.
     pub(crate) fn records(&self, image: &MetadataImage) -> Vec<MetadataRecord> {
         let lists: [(_, Vec<_>); 3] = [
             (LAST_NODE, self.last_node.iter().map(i32::to_string).collect()),
@@ -75,7 +79,7 @@ impl Goals {
     }
 }
 
-/// A value that was set for all brokers.
+/// Returns a dynamic setting of all brokers.
 pub(crate) fn setting<'a>(image: &'a MetadataImage, key: &str) -> Option<&'a str> {
     image
         .configs
@@ -83,7 +87,8 @@ pub(crate) fn setting<'a>(image: &'a MetadataImage, key: &str) -> Option<&'a str
         .map(|it| it.trim())
 }
 
-/// An empty value deletes the setting.
+/// Returns the record that sets a key for all brokers; `None` if it is unchanged. An empty value
+/// deletes the setting.
 pub(crate) fn change(image: &MetadataImage, key: &str, value: &str) -> Option<MetadataRecord> {
     let (resource_type, value) = (ConfigResourceType::Broker.code(), Some(value).filter(|it| !it.is_empty()));
     (setting(image, key) != value).then(|| {
@@ -97,7 +102,8 @@ pub(crate) fn change(image: &MetadataImage, key: &str, value: &str) -> Option<Me
     })
 }
 
-/// Whether a topic holds the state of coordinators or of a part. Connect's come in threes.
+/// Tells whether a topic holds the state of coordinators or of a part. Connect's topics count only
+/// if all three exist.
 pub(crate) fn is_internal(image: &MetadataImage, topic: &str) -> bool {
     const OF_CONNECT: [&str; 3] = ["-configs", "-offsets", "-status"];
     let group = OF_CONNECT.iter().find_map(|end| topic.strip_suffix(end));

@@ -14,14 +14,15 @@ use crate::config::{self, BrokerConfig, FromValue, Scope, UpdateMode, Value};
 pub struct GroupSettings<'a> {
     /// The broker's configuration at its start.
     pub broker: &'a BrokerConfig,
-    /// Holds the settings that were made at run time.
+    /// The metadata, which holds the dynamic settings.
     pub image: &'a MetadataImage,
     /// The group's id.
     pub group: &'a str,
 }
 
 impl GroupSettings<'_> {
-    /// The number `{family}.{name}`, where `family` is `consumer`, `share` or `streams`.
+    /// Returns the effective number `{family}.{name}`, where `family` is `consumer`, `share` or
+    /// `streams`.
     pub fn number(&self, family: &str, name: &str) -> i32 {
         let of_broker =
             |prefix, name| i32::from_value(self.of_broker(&format!("group.{family}.{prefix}{name}")));
@@ -33,12 +34,12 @@ impl GroupSettings<'_> {
         own.min(bound("max.").unwrap_or(i32::MAX)).max(bound("min.").unwrap_or(0))
     }
 
-    /// The group's own setting, or else the broker's `group.{name}` if there is such a key.
+    /// Returns the group's own setting, or else the broker's `group.{name}` if there is such a key.
     pub(crate) fn value<T: FromValue + Default>(&self, name: &str) -> T {
         self.own(name).or_else(|| T::from_value(self.of_broker(&format!("group.{name}")))).unwrap_or_default()
     }
 
-    /// The topic that a share group names for its dead letters.
+    /// Returns the topic that a share group names for its dead letters.
     pub(crate) fn dead_letter_topic(&self) -> Option<String> {
         self.own::<String>("errors.deadletterqueue.topic.name").filter(|name| !name.is_empty())
     }
@@ -83,16 +84,16 @@ pub struct ShareGroupConfig {
 /// Where a share group begins in a partition that is new to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShareOffsetReset {
-    /// At the log's start.
+    /// The log start offset.
     Earliest,
-    /// At the log's end.
+    /// The log end offset.
     Latest,
-    /// At the first record that is at most so many ms old.
+    /// The first record that is at most this many ms old.
     ByDuration(i64),
 }
 
 impl ShareGroupConfig {
-    /// The settings in force for `group`.
+    /// Returns the settings in force for `group`.
     pub fn of(broker: &BrokerConfig, image: &MetadataImage, group: &str) -> Self {
         let settings = GroupSettings { broker, image, group };
         let text = |name| settings.own::<String>(name).unwrap_or_default();

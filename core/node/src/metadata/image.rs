@@ -28,11 +28,11 @@ pub struct MetadataImage {
     /// Dynamic configuration.
     pub configs: ConfigurationsImage,
     pub client_quotas: ClientQuotasImage,
-    /// Producer ids.
+    /// The start of the next block of producer ids.
     pub next_producer_id: ProducerIdsImage,
     /// Access control entries.
     pub acls: AclsImage,
-    /// The same by resource.
+    /// The access control entries, indexed by resource.
     pub acl_index: AclIndex,
     /// SCRAM credentials.
     pub scram: ScramImage,
@@ -43,12 +43,12 @@ pub struct MetadataImage {
 pub type ProducerIdsImage = Option<i64>;
 
 impl MetadataImage {
-    /// An image that holds only the cluster id.
+    /// Creates an image that holds only the cluster id.
     pub fn empty(cluster_id: impl Into<Str>) -> Self {
         Self { cluster_id: cluster_id.into(), ..Self::default() }
     }
 
-    /// A topic by name.
+    /// Looks up a topic by name.
     pub fn topic(&self, name: &str) -> Option<&TopicImage> {
         self.topics.topic(name)
     }
@@ -57,52 +57,52 @@ impl MetadataImage {
         self.topics.by_id.get(&id)
     }
 
-    /// All topics in order of name.
+    /// Returns all topics in order of name.
     pub fn topics_by_name(&self) -> impl Iterator<Item = &TopicImage> {
         self.topics.by_name.values().filter_map(|id| self.topics.by_id.get(id))
     }
 
-    /// A partition by its topic's id.
+    /// Looks up a partition by topic id and index.
     pub fn partition(&self, topic_id: Uuid, index: i32) -> Option<&PartitionRegistration> {
         self.topic_by_id(topic_id)?.partitions.get(&index)
     }
 
-    /// Brokers in order of id, fenced ones included.
+    /// Returns all brokers in order of id, fenced ones included.
     pub fn brokers(&self) -> impl Iterator<Item = &BrokerRegistration> {
         self.cluster.brokers.values()
     }
 
-    /// Brokers in order of id that clients may be sent to.
+    /// Returns the brokers that clients may be sent to, in order of id.
     pub fn unfenced_brokers(&self) -> impl Iterator<Item = &BrokerRegistration> {
         self.brokers().filter(|broker| !broker.fenced)
     }
 
-    /// The lowest id of those, or −1.
+    /// Returns the lowest id of an unfenced broker, or −1.
     pub fn first_unfenced_id(&self) -> i32 {
         self.unfenced_brokers().next().map_or(-1, |broker| broker.id)
     }
 
-    /// A broker by id.
+    /// Looks up a broker by id.
     pub fn broker(&self, id: i32) -> Option<&BrokerRegistration> {
         self.cluster.brokers.get(&id)
     }
 
-    /// Controllers in order of id.
+    /// Returns the controllers in order of id.
     pub fn controllers(&self) -> impl Iterator<Item = &ControllerRegistration> {
         self.cluster.controllers.values()
     }
 
-    /// Finalized features in order of name.
+    /// Returns the finalized features.
     pub fn features(&self) -> &FeaturesImage {
         &self.features
     }
 
-    /// What was set for a topic (defaults are not in here).
+    /// Returns a topic's own configuration, without defaults.
     pub fn topic_configs(&self, name: &str) -> BTreeMap<Str, Str> {
         self.configs.of(&ConfigResource::new(ConfigResourceType::Topic, name))
     }
 
-    /// Whether a topic exists and has `remote.storage.enable`.
+    /// Tells whether a topic exists and has `remote.storage.enable`.
     pub(crate) fn is_tiered(&self, topic_id: Uuid) -> bool {
         let topic = self
             .topic_by_id(topic_id)
@@ -112,17 +112,17 @@ impl MetadataImage {
             .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
     }
 
-    /// What was set dynamically for one broker.
+    /// Returns the dynamic configuration of one broker.
     pub fn broker_configs(&self, id: i32) -> BTreeMap<Str, Str> {
         self.configs.of(&ConfigResource::new(ConfigResourceType::Broker, id.to_string()))
     }
 
-    /// What was set dynamically for all brokers.
+    /// Returns the dynamic default configuration of all brokers.
     pub fn cluster_configs(&self) -> BTreeMap<Str, Str> {
         self.configs.of(&ConfigResource::new(ConfigResourceType::Broker, ""))
     }
 
-    /// A broker's configuration with what was set dynamically over it.
+    /// Returns a broker's effective configuration: the dynamic settings applied over `broker`.
     pub fn in_force(&self, broker: &BrokerConfig) -> BrokerConfig {
         let texts = |configs: BTreeMap<Str, Str>| -> BTreeMap<String, String> {
             configs
@@ -134,7 +134,7 @@ impl MetadataImage {
         broker.with_dynamic(texts(self.cluster_configs()), texts(self.broker_configs(broker.node_id)))
     }
 
-    /// What was set for a group.
+    /// Returns a group's own configuration.
     pub fn group_configs(&self, group: &str) -> BTreeMap<Str, Str> {
         self.configs.of(&ConfigResource::new(ConfigResourceType::Group, group))
     }

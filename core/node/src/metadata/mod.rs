@@ -39,8 +39,8 @@ pub use state::MetadataState;
 pub use topics::{PartitionRegistration, TopicImage};
 pub use version::MetadataVersion;
 
-/// How long librdkafka still finds a lost broker listed after the wait for news has ended, ms. That
-/// client may ask only with its next scan of topics, up to a second after the loss.
+/// How long a lost broker stays listed for librdkafka after the wait for new leaders has ended, in
+/// ms. That client may refresh only at its next scan of topics, up to a second after the loss.
 pub(crate) const LOST_LISTED_MS: i64 = 1_000;
 
 /// A committed image with what changed since the one published before it.
@@ -48,7 +48,7 @@ pub(crate) const LOST_LISTED_MS: i64 = 1_000;
 pub struct Published {
     /// The metadata as of `offset`.
     pub image: MetadataImage,
-    /// What changed since the image published before; in a node's first one, everything.
+    /// The changes since the previously published image; everything, in a node's first one.
     pub delta: MetadataDelta,
     /// Offset of the last record in the image; −1 before the first.
     pub offset: i64,
@@ -58,16 +58,16 @@ pub struct Published {
     pub leader_id: i32,
     /// The finalized `kraft.version`, which the log's own control records hold.
     pub kraft_version: i16,
-    /// Brokers to which a link of this node has just broken, and until when it is worth waiting to
-    /// hear who leads what they led.
+    /// The brokers to which this node's connection has just broken, each with the deadline for
+    /// waiting to learn its partitions' new leaders.
     pub lost: SmallMap<i32, Instant>,
-    /// At the active controller, while its balancer has a goal.
+    /// The balancer's report; only on the active controller, while the balancer has a goal.
     #[doc(hidden)]
     pub balance: Option<Arc<ottla_client::balancer::Report>>,
 }
 
 impl Published {
-    /// An image as the first thing that a node learns: everything in it is new.
+    /// Creates a node's first published image, in which everything is new.
     pub fn first(image: MetadataImage, offset: i64, epoch: i32, kraft_version: i16) -> Arc<Self> {
         let delta = MetadataDelta::everything(&image);
         Arc::new(Self {

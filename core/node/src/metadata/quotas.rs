@@ -11,11 +11,11 @@ const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
 const CONNECTIONS: &str = "connection_creation_rate";
 
-/// Whom a quota is for: kinds (`user`, `client-id`, `ip`) with names; `None` is the default of that
-/// kind.
+/// The entity that a quota applies to: a name for each of its types (`user`, `client-id`, `ip`).
+/// `None` is the default of that type.
 pub type QuotaEntity = BTreeMap<Str, Option<Str>>;
 
-/// What a client is limited in.
+/// The resource that a quota limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum QuotaKind {
     /// Bytes of Produce requests a second.
@@ -28,12 +28,12 @@ pub enum QuotaKind {
     ControllerMutation,
 }
 
-/// Whose use counts together: an empty name counts those of all.
+/// The user and client id under which usage is counted. An empty name stands for all of them.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QuotaTags {
     /// The name of the principal.
     pub user: Str,
-    /// `None` of a client that did not say.
+    /// The `client.id`; `None` if the client sent none.
     pub client_id: Option<Str>,
 }
 
@@ -44,11 +44,11 @@ pub struct ClientQuotasImage {
     pub entities: RedBlackTreeMapSync<QuotaEntity, RedBlackTreeMapSync<Str, f64>>,
     /// How many entities have a limit, by kind and level.
     levels: [Levels; 4],
-    /// How many addresses have one.
+    /// The number of IP entities with a connection rate limit.
     hosts: usize,
 }
 
-/// How many limits of one kind there are for…
+/// The number of limits of one kind at each level: client id, user, and both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Levels {
     clients: usize,
@@ -73,7 +73,7 @@ impl QuotaKind {
 }
 
 impl Levels {
-    /// The counter for an entity.
+    /// Returns the counter for an entity.
     fn of(&mut self, entity: &QuotaEntity) -> Option<&mut usize> {
         match (entity.contains_key(USER), entity.contains_key(CLIENT_ID)) {
             (true, true) => Some(&mut self.both),
@@ -85,14 +85,14 @@ impl Levels {
 }
 
 impl ClientQuotasImage {
-    /// Whether anybody has a limit of this kind.
+    /// Tells whether any entity has a limit of this kind.
     pub fn is_limited(&self, kind: QuotaKind) -> bool {
         self.levels.get(kind as usize).is_some_and(|levels| *levels != Levels::default())
     }
 
-    /// The tags under which a client's usage counts, and its limit (`None`: unlimited). The most
-    /// specific limit wins: user and client id, then user, then client id; at each level a name
-    /// before the default.
+    /// Returns the tags under which a client's usage counts, and its limit (`None`: unlimited). The
+    /// most specific limit wins: user and client id, then user, then client id; at each level a
+    /// name before the default.
     pub fn limit(&self, kind: QuotaKind, user: &Str, client_id: Option<&Str>) -> (QuotaTags, Option<f64>) {
         let tags = self.tags(kind, user, client_id);
         let limit = match &tags {
@@ -117,7 +117,7 @@ impl ClientQuotasImage {
         (tags, limit)
     }
 
-    /// Connections that an address may open in a second; `None` is without limit.
+    /// Returns how many connections an address may open per second; `None` if unlimited.
     pub fn connection_rate(&self, host: IpAddr) -> Option<i32> {
         if self.hosts == 0 {
             return None;
@@ -130,8 +130,8 @@ impl ClientQuotasImage {
         Some(rate as i32).filter(|rate| *rate < i32::MAX)
     }
 
-    /// With one level of limits it is that level; with several it is where the client has its
-    /// limit.
+    /// Returns the tags under which a client's usage counts. If all limits are at one level, that
+    /// level decides; otherwise the level of the client's own limit does.
     fn tags(&self, kind: QuotaKind, user: &Str, client_id: Option<&Str>) -> QuotaTags {
         let tags = |user: &Str, client_id: Option<&Str>| QuotaTags {
             user: user.clone(),
@@ -147,7 +147,7 @@ impl ClientQuotasImage {
             Levels { clients: 0, users: 0, .. } => both,
             _ => {
                 let has_both = |user, client_id| self.get(kind, Some(user), Some(client_id)).is_some();
-                // A client without an id is met by defaults only.
+                // Only defaults match a client without an id.
                 let has = |user| client_id.is_some() && has_both(user, client_id) || has_both(user, None);
                 let has_user = |user| self.get(kind, Some(user), None).is_some();
                 if has(Some(user)) {

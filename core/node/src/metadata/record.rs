@@ -6,7 +6,7 @@ use ottla_protocol::{Bytes, EncodeError};
 
 use super::MetadataVersion;
 
-/// The value of a record, its type at the version that `metadata_version` asks for.
+/// Encodes a record's value at the version that `metadata_version` requires.
 pub fn encode(record: &MetadataRecord, metadata_version: MetadataVersion) -> Result<Bytes, EncodeError> {
     record.encode(version_of(record, metadata_version))
 }
@@ -22,8 +22,8 @@ fn version_of(record: &MetadataRecord, metadata_version: MetadataVersion) -> i16
     }
 }
 
-/// The lowest version that can say it, as Kafka does: the change itself was allowed by
-/// `metadata.version` or not.
+/// Returns the lowest record version that can express the change, as Kafka does. Whether
+/// `metadata.version` allows the change is checked elsewhere.
 fn broker_registration_change(change: &BrokerRegistrationChangeRecord) -> i16 {
     if change.cordoned_log_dirs.is_some() {
         3
@@ -34,7 +34,7 @@ fn broker_registration_change(change: &BrokerRegistrationChangeRecord) -> i16 {
     }
 }
 
-/// Kafka's name of a record's type, for messages.
+/// Returns Kafka's name of a record's type, for error messages.
 pub fn name(record: &MetadataRecord) -> &'static str {
     MetadataRecord::spec(record.type_id()).map_or("metadata record", |spec| spec.name)
 }

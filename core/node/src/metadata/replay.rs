@@ -18,7 +18,7 @@ use super::tokens::DelegationToken;
 use super::topics::TopicImage;
 use super::{MetadataImage, MetadataRecord, MetadataVersion, PartitionRegistration};
 
-/// Why a record does not follow from the image before it. The node stops.
+/// The reason why a record cannot be applied to the image. It stops the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplayError {
     /// A topic id that no topic has.
@@ -31,7 +31,7 @@ pub enum ReplayError {
     TopicIdExists(Uuid),
     /// An index that the topic does not have.
     UnknownPartition(Uuid, i32),
-    /// As many directories as replicas, or none, are allowed.
+    /// A partition whose directories are neither empty nor as many as its replicas.
     BadDirectories(Uuid, i32),
     /// No registration of that id and epoch.
     UnknownBroker(i32, i64),
@@ -43,7 +43,7 @@ pub enum ReplayError {
     UnknownCredential(Str),
     /// A feature that this build does not know at that level.
     UnsupportedFeature(Str, i16),
-    /// Metadata transactions do not nest, and do not end before they begin.
+    /// A metadata transaction that begins inside another, or ends without having begun.
     OutOfTransaction(&'static str),
 }
 
@@ -90,8 +90,8 @@ impl std::fmt::Display for ReplayError {
 impl std::error::Error for ReplayError {}
 
 impl MetadataImage {
-    /// Applies one record. Those of metadata transactions are
-    /// [`MetadataState`](super::MetadataState)'s business and change nothing here.
+    /// Applies one record. Records that begin or end a metadata transaction change nothing here:
+    /// [`MetadataState`](super::MetadataState) handles them.
     pub fn replay(&mut self, record: &MetadataRecord) -> Result<(), ReplayError> {
         match record {
             MetadataRecord::RegisterBroker(record) => self.replay_register_broker(record),
@@ -327,7 +327,7 @@ impl MetadataImage {
         Ok(())
     }
 
-    /// An empty name clears every topic.
+    /// Clears a topic's eligible leader replicas; an empty name clears those of every topic.
     fn replay_clear_elr(&mut self, record: &ClearElrRecord) -> Result<(), ReplayError> {
         let topics: Vec<Uuid> = if record.topic_name.is_empty() {
             self.topics.by_id.keys().copied().collect()
@@ -417,7 +417,7 @@ impl MetadataImage {
 }
 
 impl super::FeaturesImage {
-    /// The first finalized feature that this build cannot run with.
+    /// Returns the first finalized feature that this build cannot run with.
     pub fn unsupported(&self) -> Option<ReplayError> {
         let mut levels = self.finalized.iter();
         let (name, level) = levels.find(|(name, level)| {

@@ -12,7 +12,8 @@ use super::features::METADATA_VERSION;
 use super::{MetadataImage, MetadataRecord, MetadataVersion, PartitionRegistration};
 
 impl MetadataImage {
-    /// Records that, replayed on an empty image, give this one. `metadata.version` comes first.
+    /// Returns records that rebuild this image when replayed on an empty one. `metadata.version`
+    /// comes first.
     pub fn to_records(&self) -> Vec<MetadataRecord> {
         let version = self.features.metadata_version();
         let mut records = Vec::new();
@@ -107,7 +108,7 @@ impl MetadataImage {
 }
 
 impl PartitionRegistration {
-    /// As a record of the version that `metadata_version` asks for.
+    /// Returns the partition's record, with the fields that the metadata `version` has.
     pub fn to_record(&self, topic_id: Uuid, partition_id: i32, version: MetadataVersion) -> PartitionRecord {
         let elr =
             |list: &Vec<i32>| (version >= MetadataVersion::ELR && !list.is_empty()).then(|| list.clone());

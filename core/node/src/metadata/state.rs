@@ -3,8 +3,8 @@
 use super::record::name;
 use super::{MetadataImage, MetadataRecord, ReplayError};
 
-/// What the metadata log says: an image to be published and, inside a metadata transaction
-/// (KIP-868), the one to come.
+/// The state replayed from the metadata log: the image that may be published and, during a metadata
+/// transaction (KIP-868), the one that it is building.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataState {
     image: MetadataImage,
@@ -12,22 +12,22 @@ pub struct MetadataState {
 }
 
 impl MetadataState {
-    /// Nothing in progress.
+    /// Creates a state without an open transaction.
     pub fn new(image: MetadataImage) -> Self {
         Self { image, transaction: None }
     }
 
-    /// The image outside any open transaction: what may be published.
+    /// Returns the image without any open transaction's records, which may be published.
     pub fn image(&self) -> &MetadataImage {
         &self.image
     }
 
-    /// The image that decisions build on: inside an open transaction, with its records.
+    /// Returns the image that decisions build on: inside an open transaction, with its records.
     pub fn tip(&self) -> &MetadataImage {
         self.transaction.as_ref().unwrap_or(&self.image)
     }
 
-    /// Whether a transaction is open; a new leader aborts it.
+    /// Tells whether a transaction is open; a new leader aborts it.
     pub fn in_transaction(&self) -> bool {
         self.transaction.is_some()
     }

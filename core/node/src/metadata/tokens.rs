@@ -13,16 +13,16 @@ pub struct DelegationToken {
     pub requester: Str,
     /// The principals that may renew the token.
     pub renewers: Vec<Str>,
-    /// ms since the epoch.
+    /// The time of issue, in ms since the epoch.
     pub issue_timestamp: i64,
-    /// ms since the epoch; no renewal reaches past it.
+    /// The latest expiry that a renewal can set, in ms since the epoch.
     pub max_timestamp: i64,
-    /// ms since the epoch.
+    /// The time of expiry, in ms since the epoch.
     pub expiration_timestamp: i64,
 }
 
 impl DelegationToken {
-    /// As a record.
+    /// Returns the token's record.
     pub fn to_record(&self, id: &Str) -> DelegationTokenRecord {
         DelegationTokenRecord {
             owner: self.owner.clone(),

@@ -4,9 +4,9 @@ use ottla_base::tree::RedBlackTreeMapSync;
 use ottla_protocol::records::metadata::{PartitionChangeRecord, PartitionRecord};
 use ottla_protocol::{Str, Uuid};
 
-/// In `PartitionChangeRecord.leader`: the leader stays.
+/// The value of `PartitionChangeRecord.leader` that keeps the leader.
 pub const NO_LEADER_CHANGE: i32 = -2;
-/// In `leader`: there is none.
+/// The leader id of a partition without a leader.
 pub const NO_LEADER: i32 = -1;
 /// A replica not yet assigned to a log directory (KIP-858).
 pub const DIRECTORY_UNASSIGNED: Uuid = reserved_directory(1);
@@ -15,7 +15,7 @@ pub const DIRECTORY_LOST: Uuid = reserved_directory(2);
 /// A replica from before log directories had ids.
 pub const DIRECTORY_MIGRATING: Uuid = reserved_directory(0);
 
-/// Whether an id can be no directory's own: the first hundred mean other things.
+/// Tells whether a directory id is one of the first hundred, which are reserved.
 pub fn is_reserved_directory(id: Uuid) -> bool {
     id.as_u128() < 100
 }
@@ -27,23 +27,23 @@ const fn reserved_directory(last: u8) -> Uuid {
 /// A partition's state as the controller decided it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionRegistration {
-    /// Brokers that hold it, the preferred leader first.
+    /// The brokers that hold the partition, the preferred leader first.
     pub replicas: Vec<i32>,
     /// For each replica the log directory it is in.
     pub directories: Vec<Uuid>,
     /// In-sync replicas.
     pub isr: Vec<i32>,
-    /// Replicas on their way out.
+    /// The replicas that a reassignment is removing.
     pub removing_replicas: Vec<i32>,
-    /// Replicas on their way in.
+    /// The replicas that a reassignment is adding.
     pub adding_replicas: Vec<i32>,
     /// The leader, or −1.
     pub leader: i32,
     /// 0 recovered, 1 recovering from an unclean election (KIP-704).
     pub leader_recovery_state: i8,
-    /// Grows with every leader.
+    /// The leader epoch, raised with every change of leader.
     pub leader_epoch: i32,
-    /// Grows with every change.
+    /// The partition epoch, raised with every change.
     pub partition_epoch: i32,
     /// Eligible leader replicas outside the ISR (KIP-966).
     pub elr: Vec<i32>,
@@ -52,7 +52,7 @@ pub struct PartitionRegistration {
 }
 
 impl PartitionRegistration {
-    /// As a record states it.
+    /// Reads a partition's state from its record.
     pub fn from_record(record: &PartitionRecord) -> Self {
         Self {
             replicas: record.replicas.clone(),
@@ -74,15 +74,16 @@ impl PartitionRegistration {
         self.isr.contains(&broker) || self.elr.contains(&broker)
     }
 
-    /// The directory that a broker's replica is assigned to, if it is one of its own.
+    /// Returns the directory of a broker's replica; `None` if it has no replica, or the directory
+    /// is unassigned, lost or migrating.
     pub fn directory_of(&self, broker: i32) -> Option<Uuid> {
         const RESERVED: [Uuid; 3] = [DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED, DIRECTORY_LOST];
         let at = self.replicas.iter().position(|replica| *replica == broker)?;
         self.directories.get(at).copied().filter(|directory| !RESERVED.contains(directory))
     }
 
-    /// With the fields that a change names; every change raises the partition epoch, every named
-    /// leader the leader epoch.
+    /// Returns the state with a change applied. Every change raises the partition epoch, and one
+    /// that names a leader also raises the leader epoch.
     pub fn merge(&self, change: &PartitionChangeRecord) -> Self {
         let list = |new: &Option<Vec<i32>>, old: &Vec<i32>| new.clone().unwrap_or_else(|| old.clone());
         let replicas = list(&change.replicas, &self.replicas);
@@ -109,17 +110,17 @@ impl PartitionRegistration {
         }
     }
 
-    /// Whether the preferred replica leads.
+    /// Tells whether the preferred replica leads.
     pub fn has_preferred_leader(&self) -> bool {
         self.replicas.first() == Some(&self.leader)
     }
 
-    /// Whether replicas are being moved (KIP-455).
+    /// Tells whether replicas are being moved (KIP-455).
     pub fn is_reassigning(&self) -> bool {
         !self.removing_replicas.is_empty() || !self.adding_replicas.is_empty()
     }
 
-    /// The log directory of a replica.
+    /// Returns the log directory of a replica.
     pub fn directory(&self, broker: i32) -> Option<Uuid> {
         let at = self.replicas.iter().position(|replica| *replica == broker)?;
         self.directories.get(at).copied()
@@ -136,11 +137,11 @@ fn default_to_migrating(directories: Vec<Uuid>, replicas: usize) -> Vec<Uuid> {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicImage {
-    /// Its name, which a later topic may take again.
+    /// The topic's name, which a later topic may take again.
     pub name: Str,
-    /// Its id, which no other topic ever has.
+    /// The topic's id, which no other topic ever has.
     pub id: Uuid,
-    /// Its partitions by index.
+    /// The partitions by index.
     pub partitions: RedBlackTreeMapSync<i32, PartitionRegistration>,
 }
 
@@ -154,7 +155,7 @@ pub struct TopicsImage {
 }
 
 impl TopicsImage {
-    /// A topic by name.
+    /// Looks up a topic by name.
     pub fn topic(&self, name: &str) -> Option<&TopicImage> {
         self.by_id.get(self.by_name.get(name)?)
     }

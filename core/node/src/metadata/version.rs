@@ -33,7 +33,7 @@ pub const NAMES: [(i16, &str); 24] = [
     (30, "4.3-IV0"),
 ];
 
-/// Every level with its release's name, in order.
+/// Returns every level with its release's name, in order.
 #[doc(hidden)]
 pub fn releases() -> impl DoubleEndedIterator<Item = (i16, &'static str)> {
     NAMES.iter().chain(&[(31, "4.4-IV0"), (32, "4.4-IV1"), (33, "4.4-IV2")]).copied()
@@ -46,10 +46,10 @@ impl MetadataVersion {
     pub const LATEST: Self = Self(33);
     /// 4.3-IV0, the highest level of Apache Kafka 4.3 and of Ottla's earlier releases.
     pub(crate) const COMPATIBLE: Self = Self(30);
-    /// The first with the ELR fields in partition records (KIP-966).
+    /// The first level with the ELR fields in partition records (KIP-966).
     pub const ELR: Self = Self(23);
 
-    /// The version of a feature level, when it is one of Kafka 4.4's.
+    /// Returns the version of a feature level, when it is one of Kafka 4.4's.
     pub fn from_level(level: i16) -> Option<Self> {
         (Self::MINIMUM.0..=Self::LATEST.0).contains(&level).then_some(Self(level))
     }
@@ -60,17 +60,17 @@ impl MetadataVersion {
         releases().rfind(|(_, name)| is_meant(name)).map(|(level, _)| Self(level))
     }
 
-    /// The feature level.
+    /// Returns the feature level.
     pub fn level(self) -> i16 {
         self.0
     }
 
-    /// `4.3-IV0`.
+    /// Returns the release name, such as `4.3-IV0`.
     pub fn name(self) -> &'static str {
         releases().find(|(level, _)| *level == self.0).map_or("unknown", |(_, name)| name)
     }
 
-    /// Version of `RegisterBrokerRecord`.
+    /// Returns the version at which `RegisterBrokerRecord` is written.
     pub fn register_broker_record(self) -> i16 {
         match self.0 {
             30.. => 4,
@@ -80,7 +80,7 @@ impl MetadataVersion {
         }
     }
 
-    /// Version of `PartitionRecord` and of `PartitionChangeRecord`.
+    /// Returns the version at which `PartitionRecord` and `PartitionChangeRecord` are written.
     pub fn partition_record(self) -> i16 {
         match self.0 {
             23.. => 2,
@@ -89,43 +89,43 @@ impl MetadataVersion {
         }
     }
 
-    /// Whether a smaller ISR needs a new leader epoch, as brokers of that time expect
+    /// Tells whether a smaller ISR needs a new leader epoch, as brokers of that time expect
     /// (KAFKA-15021).
     pub fn bumps_leader_epoch_on_isr_shrink(self) -> bool {
         self.0 < 12
     }
 
-    /// Whether brokers register log directories (KIP-858).
+    /// Tells whether brokers register log directories (KIP-858).
     pub fn has_directories(self) -> bool {
         self.0 >= 17
     }
 
-    /// Whether brokers register cordoned log directories (KIP-1066).
+    /// Tells whether brokers register cordoned log directories (KIP-1066).
     pub fn has_cordoned_directories(self) -> bool {
         self.0 >= 30
     }
 
-    /// Whether SCRAM credentials may be written (KIP-900).
+    /// Tells whether SCRAM credentials may be written (KIP-900).
     pub fn has_scram(self) -> bool {
         self.0 >= 11
     }
 
-    /// Whether metadata transactions may be written (KIP-868).
+    /// Tells whether metadata transactions may be written (KIP-868).
     pub fn has_transactions(self) -> bool {
         self.0 >= 13
     }
 
-    /// Whether delegation tokens may be written (KIP-900).
+    /// Tells whether delegation tokens may be written (KIP-900).
     pub fn has_delegation_tokens(self) -> bool {
         self.0 >= 14
     }
 
-    /// Whether controllers register (KIP-919).
+    /// Tells whether controllers register (KIP-919).
     pub fn has_controller_registrations(self) -> bool {
         self.0 >= 15
     }
 
-    /// Whether the host of an ACL may be a subnet.
+    /// Tells whether the host of an ACL may be a subnet.
     pub(crate) fn has_subnet_acls(self) -> bool {
         self.0 >= 32
     }

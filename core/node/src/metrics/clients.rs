@@ -11,17 +11,17 @@ pub type Labels = Vec<(String, String)>;
 /// One value of a push.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
-    /// As the client calls it.
+    /// The metric's name, as the client sent it.
     pub name: String,
-    /// What tells it apart from others of that name.
+    /// The labels that tell the value from others of that name.
     pub labels: Labels,
-    /// Since the last push, if `is_difference`.
+    /// The value, or its change since the last push if `is_difference`.
     pub value: f64,
-    /// Whether it is to be added to what was before.
+    /// Whether the value is a delta, to be added to the previous one.
     pub is_difference: bool,
 }
 
-/// What a client has pushed, once it was accepted.
+/// An accepted push of metrics from one client.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Pushed {
     /// `client.id`
@@ -32,7 +32,7 @@ pub struct Pushed {
     pub samples: Vec<Sample>,
 }
 
-/// What clients that are connected have pushed.
+/// The metrics that connected clients have pushed.
 #[derive(Clone, Debug, Default)]
 pub struct ClientMeters {
     pushed: BTreeMap<u64, BTreeMap<Uuid, Client>>,
@@ -40,14 +40,14 @@ pub struct ClientMeters {
     pub old: super::OldClients,
 }
 
-/// One of them.
+/// The latest metric values of one client instance.
 #[derive(Clone, Debug)]
 pub(super) struct Client {
     pub(super) client_id: Str,
     pub(super) values: BTreeMap<(String, Labels), f64>,
 }
 
-/// Values that are kept of one client; Java's has some hundreds.
+/// The most values kept for one client; the Java client has some hundreds.
 const VALUES_MAX: usize = 4_096;
 
 /// The payload is not valid `MetricsData`.
@@ -55,7 +55,7 @@ const VALUES_MAX: usize = 4_096;
 pub struct Malformed;
 
 impl ClientMeters {
-    /// Takes what came by this connection.
+    /// Stores the metrics that a client pushed over this connection.
     pub fn push(&mut self, connection: u64, pushed: Pushed) {
         let Pushed { client_id, instance, samples } = pushed;
         let clients = self.pushed.entry(connection).or_default();
@@ -69,7 +69,7 @@ impl ClientMeters {
         }
     }
 
-    /// A connection has ended.
+    /// Drops the metrics of a closed connection.
     pub fn forget(&mut self, connection: u64) {
         self.pushed.remove(&connection);
     }
@@ -79,7 +79,7 @@ impl ClientMeters {
     }
 }
 
-/// The values in `MetricsData`.
+/// Decodes the samples in a `MetricsData` message.
 pub fn read(data: Bytes) -> Result<Vec<Sample>, Malformed> {
     let mut samples = Vec::new();
     for resource in messages(data, 1) {
@@ -159,7 +159,7 @@ fn string(bytes: Bytes) -> Result<String, Malformed> {
     String::from_utf8(bytes.into()).map_err(|_| Malformed)
 }
 
-/// The messages in a repeated field.
+/// Returns the messages in a repeated field.
 fn messages(of: Bytes, number: u64) -> impl Iterator<Item = Result<Bytes, Malformed>> {
     Fields(of).filter_map(move |field| match field {
         Ok((found, Value::Bytes(bytes))) if found == number => Some(Ok(bytes)),

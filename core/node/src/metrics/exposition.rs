@@ -15,7 +15,7 @@ use super::{Measured, MeasuredReplica, Meters, OldClients, PartitionChanges, Rem
 use crate::metadata::Published;
 use crate::metadata::topics::NO_LEADER;
 
-/// The type of the text.
+/// The HTTP content type of the exposition.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// The node-wide inputs of the metrics, besides the shards' measurements.
@@ -25,25 +25,25 @@ pub struct Facts<'a> {
     pub node_id: i32,
     /// The newest metadata.
     pub published: &'a Published,
-    /// What was asked of it.
+    /// The node's request metrics.
     pub requests: &'a RequestMeters,
-    /// What clients have said of themselves.
+    /// The metrics that clients have pushed.
     pub clients: &'a ClientMeters,
-    /// Clients that are connected.
+    /// The number of connected clients.
     pub connections: usize,
     /// CPU time of the process, in s.
     pub cpu_seconds: f64,
     /// Memory of the process that is resident, in bytes.
     pub resident_bytes: u64,
-    /// Files and sockets that it has open.
+    /// The number of open files and sockets.
     pub open_files: usize,
-    /// When it began, in s since 1970.
+    /// The start time of the process, in s since 1970.
     pub started_at: f64,
-    /// Its release.
+    /// The software version.
     pub version: &'a str,
 }
 
-/// Everything about a node.
+/// Renders a node's metrics in Prometheus's text format.
 pub fn exposition(facts: Facts<'_>, shards: &[Measured]) -> String {
     let mut text = Text::default();
     process(&mut text, &facts);
@@ -58,7 +58,8 @@ pub fn exposition(facts: Facts<'_>, shards: &[Measured]) -> String {
 }
 
 impl PartitionChanges {
-    /// The lines that follow those of [`exposition`].
+    /// Renders the counters of ISR changes and unclean elections, to follow the text of
+    /// [`exposition`].
     pub fn exposition(&self) -> String {
         let mut text = Text::default();
         for (name, help, value) in [
@@ -85,12 +86,12 @@ impl PartitionChanges {
     }
 }
 
-/// The text so far.
+/// An exposition that is being written.
 #[derive(Default)]
 struct Text(String);
 
 impl Text {
-    /// The beginning of a metric.
+    /// Writes the HELP and TYPE lines of a metric.
     fn family(&mut self, name: &str, kind: &str, help: &str) {
         _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
     }
@@ -139,7 +140,7 @@ fn process(text: &mut Text, facts: &Facts<'_>) {
     text.gauge(name, "Clients that are connected.", facts.connections);
 }
 
-/// A meter of `BrokerTopicMetrics`: the end of its name, what it counts, and where.
+/// A counter of `BrokerTopicMetrics`: name suffix, help text and accessor.
 type TopicMeter = (&'static str, &'static str, fn(&Meters) -> u64);
 
 const TOPIC_METERS: [TopicMeter; 9] = [
@@ -208,7 +209,7 @@ fn remote(text: &mut Text, shards: &[Measured]) {
     text.gauge("ottla_remote_cache_bytes", "Memory of remote chunks and indexes.", cached);
 }
 
-/// A number of each replica's log: its name, what it says, and where it is.
+/// A gauge of each replica's log: name, help text and accessor.
 type LogGauge = (&'static str, &'static str, fn(&MeasuredReplica) -> i64);
 
 const LOG_GAUGES: [LogGauge; 4] = [
@@ -222,7 +223,7 @@ const LOG_GAUGES: [LogGauge; 4] = [
     ("kafka_log_log_logendoffset", "The offset after the last of a replica.", |replica| replica.end_offset),
 ];
 
-/// How many replicas are in some state: the end of the name, what it says, and which they are.
+/// A gauge that counts replicas in some state: name suffix, help text and predicate.
 type ReplicaGauge = (&'static str, &'static str, fn(&MeasuredReplica) -> bool);
 
 const REPLICA_GAUGES: [ReplicaGauge; 6] = [
@@ -280,8 +281,8 @@ fn replicas(text: &mut Text, shards: &[Measured]) {
     }
 }
 
-/// Metrics of clients under the names that they give them, with `_` for what Prometheus has no
-/// letter for.
+/// Writes the metrics that clients pushed, with `_` for characters that Prometheus does not allow
+/// in names.
 fn clients(text: &mut Text, clients: &ClientMeters) {
     let mut by_name = BTreeMap::<String, Vec<_>>::new();
     for (instance, client) in clients.clients() {
@@ -301,6 +302,7 @@ fn clients(text: &mut Text, clients: &ClientMeters) {
     }
 }
 
+/// Replaces every character but ASCII letters and digits with `_`.
 fn letters(name: &str) -> String {
     name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_")
 }

@@ -20,12 +20,12 @@ use ottla_protocol::Str;
 pub use partition_changes::PartitionChanges;
 pub use requests::{Answered, ProduceStage, RequestMeters};
 
-/// What was done with a replica's records since it was opened; Kafka's `BrokerTopicMetrics`.
+/// A replica's traffic counters since it was opened; Kafka's `BrokerTopicMetrics`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Meters {
     /// Records that clients and coordinators wrote.
     pub messages_in: u64,
-    /// Their bytes, in batches.
+    /// Bytes of the batches that clients and coordinators wrote.
     pub bytes_in: u64,
     /// Bytes that consumers read.
     pub bytes_out: u64,
@@ -35,11 +35,11 @@ pub struct Meters {
     pub replication_bytes_out: u64,
     /// Batches that clients asked to have appended.
     pub produce_requests: u64,
-    /// Those that were refused.
+    /// Batches whose append failed.
     pub failed_produce_requests: u64,
-    /// Reads of consumers.
+    /// Reads by consumers.
     pub fetch_requests: u64,
-    /// Those that were refused.
+    /// Reads by consumers that failed.
     pub failed_fetch_requests: u64,
 }
 
@@ -52,7 +52,7 @@ pub struct RemoteRequests {
     bytes: u64,
 }
 
-/// The tiered storage of a partition. Only its leader has sizes and lags.
+/// The tiered storage metrics of a partition. Only its leader has sizes and lags.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RemoteMeters {
@@ -66,7 +66,7 @@ pub struct RemoteMeters {
 }
 
 impl RemoteRequests {
-    /// A request has moved so many bytes, or has failed.
+    /// Counts a request with the bytes that it transferred; `None` counts an error.
     pub(crate) fn count(&mut self, bytes: Option<u64>) {
         count(&mut self.requests, 1);
         count(&mut self.errors, bytes.is_none().into());
@@ -74,31 +74,30 @@ impl RemoteRequests {
     }
 }
 
-/// One replica as it stands.
+/// The metrics of one replica at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MeasuredReplica {
     pub partition: TopicPartition,
     pub log_dir: LogDirId,
-    /// Bytes in its segments.
+    /// The bytes in the replica's segments.
     pub size: u64,
-    /// How many segments it has.
+    /// The number of segments.
     pub segments: usize,
-    /// The first offset.
     pub start_offset: i64,
-    /// The offset after the last.
     pub end_offset: i64,
     pub is_leader: bool,
-    /// It leads, and not all replicas are in sync.
+    /// Whether the replica leads, and not all replicas are in sync.
     pub is_under_replicated: bool,
-    /// It leads, and fewer replicas are in sync than `min.insync.replicas`.
+    /// Whether the replica leads, and fewer replicas are in sync than `min.insync.replicas`.
     pub is_under_min_isr: bool,
-    /// It leads, and would be under that with one fewer.
+    /// Whether the replica leads, and one in-sync replica fewer would be below
+    /// `min.insync.replicas`.
     pub is_at_min_isr: bool,
-    /// It does not serve: its storage failed.
+    /// Whether the replica is offline because its storage failed.
     pub has_failed: bool,
     #[doc(hidden)]
     pub is_damaged: bool,
-    /// It has damaged records that no other replica can supply.
+    /// Whether the replica has damaged records that no other replica can supply.
     #[doc(hidden)]
     pub has_lost_records: bool,
     /// Expired tombstones and markers that the cleaner keeps for another replica.
@@ -106,13 +105,13 @@ pub struct MeasuredReplica {
     pub held_back_records: u64,
 }
 
-/// What a shard says when it is asked.
+/// The metrics of one shard at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Measured {
     pub shard: ShardId,
-    /// By topic.
+    /// The traffic counters by topic.
     pub topics: BTreeMap<Str, Meters>,
-    /// Of all topics, with what was done with replicas that are not here any more.
+    /// The traffic counters of all topics, including replicas that are no longer here.
     pub total: Meters,
     /// The replicas that are open.
     pub replicas: Vec<MeasuredReplica>,
@@ -121,7 +120,7 @@ pub struct Measured {
     /// Compacted replicas that the cleaner cannot work on.
     #[doc(hidden)]
     pub uncleanable: usize,
-    /// Groups that it coordinates.
+    /// Groups that the shard coordinates.
     pub groups: usize,
     /// Fetches that wait for records.
     pub delayed_fetches: usize,
@@ -129,7 +128,7 @@ pub struct Measured {
     pub delayed_produces: usize,
     /// Log directories of the node that are offline.
     pub offline_log_dirs: usize,
-    /// Of each tiered replica, with its topic.
+    /// The tiered storage metrics of each tiered replica, with its topic.
     #[doc(hidden)]
     pub remote: Vec<(Str, RemoteMeters)>,
     #[doc(hidden)]
@@ -137,7 +136,7 @@ pub struct Measured {
 }
 
 impl Meters {
-    /// Adds what another one counted.
+    /// Adds another set of counters to these.
     pub fn add(&mut self, other: &Self) {
         for (own, other) in [
             (&mut self.messages_in, other.messages_in),
@@ -155,7 +154,7 @@ impl Meters {
     }
 }
 
-/// One more of something.
+/// Adds `by` to a counter, saturating.
 pub(crate) fn count(meter: &mut u64, by: u64) {
     *meter = meter.saturating_add(by);
 }

@@ -5,16 +5,16 @@ use ottla_protocol::{ApiKey, Str};
 
 use super::count;
 
-/// Entries that are kept: clients choose their names themselves.
+/// The most entries kept. The table needs a bound because clients choose their own names.
 const ENTRIES_MAX: usize = 1_000;
-/// Characters that are kept of a name.
+/// The most characters kept of a name.
 const NAME_MAX: usize = 128;
 
-/// A client, and one such version that it has used.
+/// A client, and one API version removed in Apache Kafka 4 that it has used.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OldClient {
     pub client_id: Str,
-    /// Its library's name and release, which only clients since Kafka 2.4 tell (KIP-511).
+    /// The client library's name and version, which only clients since Kafka 2.4 send (KIP-511).
     pub software: (Str, Str),
     pub address: Str,
     pub api: &'static str,
@@ -37,12 +37,12 @@ impl OldClient {
     }
 }
 
-/// On how many connections each was met.
+/// The number of connections of each old client.
 #[derive(Clone, Debug, Default)]
 pub struct OldClients(pub(super) BTreeMap<OldClient, u64>);
 
 impl OldClients {
-    /// Counts a connection. True the first time that this client is met, with any API.
+    /// Counts a connection. Returns true the first time that this client is seen, with any API.
     pub fn meet(&mut self, client: &OldClient) -> bool {
         if self.0.len() >= ENTRIES_MAX && !self.0.contains_key(client) {
             return false;

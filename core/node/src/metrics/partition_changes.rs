@@ -4,7 +4,8 @@ use super::count;
 use crate::metadata::Published;
 use crate::metadata::topics::NO_LEADER;
 
-/// One node counts each change, so a sum over the cluster is their number.
+/// Counters of ISR changes and unclean elections. Exactly one node counts each, so they can be
+/// summed over the cluster.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct PartitionChanges {
@@ -14,8 +15,9 @@ pub struct PartitionChanges {
 }
 
 impl PartitionChanges {
-    /// The leader of a partition counts the changes of its ISR, and the active controller counts
-    /// elections. `is_serving` is false while a broker replays what happened before its start.
+    /// Counts the changes between two images: ISR changes on the partition's leader, elections on
+    /// the active controller. `is_serving` is false while a broker replays what happened before its
+    /// start.
     pub fn count(&mut self, node_id: i32, is_serving: bool, before: &Published, after: &Published) {
         for (topic_id, indexes) in &after.delta.partitions_changed {
             for index in indexes {

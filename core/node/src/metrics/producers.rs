@@ -6,7 +6,7 @@ use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
 use ottla_protocol::{Str, Uuid};
 
-/// A full table forgets the half that has been silent for longest.
+/// The most rows. A full table drops the half that has been silent for longest.
 const ROWS_MAX: usize = 512;
 const CLIENT_ID_CHARS_MAX: usize = 256;
 /// A producer that has been silent for this long is not listed.
@@ -49,8 +49,8 @@ impl ProducerMeters {
         }
     }
 
-    /// The value of the topic's key `ottla.producers.v1`: a line `RECORDS CLIENT_ID` for each, as
-    /// far as a string of the protocol has room.
+    /// Returns the value of the topic's key `ottla.producers.v1`: a line `RECORDS CLIENT_ID` for
+    /// each recent producer, as far as a protocol string has room.
     pub(crate) fn of_topic(&self, now: Instant, topic_id: Uuid) -> String {
         let (mut text, rows) = (String::new(), self.0.range((topic_id, Str::default())..));
         for ((_, client_id), (records, at)) in rows.take_while(|(key, _)| key.0 == topic_id) {

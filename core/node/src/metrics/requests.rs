@@ -5,7 +5,7 @@ use ottla_protocol::ApiKey;
 
 use super::count;
 
-/// A request was answered, or needed no answer.
+/// A completed request: its response is ready, or it needed none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answered {
     pub api: ApiKey,
@@ -13,26 +13,27 @@ pub struct Answered {
     #[doc(hidden)]
     pub key: i16,
     pub version: i16,
-    /// From when it was begun, which the ones before it may delay, to its answer, in µs.
+    /// The time from the start of handling (which earlier requests may delay) to the response, in
+    /// µs.
     pub took_us: u64,
-    /// Its size in bytes, without the length prefix.
+    /// The request's size in bytes, without the length prefix.
     pub request_bytes: usize,
 }
 
-/// Upper bounds of the classes that durations are sorted into, in µs: Prometheus reads seconds.
+/// The upper bounds of the latency histogram's buckets, in µs. Prometheus gets them in seconds.
 pub const BOUNDS_US: [u64; 11] =
     [100, 250, 500, 1_000, 2_500, 5_000, 10_000, 50_000, 100_000, 500_000, 1_000_000];
 
-/// What was measured of the requests of one API.
+/// The count, latency histogram and size of one API's requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RequestMeter {
-    /// How many took at most each of [`BOUNDS_US`] and more than the bound before.
+    /// The number of requests in each bucket of [`BOUNDS_US`], not cumulative.
     pub classes: [u64; BOUNDS_US.len()],
-    /// All of them.
+    /// The number of requests.
     pub count: u64,
-    /// How long they took together, in µs.
+    /// The total time of the requests, in µs.
     pub total_us: u64,
-    /// Their sizes together, in bytes.
+    /// The total size of the requests, in bytes.
     pub request_bytes: u64,
 }
 
@@ -41,13 +42,13 @@ pub struct RequestMeter {
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProduceStage {
-    /// It is decoded, and waits for its shard.
+    /// The request is decoded, and waits for its shard.
     Received,
     /// The shard's own work: checksums, records, sequences.
     Validated,
     /// The writes to the log's files.
     Appended,
-    /// It waits for replicas, for the disk, or for its transaction's coordinator.
+    /// The request waits for replicas, for the disk, or for its transaction's coordinator.
     Replicated,
     /// The response is encoded and handed to the socket.
     Answered,
@@ -65,12 +66,12 @@ impl ProduceStage {
     }
 }
 
-/// Everything that was asked of a node.
+/// The request metrics of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestMeters {
-    /// By the number of the API.
+    /// The metrics by API key.
     pub by_api: BTreeMap<i16, RequestMeter>,
-    /// How many, by the number of the API and the version.
+    /// The number of requests by API key and version.
     pub by_version: BTreeMap<(i16, i16), u64>,
     pub(super) by_produce_stage: BTreeMap<ProduceStage, RequestMeter>,
 }
@@ -96,7 +97,7 @@ impl RequestMeter {
 }
 
 impl RequestMeters {
-    /// Adds what another one counted.
+    /// Adds another set of request metrics to these.
     pub fn add(&mut self, other: &Self) {
         for (api, meter) in &other.by_api {
             self.by_api.entry(*api).or_default().add(meter);
@@ -109,13 +110,13 @@ impl RequestMeters {
         }
     }
 
-    /// A Produce request has passed a stage.
+    /// Records the time that a Produce request spent in a stage.
     #[doc(hidden)]
     pub fn passed(&mut self, stage: ProduceStage, took_us: u64) {
         self.by_produce_stage.entry(stage).or_default().took(took_us);
     }
 
-    /// Another one.
+    /// Records a completed request.
     pub fn answered(&mut self, answered: &Answered) {
         let api = answered.key;
         let meter = self.by_api.entry(api).or_default();

@@ -1,17 +1,18 @@
-//! Bounds on every request and answer, whatever its API. They follow the protocol's tables.
+//! Size bounds on every request and response, whatever its API. They follow the protocol's tables.
 
 use ottla_protocol::{Field, Kind, Mut, Records, Ref, Schema, Str, Struct, Value};
 
-/// Elements of all arrays of a request. An element of a few bytes is hundreds in memory, until it
-/// is answered.
+/// The most elements in all arrays of a request. An element of a few bytes takes hundreds in memory
+/// until the response is sent.
 pub(crate) const ELEMENTS_MAX: usize = 250_000;
-/// No topic has a longer name, and hardly a group or a transaction.
+/// The longest usual name: no topic's is longer, and hardly any group id or transactional id.
 pub(crate) const USUAL_NAME_BYTES: usize = 255;
-/// The bytes by which names are longer than usual, each counted for every element below it.
+/// The limit on the bytes by which names exceed the usual length, each counted once for every
+/// element below it.
 const LONG_NAME_BYTES_MAX: usize = 4 << 20;
-/// The error messages of one answer together.
+/// The most bytes of error messages in one response.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
-/// A longer message does not fit a string of the protocol: it quotes a long name.
+/// The longest protocol string. An error message that quotes a long name can exceed it.
 const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
 /// Refuses long names above long lists. A name is sent once, but it is compared, stored or quoted
@@ -26,7 +27,8 @@ pub(crate) fn check_names(request: &dyn Struct) -> Result<(), String> {
     }
 }
 
-/// `inherited` is the excess of the names in the structures around this one.
+/// Sums the excess length of names, once for each element below them. `inherited` is the excess of
+/// the names in the enclosing structures.
 fn long_name_bytes(structure: &dyn Struct, inherited: usize) -> usize {
     let fields = || structure.schema().fields.iter().enumerate();
     let excess = fields().fold(inherited, |sum, (at, field)| match structure.get(at) {
@@ -46,9 +48,8 @@ fn long_name_bytes(structure: &dyn Struct, inherited: usize) -> usize {
     bytes.fold(0, usize::saturating_add)
 }
 
-/// A copy of an answer in which only the first errors have a message, if they are too long
-/// together, and each message fits a string. Clients show the standard sentence of an error that
-/// has none.
+/// Returns a copy of a response whose error messages are cut to fit the bounds, or `None` if they
+/// already fit. Only the first errors keep a message; clients show the standard one for the rest.
 pub(crate) fn with_fewer_messages<M: Struct + Default>(answer: &M, version: i16) -> Option<M> {
     (message_bytes(answer) > MESSAGE_BYTES_MAX).then(|| {
         let mut shorter = M::default();
@@ -57,7 +58,7 @@ pub(crate) fn with_fewer_messages<M: Struct + Default>(answer: &M, version: i16)
     })
 }
 
-/// The greatest number if one message does not fit a string.
+/// Returns the total length of the error messages; `usize::MAX` if one does not fit a string.
 fn message_bytes(structure: &dyn Struct) -> usize {
     let below = |value| if let Ref::Struct(inner) = value { message_bytes(inner) } else { 0 };
     let fields = structure.schema().fields.iter().enumerate();
@@ -119,7 +120,7 @@ fn shortened(message: &Str, bytes: &mut usize) -> Option<Str> {
     (*bytes <= MESSAGE_BYTES_MAX).then_some(message)
 }
 
-/// Whether a field at any depth of a type is such a one.
+/// Tells whether any field at any depth of a type satisfies `is_meant`.
 fn has_below(kind: &Kind, is_meant: fn(&Field) -> bool) -> bool {
     match kind {
         Kind::Array(element) => has_below(element, is_meant),
@@ -138,7 +139,8 @@ fn is_message(field: &Field) -> bool {
     matches!(field.kind, Kind::String) && field.name.ends_with("ErrorMessage")
 }
 
-/// A pattern may list many names, and is compiled once.
+/// Tells whether a field is a pattern. Patterns may be long: one may list many names, and is
+/// compiled once.
 fn is_pattern(field: &Field) -> bool {
     field.name.ends_with("Regex") || field.name.ends_with("Pattern")
 }

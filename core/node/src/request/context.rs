@@ -2,12 +2,12 @@
 
 use ottla_protocol::Str;
 
-/// Every handler gets one; the authorizer and the quotas answer through it.
+/// The sender of a request. Every handler gets one, and ACLs and quotas are checked against it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestContext {
-    /// `User:ANONYMOUS` until authentication says more.
+    /// The authenticated principal; `User:ANONYMOUS` before or without a login.
     pub principal: Str,
-    /// It has authenticated by a delegation token (KIP-48).
+    /// Whether the client authenticated with a delegation token (KIP-48).
     pub has_token: bool,
     /// Name of the listener the connection came in by.
     pub listener: Str,
@@ -20,7 +20,7 @@ pub struct RequestContext {
 }
 
 impl RequestContext {
-    /// The context of a client that has neither authenticated nor sent a request.
+    /// Creates the context of a client that has neither authenticated nor sent a request.
     pub fn anonymous(listener: impl Into<Str>, host: impl Into<Str>) -> Self {
         Self {
             principal: crate::security::ANONYMOUS.into(),
@@ -32,7 +32,7 @@ impl RequestContext {
         }
     }
 
-    /// The name of the principal, as quotas know it.
+    /// Returns the principal's name without its type, as quotas use it.
     pub fn user(&self) -> Str {
         self.principal.split_once(':').map_or_else(|| self.principal.clone(), |(_, name)| name.into())
     }

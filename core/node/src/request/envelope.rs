@@ -19,7 +19,7 @@ pub const UNREADABLE: ErrorCode = ErrorCode::UnsupportedVersion;
 #[cfg(test)]
 mod tests;
 
-/// What a broker may pass on.
+/// The APIs that a broker may forward to the controller.
 const FORWARDABLE: [ApiKey; 20] = [
     ApiKey::CreateTopics,
     ApiKey::DeleteTopics,
@@ -43,12 +43,13 @@ const FORWARDABLE: [ApiKey; 20] = [
     ApiKey::RemoveRaftVoter,
 ];
 
-/// Whether an API may come in an envelope.
+/// Tells whether an API may come in an envelope.
 pub fn is_forwardable(api: ApiKey) -> bool {
     FORWARDABLE.contains(&api)
 }
 
-/// The frame within, and who sent it; the correlation id is the envelope's.
+/// Unwraps an envelope into the inner request and its original sender's context. `correlation_id`
+/// is the envelope's.
 pub fn open(
     asked: EnvelopeRequest,
     correlation_id: i32,
@@ -66,8 +67,8 @@ pub fn open(
     Ok((asked.request_data, context))
 }
 
-/// A request at this version in its envelope; `None` where it goes without: it is not a client's,
-/// or no client's address is known.
+/// Wraps a request in an envelope. Returns `None` if it must be sent without one: its API is not
+/// forwardable, or no client address is known.
 pub fn seal<R: Request>(request: &R, version: i16, context: &RequestContext) -> Option<EnvelopeRequest> {
     if !is_forwardable(R::API_KEY) {
         return None;
@@ -92,7 +93,7 @@ pub fn seal<R: Request>(request: &R, version: i16, context: &RequestContext) -> 
     })
 }
 
-/// An answer in its envelope, as a frame. `inner` is a frame, too.
+/// Wraps a response frame or an error in the frame of an Envelope response.
 pub fn close(correlation_id: i32, inner: Result<Bytes, ErrorCode>) -> Option<Encoder> {
     let response = match inner {
         // Without its length.
@@ -106,7 +107,7 @@ pub fn close(correlation_id: i32, inner: Result<Bytes, ErrorCode>) -> Option<Enc
     Some(output)
 }
 
-/// The version of `DefaultPrincipalData`, and that: who it is, and whether it came by a delegation
+/// Decodes a versioned `DefaultPrincipalData` into the principal and whether it used a delegation
 /// token.
 fn principal(data: Bytes) -> Option<(Str, bool)> {
     let mut input = Decoder::new(data);
@@ -115,7 +116,7 @@ fn principal(data: Bytes) -> Option<(Str, bool)> {
     Some((format!("{}:{}", principal.type_, principal.name).into(), principal.token_authenticated))
 }
 
-/// The bytes of an address as Kafka prints it.
+/// Parses an address as Kafka prints it (`/127.0.0.1`) into its bytes.
 fn address_bytes(host: &str) -> Option<Vec<u8>> {
     match host.strip_prefix('/')?.parse().ok()? {
         IpAddr::V4(address) => Some(address.octets().to_vec()),
@@ -123,7 +124,7 @@ fn address_bytes(host: &str) -> Option<Vec<u8>> {
     }
 }
 
-/// An address of four or sixteen bytes as Kafka prints it.
+/// Formats an address of four or sixteen bytes as Kafka prints it.
 fn address(bytes: &[u8]) -> Option<Str> {
     let mut text = String::from("/");
     match bytes.len() {

@@ -2,7 +2,7 @@
 
 use ottla_protocol::{ErrorCode, Str};
 
-/// An error code with the sentence that clients show.
+/// An error code with the error message that clients show.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiError {
     /// Kafka's code.
@@ -12,22 +12,22 @@ pub struct ApiError {
 }
 
 impl ApiError {
-    /// A code with its own sentence.
+    /// Creates an error with a specific message.
     pub fn new(code: ErrorCode, message: impl Into<Str>) -> Self {
         Self { code, message: Some(message.into()) }
     }
 
-    /// A code with the sentence that clients of Kafka know it by.
+    /// Creates an error with Kafka's standard message for the code.
     pub fn standard(code: ErrorCode) -> Self {
         Self::new(code, code.message())
     }
 
-    /// A code without a sentence.
+    /// Creates an error without a message.
     pub fn bare(code: ErrorCode) -> Self {
         Self { code, message: None }
     }
 
-    /// Code and message of an outcome, as responses carry them.
+    /// Splits an outcome into the error code and message of a response.
     pub fn split(outcome: Result<(), Self>) -> (i16, Option<Str>) {
         outcome.map_or_else(|error| (error.code.code(), error.message), |()| (0, None))
     }

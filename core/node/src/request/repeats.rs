@@ -6,7 +6,7 @@
 
 use ottla_base::tree::BTreeMap;
 
-/// How often one request is answered for the same thing.
+/// The most times that one request gets a response for the same name.
 pub(crate) const MENTIONS_MAX: usize = 2;
 
 /// The mentions of each key so far, for keys that are spread over several lists.

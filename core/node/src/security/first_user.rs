@@ -60,7 +60,7 @@ impl FirstUser {
         }
     }
 
-    /// The credential as the metadata log has it.
+    /// Returns the metadata record of the user's credential.
     pub fn record(&self, rng: &mut Rng) -> MetadataRecord {
         let Self { scram, iterations, .. } = *self;
         let salt = self.salt.clone().unwrap_or_else(|| rng.uuid().to_string().into_bytes());

@@ -6,7 +6,7 @@ use crate::config::{Settings, decides_listeners, is_of_security};
 use crate::metadata::goals;
 
 impl NodeSettings for Settings {
-    /// Keys that are set at run time override the file's.
+    /// Returns the security keys; those set at run time override the file's.
     fn security_keys(&self) -> Keys {
         let mut keys = Keys::default();
         for (key, setting) in self.fixed.iter().filter(|(key, _)| is_of_security(key)) {
@@ -19,8 +19,8 @@ impl NodeSettings for Settings {
     }
 }
 
-/// Whether a broker's key decides which user a client is, or whom a node shows its password. A
-/// node's own key store does neither.
+/// Tells whether a broker key affects which user a client is, or to which peer a node sends its
+/// password. A node's own key store does neither.
 pub(crate) fn decides_logins(key: &str) -> bool {
     const OF_KEY_STORE: [&str; 6] = [
         "ssl.keystore.location",

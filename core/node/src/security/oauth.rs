@@ -10,10 +10,10 @@ use ottla_base::time::Timestamp;
 use super::jaas::Module;
 use super::{Keys, User};
 
-/// What a listener asks of a token.
+/// A listener's rules for accepting a token.
 #[derive(Clone, Debug)]
 pub(super) struct Validator {
-    /// Without any, tokens are unsigned: Kafka's default, for development.
+    /// The keys that sign tokens. `None` accepts unsigned ones: Kafka's default, for development.
     signers: Option<Arc<dyn Signers>>,
     subject_claim: String,
     issuer: Option<String>,
@@ -59,7 +59,7 @@ impl Validator {
         self.signers.is_none()
     }
 
-    /// The user that a token names. The error is for the operator, not for the client.
+    /// Validates a token and returns its user. The error is for the operator, not for the client.
     pub fn validate(&self, token: &str, now: Timestamp) -> Result<User, &'static str> {
         let claims = self.signed_claims(token).ok_or("the token is not signed by a known key")?;
         let expires = time(&claims, "exp").ok_or("the token has no exp")?;
@@ -104,7 +104,7 @@ impl Validator {
     }
 }
 
-/// The user to act as, and the token, of a client's first message.
+/// Parses a client's first message into the authorization id and the token.
 pub(super) fn parse_message(message: &str) -> Option<(&str, &str)> {
     let (acts_as, pairs) = message.strip_prefix("n,")?.split_once(",\u{1}")?;
     let (scheme, token) =

@@ -24,24 +24,25 @@ const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 /// The login settings of one listener. The default refuses every login.
 #[derive(Clone, Default)]
 pub struct Realm {
-    /// Each with its `connections.max.reauth.ms`.
+    /// The enabled mechanisms, each with its `connections.max.reauth.ms`.
     mechanisms: Vec<(Mechanism, i64)>,
-    /// Of PLAIN. Hashes are equally long, so comparing them tells nothing of a password.
+    /// The password hashes of PLAIN users. They are equally long, so comparing them reveals nothing
+    /// of a password.
     passwords: BTreeMap<String, [u8; 32]>,
     validator: Option<Validator>,
 }
 
-/// What a step of an exchange may look at.
+/// The configuration, metadata, time and nonce that a step of a SASL exchange needs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Known<'a> {
     pub config: &'a BrokerConfig,
     pub image: &'a MetadataImage,
     pub now: Timestamp,
-    /// Never used before, and not to be guessed.
+    /// A fresh, unpredictable nonce.
     pub nonce: &'a str,
 }
 
-/// How far an exchange has come.
+/// The server's state in one SASL exchange.
 #[derive(Clone, Debug)]
 pub(crate) struct Exchange(Stage);
 
@@ -62,9 +63,9 @@ enum Stage {
 /// Why a login failed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rejection {
-    /// For the client; without one it hears that its credentials are invalid.
+    /// The error message for the client; without one it is told that its credentials are invalid.
     pub sentence: Option<String>,
-    /// For the log only.
+    /// The cause, for the log only.
     pub cause: Option<&'static str>,
 }
 
@@ -75,8 +76,8 @@ impl Rejection {
 }
 
 impl Realm {
-    /// As the keys of a listener and its section of the JAAS file say. `signers` gives the public
-    /// keys at [`oauth::JWKS_URL`]. The error is a sentence.
+    /// Builds a realm from a listener's keys and its section of the JAAS file. `signers` loads the
+    /// public keys at [`oauth::JWKS_URL`]. The error is a message for the operator.
     pub fn new(
         keys: &Keys,
         section: &[Module],
@@ -109,7 +110,7 @@ impl Realm {
         Ok(realm)
     }
 
-    /// With further users of PLAIN, by name and password.
+    /// Adds PLAIN users, by name and password.
     #[doc(hidden)]
     #[must_use]
     pub fn with_users(mut self, users: &[(String, String)]) -> Self {
@@ -119,17 +120,18 @@ impl Realm {
         self
     }
 
-    /// In the order of `sasl.enabled.mechanisms`.
+    /// Returns the mechanisms in the order of `sasl.enabled.mechanisms`.
     pub fn mechanisms(&self) -> impl Iterator<Item = Mechanism> {
         self.mechanisms.iter().map(|(mechanism, _)| *mechanism)
     }
 
-    /// Whether a client may name itself in an unsigned token.
+    /// Tells whether a client may name itself in an unsigned token.
     pub fn takes_unsigned_tokens(&self) -> bool {
         self.validator.as_ref().is_some_and(Validator::is_unsigned)
     }
 
-    /// The mechanism by which a name and a password would log in, for protocols without SASL.
+    /// Checks a name and password, for protocols without SASL. Returns the mechanism that accepts
+    /// them, if any.
     pub fn check_password(&self, image: &MetadataImage, name: &str, password: &str) -> Option<Mechanism> {
         self.mechanisms().find(|mechanism| match *mechanism {
             Mechanism::Plain => self.is_password(name, password),
@@ -141,12 +143,12 @@ impl Realm {
         })
     }
 
-    /// The user of a bearer token. The error is for the log.
+    /// Validates a bearer token and returns its user. The error is for the log.
     pub fn check_token(&self, token: &str, now: Timestamp) -> Result<User, &'static str> {
         self.validator.as_ref().ok_or("OAUTHBEARER is not enabled")?.validate(token, now)
     }
 
-    /// How long a login holds, in ms; `None` for ever (KIP-368).
+    /// Returns how long a login is valid, in ms; `None` if it never expires (KIP-368).
     #[doc(hidden)]
     pub fn lifetime_ms(&self, mechanism: Mechanism, user: &User, now: Timestamp) -> Option<i64> {
         let most = self.mechanisms.iter().find(|(other, ms)| *other == mechanism && *ms > 0);
@@ -182,7 +184,7 @@ impl Exchange {
         Self(Stage::Begun(mechanism))
     }
 
-    /// Takes a message of the client: the answer, and after the last one the user.
+    /// Handles a client's message. Returns the response and, once the login is complete, the user.
     pub fn step(
         &mut self,
         realm: &Realm,
@@ -226,7 +228,7 @@ impl Exchange {
     }
 }
 
-/// The credential of a user, or of a delegation token, whose password is its HMAC.
+/// Returns the credential of a user, or of a delegation token, whose password is its HMAC.
 fn credential(scram: Scram, hello: &Hello, known: Known<'_>) -> Option<(ScramCredential, User)> {
     let name = hello.name.as_str();
     if !hello.is_token {

@@ -138,12 +138,12 @@ impl ClassicGroup {
         self.state == state
     }
 
-    /// Whether this is the first rebalance of an empty group.
+    /// Tells whether this is the first rebalance of an empty group.
     pub fn is_initial_rebalance(&self) -> bool {
         self.state == ClassicGroupState::PreparingRebalance && self.previous_state == ClassicGroupState::Empty
     }
 
-    /// Whether a rebalance may begin.
+    /// Tells whether a rebalance may begin.
     pub fn can_rebalance(&self) -> bool {
         matches!(
             self.state,
@@ -213,7 +213,7 @@ impl ClassicGroup {
         self.pending_join.insert(member_id);
     }
 
-    /// Whether every member is parked in its JoinGroup and no pending member is expected.
+    /// Tells whether every member is parked in its JoinGroup and no pending member is expected.
     pub fn has_all_members_joined(&self) -> bool {
         self.members.len() == self.awaiting_join_count && self.pending_join.is_empty()
     }
@@ -445,17 +445,17 @@ impl ClassicGroup {
 
     // ---- topics ----
 
-    /// Whether Kafka's consumers make up the group.
+    /// Tells whether Kafka's consumers make up the group.
     pub fn uses_consumer_group_protocol(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
-    /// The topics that the members subscribe to; `None` when not known.
+    /// Returns the topics that the members subscribe to; `None` when not known.
     pub fn subscribed_topics(&self) -> Option<&BTreeSet<Str>> {
         self.subscribed_topics.as_ref()
     }
 
-    /// Whether offsets of `topic` must stay: unknown subscriptions of consumers count as all
+    /// Tells whether offsets of `topic` must stay: unknown subscriptions of consumers count as all
     /// topics.
     pub fn is_subscribed_to_topic(&self, topic: &Str) -> bool {
         self.subscribed_topics

@@ -125,7 +125,7 @@ impl GroupCoordinator {
 }
 
 impl Turn<'_> {
-    /// Whether `group.max.size` leaves room for this member.
+    /// Tells whether `group.max.size` leaves room for this member.
     fn accepts(&self, member_id: &Str) -> bool {
         let max = usize::try_from(self.config.max_size).unwrap_or(0);
         match self.group.state() {

@@ -111,7 +111,7 @@ impl ClassicGroupMember {
         self.protocols.iter().map(|protocol| &protocol.name).collect()
     }
 
-    /// Whether a join repeats exactly what the member said before.
+    /// Tells whether a join repeats exactly what the member said before.
     pub fn matches(&self, protocols: &[JoinGroupRequestProtocol]) -> bool {
         self.protocols.len() == protocols.len()
             && std::iter::zip(&self.protocols, protocols)

@@ -40,13 +40,14 @@ impl OffsetAndMetadata {
         }
     }
 
-    /// Whether the topic that it was committed for is known to be deleted.
+    /// Tells whether the topic that it was committed for is known to be deleted.
     pub(super) fn is_of_deleted_topic(&self, published: &Published) -> bool {
         let has_metadata = published.offset >= 0;
         has_metadata && self.topic_id != Uuid::ZERO && published.image.topic_by_id(self.topic_id).is_none()
     }
 
-    /// Whether it was committed for another topic of the same name. Ids that are not known match.
+    /// Tells whether it was committed for another topic of the same name. Ids that are not known
+    /// match.
     pub fn is_of_other_topic(&self, topic_id: &Uuid) -> bool {
         *topic_id != Uuid::ZERO && self.topic_id != Uuid::ZERO && self.topic_id != *topic_id
     }
@@ -100,7 +101,7 @@ impl Offsets {
         true
     }
 
-    /// All groups, in order.
+    /// Returns all groups, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&Str, &TopicOffsets)> {
         self.0.iter()
     }
@@ -110,7 +111,7 @@ impl Offsets {
     }
 }
 
-/// Every partition of a group's offsets, in order.
+/// Returns every partition of a group's offsets, in order.
 pub fn partitions(topics: &TopicOffsets) -> impl Iterator<Item = (&Str, i32, &OffsetAndMetadata)> {
     topics.iter().flat_map(|(topic, partitions)| {
         partitions.iter().map(move |(partition, offset)| (topic, *partition, offset))

@@ -25,22 +25,22 @@ pub struct GroupState {
 }
 
 impl GroupState {
-    /// Whether the group exists, as a classic or simple one.
+    /// Tells whether the group exists, as a classic or simple one.
     pub fn has_group(&self, group: &str) -> bool {
         self.groups.contains_key(group)
     }
 
-    /// Whether the name belongs to a group of another type (consumer, share, streams).
+    /// Tells whether the name belongs to a group of another type (consumer, share, streams).
     pub fn is_other_group(&self, group: &str) -> bool {
         self.modern.contains_key(group)
     }
 
-    /// A consumer, share or streams group.
+    /// Returns a consumer, share or streams group.
     pub fn modern_group(&self, group: &str) -> Option<&ModernGroup> {
         self.modern.get(group)
     }
 
-    /// All consumer, share and streams groups, in the order of their names.
+    /// Returns all consumer, share and streams groups, in the order of their names.
     pub fn modern_groups(&self) -> impl Iterator<Item = (&Str, &ModernGroup)> {
         self.modern.iter()
     }
@@ -52,17 +52,17 @@ impl GroupState {
         (group.kind != GroupKind::Share && group.members.is_empty()).then(|| group.tombstones(id))
     }
 
-    /// A classic group's last settled generation.
+    /// Returns a classic group's last settled generation.
     pub fn group_metadata(&self, group: &str) -> Option<&Arc<GroupMetadataValue>> {
         self.groups.get(group)?.as_ref()
     }
 
-    /// All classic groups in the order of their names; `None` stands for a simple one.
+    /// Returns all classic groups in the order of their names; `None` stands for a simple one.
     pub fn groups(&self) -> impl Iterator<Item = (&Str, Option<&Arc<GroupMetadataValue>>)> {
         self.groups.iter().map(|(group, value)| (group, value.as_ref()))
     }
 
-    /// The first group of any kind past `after`.
+    /// Returns the first group of any kind past `after`.
     pub fn next_group(&self, after: Option<&Str>) -> Option<&Str> {
         use std::ops::Bound::{Excluded, Unbounded};
         let range = (after.map_or(Unbounded, Excluded), Unbounded);
@@ -71,12 +71,12 @@ impl GroupState {
         classic.into_iter().chain(modern).min()
     }
 
-    /// Committed offsets.
+    /// Returns the committed offsets.
     pub fn offsets(&self) -> &Offsets {
         &self.offsets
     }
 
-    /// Whether an open transaction holds an offset of this partition.
+    /// Tells whether an open transaction holds an offset of this partition.
     pub fn has_pending_transactional_offset(&self, group: &str, topic: &str, partition: i32) -> bool {
         self.transactional.values().any(|offsets| offsets.get(group, topic, partition).is_some())
     }
@@ -96,7 +96,7 @@ impl GroupState {
         self.transactional.values()
     }
 
-    /// Whether an open transaction holds offsets of this group.
+    /// Tells whether an open transaction holds offsets of this group.
     pub fn has_open_transaction(&self, group: &str) -> bool {
         self.transactional.values().any(|offsets| offsets.of_group(group).is_some())
     }

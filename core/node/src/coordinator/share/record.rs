@@ -92,7 +92,7 @@ impl ShareRecord {
         Ok(Self { key, value: value.map(|(value, _)| value) })
     }
 
-    /// Key and value as Apache Kafka 4.3 writes them.
+    /// Encodes key and value as Apache Kafka 4.3 writes them.
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         let ShareKey { partition: TopicIdPartition { topic_id, partition }, group: group_id } =
             self.key.clone();

@@ -34,7 +34,7 @@ impl TransactionRecord {
         Ok(Self { transactional_id, transaction: transaction.map(Arc::new), is_flexible })
     }
 
-    /// Key and value as Apache Kafka 4.3 writes them.
+    /// Encodes key and value as Apache Kafka 4.3 writes them.
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         let key = TransactionKey::from(TransactionLogKey { transactional_id: self.transactional_id.clone() });
         let value = self.transaction.as_ref().map(|transaction| {
@@ -44,7 +44,7 @@ impl TransactionRecord {
     }
 }
 
-/// `None` for the state "Dead", which says as much as a tombstone.
+/// Converts a record's value; `None` for an unknown state or "Dead", which acts as a tombstone.
 fn read(value: &TransactionLogValue) -> Option<Transaction> {
     let state = *TransactionState::ALL.get(usize::try_from(value.transaction_status).ok()?)?;
     let topics = value.transaction_partitions.iter().flatten();

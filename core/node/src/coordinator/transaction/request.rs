@@ -1,4 +1,4 @@
-//! The requests to a transaction coordinator, and its answers.
+//! The requests to a transaction coordinator, and its responses.
 
 use std::sync::Arc;
 
@@ -29,16 +29,17 @@ pub enum TransactionRequest {
     },
 }
 
+/// A producer's request that advances the state of its transactional id.
 #[derive(Clone, Debug)]
 pub enum Step {
-    /// InitProducerId. A producer that names itself keeps its place (KIP-360). Without a timeout
-    /// the transactions are decided by two-phase commit.
+    /// InitProducerId. `current` is the id and epoch of a producer that asks for an epoch bump
+    /// (KIP-360). Without a timeout, the transactions are decided by two-phase commit.
     Init {
         timeout_ms: Option<i32>,
         current: Option<Producer>,
     },
     Add(AddPartitions),
-    /// EndTxn, following a `transaction.version`.
+    /// EndTxn, under the rules of the `transaction.version` in `version`.
     End {
         producer: Producer,
         is_commit: bool,
@@ -54,6 +55,7 @@ pub struct AddPartitions {
     pub mode: AddMode,
 }
 
+/// The way in which partitions are added to a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AddMode {
     /// The producer adds the partitions itself, before it writes.
@@ -69,7 +71,7 @@ pub type PartitionErrors = BTreeMap<TopicPartition, ErrorCode>;
 
 #[derive(Clone, Debug)]
 pub enum TransactionResponse {
-    /// To `Init` and `End`: the producer as it goes on.
+    /// The response to `Init` and `End`: the id and epoch that the producer uses from now on.
     Producer(Result<Producer, ErrorCode>),
     Added(Str, PartitionErrors),
     Described(Str, Result<Arc<Transaction>, ErrorCode>),
@@ -77,7 +79,7 @@ pub enum TransactionResponse {
 }
 
 impl TransactionRequest {
-    /// The answer of a broker that cannot decide.
+    /// Builds the request's error response, for a broker that cannot coordinate it.
     pub fn refusal(&self, error: ErrorCode) -> TransactionResponse {
         match self {
             Self::Step(id, step) => step.refusal(id, error),
@@ -98,7 +100,7 @@ impl Step {
 }
 
 impl AddPartitions {
-    /// The answer that has `error` of each partition.
+    /// Builds the response, with the result of `error` for each partition.
     pub fn answer(&self, id: &Str, error: impl Fn(&TopicPartition) -> ErrorCode) -> TransactionResponse {
         let errors = self.partitions.iter().map(|partition| (partition.clone(), error(partition)));
         TransactionResponse::Added(id.clone(), errors.collect())
@@ -106,7 +108,7 @@ impl AddPartitions {
 }
 
 impl TransactionResponse {
-    /// The answer instead of this one, when its record was not committed.
+    /// Turns the response into an error response, because its record was not committed.
     #[must_use]
     pub fn failed(self, error: ErrorCode) -> Self {
         match self {

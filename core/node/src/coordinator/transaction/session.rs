@@ -18,10 +18,11 @@ pub(super) struct Session {
     pub markers: Option<MarkerRound>,
     pub spare_producer_id: Option<i64>,
     pub is_allocating: bool,
-    /// A marker, a write or an allocation has failed: none is tried again before this.
+    /// The earliest time to retry a failed marker, write or allocation.
     pub retry_at: Instant,
 }
 
+/// A queued step, with its request's token and time of arrival.
 #[derive(Clone, Debug)]
 pub(super) struct Waiting {
     pub token: Token,
@@ -29,17 +30,18 @@ pub(super) struct Waiting {
     pub since: Instant,
 }
 
-/// The markers of one transaction.
+/// The progress of writing one transaction's markers.
 #[derive(Clone, Debug)]
 pub(super) struct MarkerRound {
-    /// Drawn, so that an answer for another transaction or an earlier coordinator does not count.
+    /// A random id, so that responses for another transaction or an earlier coordinator are
+    /// ignored.
     pub round: u64,
     pub unsent: BTreeSet<TopicPartition>,
     pub unanswered: BTreeSet<TopicPartition>,
 }
 
 impl MarkerRound {
-    /// Takes the answers of leaders; markers that failed are unsent again.
+    /// Records the leaders' responses, and queues the failed markers to be sent again.
     pub fn answered(&mut self, errors: PartitionErrors) {
         for (partition, error) in errors {
             // A partition that knows a newer epoch of the producer has ended this transaction.
@@ -51,7 +53,7 @@ impl MarkerRound {
     }
 }
 
-/// The connection by which a producer from before KIP-890 speaks to its coordinator.
+/// The connection that a producer from before KIP-890 uses, tracked to detect a late EndTxn.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) enum Speaker {
     #[default]
@@ -64,6 +66,7 @@ pub(super) enum Speaker {
 }
 
 impl Speaker {
+    /// Records a producer's connection, unless a newer one is known.
     pub fn heard(&mut self, producer: Producer, connection: ConnectionId) {
         if !self.has_left(producer, connection) {
             *self = Self::Known(producer, connection);
@@ -86,6 +89,7 @@ impl Speaker {
         }
     }
 
+    /// Tells whether the producer has since used a newer connection.
     fn has_left(&self, producer: Producer, connection: ConnectionId) -> bool {
         matches!(*self, Self::Known(known, newest) if known == producer && newest > connection)
     }

@@ -24,7 +24,7 @@ pub type Transactions = RedBlackTreeMapSync<Str, Arc<Transaction>>;
 pub struct Transaction {
     /// The only producer that may write under this id.
     pub producer: Producer,
-    /// The producer id before the last step: another one only if the epochs ran out there.
+    /// The producer id before the last step; it differs only if that step exhausted the epochs.
     pub previous_producer_id: i64,
     /// The producer id that follows once this transaction is complete, if the epochs ran out.
     pub next_producer_id: Option<i64>,
@@ -33,14 +33,14 @@ pub struct Transaction {
     pub timeout_ms: i32,
     pub state: TransactionState,
     pub partitions: BTreeSet<TopicPartition>,
-    /// −1 before the first transaction of a producer.
+    /// The start of the transaction, in ms; −1 before a producer's first.
     pub started_at: Timestamp,
     pub updated_at: Timestamp,
     /// The `transaction.version` that the last step followed.
     pub version: i16,
 }
 
-/// How far a transaction is. The numbers are those of the log.
+/// The state of a transaction, numbered as in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionState {
     Empty = 0,
@@ -61,7 +61,7 @@ impl TransactionState {
         Self::CompleteAbort,
     ];
 
-    /// As DescribeTransactions and ListTransactions spell it.
+    /// Returns the state's name in DescribeTransactions and ListTransactions.
     pub fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -73,17 +73,18 @@ impl TransactionState {
         }
     }
 
-    /// Whether a filter may name it. Apache Kafka has two more states, which are never stored.
+    /// Tells whether `name` is a valid state filter. Apache Kafka has two more states, which are
+    /// never stored.
     pub fn is_name(name: &str) -> bool {
         Self::ALL.iter().any(|state| state.name() == name) || matches!(name, "Dead" | "PrepareEpochFence")
     }
 
-    /// The outcome is decided, and markers are being written.
+    /// Tells whether the outcome is decided and markers are being written.
     pub fn is_ending(self) -> bool {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
 
-    /// Whether the outcome is a commit; `None` while there is no outcome.
+    /// Tells whether the outcome is a commit; `None` while there is no outcome.
     pub fn is_commit(self) -> Option<bool> {
         match self {
             Self::Empty | Self::Ongoing => None,
@@ -94,7 +95,7 @@ impl TransactionState {
 }
 
 impl Transaction {
-    /// A producer that has begun no transaction yet.
+    /// Creates the state of a producer that has begun no transaction yet.
     pub fn empty(producer: Producer, timeout_ms: i32, now: Timestamp) -> Self {
         Self {
             producer,
@@ -110,16 +111,17 @@ impl Transaction {
         }
     }
 
+    /// Tells whether the producer id has no epochs left.
     pub(super) fn is_exhausted(&self) -> bool {
         self.producer.epoch >= EPOCH_LAST
     }
 
-    /// The producer as it goes on after this transaction.
+    /// Returns the id and epoch that the producer uses after this transaction.
     pub(super) fn next_producer(&self) -> Producer {
         self.next_producer_id.map_or(self.producer, |id| Producer { id, epoch: 0 })
     }
 
-    /// The same transaction in another state; a new one, if none was open.
+    /// Returns a copy in `state`. If no transaction was open, a new one starts at `now`.
     pub(super) fn step(&self, state: TransactionState, version: i16, now: Timestamp) -> Self {
         Self {
             previous_producer_id: self.producer.id,
@@ -162,7 +164,7 @@ impl Transaction {
         self.state == TransactionState::Ongoing || self.state.is_ending()
     }
 
-    /// Every partition has its marker.
+    /// Returns the completed transaction, once every partition has its marker.
     pub(super) fn completed(&self, now: Timestamp) -> Self {
         let state = match self.state {
             TransactionState::PrepareCommit => TransactionState::CompleteCommit,

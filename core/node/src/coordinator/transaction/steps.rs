@@ -10,7 +10,7 @@ use super::state::{EPOCH_BUMP_VERSION, EPOCH_LAST, NO_TIMEOUT};
 use super::{AddMode, AddPartitions, Step, Transaction, TransactionResponse, TransactionState};
 use crate::coordinator::Producer;
 
-/// One transactional id at one moment.
+/// The transaction and session of one transactional id, borrowed for one decision.
 #[derive(Debug)]
 pub(super) struct Turn<'a> {
     pub id: &'a Str,
@@ -22,7 +22,7 @@ pub(super) struct Turn<'a> {
     pub planted: Planted,
 }
 
-/// Why a step is not taken, or not yet.
+/// The reason why a step is refused or has to wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Obstacle {
     Refused(ErrorCode),
@@ -31,11 +31,11 @@ pub(super) enum Obstacle {
     NeedsProducerId,
 }
 
-/// The state to write, and the answer that waits for its commit.
+/// The state to write, and the response that waits for its commit.
 ///
-/// A coordinator that was replaced has missed steps, and may not know it. A write proves that this
-/// one has missed none, so a state is written even where it stays the same. Only a leader that asks
-/// for partitions which are added already is answered without one.
+/// A replaced coordinator may have missed steps without knowing it. A committed write proves that
+/// this one has missed none, so even an unchanged state is written. The only exception is a
+/// leader's request for partitions that are already added.
 type Taken = Result<(Option<Transaction>, TransactionResponse), Obstacle>;
 
 const FENCED: Obstacle = Obstacle::Refused(ErrorCode::ProducerFenced);
@@ -43,6 +43,7 @@ const UNKNOWN_PRODUCER: Obstacle = Obstacle::Refused(ErrorCode::InvalidProducerI
 const INVALID_STATE: Obstacle = Obstacle::Refused(ErrorCode::InvalidTxnState);
 
 impl Turn<'_> {
+    /// Decides on a step: returns the state to write and the response, or an obstacle.
     pub fn take(&mut self, step: &Step, connection: ConnectionId) -> Taken {
         match *step {
             Step::Init { timeout_ms, current } => self.init(timeout_ms.unwrap_or(NO_TIMEOUT), current),
@@ -52,7 +53,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Whether a step has an older epoch than the known one. No later state makes it right.
+    /// Tells whether a step has an older epoch than the known one, which no later state can make
+    /// valid.
     pub fn is_outdated(&self, step: &Step) -> bool {
         let producer = match step {
             Step::Init { current, .. } => *current,
@@ -125,7 +127,8 @@ impl Turn<'_> {
         Ok((Some(next), add.answer(self.id, |_| ErrorCode::None)))
     }
 
-    /// With KIP-890 the epoch names the transaction, so a repeated request is one epoch behind.
+    /// Handles EndTxn under KIP-890. Each transaction has its own epoch, so a retry is one epoch
+    /// behind.
     fn end(&mut self, producer: Producer, is_commit: bool) -> Taken {
         let known = self.transaction.ok_or(UNKNOWN_PRODUCER)?;
         let was_rotated = known.producer.epoch == 0
@@ -147,8 +150,8 @@ impl Turn<'_> {
         goes_on(self.prepare(known, is_commit, EPOCH_BUMP_VERSION)?)
     }
 
-    /// Before KIP-890 all transactions of a producer share an epoch. Only its connection tells a
-    /// late request of the last transaction from a request of this one.
+    /// Handles EndTxn from before KIP-890. All transactions of a producer share an epoch, so only
+    /// the connection tells a late request of the last transaction from one of the current.
     fn end_within_epoch(&mut self, producer: Producer, is_commit: bool, connection: ConnectionId) -> Taken {
         let known = self.transaction.ok_or(UNKNOWN_PRODUCER)?;
         check_owner(known, producer)?;
@@ -173,6 +176,7 @@ impl Turn<'_> {
         })
     }
 
+    /// Returns the transaction in PrepareCommit or PrepareAbort, with a bumped epoch under KIP-890.
     fn prepare(
         &mut self,
         known: &Transaction,
@@ -201,12 +205,14 @@ fn check_owner(known: &Transaction, producer: Producer) -> Result<(), Obstacle> 
     if producer.epoch == known.producer.epoch { Ok(()) } else { Err(FENCED) }
 }
 
+/// Writes `next`, and responds with the id and epoch that the producer uses from then on.
 fn goes_on(next: Transaction) -> Taken {
     let answer = TransactionResponse::Producer(Ok(next.next_producer()));
     Ok((Some(next), answer))
 }
 
-/// An EndTxn for a transaction that is not open succeeds if it asks for the outcome there is.
+/// Handles an EndTxn for a transaction that is not ongoing. It succeeds if it asks for the outcome
+/// that was already decided.
 fn repeated(known: &Transaction, is_commit: bool) -> Taken {
     if known.state.is_commit() == Some(is_commit) { goes_on(known.clone()) } else { Err(INVALID_STATE) }
 }

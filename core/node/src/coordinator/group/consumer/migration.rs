@@ -202,7 +202,7 @@ impl GroupCoordinator {
     }
 }
 
-/// The protocols of a classic member, in its order of preference.
+/// Returns the protocols of a classic member, in its order of preference.
 pub(super) fn protocols(member: &Member) -> &[ClassicProtocol] {
     member.metadata.classic.as_ref().map_or(&[], |classic| &classic.supported_protocols)
 }

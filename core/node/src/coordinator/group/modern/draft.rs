@@ -305,7 +305,8 @@ impl Draft {
         })
     }
 
-    /// Whether new targets are needed, and `assignment.interval.ms` has passed since the last.
+    /// Tells whether new targets are needed, and `assignment.interval.ms` has passed since the
+    /// last.
     pub fn is_assignment_due(&self) -> bool {
         let last = self.group.target_epoch.timestamp;
         // A timestamp in the future is of another clock, and delays nothing.

@@ -58,7 +58,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// Whether the record has no value.
+    /// Tells whether the record has no value.
     pub fn is_tombstone(&self) -> bool {
         matches!(
             self,
@@ -173,7 +173,7 @@ impl ModernGroup {
         }
     }
 
-    /// Whether the group has changed since its targets were computed.
+    /// Tells whether the group has changed since its targets were computed.
     pub fn needs_targets(&self) -> bool {
         self.epoch.number > self.target_epoch.number
     }
@@ -184,23 +184,23 @@ impl ModernGroup {
         self.targets.get(member_id).map_or(&NONE, |target| target)
     }
 
-    /// The id of the member that has this `group.instance.id`.
+    /// Returns the id of the member that has this `group.instance.id`.
     pub fn static_member(&self, instance_id: &Str) -> Option<&Str> {
         members_under(&self.index.instances, instance_id.clone()).next()
     }
 
-    /// The ids of the members that may be working on `unit`.
+    /// Returns the ids of the members that may be working on `unit`.
     pub fn holders(&self, unit: Unit) -> impl Iterator<Item = &Str> {
         members_under(&self.index.holders, unit)
     }
 
-    /// The topics that one member subscribes to, by name or by regular expression.
+    /// Returns the topics that one member subscribes to, by name or by regular expression.
     pub fn topics_of<'a>(&'a self, member: &'a MemberMetadata) -> impl Iterator<Item = &'a Str> {
         let matched = self.regexes.get(&member.regex).into_iter().flat_map(|matches| &matches.topics);
         member.topics.iter().chain(matched)
     }
 
-    /// The topics that any member reads.
+    /// Returns the topics that any member reads.
     pub fn subscribed_topics(&self) -> BTreeSet<&Str> {
         if self.members.is_empty() {
             return BTreeSet::new();
@@ -220,7 +220,7 @@ impl ModernGroup {
         self.index.endpoints_digest
     }
 
-    /// The records that end the group, in an order that Apache Kafka's replay accepts.
+    /// Returns the records that end the group, in an order that Apache Kafka's replay accepts.
     pub(crate) fn tombstones(&self, id: &Str) -> Vec<GroupRecord> {
         let record = |change| GroupRecord::Modern { group: id.clone(), kind: self.kind, change };
         let of_members = self.members.keys().flat_map(member_tombstones);
@@ -293,7 +293,7 @@ impl Index {
     }
 }
 
-/// The records that remove a member, in the order that Apache Kafka's replay insists on.
+/// Returns the tombstones of a member, in the order that Apache Kafka's replay requires.
 pub(super) fn member_tombstones(id: &Str) -> [Change; 3] {
     [Change::Current(id.clone(), None), Change::Target(id.clone(), None), Change::Member(id.clone(), None)]
 }

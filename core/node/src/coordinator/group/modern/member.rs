@@ -65,12 +65,12 @@ impl Unit {
 }
 
 impl Source {
-    /// The units with these indexes.
+    /// Returns the units with these indexes.
     pub fn units(self, partitions: &[i32]) -> impl Iterator<Item = Unit> {
         partitions.iter().map(move |partition| self.unit(*partition))
     }
 
-    /// The unit with this index.
+    /// Returns the unit with this index.
     pub fn unit(&self, partition: i32) -> Unit {
         Unit { source: self.clone(), partition }
     }
@@ -121,7 +121,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// Whether it speaks JoinGroup and SyncGroup, in a consumer group.
+    /// Tells whether it speaks JoinGroup and SyncGroup, in a consumer group.
     pub fn is_classic(&self) -> bool {
         self.metadata.classic.is_some()
     }
@@ -196,7 +196,7 @@ pub struct CurrentAssignment {
 }
 
 impl CurrentAssignment {
-    /// All units that the member may still be working on.
+    /// Returns all units that the member may still be working on.
     pub fn held(&self) -> impl Iterator<Item = &Unit> {
         self.assigned.keys().chain(self.revoking.keys())
     }

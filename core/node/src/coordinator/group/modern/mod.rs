@@ -31,7 +31,7 @@ pub use member::{
     STATIC_LEAVE_EPOCH, Source, Unit, Units, by_subtopology, by_topic,
 };
 
-/// A hash that is the same in every build and on every target, so that it may be stored.
+/// Returns a hash that is the same in every build and on every target, so that it may be stored.
 pub(super) fn digest(parts: impl IntoIterator<Item = impl AsRef<[u8]>>) -> i64 {
     use std::hash::Hasher as _;
     let mut hasher = siphasher::sip::SipHasher13::new();

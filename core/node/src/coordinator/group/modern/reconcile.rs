@@ -125,7 +125,7 @@ impl Draft {
         CurrentAssignment { epoch, previous_epoch, state, assigned, revoking: BTreeMap::new() }
     }
 
-    /// Whether another member has to give up something before this one may have `unit`.
+    /// Tells whether another member has to give up something before this one may have `unit`.
     pub fn is_taken(&self, unit: &Unit, member_id: &Str, member: &Member) -> bool {
         if self.group.kind == GroupKind::Share || self.planted.is(Mutation::AssignedBeforeRevoked) {
             return false;

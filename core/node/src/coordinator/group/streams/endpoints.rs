@@ -11,7 +11,7 @@ use crate::coordinator::group::modern::{Member, ModernGroup, Role, Source, by_su
 use crate::metadata::MetadataImage;
 use crate::request::repeats::drop_repeats;
 
-/// One entry for each member that has an endpoint.
+/// Returns the active and standby partitions of each member that has an endpoint.
 pub(super) fn partitions(group: &ModernGroup, image: &MetadataImage) -> Vec<EndpointToPartitions> {
     let read = by_id(&group.topology).into_iter().map(|(id, subtopology)| {
         let mut names: Vec<&Str> = inputs(subtopology).collect();
@@ -39,7 +39,7 @@ pub(super) fn partitions(group: &ModernGroup, image: &MetadataImage) -> Vec<Endp
     entries.collect()
 }
 
-/// One member's part of [`ModernGroup::endpoints_digest`]; never negative.
+/// Returns one member's part of [`ModernGroup::endpoints_digest`]; never negative.
 pub fn endpoint_digest(member_id: &Str, member: &Member) -> i32 {
     let Some((host, port)) = &member.metadata.endpoint else { return 0 };
     let tasks = member.current.assigned.keys().filter_map(|unit| match &unit.source {

@@ -29,7 +29,7 @@ impl Draft {
     }
 }
 
-/// The topics that the tasks of a subtopology read.
+/// Returns the topics that the tasks of a subtopology read.
 pub fn inputs(subtopology: &Subtopology) -> impl Iterator<Item = &Str> {
     subtopology
         .source_topics

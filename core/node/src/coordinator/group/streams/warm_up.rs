@@ -62,7 +62,7 @@ impl Draft {
         }
     }
 
-    /// Whether a task of the member is warm, so that the targets have to be computed again.
+    /// Tells whether a task of the member is warm, so that the targets have to be computed again.
     pub(super) fn has_warmed_up(&self, member_id: &Str) -> bool {
         let is_warm = |task| self.notes.reports.is_behind(&self.group, member_id, task, None) == Some(false);
         !self.group.needs_targets() && tasks(self.group.target(member_id), Role::Warmup).any(is_warm)
@@ -70,7 +70,7 @@ impl Draft {
 }
 
 impl Reports {
-    /// A member's offsets and end offsets.
+    /// Returns a member's offsets and end offsets.
     pub(crate) fn of(&self, member_id: &Str) -> Option<[&BTreeMap<(Str, i32), i64>; 2]> {
         self.0.get(member_id).map(|report| [&report.offsets, &report.ends])
     }
