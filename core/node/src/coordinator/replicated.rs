@@ -12,33 +12,33 @@ pub struct Replicated<S> {
 }
 
 impl<S: Clone> Replicated<S> {
-    /// A state that is committed as it stands.
+    /// Wraps a state that is fully committed.
     pub fn new(state: S) -> Self {
         Self { committed: state.clone(), pending: VecDeque::new(), tip: state }
     }
 
-    /// Every record up to the high watermark.
+    /// Returns the state up to the high watermark.
     pub fn committed(&self) -> &S {
         &self.committed
     }
 
-    /// Every appended record.
+    /// Returns the state with every appended record.
     pub fn tip(&self) -> &S {
         &self.tip
     }
 
-    /// The tip, to be changed by replay; call [`Replicated::appended`] after the last record of the
-    /// write.
+    /// Returns the tip, to be changed by replay; call [`Replicated::appended`] after the last
+    /// record of the write.
     pub fn tip_mut(&mut self) -> &mut S {
         &mut self.tip
     }
 
-    /// A write ended at `last_offset`.
+    /// Saves the tip as the state after the write that ended at `last_offset`.
     pub fn appended(&mut self, last_offset: i64) {
         self.pending.push_back((last_offset, self.tip.clone()));
     }
 
-    /// Everything below `high_watermark` is committed.
+    /// Commits every write that ended below `high_watermark`.
     pub fn committed_up_to(&mut self, high_watermark: i64) {
         while self.pending.front().is_some_and(|(offset, _)| *offset < high_watermark) {
             if let Some((_, state)) = self.pending.pop_front() {
@@ -47,12 +47,12 @@ impl<S: Clone> Replicated<S> {
         }
     }
 
-    /// The offset of the last write that is not committed.
+    /// Returns the offset of the last write that is not committed.
     pub fn last_pending(&self) -> Option<i64> {
         self.pending.back().map(|(offset, _)| *offset)
     }
 
-    /// Whether the write that ended at `last_offset` is committed.
+    /// Tells whether the write that ended at `last_offset` is committed.
     pub fn is_committed(&self, last_offset: i64) -> bool {
         self.pending.front().is_none_or(|(offset, _)| *offset > last_offset)
     }

@@ -51,8 +51,8 @@ impl ShareRecord {
         Self { key, value: Some(value.into()) }
     }
 
-    /// The share-partition after this record at `offset`. An update whose snapshot was pruned says
-    /// nothing: a newer snapshot or a deletion follows it.
+    /// Returns the share-partition after this record at `offset`. Returns `None` for a deletion,
+    /// and for an update whose snapshot was pruned: a newer snapshot or a deletion follows that.
     pub(super) fn applied(&self, before: Option<&Stored>, offset: i64) -> Option<Stored> {
         Some(match self.value.as_ref()? {
             ShareValue::ShareSnapshot(value) => Stored {
@@ -92,7 +92,7 @@ impl ShareRecord {
         Ok(Self { key, value: value.map(|(value, _)| value) })
     }
 
-    /// Key and value as Apache Kafka 4.3 writes them.
+    /// Encodes key and value as Apache Kafka 4.3 writes them.
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         let ShareKey { partition: TopicIdPartition { topic_id, partition }, group: group_id } =
             self.key.clone();
