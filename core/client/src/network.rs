@@ -1,5 +1,5 @@
-//! Links to nodes: API versions first, then requests and their answers in order. Clients and nodes
-//! speak through one of these.
+//! Links to nodes: API versions first, then requests and their responses in order. Both clients and
+//! nodes connect through a [`Network`].
 
 use std::collections::VecDeque;
 
@@ -12,14 +12,14 @@ use ottla_protocol::{
     ResponseHeader, Str, encode_request,
 };
 
-/// Requests of one link whose answers are outstanding; more wait.
+/// The most requests in flight on one link by default. Further requests wait.
 pub const IN_FLIGHT_MAX: usize = 5;
 /// How long a link may take to open, in ms (`socket.connection.setup.timeout.ms`).
 const SETUP_TIMEOUT_MS: i64 = 10_000;
 /// The version at which API versions are first asked for (KIP-511); a broker that does not know it
 /// says which it does.
 const API_VERSIONS_VERSION: i16 = 4;
-/// Who is speaking: the first thing that is said on a link (KIP-511).
+/// Returns the ApiVersions request that opens every link and names this software (KIP-511).
 pub fn introduction() -> ApiVersionsRequest {
     ApiVersionsRequest {
         client_software_name: "ottla".into(),
@@ -40,7 +40,6 @@ pub struct RequestId(pub u64);
 pub struct Target {
     /// Name or address.
     pub host: Str,
-    /// Port.
     pub port: u16,
 }
 
@@ -52,7 +51,7 @@ impl Target {
         Some(Self { host: host.into(), port: port.parse().ok()? }).filter(|_| !host.is_empty())
     }
 
-    /// Reads `bootstrap.servers`. The error is a sentence.
+    /// Parses `bootstrap.servers`. The error is a message for the user.
     pub fn parse_list(list: &str) -> Result<Vec<Self>, String> {
         let addresses = list.split(',').map(str::trim).filter(|address| !address.is_empty());
         let targets = addresses.map(|address| {
@@ -67,15 +66,15 @@ impl Target {
     }
 }
 
-/// Which of the links to a broker: a request of the group does not queue behind a fetch that waits
-/// for records.
+/// Selects one of the links to a broker, so that a group's request does not queue behind a fetch
+/// that waits for records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
-    /// What most requests use.
+    /// The lane of most requests.
     Data,
-    /// What a group's members use for their coordinator.
+    /// A group member's requests to its coordinator.
     Coordination,
-    /// What a leader that leaves passes on to the next.
+    /// Requests that a departing leader forwards to its successor.
     PassedOn,
     /// Requests to a transaction coordinator.
     Transactions,
@@ -85,21 +84,21 @@ pub enum Lane {
     ShareState,
 }
 
-/// What the shell does.
+/// A socket operation that the shell carries out for a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LinkEffect {
     /// Open a connection; [`LinkEvent::Opened`] or [`LinkEvent::Closed`] follows.
     Open { link: LinkId, target: Target },
     /// Send a frame, length prefix included.
     Send { link: LinkId, frame: Bytes },
-    /// Close it; nothing follows.
+    /// Close the connection. No event follows.
     Close { link: LinkId },
 }
 
-/// What the shell says.
+/// A socket event that the shell reports to a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LinkEvent {
-    /// The connection stands.
+    /// The connection is established.
     Opened(LinkId),
     /// A whole frame came, without its length prefix.
     Received(LinkId, Bytes),
@@ -107,16 +106,16 @@ pub enum LinkEvent {
     Closed(LinkId, String),
 }
 
-/// Why there is no answer.
+/// The reason why a request got no usable response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// The link went, or never came.
+    /// The link was closed, or could not be opened.
     Disconnected(String),
     /// `request.timeout.ms` passed.
     TimedOut,
     /// The broker speaks no version that this client can use.
     UnsupportedVersion { api: ApiKey },
-    /// The answer cannot be read.
+    /// The response could not be decoded, or the request not encoded.
     Malformed(String),
 }
 
@@ -132,32 +131,36 @@ impl std::fmt::Display for Failure {
     }
 }
 
-/// How far a link came.
+/// How far the attempt to connect got.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
-    /// No connection stood, for whatever reason: a name without an address, no route, no room for
-    /// another socket.
+    /// No connection was made, for a reason such as an unresolved name, no route or no free socket.
     Nowhere,
-    /// The system at the other end refused: no process listens there.
+    /// The remote host refused the connection: no process listens there.
     Refused,
-    /// The connection stood.
+    /// The connection was established.
     Accepted,
 }
 
-/// The answer to a request.
+/// The outcome of a request: its response or a failure.
 #[derive(Clone, Debug)]
 pub struct Reply {
-    /// Which request.
+    /// The request that this reply belongs to.
     pub id: RequestId,
-    /// The version it was sent at; the highest tried when it was not sent.
+    /// The request's API version, or the highest allowed one if it was never sent.
     pub version: i16,
     /// The body of the response, undecoded.
     pub body: Result<Bytes, Failure>,
-    /// How far the link came that it was to go by.
+    /// How far the request's link got in connecting.
     pub reach: Reach,
 }
 
-/// All links of one client.
+/// All links of one client, without IO.
+///
+/// Send requests, pass socket events to [`Network::handle`], and call [`Network::tick`] at
+/// [`Network::deadline`]. After each call, carry out [`Network::take_effects`] and read
+/// [`Network::take_replies`]. Every request gets one [`Reply`], unless [`Network::close`] comes
+/// first. Nothing is retried.
 #[derive(Clone, Debug)]
 pub struct Network {
     client_id: Str,
@@ -230,7 +233,7 @@ impl Reply {
 }
 
 impl Network {
-    /// A client without links.
+    /// Creates a network without links.
     pub fn new(client_id: impl Into<Str>) -> Self {
         Self {
             client_id: client_id.into(),
@@ -262,8 +265,7 @@ impl Network {
         self.send_on(now, (target, Lane::Data), versions, request, timeout_ms, true)
     }
 
-    /// As [`Network::send`], on one of the links, of a request whose body `encode` makes at the
-    /// version that is chosen.
+    /// Sends a request on the given lane. `encode` makes its body at the negotiated version.
     pub fn send_encoded(
         &mut self,
         now: Instant,
@@ -304,8 +306,8 @@ impl Network {
         })
     }
 
-    /// As [`Network::send`], on one of the links; without a response (Produce with acks=0) the
-    /// reply is an empty body once it was sent.
+    /// Sends a request on the given lane. If no response is expected (Produce with acks=0), the
+    /// reply is an empty body once the request was sent.
     pub fn send_on<R: Request + Send + Sync + 'static>(
         &mut self,
         now: Instant,
@@ -354,7 +356,7 @@ impl Network {
         self.link_to(now, target, lane);
     }
 
-    /// Whether a request would leave at once; `None` without a link.
+    /// Tells whether a link has negotiated its versions. Returns `None` if there is no link.
     pub fn is_ready(&self, target: &Target, lane: Lane) -> Option<bool> {
         let link = self.by_target.get(&(target.clone(), lane))?;
         Some(self.links.get(link).is_some_and(|link| matches!(link.phase, Phase::Ready(_))))
@@ -384,7 +386,7 @@ impl Network {
         link
     }
 
-    /// Takes what the shell says.
+    /// Handles a socket event from the shell.
     pub fn handle(&mut self, event: LinkEvent) {
         match event {
             LinkEvent::Opened(link) => self.ask_versions(link, API_VERSIONS_VERSION),
@@ -393,7 +395,7 @@ impl Network {
         }
     }
 
-    /// The system where a link was to lead refuses it; [`LinkEvent::Closed`] follows.
+    /// Notes that the remote host refused a link's connection. [`LinkEvent::Closed`] follows.
     pub fn refused(&mut self, link: LinkId) {
         if let Some(link) = self.links.get_mut(&link) {
             link.reach = Reach::Refused;
@@ -460,7 +462,7 @@ impl Network {
         }
     }
 
-    /// Sends what may be sent now.
+    /// Sends a ready link's waiting requests, up to the limit of requests in flight.
     fn pump(&mut self, id: LinkId) {
         let client_id = self.client_id.clone();
         let Some(link) = self.links.get_mut(&id) else { return };
@@ -500,7 +502,7 @@ impl Network {
         }
     }
 
-    /// A link is gone: everything on it fails.
+    /// Closes a link and fails all its requests.
     fn lost(&mut self, id: LinkId, failure: &Failure) {
         let Some(link) = self.links.remove(&id) else { return };
         self.by_target.remove(&(link.target, link.lane));
@@ -520,7 +522,7 @@ impl Network {
         }
     }
 
-    /// Fails what took too long.
+    /// Closes the links whose setup or requests have timed out, and fails their requests.
     pub fn tick(&mut self, now: Instant) {
         let late = |link: &Link| {
             let opening = !matches!(link.phase, Phase::Ready(_)) && link.opened_by <= now;
@@ -532,7 +534,7 @@ impl Network {
         }
     }
 
-    /// When [`Network::tick`] has something to do.
+    /// Returns the time at which [`Network::tick`] is due.
     pub fn deadline(&self) -> Option<Instant> {
         self.links
             .values()
@@ -544,7 +546,7 @@ impl Network {
             .min()
     }
 
-    /// Closes every link; nothing is answered any more.
+    /// Closes every link. Pending requests get no reply.
     pub fn close(&mut self) {
         for (link, _) in std::mem::take(&mut self.links) {
             self.effects.push(LinkEffect::Close { link });
@@ -552,17 +554,17 @@ impl Network {
         self.by_target.clear();
     }
 
-    /// Whether there are effects or replies to take.
+    /// Tells whether there are effects or replies to take.
     pub fn has_output(&self) -> bool {
         !self.effects.is_empty() || !self.replies.is_empty()
     }
 
-    /// What the shell is to do, in order.
+    /// Takes the effects for the shell to carry out, in order.
     pub fn take_effects(&mut self) -> Vec<LinkEffect> {
         std::mem::take(&mut self.effects)
     }
 
-    /// The answers that came.
+    /// Takes the replies that have arrived since the last call.
     pub fn take_replies(&mut self) -> Vec<Reply> {
         std::mem::take(&mut self.replies)
     }

@@ -1,4 +1,4 @@
-//! Partitions that come and go as the caller says, for callers with a group protocol of their own.
+//! Manual assignment and seeking, also for callers with a group protocol of their own.
 
 use ottla_base::time::Instant;
 
@@ -41,8 +41,8 @@ impl Consumer {
         self.want_assigned_topics(now);
     }
 
-    /// Reads on from another place, and drops the buffered records. False if the partition is not
-    /// assigned.
+    /// Moves a partition's position and drops its buffered records. Returns false if the partition
+    /// is not assigned.
     pub fn seek_to(&mut self, partition: &TopicPartition, offset: Offset) -> bool {
         self.drop_complaints(partition);
         let look_up = match offset {
@@ -78,7 +78,7 @@ impl Consumer {
         self.resume_partition(now, partition, from, -1);
     }
 
-    /// The same from an offset that was committed with a leader epoch.
+    /// Reads a partition from an offset that was committed with a leader epoch.
     pub fn resume_partition(
         &mut self,
         now: Instant,
@@ -108,7 +108,8 @@ impl Consumer {
         self.drop_complaints(partition);
     }
 
-    /// The offsets between the position and the readable end, as of the last fetch.
+    /// Returns the number of offsets between the position and the readable end, as of the last
+    /// fetch, or `None` while either is unknown.
     pub fn lag(&self, partition: &TopicPartition) -> Option<i64> {
         let position = self.positions.get(partition)?;
         Some(position.readable_end?.saturating_sub(position.consumed?).max(0))

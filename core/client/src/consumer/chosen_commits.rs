@@ -23,18 +23,18 @@ pub struct CommittedOffset {
 }
 
 impl CommittedOffset {
-    /// Without a leader epoch and metadata.
+    /// Creates an offset without a leader epoch or metadata.
     pub fn new(offset: i64) -> Self {
         Self { offset, leader_epoch: -1, metadata: Str::default() }
     }
 
-    /// With it the next reader notices if the log was truncated below the offset.
+    /// Sets the leader epoch, by which the next reader detects truncation below the offset.
     #[must_use]
     pub fn with_leader_epoch(self, leader_epoch: i32) -> Self {
         Self { leader_epoch, ..self }
     }
 
-    /// The broker refuses more than its `offset.metadata.max.bytes`.
+    /// Sets the metadata. The broker refuses more than its `offset.metadata.max.bytes`.
     #[must_use]
     pub fn with_metadata(self, metadata: impl Into<Str>) -> Self {
         Self { metadata: metadata.into(), ..self }
@@ -48,7 +48,7 @@ pub struct CommitId(u64);
 #[derive(Clone, Debug, Default)]
 pub(super) struct ChosenCommits {
     waiting: VecDeque<ChosenCommit>,
-    /// The request of the first one.
+    /// The request in flight for the first waiting commit.
     request: Option<RequestId>,
     not_before: Option<Instant>,
     next_id: u64,
@@ -59,7 +59,7 @@ pub(super) struct ChosenCommits {
 struct ChosenCommit {
     id: CommitId,
     offsets: Vec<BoundOffset>,
-    /// Partitions that have gone to another member are left out, and do not fail it.
+    /// Whether revoked partitions are left out, instead of failing the commit.
     skips_revoked: bool,
     give_up: Instant,
 }
@@ -118,12 +118,14 @@ impl Consumer {
         self.chosen_commits.push(self.bind(offsets), false, give_up)
     }
 
-    /// The same with the positions as they are now, of the partitions that it still has then.
+    /// Commits the current positions, with retries until `give_up`. Partitions that are revoked
+    /// before the commit is sent are left out.
     pub fn commit_positions(&mut self, give_up: Instant) -> CommitId {
         self.chosen_commits.push(self.bind(self.positions()), true, give_up)
     }
 
-    /// The commits that have ended since the last call. `RequestTimedOut` means that time is up.
+    /// Takes the outcomes of the commits that have finished since the last call. `RequestTimedOut`
+    /// means that `give_up` has passed.
     pub fn take_commit_outcomes(&mut self) -> Vec<(CommitId, Result<(), ErrorCode>)> {
         std::mem::take(&mut self.chosen_commits.outcomes)
     }

@@ -27,13 +27,14 @@ struct Shares {
     served: Vec<TopicPartition>,
     /// The partitions that got only the beginning of a batch.
     cut_off: Vec<TopicPartition>,
-    /// A partition has records, and got none.
+    /// Whether a partition that has records got none.
     has_starved: bool,
     bytes: usize,
 }
 
 impl Consumer {
-    /// One fetch to each broker that leads something this consumer can go on with.
+    /// Sends a fetch to each leader of a fetchable partition, unless one is already in flight to
+    /// it.
     pub(super) fn fetch(&mut self, now: Instant) {
         self.is_buffer_full = !self.make_room();
         if self.is_buffer_full || self.has_gaps() {
@@ -65,7 +66,8 @@ impl Consumer {
         }
     }
 
-    /// Whether the buffer takes another fetch. Withheld records give way to partitions in use.
+    /// Tells whether the buffer has room for another fetch. Drops withheld records if that makes
+    /// room for the partitions in use.
     fn make_room(&mut self) -> bool {
         let bytes_max = usize::try_from(self.config.fetch_max_bytes).unwrap_or(0).max(1);
         let has_room = |positions: &mut dyn Iterator<Item = &Position>| {
@@ -174,8 +176,9 @@ impl Consumer {
         self.take_turns(now, &shares);
     }
 
-    /// A broker fills a response in the order of the request, and lets only its first batch exceed
-    /// the limits (KIP-74). So the partitions that a full response has served go to the end.
+    /// Moves the partitions that a full response has served to the end of the fetch order. A broker
+    /// fills a response in the request's order, and lets only its first batch exceed the limits
+    /// (KIP-74).
     fn take_turns(&mut self, now: Instant, shares: &Shares) {
         let room = self.config.fetch_max_bytes.saturating_sub(self.config.max_partition_fetch_bytes);
         if shares.has_starved || shares.bytes > usize::try_from(room).unwrap_or(0) {
@@ -249,9 +252,9 @@ impl Consumer {
 /// The aborted transactions of one partition of a response.
 #[derive(Debug)]
 struct AbortedTransactions {
-    /// First offset and producer id of those that have not begun yet.
+    /// The first offset and producer id of each aborted transaction not yet reached.
     ahead: VecDeque<(i64, i64)>,
-    /// The producers of those that have begun.
+    /// The producer ids whose aborted transaction is open at the current offset.
     open: SmallSet<i64>,
 }
 

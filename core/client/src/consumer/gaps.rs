@@ -32,7 +32,7 @@ impl Consumer {
         self.gaps.get_or_insert_default();
     }
 
-    /// Nothing is fetched until a gap is taken, so all records polled so far lie before it.
+    /// Takes the gaps found. Fetching pauses until then, so all records polled so far precede them.
     #[doc(hidden)]
     pub fn take_gaps(&mut self) -> Vec<Gap> {
         self.needs_tick |= self.has_gaps();
@@ -43,13 +43,14 @@ impl Consumer {
         self.gaps.as_ref().is_some_and(|gaps| !gaps.is_empty())
     }
 
-    /// The id that a position is bound to. It is zero if the brokers are older than topic ids.
+    /// Returns the topic id that a position is bound to. It is zero if the brokers predate topic
+    /// ids.
     #[doc(hidden)]
     pub fn topic_id(&self, partition: &TopicPartition) -> Option<Uuid> {
         self.positions.get(partition)?.topic_id
     }
 
-    /// Whether a position belongs to a deleted topic, whose successor would get its commit.
+    /// Tells whether a position belongs to a deleted topic, whose successor would get its commit.
     pub(super) fn is_of_deleted_topic(&self, partition: &TopicPartition, position: &Position) -> bool {
         self.session.cluster().topics.get(&partition.0).is_some_and(|topic| position.is_replaced_by(topic.id))
     }

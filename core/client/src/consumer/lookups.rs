@@ -32,7 +32,7 @@ impl Consumer {
         position.and_then(|position| position.awaited.take_if(|id| *id == reply.id)).is_some()
     }
 
-    /// Asks the group where the partitions stand that are new here.
+    /// Fetches the group's committed offsets for the partitions that have no position yet.
     pub(super) fn find_committed(&mut self, now: Instant) {
         let Some(membership) = &self.membership else { return };
         let Some(target) = membership.coordinator().cloned() else { return };

@@ -40,7 +40,7 @@ impl Consumer {
         }
     }
 
-    /// The oldest change that the caller has not had. Take all of them before polling.
+    /// Takes the oldest unreported change of the assignment. Take all of them before polling.
     pub fn take_rebalance(&mut self) -> Option<Rebalance> {
         self.rebalances.as_mut()?.news.pop_front()
     }
@@ -131,7 +131,7 @@ impl Consumer {
         }
     }
 
-    /// The member is about to tell the group that it has given these partitions up.
+    /// Drops the revoked partitions, just before the member tells the group that it gave them up.
     pub(super) fn drop_revoked(&mut self) {
         let revoked = self.drop_positions(|_, position| position.is_revoking);
         if self.awaits_revocation() {

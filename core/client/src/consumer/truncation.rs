@@ -13,13 +13,14 @@ use super::{Asked, Consumer, TopicPartition};
 use crate::network::{Failure, Reply};
 use crate::session::Destination;
 
-/// From version 3 on clients may ask.
+/// The versions of OffsetForLeaderEpoch in use. Clients may send it from version 3 on.
 const VERSIONS: (i16, i16) = (3, 4);
-/// Metadata that stays older than a commit for this long is of a topic that was created again.
+/// How long the metadata's leader epoch may stay below a commit's, in ms. After that the topic is
+/// assumed to have been recreated.
 const DOUBT_MAX_MS: i64 = 120_000;
 
 impl Consumer {
-    /// Asks the leaders that are new where their logs end for the epochs of the positions.
+    /// Asks each new partition leader for the end offset of the epoch that was last consumed.
     pub(super) fn validate_positions(&mut self, now: Instant) {
         let mut by_leader: SmallMap<i32, Vec<(TopicPartition, i32)>> = SmallMap::new();
         let mut is_outdated = false;

@@ -32,7 +32,7 @@ pub struct Acl {
     pub id: Id,
 }
 
-/// The list of a znode. Neighbours with the same share it.
+/// The ACL of a znode. A child shares its parent's list if they are equal.
 pub type Acls = Arc<[Acl]>;
 
 impl Id {
@@ -48,7 +48,7 @@ impl Id {
         writer.string(&self.scheme).string(&self.id);
     }
 
-    /// What whoAmI calls it.
+    /// Returns the user name that whoAmI reports.
     pub fn user(&self) -> &str {
         match self.scheme.as_str() {
             "digest" => self.id.split(':').next().unwrap_or_default(),
@@ -60,7 +60,7 @@ impl Id {
         self.scheme == "world" && self.id == "anyone"
     }
 
-    /// Whether an ACL can name it.
+    /// Tells whether an ACL may name this identity.
     fn is_valid(&self) -> bool {
         match self.scheme.as_str() {
             "world" => self.id == "anyone",
@@ -70,7 +70,7 @@ impl Id {
         }
     }
 
-    /// Whether this entry of an ACL means that client.
+    /// Tells whether this identity, from an ACL, matches a client's.
     fn means(&self, client: &Self) -> bool {
         self.scheme == client.scheme
             && match self.scheme.as_str() {
@@ -85,9 +85,9 @@ impl Acl {
         Ok(Self { perms: reader.int()?, id: Id::read(reader)? })
     }
 
-    /// The list of a client. Its strings may be null, as kazoo writes the empty id of `auth`.
-    /// Apache ZooKeeper falls over null where it needs the id, and where it compares an entry with
-    /// one before it.
+    /// Reads the ACL in a client's request. Strings may be null, as kazoo writes the empty id of
+    /// `auth`. Like Apache ZooKeeper, this fails on null where the id is needed, and where an entry
+    /// is compared with an earlier one.
     pub fn read_asked(reader: &mut Reader<'_>) -> Result<Vec<Self>, Malformed> {
         let mut asked: Vec<Self> = Vec::new();
         reader.vector(|reader| {
@@ -110,22 +110,22 @@ impl Acl {
     }
 }
 
-/// Everybody may do everything.
+/// Returns the ACL that gives everyone all permissions.
 pub fn open() -> Acls {
     Arc::new([Acl { perms: ALL, id: Id::new("world", "anyone") }])
 }
 
-/// Whether a list leaves every permission to everybody.
+/// Tells whether an ACL gives everyone all permissions.
 pub fn is_open(acls: &[Acl]) -> bool {
     acls.iter().any(|acl| acl.perms & ALL == ALL && acl.id.is_anyone())
 }
 
-/// Everybody may read.
+/// Returns the ACL that lets everyone read.
 pub fn read_only() -> Acls {
     Arc::new([Acl { perms: READ, id: Id::new("world", "anyone") }])
 }
 
-/// Whether a client that is known by `ids` may do one of `perms`.
+/// Checks that a client with the identities `ids` has at least one of `perms`.
 pub fn check(acls: &[Acl], perms: i32, ids: &[Id]) -> Result<(), Code> {
     let allows = |acl: &Acl| {
         acl.perms & perms != 0 && (acl.id.is_anyone() || ids.iter().any(|client| acl.id.means(client)))
@@ -133,7 +133,8 @@ pub fn check(acls: &[Acl], perms: i32, ids: &[Id]) -> Result<(), Code> {
     if acls.is_empty() || acls.iter().any(allows) { Ok(()) } else { Err(Code::NoAuth) }
 }
 
-/// The list that a client asks for: without repetitions, and with itself in place of `auth`.
+/// Validates a requested ACL, drops duplicates, and replaces `auth` by the client's digest
+/// identities.
 pub fn resolve(asked: &[Acl], ids: &[Id]) -> Result<Acls, Code> {
     let mut resolved: Vec<Acl> = Vec::new();
     for (at, acl) in asked.iter().enumerate() {
@@ -156,7 +157,7 @@ pub fn resolve(asked: &[Acl], ids: &[Id]) -> Result<Acls, Code> {
     if resolved.is_empty() { Err(Code::InvalidAcl) } else { Ok(resolved.into()) }
 }
 
-/// As whom a client is known that says `auth`, which may be null, by `scheme`.
+/// Returns the identity that a client gains by sending `auth`, which may be null, for `scheme`.
 pub fn authenticate(scheme: &str, auth: Option<&[u8]>, host: &str) -> Result<Id, Code> {
     match scheme {
         "digest" => {
@@ -182,7 +183,7 @@ pub fn masked(acls: &[Acl]) -> Vec<Acl> {
     acls.iter().map(mask).collect()
 }
 
-/// `address` or `address/bits`
+/// Parses `address` or `address/bits` into the address, its width in bits and the prefix length.
 fn network(text: &str) -> Option<(u128, u32, u32)> {
     let (address, bits) = text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
     let (number, width) = number(address)?;
@@ -206,12 +207,12 @@ fn is_in_network(address: &str, text: &str) -> bool {
     width == its_width && differing.checked_shr(width.saturating_sub(bits)).unwrap_or(0) == 0
 }
 
-/// Bytes as text (RFC 4648).
+/// Encodes bytes as base64 (RFC 4648).
 pub fn base64(bytes: &[u8]) -> String {
     BASE64_STANDARD.encode(bytes)
 }
 
-/// The bytes of such a text; `None` if it is none.
+/// Decodes base64, with or without padding. Returns `None` if the text is invalid.
 pub fn from_base64(text: &str) -> Option<Vec<u8>> {
     let lenient =
         GeneralPurpose::new(&base64::alphabet::STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));

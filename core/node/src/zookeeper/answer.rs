@@ -18,7 +18,7 @@ const NOTIFICATION: i32 = -1;
 /// `KeeperState.SyncConnected`
 const SYNC_CONNECTED: i32 = 3;
 
-/// The header of a reply, and what follows it.
+/// Encodes a reply: the header, then the body unless it is an error.
 pub fn reply(xid: i32, zxid: i64, body: Result<Writer, i32>) -> Bytes {
     let mut frame = Writer::default();
     let (error, body) = match body {
@@ -31,7 +31,8 @@ pub fn reply(xid: i32, zxid: i64, body: Result<Writer, i32>) -> Bytes {
     frame.into()
 }
 
-/// The answer to the first frame. Without a session the client is to begin a new one.
+/// Encodes a ConnectResponse from a session's id, timeout and password. `None` tells the client
+/// that its session has expired.
 pub fn connected(session: Option<(i64, i32, [u8; PASSWORD_BYTES])>, knows_read_only: bool) -> Bytes {
     let (id, timeout_ms, password) = session.unwrap_or_default();
     let mut frame = Writer::default();
@@ -42,14 +43,14 @@ pub fn connected(session: Option<(i64, i32, [u8; PASSWORD_BYTES])>, knows_read_o
     frame.into_bytes().into()
 }
 
-/// A watch has fired.
+/// Encodes a watch notification.
 pub fn event(zxid: i64, event: EventType, path: &str) -> Bytes {
     let mut body = Writer::default();
     body.int(event as i32).int(SYNC_CONNECTED).string(path);
     reply(NOTIFICATION, zxid, Ok(body))
 }
 
-/// What came of a write.
+/// Encodes the results of a write or a multi.
 pub fn written(done: &[Done], is_multi: bool) -> Writer {
     let mut body = Writer::default();
     for one in done {
@@ -83,7 +84,7 @@ pub fn written(done: &[Done], is_multi: bool) -> Writer {
     body
 }
 
-/// The header of one part of a multi.
+/// Writes the header of one part of a multi.
 fn part(body: &mut Writer, op: i32, is_last: bool, error: i32) {
     body.int(op).boolean(is_last).int(error);
 }
@@ -92,8 +93,8 @@ fn end(body: &mut Writer) {
     part(body, -1, true, -1);
 }
 
-/// Answers from what this server has, and remembers what the client wants to hear of. Events that
-/// it has missed come out first.
+/// Serves a read from this server's tree, and updates the client's watches. Events that a
+/// reconnecting client has missed go to `missed`, to be sent before the response.
 pub fn read(
     (connection, client): (ConnectionId, &Client),
     tree: &Tree,
@@ -191,7 +192,7 @@ pub fn read(
     Ok(body)
 }
 
-/// What a client that comes back goes on watching, or what has happened meanwhile.
+/// Returns the watch to restore for a reconnecting client, or as `Err` the event that it missed.
 fn resume(was: Rewatch, now: Option<Stat>, since: i64) -> Result<Kinds, EventType> {
     match (was, now) {
         (Rewatch::Data | Rewatch::Children, None) => Err(EventType::Deleted),

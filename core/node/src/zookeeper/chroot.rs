@@ -9,13 +9,13 @@ use super::request::{Body, Operation, Read, Request};
 use super::tree::Tree;
 use crate::config::zookeeper::CHROOT_MARK;
 
-/// The chroot that the cluster's first broker was given, if it was.
+/// Returns the chroot that the cluster's first broker was given, if any.
 pub fn of(tree: &Tree) -> Option<&str> {
     let data = tree.get(CHROOT_MARK)?.data.as_deref()?;
     std::str::from_utf8(data).ok().filter(|chroot| chroot.len() > 1 && chroot.starts_with('/'))
 }
 
-/// Takes the chroot off the paths of a request. Whether it was there.
+/// Strips the chroot from a request's paths. Returns whether any path had it.
 pub fn leave(chroot: &str, request: &mut Request) -> bool {
     match &mut request.body {
         Body::Write { operations, .. } => {
@@ -36,8 +36,7 @@ fn path_of(operation: &mut Operation) -> &mut String {
     }
 }
 
-/// Whether one of the answers is yes. All are asked for: `any` would leave the paths after the
-/// first.
+/// Tells whether any item is true. Unlike `any` it consumes all, so that every path is stripped.
 fn of_any(answers: impl Iterator<Item = bool>) -> bool {
     answers.filter(|answer| *answer).count() > 0
 }
@@ -69,7 +68,7 @@ fn strip(chroot: &str, path: &mut String) -> bool {
     true
 }
 
-/// A path as a client knows it that was given this chroot.
+/// Returns a path as a client with this chroot sees it.
 pub fn shown(chroot: Option<&str>, path: &str) -> String {
     match chroot {
         Some(chroot) if path == "/" => chroot.to_owned(),
@@ -77,7 +76,7 @@ pub fn shown(chroot: Option<&str>, path: &str) -> String {
     }
 }
 
-/// The same of what came of a write.
+/// Prefixes the created paths in a write's results with the chroot.
 pub fn show(chroot: &str, done: &mut [Done]) {
     for one in done {
         if let Done::Created { path, .. } = one {

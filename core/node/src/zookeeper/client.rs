@@ -12,55 +12,55 @@ use super::request::{Connect, Request};
 /// A connection to this server.
 #[derive(Clone, Debug)]
 pub struct Client {
-    /// Its address.
+    /// The client's address.
     pub host: String,
-    /// As whom it is known.
+    /// The client's authenticated identities.
     pub ids: Vec<Id>,
     pub phase: Phase,
-    /// Until its login it gets no session, and cannot touch one.
+    /// Whether the client still has to log in. Until then it can neither get nor touch a session.
     pub needs_login: bool,
-    /// Below which it knows Kafka's znodes.
+    /// The chroot under which the client addresses Kafka's znodes.
     pub chroot: Option<String>,
-    /// 0 before it has one.
+    /// The session id, or 0 before the client has a session.
     pub session: i64,
     pub timeout_ms: i32,
     /// Requests not started yet. A read waits for earlier writes and holds up all later requests.
     pub waiting: VecDeque<(Instant, Request)>,
-    /// Writes whose answers are still to be sent, oldest first.
+    /// Writes whose responses are still to be sent, oldest first.
     pub writes: VecDeque<Written>,
     next_write: u64,
     pub counters: Counters,
 }
 
-/// How far it has come.
+/// A connection's progress towards an open session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// It has said nothing yet.
+    /// The client has sent nothing yet.
     Stranger,
-    /// It waits until the leader can be asked for its session.
+    /// The ConnectRequest has arrived, and waits for a leader.
     Greeted(Connect),
-    /// The leader was.
+    /// The leader has been asked about the session, and has not responded.
     Connecting {
         knows_read_only: bool,
     },
-    /// It has its ConnectResponse. The leader is asked this for it once it has logged in.
+    /// The client has its ConnectResponse. This request goes to the leader after the login.
     AwaitingLogin(Ask),
     /// The leader was asked for the session that the client already believes to have.
     Confirming,
     Open,
 }
 
-/// A write that the leader was asked for.
+/// A request that was submitted to the leader, and whose response is still to be sent.
 #[derive(Clone, Debug)]
 pub struct Written {
-    /// The token's.
+    /// The request number in the token that the outcome will carry.
     pub number: u64,
     pub since: Instant,
     pub request: Asked,
     pub outcome: Option<Outcome>,
 }
 
-/// What its answer depends on, besides its outcome.
+/// The kind of a submitted request, with the details that its response needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Asked {
     Session,
@@ -80,10 +80,10 @@ pub enum Asked {
     },
 }
 
-/// What `cons` and `stat` tell of a connection, and `srvr` and `mntr` of all.
+/// Statistics of one connection (for `cons` and `stat`) or of all (for `srvr` and `mntr`).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counters {
-    /// When they began, ms.
+    /// The wall-clock time at which counting began, in ms.
     pub since: i64,
     pub received: u64,
     pub sent: u64,
@@ -93,7 +93,7 @@ pub struct Counters {
     pub latency: Latency,
 }
 
-/// How long requests took, ms.
+/// Request latencies, in ms.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Latency {
     pub last: i64,
@@ -120,7 +120,7 @@ impl Client {
         }
     }
 
-    /// The leader is asked for something: the number of the token.
+    /// Queues a request that goes to the leader. Returns the request number for its token.
     pub fn asked(&mut self, since: Instant, request: Asked) -> u64 {
         let number = self.next_write;
         self.next_write = number.saturating_add(1);
@@ -128,43 +128,43 @@ impl Client {
         number
     }
 
-    /// The leader has answered.
+    /// Stores the leader's outcome of the request with this number.
     pub fn answered(&mut self, number: u64, outcome: Outcome) {
         if let Some(written) = self.writes.iter_mut().find(|written| written.number == number) {
             written.outcome = Some(outcome);
         }
     }
 
-    /// The oldest write, if it was answered and this server has come as far.
+    /// Takes the oldest write if it has an outcome and this server, at `zxid`, has applied it.
     pub fn next_answered(&mut self, zxid: i64) -> Option<Written> {
         let is_ready =
             |written: &mut Written| written.outcome.as_ref().is_some_and(|outcome| outcome.zxid <= zxid);
         self.writes.pop_front_if(is_ready)
     }
 
-    /// Whether it has said nothing yet.
+    /// Tells whether the client has sent nothing yet.
     pub fn is_stranger(&self) -> bool {
         self.phase == Phase::Stranger
     }
 
-    /// What it has asked and not heard of.
+    /// Counts the requests that have no response yet.
     pub fn outstanding(&self) -> usize {
         self.waiting.len().saturating_add(self.writes.len())
     }
 
-    /// Whether the controller decides about its last write: then the next ones wait, too.
+    /// Tells whether the last pending write may be with the controller, so that later ones wait.
     pub fn waits_for_controller(&self) -> bool {
         self.writes.back().is_some_and(|last| matches!(last.request, Asked::Write { is_kafkas: true, .. }))
     }
 
-    /// Whether it has said good-bye.
+    /// Tells whether the client has asked to close its session.
     pub fn is_leaving(&self) -> bool {
         self.writes.iter().any(|written| matches!(written.request, Asked::Close { .. }))
     }
 }
 
 impl Counters {
-    /// A request was answered after so many ms.
+    /// Records a response that took `ms` milliseconds.
     pub fn replied(&mut self, now: Now, ms: i64, xid: i32, zxid: i64) {
         (self.last_response, self.last_xid, self.last_zxid) = (now.monotonic.ms_since(Instant(0)), xid, zxid);
         self.latency.add(ms);
@@ -172,7 +172,7 @@ impl Counters {
 }
 
 impl Latency {
-    /// A request was answered.
+    /// Records one request's latency.
     pub fn add(&mut self, ms: i64) {
         self.min = if self.count == 0 { ms } else { self.min.min(ms) };
         (self.last, self.max) = (ms, self.max.max(ms));

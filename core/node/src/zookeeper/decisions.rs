@@ -19,34 +19,33 @@ use crate::controller::ControllerRequest;
 use crate::coordinator::{Coordinator, DecideCx, Decision, ReplayAt, Token};
 use crate::metadata::{MetadataImage, Published};
 
-/// How often it is looked for znodes that have outlived their use
+/// The interval between checks for expired containers and TTL znodes, in ms
 /// (`znode.container.checkIntervalMs`).
 const OUTLIVED_INTERVAL_MS: i64 = 60_000;
-/// How many of them go at once.
+/// The most expired znodes that one transaction deletes.
 const OUTLIVED_MAX: usize = 1_000;
-/// Changes of Kafka's znodes that are one transaction: all of a publication, unless that is of very
-/// many partitions.
+/// The most changes to Kafka's znodes in one transaction. A metadata update fits unless it touches
+/// very many partitions.
 const MIRRORED_MAX: usize = 10_000;
-/// The upper byte of a session's number: the rest is the transaction that opened it, so that no two
-/// are the same.
+/// The upper byte of a session id. The rest is the zxid that opened it, so that ids are unique.
 const SESSION_MARK: i64 = 1 << 56;
 
-/// The same for a session that was named before its client's login: the rest is random.
+/// The upper byte of a session id that was given out before the login. The rest is random.
 pub const PROMISED_SESSION_MARK: i64 = 2 << 56;
 
-/// What the leader is asked.
+/// A request to the ensemble's leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ask {
     OpenSession {
         timeout_ms: i32,
     },
-    /// A client has logged in, and was told this id and password before.
+    /// Open the session whose id and password a client was given before its login.
     OpenPromisedSession {
         id: i64,
         password: [u8; PASSWORD_BYTES],
         timeout_ms: i32,
     },
-    /// A client comes back to its session.
+    /// Resume the session of a client that has reconnected.
     ResumeSession {
         id: i64,
         password: [u8; PASSWORD_BYTES],
@@ -61,7 +60,7 @@ pub enum Ask {
         operations: Vec<Operation>,
         is_multi: bool,
     },
-    /// To be answered once all from before is committed.
+    /// Respond once all earlier writes are committed.
     Sync,
     /// Update Kafka's znodes to the newest metadata. There is no reply.
     Mirror,
@@ -71,7 +70,7 @@ pub enum Ask {
     },
 }
 
-/// What it says, and up to where a server has to be to pass it on.
+/// The leader's response, with the zxid that a server must have applied before it passes it on.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome {
     pub zxid: i64,
@@ -87,11 +86,12 @@ pub enum Answer {
     },
     Done(Vec<Done>),
     Refused(Code),
-    /// The controller decides, if there is anything to decide; then this was done.
+    /// The requests that the controller must carry out first, if any, then the write's path and
+    /// result.
     Asks(Vec<ControllerRequest>, String, Done),
 }
 
-/// What the leader knows besides the tree: who was heard of, and Kafka's metadata.
+/// The leader's state besides the tree: the sessions' deadlines, and Kafka's metadata.
 #[derive(Clone, Debug)]
 pub struct Decisions {
     epoch: i32,
@@ -100,12 +100,12 @@ pub struct Decisions {
     /// the znodes have no reader.
     mirrored: Option<MetadataImage>,
     changes: VecDeque<kafka_tree::Change>,
-    /// Who asks: the server of a client.
+    /// The node id of the server whose client made the current request.
     pub server: i32,
     alive: BTreeMap<i64, Alive>,
-    /// When to look at a session again; it may have been heard of since.
+    /// The times at which to check sessions for expiry. A session may have been renewed since.
     due: BTreeSet<(Instant, i64)>,
-    /// When to look for znodes that have outlived their use, if any may.
+    /// The time of the next check for expired containers and TTL znodes, if there are any.
     look_at: Option<Instant>,
 }
 
@@ -118,14 +118,14 @@ struct Alive {
 }
 
 impl Ask {
-    /// Whether the controller may have to decide.
+    /// Tells whether this writes to Kafka's znodes, so that the controller may have to decide.
     pub fn is_kafkas(&self) -> bool {
         matches!(self, Self::Write { operations, .. } if operations.iter().any(|one| one.as_kafkas().is_some()))
     }
 }
 
 impl Decisions {
-    /// Of the leader of an epoch.
+    /// Creates the state of the leader of `epoch`.
     pub fn new(epoch: i32, metadata: Arc<Published>) -> Self {
         Self {
             epoch,
@@ -139,7 +139,7 @@ impl Decisions {
         }
     }
 
-    /// There is new metadata.
+    /// Takes new metadata and, if there are sessions, queues the changes to Kafka's znodes.
     pub fn publish(&mut self, tree: &Tree, metadata: Arc<Published>) {
         self.metadata = metadata;
         if let Some(before) = self.mirrored.take().filter(|_| !self.alive.is_empty()) {
@@ -158,7 +158,7 @@ impl Decisions {
         }
     }
 
-    /// Whether [`Ask::Mirror`] has something to do.
+    /// Tells whether [`Ask::Mirror`] has something to do.
     pub fn has_changes(&self) -> bool {
         !self.changes.is_empty()
     }
@@ -172,7 +172,7 @@ impl Decisions {
         draft.finish()
     }
 
-    /// What the controller is to decide instead, if that is so.
+    /// Returns the controller requests that replace an operation, or `None` for an ordinary write.
     fn judge(&self, tree: &Tree, operation: &Operation) -> Result<Option<Vec<ControllerRequest>>, Code> {
         let Some(write) = operation.as_kafkas() else { return Ok(None) };
         let znode = |path: &str| tree.get(path).and_then(|znode| znode.data.clone());
@@ -187,20 +187,22 @@ impl Decisions {
         }
     }
 
-    /// A session's client is alive.
+    /// Extends a session's deadline, because its client is alive.
     pub fn heard(&mut self, now: Instant, id: i64) {
         if let Some(alive) = self.alive.get_mut(&id) {
             alive.until = now.plus_ms(alive.timeout_ms.into());
         }
     }
 
+    /// Starts a session's timeout, and binds the session to the requesting server.
     fn expect(&mut self, now: Instant, id: i64, timeout_ms: i32) {
         let until = now.plus_ms(timeout_ms.into());
         self.alive.insert(id, Alive { server: self.server, timeout_ms, until });
         self.due.insert((until, id));
     }
 
-    /// What a client said to a server that it has left is not done after what it said to the next.
+    /// Tells whether a session is bound to another server than the requesting one. Such a request
+    /// is refused, so that it cannot take effect after those sent to the new server.
     fn has_moved(&self, id: i64) -> bool {
         self.alive.get(&id).is_some_and(|alive| ![-1, self.server].contains(&alive.server))
     }
@@ -210,7 +212,7 @@ impl Decisions {
         Draft::new(cx.tip, zxid, cx.now.wall)
     }
 
-    /// The end of a session whose client is gone or has said good-bye.
+    /// Closes a session that expired or was closed by its client. Returns `None` if it is unknown.
     fn close(&mut self, cx: &DecideCx<'_, Tree>, id: i64) -> Option<Transaction> {
         self.alive.remove(&id);
         cx.tip.session(id)?;

@@ -3,7 +3,7 @@
 /// `KeeperException.Code`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Code {
-    /// What follows a failure in the same multi.
+    /// The result of the operations that follow a failed one in a multi.
     RuntimeInconsistency = -2,
     /// The server is not ready to write.
     ConnectionLoss = -4,
@@ -19,19 +19,19 @@ pub enum Code {
     SessionExpired = -112,
     InvalidAcl = -114,
     AuthFailed = -115,
-    /// Its client has gone to another server.
+    /// The session's client has moved to another server.
     SessionMoved = -118,
     NoWatcher = -121,
     ReconfigDisabled = -123,
 }
 
 impl Code {
-    /// The number on the wire.
+    /// Returns the code's number on the wire.
     pub const fn number(self) -> i32 {
         self as i32
     }
 
-    /// The other way round.
+    /// Returns the code with this number on the wire, if it is known.
     pub fn from_number(number: i32) -> Option<Self> {
         const ALL: [Code; 17] = [
             Code::RuntimeInconsistency,
@@ -55,8 +55,8 @@ impl Code {
         ALL.into_iter().find(|code| code.number() == number)
     }
 
-    /// Whether what became of a write is not known, or another server knows: the client has to look
-    /// there.
+    /// Tells whether the client has to reconnect: a write's outcome is unknown, or its session is
+    /// on another server.
     pub const fn ends_connection(self) -> bool {
         matches!(self, Self::ConnectionLoss | Self::SessionMoved)
     }

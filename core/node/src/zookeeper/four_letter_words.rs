@@ -15,7 +15,7 @@ const WORDS: [&str; 15] = [
 ];
 
 impl<S: LogStore> ZooKeeper<S> {
-    /// The answer to a four-letter word; empty for an unknown word.
+    /// Returns the response to a four-letter word, which is empty for an unknown word.
     pub(super) fn say(&mut self, now: Now, word: [u8; 4]) -> String {
         let word = std::str::from_utf8(&word).unwrap_or_default();
         if !WORDS.contains(&word) {
@@ -74,7 +74,7 @@ impl<S: LogStore> ZooKeeper<S> {
                     self.config.ottla_zookeeper_min_session_timeout_ms,
                     self.config.ottla_zookeeper_max_session_timeout_ms,
                 );
-                // ZooKeeper's own bounds are 2 and 20 of them.
+                // ZooKeeper's default session timeouts are 2 to 20 ticks.
                 writeln!(text, "tickTime={}", least / 2)?;
                 // In ZooKeeper's place the port is a listener as Kafka's are.
                 let connections = match self.config.zookeepers_place() {
@@ -135,7 +135,7 @@ impl<S: LogStore> ZooKeeper<S> {
         Ok(())
     }
 
-    /// The number of unanswered requests.
+    /// Counts the requests of all clients that have no response yet.
     fn outstanding(&self) -> usize {
         self.clients.values().map(Client::outstanding).sum()
     }

@@ -24,33 +24,34 @@ use crate::quorum::raft::rpc;
 use crate::quorum::{METADATA_TOPIC, OpenError};
 use crate::request::RequestContext;
 
-/// How long it is waited before a controller is looked for again, ms.
+/// The pause before retrying when no controller was available, in ms.
 const RETRY_MS: i64 = 500;
-/// How long at most for metadata that the controller of another node has written, ms.
+/// The longest wait for metadata that another node's controller has written, in ms.
 const METADATA_MS: i64 = 2_000;
 
-/// What it has not answered.
+/// The pending requests to the controller.
 #[derive(Clone, Debug, Default)]
 pub struct Inquiries {
     next: u64,
     open: BTreeMap<u64, Then>,
-    /// When to look again at what clients have left, because there was no controller.
+    /// The time at which to retry the tasks that clients left in znodes, after no controller was
+    /// available.
     pub again_at: Option<Instant>,
-    /// Those that wait for the metadata to come up to an offset, and until when.
+    /// Writes that wait for this node's metadata, each with the end offset and a deadline.
     behind: Vec<(i64, Instant, Written)>,
 }
 
 /// A client's write: its token, its path and the result to report.
 type Written = (Token, String, Done);
 
-/// What follows the answer.
+/// The next step after the controller's response.
 #[derive(Clone, Debug)]
 pub enum Then {
-    /// More is asked for the client, and it hears that it has written to this path.
+    /// Send the remaining requests, then respond to the client's write.
     Answer(VecDeque<ControllerRequest>, Written),
-    /// The same, once this node has the metadata in which it was done.
+    /// Respond to the client once this node's metadata has reached the reported high watermark.
     CatchUp(Written),
-    /// The znode in which it was asked for is removed.
+    /// Remove the znode that requested the task.
     Remove(String),
 }
 
@@ -61,14 +62,14 @@ impl Inquiries {
         Token { connection: ConnectionId::ZOOKEEPER, request: self.next }
     }
 
-    /// When something is to be done without an answer.
+    /// Returns the time of the next retry or timeout.
     pub fn deadline(&self) -> Option<Instant> {
         self.behind.iter().map(|(_, until, ..)| *until).chain(self.again_at).min()
     }
 }
 
 impl<S: LogStore> ZooKeeper<S> {
-    /// Asks one after the other, and tells the client then.
+    /// Sends requests to the controller one at a time, and then responds to the client.
     pub(super) fn inquire_all(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -81,6 +82,7 @@ impl<S: LogStore> ZooKeeper<S> {
         }
     }
 
+    /// Sends one request to the controller, and remembers the step that follows its response.
     pub(super) fn inquire(&mut self, cx: &mut Cx<'_, S, impl Told>, request: ControllerRequest, then: Then) {
         let token = self.inquiries.begin(then);
         cx.effects.tell(ZooKeeperNews::Inquiry(ControllerEvent::Request {
@@ -91,7 +93,7 @@ impl<S: LogStore> ZooKeeper<S> {
         }));
     }
 
-    /// The controller has answered, and the metadata that it speaks of is here.
+    /// Handles the controller's response to the request with this number.
     pub(super) fn informed(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -130,7 +132,7 @@ impl<S: LogStore> ZooKeeper<S> {
         Ok(())
     }
 
-    /// The controller has done what a client wrote, and the znodes show it.
+    /// Completes a client's write that the controller has carried out, with the znode's new stat.
     pub(super) fn settled(&mut self, cx: &mut Cx<'_, S, impl Told>, (token, path, mut done): Written) {
         let Some(tip) = self.replica.tip() else { return };
         if let (Done::Created { stat, .. } | Done::DataSet(stat), Some(znode)) = (&mut done, tip.get(&path)) {
@@ -140,12 +142,13 @@ impl<S: LogStore> ZooKeeper<S> {
         self.answered(cx, token, outcome);
     }
 
-    /// Whether what the controller has done is here before its answer.
+    /// Tells whether this node is the active controller, whose metadata arrives before its
+    /// response.
     fn has_active_controller(&self) -> bool {
         self.replica.metadata().leader_id == self.config.node_id
     }
 
-    /// Answers those whose metadata is here.
+    /// Completes the writes whose metadata has arrived, or whose wait has timed out.
     pub(super) fn settle_up(&mut self, cx: &mut Cx<'_, S, impl Told>) {
         let (now, offset) = (cx.now.monotonic, self.replica.metadata().offset);
         let is_here = |(end_offset, until, _): &mut (i64, Instant, Written)| {
@@ -155,7 +158,8 @@ impl<S: LogStore> ZooKeeper<S> {
         here.into_iter().for_each(|(.., written)| self.settled(cx, written));
     }
 
-    /// Asks the controller for what clients have left for it, where that is this server's part.
+    /// Sends the controller the tasks that clients left in znodes, if this server leads. Otherwise
+    /// drops all pending requests.
     pub(super) fn take_up(&mut self, cx: &mut Cx<'_, S, impl Told>) {
         self.inquiries.again_at = None;
         if !self.replica.leads() {
@@ -183,14 +187,14 @@ fn describe_metadata() -> DescribeQuorumRequest {
     DescribeQuorumRequest { topics: vec![TopicData { topic_name: METADATA_TOPIC.into(), partitions }] }
 }
 
-/// Up to where the metadata is committed.
+/// Returns the metadata log's high watermark from a successful DescribeQuorum response.
 fn end_offset(response: &ControllerResponse) -> Option<i64> {
     let ControllerResponse::Quorum(rpc::Response::DescribeQuorum(response)) = response else { return None };
     let partition = response.topics.first()?.partitions.first()?;
     (partition.error_code == 0).then_some(partition.high_watermark)
 }
 
-/// Why the controller did not do it, in ZooKeeper's words.
+/// Returns the first error of a controller's response as a ZooKeeper code, or `None` on success.
 fn refusal(response: &ControllerResponse) -> Option<Code> {
     let codes: Vec<i16> = match response {
         ControllerResponse::CreateTopics(response) => {

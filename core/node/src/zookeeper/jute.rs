@@ -1,29 +1,27 @@
 //! Jute, ZooKeeper's encoding: numbers with the high byte first; strings, buffers and vectors
 //! behind their length, which is −1 for none.
 
-/// The bytes end too early, or a length cannot be.
+/// The error for bytes that end too early or hold an invalid length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 
-/// Reads one frame. Nothing is allocated on the word of a length: what it announces has to be
-/// there.
+/// Reads one frame. A length allocates nothing unless the bytes that it announces are there.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Reader<'a> {
-    /// From the beginning.
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }
     }
 
-    /// Whether all was read.
+    /// Tells whether all bytes have been read.
     pub fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
 
-    /// The unread bytes.
+    /// Returns the unread bytes.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
@@ -59,17 +57,17 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A string where there has to be one.
+    /// Reads a string that must not be null.
     pub fn string(&mut self) -> Result<&'a str, Malformed> {
         self.nullable_string()?.ok_or(Malformed)
     }
 
-    /// A string, or null: any string of a client may be.
+    /// Reads a string that may be null, as any string of a client may.
     pub fn nullable_string(&mut self) -> Result<Option<&'a str>, Malformed> {
         self.buffer()?.map(std::str::from_utf8).transpose().map_err(|_| Malformed)
     }
 
-    /// A vector; null is an empty one.
+    /// Reads a vector, and treats null as empty.
     pub fn vector<T>(
         &mut self,
         read: impl FnMut(&mut Self) -> Result<T, Malformed>,
@@ -77,8 +75,8 @@ impl<'a> Reader<'a> {
         Ok(self.nullable_vector(read)?.unwrap_or_default())
     }
 
-    /// A vector, or null. Every element takes bytes, so that there are no more of them than the
-    /// frame has; fewer than none are none.
+    /// Reads a vector that may be null. Every element consumes bytes, so the frame bounds their
+    /// number. A length below −1 gives an empty vector.
     pub fn nullable_vector<T>(
         &mut self,
         mut read: impl FnMut(&mut Self) -> Result<T, Malformed>,
@@ -90,7 +88,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Writes one.
+/// Writes one frame in Jute's encoding.
 #[derive(Clone, Debug, Default)]
 pub struct Writer(Vec<u8>);
 
@@ -145,7 +143,7 @@ impl Writer {
         self
     }
 
-    /// Puts what another has written behind this.
+    /// Appends the bytes of another writer.
     pub fn append(&mut self, other: Self) -> &mut Self {
         self.0.extend(other.0);
         self

@@ -13,8 +13,8 @@ use crate::controller::peers;
 use crate::quorum::raft::rpc::{Request, VERSIONS};
 use crate::quorum::raft::{Failure, Peer, QuorumEvent};
 
-/// What it says goes in envelopes (KIP-590) to the listeners of controllers: Apache Kafka's refuse
-/// them.
+/// A server's connections to its peers. Messages travel in Envelope requests (KIP-590) to the
+/// controller listeners; Apache Kafka's controllers refuse them.
 #[derive(Clone, Debug)]
 pub struct Links {
     network: Network,
@@ -23,9 +23,9 @@ pub struct Links {
 
 #[derive(Clone, Copy, Debug)]
 enum Sent {
-    /// By the quorum, which knows it by this number.
+    /// A Raft request, with the quorum's correlation number.
     ByQuorum(u64, ApiKey),
-    /// With what was asked here of the leader.
+    /// A batch of forwarded requests, with its number.
     Batch(u64),
 }
 
@@ -33,7 +33,7 @@ enum Sent {
 #[derive(Clone, Debug)]
 pub enum Answered {
     Quorum(QuorumEvent),
-    /// Nothing, if the leader is not there or is none.
+    /// A batch's number and outcomes; `None` if the peer is unreachable or does not lead.
     Batch(u64, Option<Vec<Outcome>>),
 }
 
@@ -42,7 +42,7 @@ impl Links {
         Self { network: Network::new(format!("zookeeper-{node_id}")), sent: SmallMap::new() }
     }
 
-    /// One replica asks another.
+    /// Sends a Raft request to another replica.
     pub fn ask(&mut self, now: Instant, to: &Peer, correlation: u64, request: &Request, timeout_ms: i64) {
         let (api, lane) = (request.api_key(), Lane::Data);
         let version = newest(api);
@@ -60,7 +60,7 @@ impl Links {
         self.sent.insert(id, Sent::ByQuorum(correlation, api));
     }
 
-    /// Asks the leader for clients.
+    /// Forwards a batch of clients' requests to the leader.
     pub fn pass_on(
         &mut self,
         now: Instant,
@@ -124,7 +124,7 @@ fn answer(sent: Sent, reply: Reply) -> Answered {
     }
 }
 
-/// All of them are of Ottla's, and of one version.
+/// Returns an API's newest version. Nothing is negotiated, since all peers run the same Ottla.
 fn newest(api: ApiKey) -> i16 {
     VERSIONS.into_iter().find(|(key, ..)| *key == api).map_or(0, |(.., newest)| newest)
 }

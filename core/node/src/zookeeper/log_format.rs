@@ -12,9 +12,9 @@ use crate::quorum::checkpoint::{self, Checkpoint, SnapshotId};
 use crate::quorum::{OpenError, join};
 use crate::replicated_log::{LogFormat, Replayed};
 
-/// What the log counts as between replicas.
+/// The topic name by which replicas refer to the znodes' log.
 pub const TOPIC: &str = "__ottla_zookeeper";
-/// Bytes of one batch of a snapshot, but for its last record.
+/// The size in bytes past which a snapshot begins a new batch.
 const SNAPSHOT_BATCH_BYTES: usize = 1 << 20;
 
 impl LogFormat for Decisions {

@@ -34,7 +34,7 @@ impl<S: LogStore> ZooKeeper<S> {
         Ok(())
     }
 
-    /// Answers a client that comes back to its session, now that the tree is up to date.
+    /// Responds to a client that resumes its session, now that the tree is up to date.
     pub(super) fn looked_up(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -60,7 +60,7 @@ impl<S: LogStore> ZooKeeper<S> {
         }
     }
 
-    /// The leader has decided on the session that the client was told of.
+    /// Handles the leader's decision on the session that a client was given before its login.
     pub(super) fn confirmed(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,

@@ -75,30 +75,30 @@ use crate::metadata::Published;
 use crate::quorum::OpenError;
 use crate::quorum::raft::{Quorum, QuorumEvent};
 
-/// The ZooKeeper whose clients find here what they expect.
+/// The version that is reported to clients: the ZooKeeper release that this is compatible with.
 const VERSION: &str = concat!("3.9.4-ottla-", env!("CARGO_PKG_VERSION"));
 
-/// What can happen to it.
+/// An input of the [`ZooKeeper`] machine.
 #[derive(Clone, Debug)]
 pub enum ZooKeeperEvent {
-    /// A client came, from this address, and said its first word.
+    /// A client has connected from this address, and has begun to send.
     Connected { connection: ConnectionId, host: String },
-    /// The same, but the client has to log in before it gets a session. Until then only its
+    /// A client has connected that has to log in before it gets a session. Until then only its
     /// ConnectRequest, pings and a close may be passed on.
     ConnectedWithoutLogin { connection: ConnectionId, host: String },
-    /// Such a client has logged in.
+    /// A client that had to log in has done so.
     LoggedIn(ConnectionId),
-    /// A whole frame arrived, without its length prefix; of four letters, one of the words.
+    /// A whole frame has arrived, without its length prefix, or a four-letter word.
     Received { connection: ConnectionId, frame: Bytes },
-    /// A client went. Its session goes on.
+    /// A client has disconnected. Its session lives on.
     Closed(ConnectionId),
     /// New metadata was committed.
     Metadata(Arc<Published>),
-    /// The controller has answered.
+    /// The controller's response to an inquiry.
     Informed { request: u64, response: ControllerResponse },
     /// Asks whether any consumer keeps its group here.
     MetOldConsumer(Token),
-    /// Another server of the ensemble asks.
+    /// A request from another server of the ensemble.
     Asked { token: Token, data: Bytes },
     /// Something happened to a link to another server.
     Link(LinkEvent),
@@ -108,12 +108,12 @@ pub enum ZooKeeperEvent {
     Tick,
 }
 
-/// What ZooKeeper says to the other machines of its node.
+/// A message from ZooKeeper to the other machines of its node.
 #[derive(Clone, Debug)]
 pub enum ZooKeeperNews {
-    /// A change of Kafka's znodes is the controller's to decide.
+    /// A request to the controller, which decides on changes to Kafka's znodes.
     Inquiry(ControllerEvent),
-    /// The answer to a request on one of Kafka's listeners.
+    /// The response to a request on one of Kafka's listeners.
     Answer(Token, Option<Bytes>),
 }
 
@@ -122,7 +122,11 @@ pub trait Told: From<ZooKeeperNews> {}
 
 impl<M: From<ZooKeeperNews>> Told for M {}
 
-/// A node's part of the ensemble.
+/// A node's ZooKeeper server.
+///
+/// Call [`ZooKeeper::open`] once, then [`ZooKeeper::handle`] for each event, with a tick at
+/// [`ZooKeeper::deadline`]. Frames for clients, syncs and messages to other machines come out as
+/// effects in the context. An error of the log halts the node.
 #[derive(Clone, Debug)]
 pub struct ZooKeeper<S: LogStore> {
     config: Arc<BrokerConfig>,
@@ -133,9 +137,9 @@ pub struct ZooKeeper<S: LogStore> {
     clients: BTreeMap<ConnectionId, Client>,
     /// The connections of the sessions that are here.
     sessions: BTreeMap<i64, ConnectionId>,
-    /// Clients with something to go on with.
+    /// Clients that may be able to make progress.
     runnable: BTreeSet<ConnectionId>,
-    /// Clients whose answers wait for this server to come as far.
+    /// Clients whose next response waits until this server has applied its zxid.
     behind: BTreeSet<ConnectionId>,
     inquiries: Inquiries,
     counters: Counters,
@@ -174,7 +178,7 @@ impl<S: LogStore> ZooKeeper<S> {
         }
     }
 
-    /// When it wants a tick.
+    /// Returns the time at which the next tick is due.
     pub fn deadline(&self) -> Option<Instant> {
         self.replica.deadline().into_iter().chain(self.inquiries.deadline()).min()
     }
@@ -220,7 +224,7 @@ impl<S: LogStore> ZooKeeper<S> {
         self.settle(cx)
     }
 
-    /// Hears all news, and lets clients go on, until there is nothing more to do.
+    /// Handles the replica's events and advances clients until there is nothing more to do.
     fn settle(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<(), OpenError> {
         loop {
             if let Some(news) = self.replica.take_news() {
@@ -264,13 +268,13 @@ impl<S: LogStore> ZooKeeper<S> {
         Ok(())
     }
 
-    /// All look for another server, and go on with their sessions there.
+    /// Disconnects all clients, so that they resume their sessions on another server.
     fn send_away(&mut self, cx: &mut Cx<'_, S, impl Told>, reason: &str) {
         let clients: Vec<ConnectionId> = self.clients.keys().copied().collect();
         clients.into_iter().for_each(|connection| self.close(cx, connection, reason));
     }
 
-    /// The leader has answered a client, here or at another server.
+    /// Routes the leader's outcome to its client, or to the server that forwarded the request.
     fn answered(&mut self, cx: &mut Cx<'_, S, impl Told>, token: Token, outcome: Outcome) {
         if token.connection == ConnectionId::ZOOKEEPER {
             return self.replica.answered(cx, token.request, outcome);
@@ -309,7 +313,7 @@ impl<S: LogStore> ZooKeeper<S> {
                 }
                 Change::OpenSession { .. } | Change::SetAcl { .. } | Change::Mirrored { .. } => Vec::new(),
             };
-            // A replay at the next start says nothing.
+            // Only new transactions are logged, not those replayed after a restart.
             if let Change::Create { path, data: Some(_), .. } = change
                 && *time >= self.counters.since
                 && let Some(from) = path.strip_prefix(kafka_tree::UNAPPLIED)
@@ -326,7 +330,7 @@ impl<S: LogStore> ZooKeeper<S> {
                 let acl = self.tree.get(path).map(|znode| znode.acl.clone()).or_else(|| acl_before.clone());
                 for connection in self.watches.trigger(path, event) {
                     let ids = self.clients.get(&connection).map_or(&[][..], |client| &client.ids);
-                    // Who may not read a znode does not learn from a watch what becomes of it.
+                    // A client without permission to read a znode gets no events for it.
                     if acl.as_ref().is_none_or(|acl| acl::check(acl, acl::READ, ids).is_ok()) {
                         let chroot =
                             self.clients.get(&connection).and_then(|client| client.chroot.as_deref());
@@ -353,13 +357,13 @@ impl<S: LogStore> ZooKeeper<S> {
         cx.effects.push(Effect::Send { connection, frame: Frame { chunks, len } });
     }
 
-    /// Sends a client away, once it has what was sent before.
+    /// Closes a client's connection after the frames that were already sent.
     fn close(&mut self, cx: &mut Cx<'_, S, impl Told>, connection: ConnectionId, reason: &str) {
         self.forget(connection);
         cx.effects.push(Effect::Close { connection, reason: reason.to_owned() });
     }
 
-    /// A client is gone. Its session is not.
+    /// Drops a connection's state and watches. The session lives on.
     fn forget(&mut self, connection: ConnectionId) {
         self.watches.forget(connection);
         self.behind.remove(&connection);

@@ -1,5 +1,5 @@
-//! [`Draft`]: a transaction in the making. Each operation is checked, as ZooKeeper does and in its
-//! order, against what those before it leave.
+//! [`Draft`]: a transaction that is being built. Each operation passes ZooKeeper's checks, in
+//! ZooKeeper's order, against the tree that the earlier operations leave.
 
 use bytes::Bytes;
 
@@ -22,7 +22,7 @@ pub struct Asker<'a> {
     pub ids: &'a [Id],
 }
 
-/// What an operation has done.
+/// The result of one write operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Done {
     Created {
@@ -38,7 +38,7 @@ pub enum Done {
     Failed(i32),
 }
 
-/// Changes that are to happen at once, and the tree as it is after them.
+/// A transaction that is being built, with the tree as it is after the changes so far.
 #[derive(Clone, Debug)]
 pub struct Draft {
     transaction: Transaction,
@@ -46,32 +46,32 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// Nothing yet, on top of `tree`.
+    /// Starts an empty transaction on top of `tree`.
     pub fn new(tree: &Tree, zxid: i64, time: i64) -> Self {
         Self { transaction: Transaction { zxid, time, changes: Vec::new() }, tree: tree.clone() }
     }
 
-    /// Changes something.
+    /// Adds a change, unchecked, and applies it to the draft's tree.
     pub fn change(&mut self, change: Change) {
         self.tree.replay(self.transaction.zxid, self.transaction.time, &change);
         self.transaction.changes.push(change);
     }
 
-    /// Opens a session: its number.
+    /// Opens a session and returns its id.
     pub fn open_session(&mut self, mark: i64, session: Session) -> i64 {
         let id = mark | self.transaction.zxid;
         self.change(Change::OpenSession { id, session });
         id
     }
 
-    /// Ends a session, and what lives as long.
+    /// Closes a session and deletes its ephemeral znodes.
     pub fn close_session(&mut self, id: i64) {
         let ephemerals: Vec<_> = self.tree.ephemerals(id).map(str::to_owned).collect();
         ephemerals.into_iter().for_each(|path| self.change(Change::Delete { path }));
         self.change(Change::CloseSession { id });
     }
 
-    /// The znodes follow the metadata.
+    /// Applies a change that mirrors the metadata into Kafka's znodes.
     pub fn mirror(&mut self, change: kafka_tree::Change) {
         match change {
             kafka_tree::Change::Put { path, data } => {
@@ -89,7 +89,7 @@ impl Draft {
         }
     }
 
-    /// Creates a znode, and for everybody those above that are missing.
+    /// Creates a persistent znode. Missing ancestors are created with an open ACL.
     fn create(&mut self, path: &str, data: Option<Bytes>, acl: Acls) {
         let parent = path::parent(path);
         if self.tree.get(parent).is_none() {
@@ -116,22 +116,22 @@ impl Draft {
         gone.into_iter().rev().for_each(|path| self.change(Change::Delete { path }));
     }
 
-    /// Whether nothing changes.
+    /// Tells whether the draft has no changes.
     pub fn is_empty(&self) -> bool {
         self.transaction.changes.is_empty()
     }
 
-    /// The znodes as they are after all this.
+    /// Returns the tree with the draft's changes applied.
     pub fn tree(&self) -> &Tree {
         &self.tree
     }
 
-    /// What there is to write; nothing if only checks were asked for.
+    /// Returns the transaction to write, or `None` if nothing changes.
     pub fn finish(self) -> Option<Transaction> {
         Some(self.transaction).filter(|transaction| !transaction.changes.is_empty())
     }
 
-    /// Does what a client asks for, if it may.
+    /// Checks a client's operation, including its permissions, and adds its change.
     pub fn perform(&mut self, asker: Asker<'_>, operation: &Operation) -> Result<Done, Code> {
         match operation {
             Operation::Create { path, data, acl, mode, ttl, wants_stat } => {
@@ -207,12 +207,12 @@ impl Draft {
     }
 }
 
-/// −1 is any.
+/// Checks a znode's version. An expected version of −1 matches any.
 fn check_version(found: i32, expected: i32) -> Result<(), Code> {
     if expected == -1 || expected == found { Ok(()) } else { Err(Code::BadVersion) }
 }
 
-/// `CreateMode`: how long the znode lives, and whether its name gets a number.
+/// Converts a `CreateMode` into the znode's lifetime and whether the znode is sequential.
 fn lifetime(mode: i32, ttl: i64, session: i64) -> Result<(Lifetime, bool), Code> {
     Ok(match mode {
         0..=4 if ttl >= 0 => return Err(Code::BadArguments),

@@ -13,48 +13,48 @@ use super::wire::Batch;
 use crate::coordinator::Token;
 use crate::quorum::raft::Peer;
 
-/// How often the leader hears who is alive, ms.
+/// The interval at which live sessions are reported to the leader, in ms.
 const BEAT_MS: i64 = 1_000;
-/// Without a word of the leader for so long clients look elsewhere: their sessions may be over
-/// soon, and they would not know. Less than the shortest session lives.
+/// How long the leader may be unreachable before clients are disconnected, in ms. Their sessions
+/// could otherwise expire unnoticed, so this is less than the shortest session timeout.
 const SILENCE_MAX_MS: i64 = 4_000;
-/// How long the leader may take, ms, and the controller that it asks.
+/// The timeout of a forwarded batch that does not involve the controller, in ms.
 const TIMEOUT_MS: i64 = 10_000;
 const CONTROLLER_TIMEOUT_MS: i64 = 60_000;
 
-/// Of a server that follows.
+/// A follower's queues of requests and session heartbeats for the leader.
 #[derive(Clone, Debug, Default)]
 pub struct PassingOn {
     lanes: SmallMap<Lane, Queue>,
     next: u64,
-    /// Sessions whose clients were heard of, and since when the leader does not know.
+    /// The sessions whose clients were active and are not yet reported to the leader.
     heard: BTreeSet<i64>,
     since: Option<Instant>,
     next_beat: Instant,
 }
 
-/// One batch is on its way, and what came since waits for the next.
+/// The forwarded requests of one lane. One batch is in flight, and later requests wait.
 #[derive(Clone, Debug, Default)]
 struct Queue {
     waiting: Vec<(Token, Ask)>,
-    /// Its number, who waits for it, and since when the leader does not know of whom it tells.
+    /// The batch in flight: its number, its tokens, and the time of its oldest session heartbeat.
     sent: Option<(u64, Vec<Token>, Option<Instant>)>,
 }
 
 impl PassingOn {
-    /// The client of a session is alive.
+    /// Notes that a session's client is alive, for the next report to the leader.
     pub fn heard(&mut self, now: Instant, session: i64) {
         self.heard.insert(session);
         self.since.get_or_insert(now);
     }
 
     pub fn push(&mut self, token: Token, ask: Ask) {
-        // What the controller decides takes its time.
+        // The controller's decisions are slow, so they have a lane of their own.
         let lane = if ask.is_kafkas() { Lane::PassedOn } else { Lane::Coordination };
         self.lanes.or_default(lane).waiting.push((token, ask));
     }
 
-    /// Sends what may be sent.
+    /// Sends a batch on each idle lane that has requests or a heartbeat due.
     pub fn send(&mut self, now: Instant, server: i32, leader: &Peer, links: &mut Links) {
         if !self.heard.is_empty() && self.next_beat <= now {
             self.lanes.or_default(Lane::Coordination);
@@ -82,7 +82,8 @@ impl PassingOn {
         }
     }
 
-    /// The leader has answered a batch, or will not.
+    /// Pairs a batch's outcomes with their tokens. Without outcomes every request fails with
+    /// `ConnectionLoss`.
     pub fn answered(&mut self, number: u64, outcomes: Option<Vec<Outcome>>) -> Vec<(Token, Outcome)> {
         let is_it = |queue: &&mut Queue| queue.sent.as_ref().is_some_and(|(sent, ..)| *sent == number);
         let Some(queue) = self.lanes.values_mut().find(is_it) else { return Vec::new() };
@@ -108,13 +109,13 @@ impl PassingOn {
         given_up
     }
 
-    /// When the clients here are to look elsewhere.
+    /// Returns the time at which clients are disconnected unless the leader responds.
     fn silence_ends(&self) -> Option<Instant> {
         let sent = self.lanes.values().filter_map(|queue| queue.sent.as_ref()?.2);
         sent.chain(self.since).min().map(|since| since.plus_ms(SILENCE_MAX_MS))
     }
 
-    /// Whether they are; once.
+    /// Tells whether the leader has been unreachable for too long, and if so restarts the wait.
     pub fn is_cut_off(&mut self, now: Instant) -> bool {
         let is_cut_off = self.silence_ends().is_some_and(|at| at <= now);
         if is_cut_off {
@@ -141,23 +142,23 @@ fn lost(token: Token) -> (Token, Outcome) {
     (token, Outcome { zxid: 0, answer: Answer::Refused(Code::ConnectionLoss) })
 }
 
-/// Of the leader: what it was asked for by other servers, and has not answered.
+/// The forwarded batches to which the leader has not yet responded.
 #[derive(Clone, Debug, Default)]
 pub struct Batches {
     next: u64,
-    /// By the first number that it has.
+    /// The batches, by the number of their first request.
     open: BTreeMap<u64, Open>,
 }
 
 #[derive(Clone, Debug)]
 struct Open {
-    /// To be answered.
+    /// The token for the response to the forwarding server.
     token: Token,
     outcomes: Vec<Option<Outcome>>,
 }
 
 impl Batches {
-    /// A batch of so many: the number of its first ask.
+    /// Registers a batch of `count` requests, and returns the number of the first.
     pub fn begin(&mut self, token: Token, count: usize) -> u64 {
         let first = self.next.saturating_add(1);
         self.next = self.next.saturating_add(1).saturating_add(count as u64);
@@ -165,7 +166,7 @@ impl Batches {
         first
     }
 
-    /// One was answered: whom to answer now, if that was the last.
+    /// Records one request's outcome. Returns the batch's token and outcomes if it is now complete.
     pub fn answered(&mut self, number: u64, outcome: Outcome) -> Option<(Token, Vec<Outcome>)> {
         let (first, open) = self.open.range_mut(..=number).next_back()?;
         let (first, at) = (*first, usize::try_from(number.saturating_sub(*first)).ok()?);
@@ -174,7 +175,7 @@ impl Batches {
         self.open.remove(&first).map(|open| (open.token, all))
     }
 
-    /// It leads no more: who is not answered.
+    /// Drops all batches after a leader change, and returns their tokens.
     pub fn give_up(&mut self) -> Vec<Token> {
         std::mem::take(&mut self.open).into_values().map(|open| open.token).collect()
     }

@@ -1,11 +1,11 @@
-//! Paths of znodes: what they may be, and where they stand in the tree.
+//! Paths of znodes: their validation, and their keys in the tree.
 
 use super::error::Code;
 
 pub const ROOT: &str = "/";
 
-/// Whether a path is one: absolute, without empty, `.` or `..` names, control characters, or what
-/// ZooKeeper takes for unprintable.
+/// Checks that a path is absolute and has no empty, `.` or `..` names, no control characters, and
+/// none that ZooKeeper considers unprintable.
 pub fn validate(path: &str) -> Result<(), Code> {
     let names = path.strip_prefix('/').ok_or(Code::BadArguments)?;
     let is_name = |name: &str| !matches!(name, "" | "." | "..") && !name.contains(is_refused);
@@ -19,7 +19,7 @@ fn is_refused(letter: char) -> bool {
     matches!(letter, '\0'..='\u{1f}' | '\u{7f}'..='\u{9f}' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..)
 }
 
-/// The path of the znode above; the root's is the root.
+/// Returns the parent's path. The root is its own parent.
 pub fn parent(path: &str) -> &str {
     match path.rfind('/') {
         None | Some(0) => ROOT,
@@ -27,24 +27,24 @@ pub fn parent(path: &str) -> &str {
     }
 }
 
-/// What a znode is kept under: its parent's path and its name, apart by what no path holds. So
-/// children stand together, in order of their names.
+/// Returns a znode's key in the tree: its parent's path and its name, separated by NUL, which no
+/// path contains. So siblings are adjacent, in the order of their names.
 pub fn key(path: &str) -> String {
     let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
     format!("{parent}\0{name}")
 }
 
-/// The path again.
+/// Converts a znode's key back into its path.
 pub fn from_key(key: &str) -> String {
     key.replace('\0', "/")
 }
 
-/// What the keys of all children of `path` begin with.
+/// Returns the common prefix of the keys of the children of `path`.
 pub fn children_prefix(path: &str) -> String {
     format!("{}\0", above(path))
 }
 
-/// What the keys of everything below the children of `path` begin with.
+/// Returns the common prefix of the keys of all znodes below the children of `path`.
 pub fn descendants_prefix(path: &str) -> String {
     format!("{}/", above(path))
 }

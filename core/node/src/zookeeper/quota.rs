@@ -7,14 +7,14 @@ use std::borrow::Cow;
 
 use super::tree::{Tree, Znode};
 
-/// Below it stand the paths that have a quota.
+/// The parent of the znodes that mirror the paths with a quota.
 pub const QUOTAS: &str = "/zookeeper/quota";
-/// The child there that holds the limits.
+/// The name of the child znode that holds a quota's limits.
 pub const LIMITS: &str = "zookeeper_limits";
-/// The child that holds the usage.
+/// The name of the child znode that holds a quota's usage.
 pub const STATS: &str = "zookeeper_stats";
 
-/// A znode as clients read it.
+/// Returns a znode as clients read it: the data of a [`STATS`] znode is counted now.
 pub(super) fn counted<'a>(tree: &'a Tree, path: &str) -> Option<Cow<'a, Znode>> {
     let znode = tree.get(path)?;
     let owner = path.strip_prefix(QUOTAS).and_then(|path| path.strip_suffix(STATS)?.strip_suffix('/'));

@@ -30,16 +30,20 @@ use crate::quorum::raft::{Quorum, QuorumConfig, QuorumCx, QuorumEffect, QuorumEv
 use crate::quorum::{OpenError, ToSync, join, quorum_state};
 use crate::replicated_log::{Appender, ReplicatedLog};
 
-/// Its directory within that of the metadata log, where Apache Kafka does not look for partitions.
+/// The log's directory inside that of the metadata log, where Apache Kafka does not look for
+/// partitions.
 const DIR: &str = "zookeeper";
 const TOPIC_ID: Uuid = Uuid(*b"ottla.zookeeper\0");
 const SEGMENT_BYTES: u64 = 16 << 20;
 /// Bytes that are written before the next snapshot, unless the last one was larger.
 const SNAPSHOT_BYTES: u64 = 16 << 20;
 
-/// Whom nothing is answered to.
+/// The token of a request that gets no response.
 pub const NOBODY: Token = Token { connection: ConnectionId::ZOOKEEPER, request: 0 };
 
+/// A node's replica of the znodes' log. Requests go in through [`Replica::submit`], which decides
+/// them here or forwards them to the leader. Their outcomes and the committed transactions come out
+/// of [`Replica::take_news`], in order.
 #[derive(Clone, Debug)]
 pub struct Replica<S: LogStore> {
     log: ReplicatedLog<S, Decisions>,
@@ -53,16 +57,16 @@ pub struct Replica<S: LogStore> {
     last_snapshot_bytes: u64,
 }
 
-/// What there is to hear of it, in order.
+/// An event that the replica reports to its server.
 #[derive(Clone, Debug)]
 pub enum News {
     Committed(Transaction),
     Answered(Token, Outcome),
     /// The leader is now another server, this server, or unknown.
     LeaderChanged,
-    /// The tree is this one now: there was more to catch up with than the leader still has.
+    /// A snapshot has replaced the tree, because this replica was behind the leader's log start.
     Replaced(Tree),
-    /// Nothing was heard of a leader for too long.
+    /// No leader has been reachable for too long.
     CutOff,
 }
 
@@ -109,13 +113,13 @@ impl<S: LogStore> Replica<S> {
         Ok((replica, tree))
     }
 
-    /// Something happened to the quorum.
+    /// Handles an event of the quorum.
     pub fn handle(&mut self, cx: &mut Cx<'_, S, impl Told>, event: QuorumEvent) -> Result<(), OpenError> {
         let effects = self.log.handle(cx, event);
         self.carry_out(cx, effects)
     }
 
-    /// Another server asks something.
+    /// Handles a request from another server.
     pub fn asked(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -152,14 +156,14 @@ impl<S: LogStore> Replica<S> {
         }
     }
 
-    /// What another server has asked is decided.
+    /// Records the outcome of a forwarded request, and responds once its batch is complete.
     pub fn answered(&mut self, cx: &mut Cx<'_, S, impl Told>, number: u64, outcome: Outcome) {
         if let Some((token, outcomes)) = self.batches.answered(number, outcome) {
             reply(cx, token, Some(wire::encode_outcomes(&outcomes)));
         }
     }
 
-    /// Something happened to a link to another server.
+    /// Handles an event of a link to another server.
     pub fn linked(&mut self, cx: &mut Cx<'_, S, impl Told>, event: LinkEvent) -> Result<(), OpenError> {
         self.links.handle(event);
         self.take_answers(cx)
@@ -190,22 +194,22 @@ impl<S: LogStore> Replica<S> {
         }
     }
 
-    /// Whether a leader is ready for [`Replica::submit`].
+    /// Tells whether a leader is ready for [`Replica::submit`].
     pub fn has_leader(&self) -> bool {
         if self.leads() { self.metadata.offset >= 0 } else { self.quorum().leader_peer().is_some() }
     }
 
-    /// Whether it decides itself.
+    /// Tells whether this server is the leader.
     pub fn leads(&self) -> bool {
         self.log.leads()
     }
 
-    /// The newest metadata.
+    /// Returns the newest metadata.
     pub fn metadata(&self) -> &Published {
         &self.metadata
     }
 
-    /// There is new metadata: Kafka's znodes follow it.
+    /// Takes new metadata, and mirrors it into Kafka's znodes.
     pub fn publish(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -220,7 +224,8 @@ impl<S: LogStore> Replica<S> {
         self.mirror(cx)
     }
 
-    /// This log must name its voters too before `controller.quorum.voters` leaves the files.
+    /// Raises this log's `kraft.version` to the metadata's. This log too must record its voters
+    /// before `controller.quorum.voters` is removed from the configuration.
     fn follow_kraft_version(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<(), OpenError> {
         let version = self.metadata.kraft_version;
         if version <= self.quorum().kraft_version() {
@@ -245,12 +250,12 @@ impl<S: LogStore> Replica<S> {
         Ok(())
     }
 
-    /// The tree with all that is decided, where it is.
+    /// Returns the tree including uncommitted changes, or `None` unless this server leads.
     pub fn tip(&self) -> Option<&Tree> {
         self.log.runtime().map(Runtime::tip)
     }
 
-    /// Asks the leader. The answer is news.
+    /// Submits a request to the leader. The outcome arrives as [`News::Answered`].
     pub fn submit(&mut self, cx: &mut Cx<'_, S, impl Told>, token: Token, ask: Ask) -> Result<(), OpenError> {
         self.submit_for(cx, self.quorum().config().node_id, token, ask)
     }
@@ -279,7 +284,7 @@ impl<S: LogStore> Replica<S> {
         })
     }
 
-    /// The client of a session is alive.
+    /// Notes that a session's client is alive.
     pub fn heard(&mut self, now: Instant, session: i64) {
         match self.log.runtime_mut() {
             Some(runtime) => runtime.coordinator_mut().heard(now, session),
@@ -306,7 +311,7 @@ impl<S: LogStore> Replica<S> {
         self.maybe_snapshot(cx)
     }
 
-    /// When [`Replica::tick`] is due.
+    /// Returns the time at which [`Replica::tick`] is due.
     pub fn deadline(&self) -> Option<Instant> {
         let decisions = match self.log.runtime() {
             Some(runtime) => runtime.deadline(),
@@ -315,12 +320,12 @@ impl<S: LogStore> Replica<S> {
         decisions.into_iter().chain(self.deadline).chain(self.links.deadline()).min()
     }
 
-    /// What happened since the last call.
+    /// Takes the oldest event that has not been reported.
     pub fn take_news(&mut self) -> Option<News> {
         self.news.pop_front()
     }
 
-    /// The replica of the log.
+    /// Returns the Raft replica of the log.
     pub fn quorum(&self) -> &Quorum<S> {
         self.log.quorum()
     }
@@ -396,7 +401,8 @@ impl<S: LogStore> Replica<S> {
         self.news.push_back(News::LeaderChanged);
     }
 
-    /// Writes down all that is committed, once as much was written as that takes.
+    /// Writes a snapshot of the committed tree once the log has grown by [`SNAPSHOT_BYTES`], and by
+    /// at least the last snapshot's size.
     fn maybe_snapshot(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<(), OpenError> {
         let bytes_min = SNAPSHOT_BYTES.max(self.last_snapshot_bytes);
         if self.quorum().log().bytes_since_snapshot() < bytes_min || !self.quorum().may_snapshot() {
@@ -440,7 +446,7 @@ fn found<S: LogStore>(
     Ok(ToSync { files: vec![file], directories: vec![dir] })
 }
 
-/// Answers another server; with nothing, that this is not whom it looks for.
+/// Responds to another server. `None` says that this server cannot serve the request.
 pub fn reply<S: LogStore>(cx: &mut Cx<'_, S, impl Told>, token: Token, answer: Option<Bytes>) {
     cx.effects.tell(ZooKeeperNews::Answer(token, answer));
 }

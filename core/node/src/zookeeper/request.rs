@@ -45,21 +45,21 @@ pub mod op {
 /// The first frame of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Connect {
-    /// Nothing older may be shown to it.
+    /// The newest zxid that the client has seen. It must not be shown an older state.
     pub last_zxid_seen: i64,
-    /// What it would like, ms.
+    /// The requested session timeout, in ms.
     pub timeout_ms: i32,
-    /// 0 for a new one.
+    /// The id of the session to resume, or 0 for a new one.
     pub session: i64,
     pub password: [u8; PASSWORD_BYTES],
-    /// Since 3.4 the answer says whether the server only reads.
+    /// Whether the client (3.4 or later) expects the read-only flag in the response.
     pub knows_read_only: bool,
 }
 
-/// Every other frame.
+/// A client's request: any frame after the first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// The client's number for it.
+    /// The client's correlation id.
     pub xid: i32,
     pub op: i32,
     pub body: Body,
@@ -69,9 +69,9 @@ pub struct Request {
 pub enum Body {
     Ping,
     CloseSession,
-    /// What this server shows is to be as new as everything that was answered before.
+    /// A request to bring this server up to date with all writes acknowledged before.
     Sync {
-        /// It comes back with the answer, as it was.
+        /// The path, which the response echoes.
         path: Option<String>,
     },
     Auth {
@@ -86,7 +86,7 @@ pub enum Body {
     Refused(Code),
 }
 
-/// What changes a znode, or has to be so that others may.
+/// A change to a znode, or a version check on which the other changes of a multi depend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Operation {
     Create {
@@ -95,7 +95,7 @@ pub enum Operation {
         acl: Vec<Acl>,
         /// `CreateMode`
         mode: i32,
-        /// ms, for a mode that has one.
+        /// The time to live in ms, for a mode that has one.
         ttl: i64,
         wants_stat: bool,
     },
@@ -119,7 +119,7 @@ pub enum Operation {
     },
 }
 
-/// What this server answers from what it has.
+/// A request that this server serves from its own state, without the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Read {
     Exists { path: String, watch: bool },
@@ -136,12 +136,12 @@ pub enum Read {
     SetWatches { since: i64, watches: Vec<(Rewatch, String)> },
 }
 
-/// What a client that comes back was watching, and what it knew.
+/// The kind of a watch that a reconnecting client sets again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rewatch {
-    /// A znode that was there.
+    /// A data watch on a znode that existed.
     Data,
-    /// One that was not.
+    /// A watch on a znode that did not exist.
     Existence,
     Children,
     Persistent,
@@ -159,7 +159,7 @@ impl Operation {
         }
     }
 
-    /// To another server.
+    /// Encodes the operation for another server.
     pub fn write(&self, writer: &mut Writer) {
         let write_acl = |writer: &mut Writer, acl: &[Acl]| {
             writer.vector(acl.iter(), |writer, acl| acl.write(writer));
@@ -185,13 +185,13 @@ impl Operation {
         }
     }
 
-    /// From another server.
+    /// Decodes an operation from another server.
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let op = reader.int()?;
         read_operation(op, reader)?.ok_or(Malformed)
     }
 
-    /// This operation as a write to one of the znodes that Kafka's metadata governs, if it is one.
+    /// Returns the operation as a write to one of Kafka's znodes, or `None` if it is not one.
     pub fn as_kafkas(&self) -> Option<kafka_tree::Write<'_>> {
         let write = match self {
             Self::Create { path, data, .. } => {
@@ -222,7 +222,8 @@ impl Connect {
 }
 
 impl Request {
-    /// A body that cannot be read is refused as one; without a header nothing can be answered.
+    /// Parses a request. A malformed body becomes [`Body::Refused`]; only a missing header is an
+    /// error, since no response is possible then.
     pub fn read(frame: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(frame);
         let (xid, op) = (reader.int()?, reader.int()?);
@@ -256,7 +257,7 @@ fn read_body(op: i32, reader: &mut Reader<'_>) -> Result<Body, Malformed> {
     })
 }
 
-/// The parts of a multi, each behind a header.
+/// Reads the parts of a multi, each behind its header.
 fn multi<T>(
     reader: &mut Reader<'_>,
     mut read: impl FnMut(i32, &mut Reader<'_>) -> Result<T, Malformed>,
@@ -347,7 +348,7 @@ fn path(reader: &mut Reader<'_>) -> Result<String, Malformed> {
     reader.string().map(str::to_owned)
 }
 
-/// A path for which null is as good, or as bad, as an empty one.
+/// Reads a path, and treats null as empty.
 fn any_path(reader: &mut Reader<'_>) -> Result<String, Malformed> {
     Ok(reader.nullable_string()?.unwrap_or_default().to_owned())
 }

@@ -1,4 +1,4 @@
-//! From a client's frames to its answers, in their order.
+//! Serves a client's requests, from its frames to the responses, which keep the requests' order.
 
 use bytes::Bytes;
 use ottla_base::ids::ConnectionId;
@@ -17,7 +17,7 @@ use crate::coordinator::Token;
 use crate::effect::{Cx, Effect};
 use crate::quorum::OpenError;
 
-/// Why a connection ends that a health check has opened: nothing to tell an operator.
+/// The reason for closing a connection after a four-letter word. It is not worth logging.
 pub const WORD_ANSWERED: &str = "a four letter word was answered";
 /// `jute.maxbuffer`: the longest frame of a client.
 pub(super) const FRAME_BYTES_MAX: usize = 0xf_ffff;
@@ -70,7 +70,7 @@ impl<S: LogStore> ZooKeeper<S> {
         self.runnable.insert(connection);
     }
 
-    /// Goes on with a client: sends the answers that are ready, and does what it asked next.
+    /// Sends a client's responses that are ready, and starts its next requests.
     pub(super) fn advance(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -142,7 +142,7 @@ impl<S: LogStore> ZooKeeper<S> {
         phase: Phase,
         ask: Ask,
     ) -> Result<(), OpenError> {
-        // What it has asked by another connection is asked before.
+        // Close the session's old connection, so that its requests cannot follow the new one's.
         if let Ask::ResumeSession { id, password, .. } = &ask
             && let Some(before) = self.sessions.get(id).copied()
             && self.tree.session(*id).is_some_and(|known| known.password == *password)
@@ -154,6 +154,7 @@ impl<S: LogStore> ZooKeeper<S> {
         self.ask(cx, connection, (cx.now.monotonic, Asked::Session), ask)
     }
 
+    /// Submits a client's request to the leader, and queues it for its response.
     pub(super) fn ask(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -166,6 +167,7 @@ impl<S: LogStore> ZooKeeper<S> {
         self.replica.submit(cx, token, ask)
     }
 
+    /// Starts a request: submits it to the leader, or responds from this server's state.
     fn perform(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
@@ -240,7 +242,7 @@ impl<S: LogStore> ZooKeeper<S> {
         cx.effects.push(Effect::Served(connection));
     }
 
-    /// What the leader has said to a write.
+    /// Turns the leader's outcome of a request into the client's response.
     fn answer(&mut self, cx: &mut Cx<'_, S, impl Told>, connection: ConnectionId, written: Written) {
         let Written { since, request, outcome, .. } = written;
         let Some(outcome) = outcome else { return };
@@ -289,7 +291,7 @@ impl<S: LogStore> ZooKeeper<S> {
                 let frame = answer::connected(Some((id, timeout_ms, password)), knows_read_only);
                 self.send(cx, connection, frame);
             }
-            // It looks elsewhere, with the session that it may have.
+            // The client tries another server, and keeps its session if it has one.
             Answer::Refused(Code::ConnectionLoss) => self.close(cx, connection, "nobody leads"),
             Answer::Refused(_) | Answer::Done(_) | Answer::Asks(..) => {
                 self.send(cx, connection, answer::connected(None, knows_read_only));
@@ -300,13 +302,14 @@ impl<S: LogStore> ZooKeeper<S> {
     }
 }
 
-/// Whether the controller may have to decide: it takes its time, and others would pass.
+/// Tells whether a write touches Kafka's znodes. The controller may have to decide on it, which is
+/// slow, so later requests could overtake it.
 fn is_kafkas(operations: &[Operation]) -> bool {
     operations.iter().any(|operation| operation.as_kafkas().is_some())
 }
 
-/// The next request, if it may start. A write needs a leader; any other request waits until earlier
-/// writes are answered.
+/// Takes a client's next request, if it may start. A write needs a leader; any other request waits
+/// for the responses to earlier writes.
 fn next(client: &mut Client, has_leader: bool) -> Option<(Instant, Request)> {
     let may_go = match &client.waiting.front()?.1.body {
         Body::Ping | Body::CloseSession if matches!(client.phase, Phase::AwaitingLogin(_)) => true,

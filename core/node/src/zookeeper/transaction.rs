@@ -9,7 +9,7 @@ use super::acl::{Acl, Acls};
 use super::jute::{Malformed, Reader, Writer};
 use super::tree::{Lifetime, PASSWORD_BYTES, Session, Tree, Znode};
 
-/// Changes that happen at once.
+/// Changes that are applied atomically, under one zxid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
     /// The leader's epoch in the upper half, a counter in the lower.
@@ -19,14 +19,14 @@ pub struct Transaction {
     pub changes: Vec<Change>,
 }
 
-/// One of them. Paths are whole: what a sequential znode is called is decided.
+/// One change of a transaction. Paths are final: a sequential znode already has its number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     OpenSession {
         id: i64,
         session: Session,
     },
-    /// Its ephemeral znodes are deleted by changes of their own.
+    /// The end of a session. Separate changes delete its ephemeral znodes.
     CloseSession {
         id: i64,
     },
@@ -47,7 +47,7 @@ pub enum Change {
         path: String,
         acl: Acls,
     },
-    /// Kafka's znodes show the metadata up to here.
+    /// A marker that Kafka's znodes reflect the metadata up to this offset.
     Mirrored {
         offset: i64,
     },
@@ -62,7 +62,7 @@ const ZNODE: u8 = 2;
 const LAST: u8 = 3;
 
 impl Transaction {
-    /// The record.
+    /// Encodes the transaction as a record of the log.
     pub fn encode(&self) -> Vec<u8> {
         record(TRANSACTION, |writer| {
             writer.long(self.zxid).long(self.time);
@@ -70,7 +70,7 @@ impl Transaction {
         })
     }
 
-    /// Whether it makes a znode that may outlive its use.
+    /// Tells whether the transaction creates a container or a znode with a time to live.
     pub fn has_fleeting(&self) -> bool {
         let is_fleeting = |change: &Change| {
             matches!(change, Change::Create { lifetime: Lifetime::Container | Lifetime::Ttl(_), .. })
@@ -78,7 +78,7 @@ impl Transaction {
         self.changes.iter().any(is_fleeting)
     }
 
-    /// Reads one of the log.
+    /// Decodes a record of the log.
     pub fn decode(record: &[u8]) -> Result<Self, Malformed> {
         match open(record)? {
             (TRANSACTION, mut reader) => {
@@ -128,7 +128,7 @@ impl Change {
     }
 }
 
-/// The records of a snapshot.
+/// Encodes a tree as the records of a snapshot.
 pub fn to_records(tree: &Tree) -> impl Iterator<Item = Vec<u8>> {
     let last = record(LAST, |writer| _ = writer.long(tree.zxid).long(tree.metadata_offset));
     let sessions =
@@ -145,7 +145,7 @@ pub fn to_records(tree: &Tree) -> impl Iterator<Item = Vec<u8>> {
     std::iter::once(last).chain(sessions).chain(znodes)
 }
 
-/// Adds a record of a snapshot to what its others have said.
+/// Applies one record of a snapshot to the tree that is being loaded.
 pub fn restore(tree: &mut Tree, record: &[u8]) -> Result<(), Malformed> {
     match open(record)? {
         (LAST, mut reader) => (tree.zxid, tree.metadata_offset) = (reader.long()?, reader.long()?),

@@ -13,28 +13,27 @@ use super::{path, quota};
 /// Everything that is replicated. Cloning it is O(1), a change O(log n).
 #[derive(Clone, Debug)]
 pub struct Tree {
-    /// Of the last transaction.
+    /// The zxid of the last applied transaction.
     pub zxid: i64,
-    /// Kafka's znodes show the metadata up to this offset, and it is not gone back behind it; −1
-    /// for none.
+    /// The metadata offset that Kafka's znodes reflect, or −1. Older metadata is never mirrored.
     pub metadata_offset: i64,
-    /// By [`path::key`].
+    /// The znodes, by [`path::key`].
     znodes: RedBlackTreeMapSync<String, Znode>,
     sessions: RedBlackTreeMapSync<i64, Session>,
-    /// Ephemeral znodes by the session that they live as long as.
+    /// The paths of ephemeral znodes, by their owning session.
     ephemerals: RedBlackTreeSetSync<(i64, String)>,
-    /// Containers, and what has a time to live.
+    /// The paths of containers and of znodes with a time to live.
     fleeting: RedBlackTreeSetSync<String>,
-    /// Of all paths and data.
+    /// The total size of all paths and data, in bytes.
     bytes: i64,
 }
 
 /// A client's session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
-    /// ms
+    /// The session timeout, in ms.
     pub timeout_ms: i32,
-    /// What it proves with that it is the same client.
+    /// The secret with which a client resumes the session.
     pub password: [u8; PASSWORD_BYTES],
 }
 
@@ -43,7 +42,7 @@ pub const PASSWORD_BYTES: usize = 16;
 /// A node of the tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Znode {
-    /// Clients tell none from empty.
+    /// The znode's data. Clients distinguish null from empty.
     pub data: Option<Bytes>,
     pub acl: Acls,
     pub lifetime: Lifetime,
@@ -56,9 +55,9 @@ pub struct Znode {
     pub mtime: i64,
     pub version: i32,
     pub aversion: i32,
-    /// Children that it ever had: sequential ones are numbered by it.
+    /// The number of children ever created, which numbers the sequential ones.
     pub created: i32,
-    /// Children that it has.
+    /// The current number of children.
     pub children: i32,
 }
 
@@ -66,15 +65,15 @@ pub struct Znode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lifetime {
     Persistent,
-    /// As long as a session.
+    /// The znode lives as long as the session with this id.
     Ephemeral(i64),
-    /// Until its last child is gone.
+    /// The znode lives until its last child is deleted.
     Container,
-    /// Until nothing has changed it for so many ms.
+    /// The znode lives until it has been unchanged for this many ms.
     Ttl(i64),
 }
 
-/// What clients are told of a znode.
+/// A znode's metadata as clients see it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stat {
     pub czxid: i64,
@@ -91,7 +90,7 @@ pub struct Stat {
 }
 
 impl Default for Tree {
-    /// What a new ensemble begins with.
+    /// Returns the tree of a new ensemble: the root and ZooKeeper's own znodes.
     fn default() -> Self {
         let mut tree = Self::empty();
         for (path, children) in [("/", 1), ("/zookeeper", 2), ("/zookeeper/config", 0), (quota::QUOTAS, 0)] {
@@ -107,7 +106,7 @@ impl Default for Tree {
 }
 
 impl Tree {
-    /// Not even a root: what a snapshot is read into.
+    /// Returns a tree without even a root, to load a snapshot into.
     pub fn empty() -> Self {
         Self {
             zxid: 0,
@@ -125,19 +124,19 @@ impl Tree {
         self.znodes.get(path::key(path).as_str())
     }
 
-    /// The names of a znode's children, in order.
+    /// Returns the names of a znode's children, in order.
     pub fn children(&self, path: &str) -> impl Iterator<Item = &str> {
         let prefix = path::children_prefix(path);
         let skip = prefix.len();
         self.starting_with(prefix).filter_map(move |(key, _)| key.get(skip..)).filter(|name| !name.is_empty())
     }
 
-    /// How many znodes are below this one.
+    /// Counts the znodes below a path.
     pub fn descendants(&self, path: &str) -> usize {
         self.children(path).count().saturating_add(self.starting_with(path::descendants_prefix(path)).count())
     }
 
-    /// A znode, if it is there, and all that is below: parents first.
+    /// Returns the paths of a znode, if it exists, and of all its descendants, parents first.
     pub fn below(&self, path: &str) -> impl Iterator<Item = String> {
         let own = self.get(path).map(|_| path.to_owned());
         let children = self.starting_with(path::children_prefix(path));
@@ -164,7 +163,7 @@ impl Tree {
         self.sessions.iter().map(|(id, session)| (*id, session))
     }
 
-    /// The znodes that live as long as a session.
+    /// Returns the paths of a session's ephemeral znodes.
     pub fn ephemerals(&self, session: i64) -> impl Iterator<Item = &str> {
         let range = (
             Bound::Included((session, String::new())),
@@ -173,7 +172,7 @@ impl Tree {
         self.ephemerals.range(range).map(|(_, path)| path.as_str())
     }
 
-    /// Sessions with ephemeral znodes, and these.
+    /// Returns the session id and the path of every ephemeral znode.
     pub fn all_ephemerals(&self) -> impl Iterator<Item = (i64, &str)> {
         self.ephemerals.iter().map(|(session, path)| (*session, path.as_str()))
     }
@@ -193,7 +192,7 @@ impl Tree {
         })
     }
 
-    /// Whether there are any that may outlive their use.
+    /// Tells whether there are any containers or znodes with a time to live.
     pub fn has_fleeting(&self) -> bool {
         !self.fleeting.is_empty()
     }
@@ -202,12 +201,12 @@ impl Tree {
         self.znodes.size()
     }
 
-    /// Bytes of all paths and data.
+    /// Returns the total size of all paths and data, in bytes.
     pub fn bytes(&self) -> i64 {
         self.bytes
     }
 
-    /// Every znode by its path, parents first.
+    /// Returns every znode with its path, parents first.
     pub fn znodes(&self) -> impl Iterator<Item = (String, &Znode)> {
         self.znodes.iter().map(|(key, znode)| (path::from_key(key), znode))
     }
@@ -260,7 +259,7 @@ impl Tree {
         }
     }
 
-    /// Puts a znode in its place as it was, without a word to its parent.
+    /// Inserts a znode as it is, without updating its parent.
     pub fn restore(&mut self, path: &str, znode: Znode) {
         match znode.lifetime {
             Lifetime::Ephemeral(session) => self.ephemerals.insert_mut((session, path.to_owned())),
@@ -317,7 +316,7 @@ impl Znode {
             ctime: self.ctime,
             mtime: self.mtime,
             version: self.version,
-            // Children that came and children that went.
+            // Creations plus deletions of children.
             cversion: self.created.wrapping_mul(2).wrapping_sub(self.children),
             aversion: self.aversion,
             ephemeral_owner: match self.lifetime {

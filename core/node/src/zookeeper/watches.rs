@@ -7,7 +7,7 @@ use ottla_base::ids::ConnectionId;
 
 use super::path;
 
-/// What a client watches a path for.
+/// The kinds of watch that a client has on a path, as a bit set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Kinds(u8);
 
@@ -31,16 +31,16 @@ pub struct Watches {
 }
 
 impl Kinds {
-    /// Once: the znode is created, deleted, or has other data.
+    /// A one-time watch that fires when the znode is created or deleted, or its data is set.
     pub const DATA: Self = Self(1);
-    /// Once: it is deleted, or has other children.
+    /// A one-time watch that fires when the znode is deleted or its children change.
     pub const CHILDREN: Self = Self(2);
-    /// Both, until it is removed.
+    /// A watch on both data and children that stays until it is removed.
     pub const PERSISTENT: Self = Self(4);
-    /// What happens to this znode and all below, until it is removed.
+    /// A watch on a znode and all its descendants that stays until it is removed.
     pub const RECURSIVE: Self = Self(8);
 
-    /// `Watcher.WatcherType`
+    /// Converts a `Watcher.WatcherType`. Returns `None` for an unknown number.
     pub fn of_type(number: i32) -> Option<Self> {
         Some(match number {
             1 => Self::CHILDREN,
@@ -70,7 +70,7 @@ impl Kinds {
 }
 
 impl EventType {
-    /// Who hears of it at the znode itself.
+    /// Returns the kinds of watch that this event fires on the znode's own path.
     fn heard_by(self) -> Kinds {
         match self {
             Self::Created | Self::DataChanged => Kinds::DATA.or(Kinds::PERSISTENT).or(Kinds::RECURSIVE),
@@ -81,12 +81,12 @@ impl EventType {
 }
 
 impl Watches {
-    /// A client wants to hear of a path.
+    /// Adds a client's watches on a path.
     pub fn add(&mut self, client: ConnectionId, path: &str, kinds: Kinds) {
         self.change(client, path, |known| known.or(kinds));
     }
 
-    /// It does not any more. False if it never wanted to.
+    /// Removes a client's watches of these kinds. Returns false if it had none.
     pub fn remove(&mut self, client: ConnectionId, path: &str, kinds: Kinds) -> bool {
         let has = self.has(client, path, kinds);
         if has {
@@ -100,15 +100,15 @@ impl Watches {
         known.is_some_and(|known| !known.and(kinds).is_none())
     }
 
-    /// A client is gone.
+    /// Removes all watches of a client.
     pub fn forget(&mut self, client: ConnectionId) {
         for path in self.by_client.get(&client).cloned().unwrap_or_default() {
             self.change(client, &path, |_| Kinds::default());
         }
     }
 
-    /// Something happened to a znode: who hears of it, each once. What was wanted once is gone with
-    /// it.
+    /// Returns the clients to notify of an event, each once, and removes the one-time watches that
+    /// it fires.
     pub fn trigger(&mut self, path: &str, event: EventType) -> Vec<ConnectionId> {
         let mut heard = BTreeSet::new();
         let one_shot = event.heard_by().and(Kinds::DATA.or(Kinds::CHILDREN));
@@ -155,17 +155,17 @@ impl Watches {
         }
     }
 
-    /// Watched paths, and by whom.
+    /// Returns each watched path with the clients that watch it.
     pub fn by_path(&self) -> impl Iterator<Item = (&str, impl Iterator<Item = ConnectionId>)> {
         self.by_path.iter().map(|(path, clients)| (path.as_str(), clients.keys().copied()))
     }
 
-    /// Clients that watch, and what.
+    /// Returns each watching client with its paths.
     pub fn by_client(&self) -> impl Iterator<Item = (ConnectionId, &BTreeSet<String>)> {
         self.by_client.iter().map(|(client, paths)| (*client, paths))
     }
 
-    /// How many watches there are in all.
+    /// Counts the pairs of a client and a watched path.
     pub fn count(&self) -> usize {
         self.by_client.values().map(BTreeSet::len).sum()
     }

@@ -12,30 +12,30 @@ use super::request::Operation;
 use super::tree::{PASSWORD_BYTES, Stat};
 use crate::quorum::raft::rpc;
 
-/// With what they begin, in an envelope of Kafka's: no request of a client does.
+/// The prefix of these messages inside a Kafka Envelope request. No client's request begins so.
 pub const MARK: &[u8] = b"ottla.zookeeper";
 
-/// Something that another server asks.
+/// A request from another server of the ensemble.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Asked {
-    /// One replica of the log another, at a version of the API.
+    /// A Raft request between replicas of the log, with its API version.
     Quorum(i16, rpc::Request),
-    /// A follower the leader.
+    /// Clients' requests that a follower forwards to the leader.
     PassedOn(Batch),
 }
 
-/// What the clients of a server ask of the leader.
+/// The requests of one server's clients, forwarded to the leader together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
-    /// `node.id`
+    /// The `node.id` of the forwarding server.
     pub server: i32,
-    /// The sessions whose clients were heard of.
+    /// The sessions whose clients were active since the last report.
     pub heard: Vec<i64>,
     pub asks: Vec<Ask>,
 }
 
 impl Asked {
-    /// The bytes behind [`MARK`].
+    /// Decodes the bytes that follow [`MARK`].
     pub fn decode(data: &Bytes) -> Result<Self, Malformed> {
         let mut reader = Reader::new(data);
         if reader.boolean()? {
@@ -49,7 +49,7 @@ impl Asked {
     }
 }
 
-/// A request of a replica, with the mark.
+/// Encodes a Raft request, prefixed with [`MARK`].
 pub fn of_quorum(api: ApiKey, version: i16, body: &[u8]) -> Bytes {
     let mut writer = Writer::default();
     writer.boolean(false).int(api.key().into()).int(version.into());
@@ -57,7 +57,7 @@ pub fn of_quorum(api: ApiKey, version: i16, body: &[u8]) -> Bytes {
 }
 
 impl Batch {
-    /// With the mark.
+    /// Encodes the batch, prefixed with [`MARK`].
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
         writer.boolean(true).int(self.server);
@@ -123,7 +123,7 @@ fn read_password(reader: &mut Reader<'_>) -> Result<[u8; PASSWORD_BYTES], Malfor
     reader.buffer()?.and_then(|bytes| bytes.try_into().ok()).ok_or(Malformed)
 }
 
-/// What the leader says to a batch.
+/// Encodes the leader's response to a batch.
 pub fn encode_outcomes(outcomes: &[Outcome]) -> Bytes {
     let mut writer = Writer::default();
     writer.vector(outcomes.iter(), |writer, outcome| {
@@ -134,14 +134,14 @@ pub fn encode_outcomes(outcomes: &[Outcome]) -> Bytes {
             }
             Answer::Done(done) => _ = writer.int(1).vector(done.iter(), write_done),
             Answer::Refused(code) => _ = writer.int(2).int(code.number()),
-            // What the controller was asked for is said once it has answered.
+            // Not expected here: such an outcome is sent only after the controller's response.
             Answer::Asks(..) => _ = writer.int(2).int(Code::ConnectionLoss.number()),
         }
     });
     writer.into_bytes().into()
 }
 
-/// The same again.
+/// Decodes the leader's response to a batch.
 pub fn decode_outcomes(data: &[u8]) -> Result<Vec<Outcome>, Malformed> {
     Reader::new(data).vector(|reader| {
         let zxid = reader.long()?;

@@ -47,12 +47,12 @@ pub fn changes(before: &MetadataImage, after: &MetadataImage) -> Vec<Change> {
     changed.iter().filter_map(|resource| resource.change(after)).collect()
 }
 
-/// Whether a path is one of the empty znodes above those of resources.
+/// Tells whether a path is one of the empty znodes above the resources' znodes.
 pub fn is_parent(path: &str) -> bool {
     path == EXTENDED_ROOT || STORES.iter().any(|(_, root)| path == *root) || types_of(path).is_some()
 }
 
-/// The resource type and the pattern type of a path such as `/kafka-acl/Topic`.
+/// Returns the resource type and the pattern type of a path such as `/kafka-acl/Topic`.
 fn types_of(path: &str) -> Option<(i8, i8)> {
     let (root, name) = path.rsplit_once('/')?;
     let (pattern_type, _) = STORES.iter().find(|(_, known)| *known == root)?;
@@ -91,7 +91,7 @@ impl Resource {
         }
     }
 
-    /// `None` for a name that no znode can have.
+    /// Returns the path of the resource's znode, or `None` for a name that no znode can have.
     fn path(&self) -> Option<String> {
         let (_, root) = STORES.iter().find(|(pattern_type, _)| *pattern_type == self.pattern_type)?;
         let path = format!("{root}/{}/{}", pascal_case(&RESOURCE_TYPES, self.resource_type), self.name);
@@ -145,7 +145,8 @@ impl Resource {
 }
 
 impl Entry {
-    /// Checks all that the controller would, since it would still create the valid entries.
+    /// Parses an entry with all of the controller's checks, since the controller would refuse only
+    /// the invalid entries and create the rest.
     fn parse(json: &Json) -> Option<Self> {
         Some(Self {
             principal: json.text("principal").filter(|principal| principal.contains(':'))?.into(),
@@ -166,7 +167,7 @@ impl Entry {
     }
 }
 
-/// A znode without data has no entries.
+/// Parses the entries of a resource's znode. Empty data has none; malformed data gives `None`.
 fn parse(data: &[u8]) -> Option<BTreeSet<Entry>> {
     if data.is_empty() {
         return Some(BTreeSet::new());
@@ -180,13 +181,13 @@ fn parse(data: &[u8]) -> Option<BTreeSet<Entry>> {
     }
 }
 
-/// `ClusterAction` for `CLUSTER_ACTION`.
+/// Returns a number's name in PascalCase: `ClusterAction` for `CLUSTER_ACTION`.
 fn pascal_case(names: &[&'static str], number: i8) -> String {
     let words = named(names, number).split('_').filter_map(|word| word.split_at_checked(1));
     words.flat_map(|(first, rest)| [first.to_owned(), rest.to_ascii_lowercase()]).collect()
 }
 
-/// The number of such a name, in any case.
+/// Returns the number of a PascalCase name, ignoring case.
 fn number(names: &[&'static str], name: &str) -> Option<i8> {
     let end = i8::try_from(names.len()).ok()?;
     (FIRST_CONCRETE..end).find(|number| pascal_case(names, *number).eq_ignore_ascii_case(name))

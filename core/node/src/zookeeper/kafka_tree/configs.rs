@@ -10,18 +10,18 @@ use crate::metadata::quotas::QuotaEntity;
 use crate::metadata::scram::ScramCredential;
 use crate::zookeeper::acl::{base64, from_base64};
 
-/// Users, as quotas name them.
+/// The quota entity type of users.
 pub const USER: &str = "user";
-/// Clients, as quotas name them.
+/// The quota entity type of client ids.
 pub const CLIENT_ID: &str = "client-id";
-/// Addresses, as quotas name them (KIP-612).
+/// The quota entity type of IP addresses (KIP-612).
 pub const IP: &str = "ip";
-/// What stands for everybody else.
+/// The name of the default entity in a path.
 pub const DEFAULT: &str = "<default>";
 /// SCRAM's mechanisms by their numbers.
 pub const MECHANISMS: [(i8, &str); 2] = [(1, "SCRAM-SHA-256"), (2, "SCRAM-SHA-512")];
 
-/// All settings of users and clients, by path.
+/// Returns all quotas and SCRAM credentials, by the path of their znode.
 pub fn of_clients(image: &MetadataImage) -> BTreeMap<String, BTreeMap<String, String>> {
     let mut all: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
     for (entity, limits) in &image.client_quotas.entities {
@@ -37,7 +37,7 @@ pub fn of_clients(image: &MetadataImage) -> BTreeMap<String, BTreeMap<String, St
     all
 }
 
-/// Where the limits of an entity are.
+/// Returns the path of the znode with an entity's quotas.
 fn path(entity: &QuotaEntity) -> Option<String> {
     let part = |kind: &str| entity.get(kind).map(|name| escaped(name.as_ref()));
     match (part(USER), part(CLIENT_ID)) {
@@ -48,15 +48,15 @@ fn path(entity: &QuotaEntity) -> Option<String> {
     }
 }
 
-/// What a server knows of a password.
+/// Formats a SCRAM credential as Kafka stored it in a user's znode.
 pub fn credential_text(credential: &ScramCredential) -> String {
     let [salt, stored, server] =
         [&credential.salt, &credential.stored_key, &credential.server_key].map(|bytes| base64(bytes));
     format!("salt={salt},stored_key={stored},server_key={server},iterations={}", credential.iterations)
 }
 
-/// What the controller is asked with such a text: no salted password follows from the keys, and so
-/// they come in its place, which iterations below zero say.
+/// Parses a stored credential into an upsertion. The salted password cannot be derived from the
+/// keys, so the keys are sent in its place, which a negative iteration count signals.
 pub fn upsertion(user: &Str, mechanism: i8, text: &str) -> Option<ScramCredentialUpsertion> {
     let part = |name: &str| text.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='));
     let bytes = |name: &str| part(name).and_then(from_base64);
@@ -70,7 +70,7 @@ pub fn upsertion(user: &Str, mechanism: i8, text: &str) -> Option<ScramCredentia
     })
 }
 
-/// A name as part of a path: what has a meaning in paths or addresses is `%` and two digits.
+/// Percent-encodes a name for a path. `None` becomes [`DEFAULT`].
 fn escaped(name: Option<&Str>) -> String {
     let Some(name) = name else { return DEFAULT.to_owned() };
     let mut escaped = String::new();
@@ -83,7 +83,7 @@ fn escaped(name: Option<&Str>) -> String {
     escaped
 }
 
-/// The name that a part of a path stands for; `None` for the default.
+/// Decodes a name from a path. Returns `Some(None)` for the default entity, `None` if malformed.
 pub fn unescaped(part: &str) -> Option<Option<Str>> {
     if part == DEFAULT {
         return Some(None);

@@ -23,18 +23,18 @@ use super::{path, transaction};
 use crate::controller::ControllerRequest;
 use crate::metadata::Published;
 
-/// What the metadata wants of one znode.
+/// A change that brings one znode in line with the metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// It is there, with this data; missing parents are created without any.
+    /// Create the znode or set its data. Missing parents are created without data.
     Put { path: String, data: Bytes },
-    /// It is gone, with all that is below.
+    /// Remove the znode and its descendants.
     Remove { path: String },
-    /// It goes to another path, with all that is below.
+    /// Move the znode and its descendants to another path.
     Move { path: String, to: String },
 }
 
-/// What a client does to a znode.
+/// A client's write to one of Kafka's znodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Write<'a> {
     Create { path: &'a str, data: &'a [u8] },
@@ -42,13 +42,13 @@ pub enum Write<'a> {
     Delete { path: &'a str },
 }
 
-/// What becomes of a write.
+/// How a client's write to one of Kafka's znodes is handled.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Verdict {
-    /// It is an ordinary one.
+    /// The write is applied like any other.
     Plain,
-    /// The controller decides, one after the other, if there is anything to decide; the znodes
-    /// follow from that.
+    /// These requests, if any, go to the controller one at a time. The znodes then follow the
+    /// metadata.
     Ask(Vec<ControllerRequest>),
     /// The znode is written, and removed once the controller has answered.
     Leave(ControllerRequest),
@@ -69,7 +69,7 @@ const MIRRORED: &[&str] = &[
     "/controller_epoch",
 ];
 
-/// Paths beside them to which a write asks for something.
+/// The paths at which a client's write leaves a task for the controller.
 const ASKING: &[&str] = &[DELETE_TOPICS, PREFERRED_REPLICA_ELECTION];
 const DELETE_TOPICS: &str = "/admin/delete_topics";
 const PREFERRED_REPLICA_ELECTION: &str = "/admin/preferred_replica_election";
@@ -79,7 +79,7 @@ const IPS: &str = "/config/ips";
 /// Only brokers wrote to these subtrees, and the metadata is not shown there.
 const OF_BROKERS: [&str; 3] = [TOKENS, "/isr_change_notification", "/log_dir_event_notification"];
 const TOKENS: &str = "/delegation_token";
-/// The same of two single znodes.
+/// A single znode that only brokers wrote, like [`PRODUCER_ID_BLOCK`].
 const FEATURE: &str = "/feature";
 const PRODUCER_ID_BLOCK: &str = "/latest_producer_id_block";
 
@@ -88,7 +88,7 @@ const PRODUCER_ID_BLOCK: &str = "/latest_producer_id_block";
 pub const NOTIFICATIONS: [&str; 3] = ["/config/changes", "/kafka-acl-changes", "/kafka-acl-extended-changes"];
 pub const NOTIFICATION_MS: i64 = 15 * 60_000;
 
-/// Whether a write to this path is for [`verdict`] to judge.
+/// Tells whether a write to this path is for [`verdict`] to judge.
 pub fn is_kafkas(path: &str) -> bool {
     let mut roots = MIRRORED.iter().chain(&unapplied::MIRRORED_LATER).chain(ASKING);
     roots.any(|root| is_below(path, root)) || is_of_brokers(path) || path == unapplied::MARK
@@ -98,7 +98,7 @@ fn is_of_brokers(path: &str) -> bool {
     OF_BROKERS.iter().any(|root| is_below(path, root)) || [FEATURE, PRODUCER_ID_BLOCK].contains(&path)
 }
 
-/// Whether Kafka's tools create this znode without data, to write below it or to set its ACL.
+/// Tells whether Kafka's tools create this znode without data, to write below it or set its ACL.
 fn is_parent(path: &str) -> bool {
     let others =
         [IPS, FEATURE, PRODUCER_ID_BLOCK, "/delegation_token/tokens", "/delegation_token/token_changes"];
@@ -109,7 +109,7 @@ fn is_below(path: &str, root: &str) -> bool {
     path.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// All that has to change in a tree that shows other metadata, or none.
+/// Returns the changes that bring a tree in line with `after`, whatever metadata it showed before.
 pub fn everything(tree: &Tree, after: &Published) -> Vec<Change> {
     let changes = changes(None, after);
     let mut wanted = BTreeSet::new();
@@ -126,19 +126,19 @@ pub fn everything(tree: &Tree, after: &Published) -> Vec<Change> {
     unapplied::set_aside(tree).into_iter().chain(stale).chain(changes).collect()
 }
 
-/// Whether this leaves something for the controller to do.
+/// Tells whether a change creates a znode that holds a task for the controller.
 pub fn is_left(change: &transaction::Change) -> bool {
     matches!(change, transaction::Change::Create { path, .. } if ASKING.iter().any(|root| is_below(path, root)))
 }
 
-/// Whether there are consumers that keep their group here, as Kafka's had to until 1.1.
+/// Tells whether any consumer keeps its group in ZooKeeper, as Kafka's had to until 1.1.
 pub fn has_consumers(tree: &Tree) -> bool {
     let is_one =
         |path: &str| matches!(path.split('/').collect::<Vec<_>>()[..], ["", "consumers", _, "ids", _]);
     tree.all_ephemerals().any(|(_, path)| is_one(path))
 }
 
-/// What clients have left for the controller to do: [`Verdict::Leave`].
+/// Returns the paths of the znodes that hold a task for the controller ([`Verdict::Leave`]).
 pub fn left(tree: &Tree) -> Vec<String> {
     let topics = tree.children(DELETE_TOPICS).map(|name| format!("{DELETE_TOPICS}/{name}"));
     let election = tree.get(PREFERRED_REPLICA_ELECTION).map(|_| PREFERRED_REPLICA_ELECTION.to_owned());

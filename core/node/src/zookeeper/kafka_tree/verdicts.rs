@@ -37,8 +37,8 @@ use crate::zookeeper::error::Code;
 /// How long the controller may take, in ms.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// What a write to one of Kafka's znodes asks for. `znode` reads the tree as it is: a topic's
-/// settings are written before the topic.
+/// Decides how to handle a write to one of Kafka's znodes. `znode` reads the current tree, since a
+/// topic's settings are written before the topic.
 pub fn verdict(image: &MetadataImage, write: &Write<'_>, znode: &dyn Fn(&str) -> Option<Bytes>) -> Verdict {
     let (path, data) = match *write {
         Write::Create { path, data } | Write::SetData { path, data } => (path, data),
@@ -122,7 +122,7 @@ fn ids(value: &Json) -> Option<Vec<i32>> {
     items(value)?.iter().map(number).collect()
 }
 
-/// A new topic, or more partitions of one.
+/// Turns a write to a topic's znode into a request to create the topic or add partitions.
 fn topic_written(
     image: &MetadataImage,
     name: &str,
@@ -166,7 +166,7 @@ fn topic_written(
     }
 }
 
-/// Those that are there stay where they are.
+/// Builds the request that adds partitions. Returns `None` if an existing partition would change.
 fn more_partitions(topic: &TopicImage, mut placed: BTreeMap<i32, Vec<i32>>) -> Option<Verdict> {
     let count = i32::try_from(placed.len()).ok()?;
     for (index, partition) in &topic.partitions {
@@ -184,7 +184,7 @@ fn more_partitions(topic: &TopicImage, mut placed: BTreeMap<i32, Vec<i32>>) -> O
     Some(ask(ControllerRequest::CreatePartitions(request)))
 }
 
-/// The settings in `{"version":1,"config":{…}}`.
+/// Parses the settings in `{"version":1,"config":{…}}`.
 fn config(data: &[u8]) -> Option<Vec<(Str, Str)>> {
     let data = json(data)?;
     let Json::Object(members) = data.get("config")? else { return None };
@@ -208,7 +208,7 @@ fn configs(kind: ConfigResourceType, name: &str, data: &[u8]) -> Option<Verdict>
     Some(ask(ControllerRequest::AlterConfigs(request)))
 }
 
-/// All settings of users and clients: limits, and credentials of a user.
+/// Replaces all quotas of a user, client or address, and a user's SCRAM credentials.
 fn client_settings<'a>(
     image: &MetadataImage,
     parts: impl Iterator<Item = (&'a str, &'a str)>,
@@ -270,7 +270,7 @@ fn credentials(
     Some(requests)
 }
 
-/// `{"partitions":[{"topic":…,"partition":…}]}`, with what else an item says.
+/// Parses `{"partitions":[{"topic":…,"partition":…}]}` into each topic's indexes and whole items.
 fn partitions(data: &[u8]) -> Option<BTreeMap<Str, Vec<(i32, Json)>>> {
     let mut topics: BTreeMap<Str, Vec<(i32, Json)>> = BTreeMap::new();
     for item in items(json(data)?.get("partitions")?)? {

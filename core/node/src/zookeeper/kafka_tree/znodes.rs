@@ -29,7 +29,8 @@ const ROOTS: [&str; 12] = [
 /// Names of the security protocols, by their numbers.
 const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
-/// What has to change where the znodes of `before` are; everything, without it.
+/// Returns the changes that take Kafka's znodes from `before` to `after`. Without `before` it puts
+/// every znode.
 pub fn changes(before: Option<&MetadataImage>, after: &Published) -> Vec<Change> {
     let image = &after.image;
     let (empty, everything) = (MetadataImage::default(), MetadataDelta::everything(image));
@@ -80,7 +81,7 @@ pub fn changes(before: Option<&MetadataImage>, after: &Published) -> Vec<Change>
     changes
 }
 
-/// Whether a reassignment has begun, ended or changed.
+/// Tells whether a reassignment has begun, ended or changed.
 fn has_moved(before: &MetadataImage, after: &MetadataImage, delta: &MetadataDelta) -> bool {
     let is_moving = |image: &MetadataImage, topic, partition| {
         image.partition(topic, partition).is_some_and(PartitionRegistration::is_reassigning)
@@ -96,8 +97,8 @@ fn put(path: impl Into<String>, data: String) -> Change {
     Change::Put { path: path.into(), data: data.into() }
 }
 
-/// The broker that clients of old ask for what only the controller does: the active one if it is a
-/// broker, else any that passes it on.
+/// Adds the changes to `/controller` and `/controller_epoch`. Old clients send controller requests
+/// to the broker named there: the active controller if it is a broker, else one that forwards them.
 fn controller(after: &Published, changes: &mut Vec<Change>) {
     let image = &after.image;
     let is_broker = image.broker(after.leader_id).is_some_and(|broker| !broker.fenced);
@@ -109,7 +110,7 @@ fn controller(after: &Published, changes: &mut Vec<Change>) {
     changes.push(put("/controller_epoch", after.epoch.to_string()));
 }
 
-/// Times are not in the metadata.
+/// Returns the JSON of a broker's znode. Its timestamp is 0, since the metadata has none.
 fn registration(broker: &BrokerRegistration) -> String {
     let protocol =
         |number: i16| usize::try_from(number).ok().and_then(|number| PROTOCOLS.get(number).copied());
@@ -145,7 +146,7 @@ fn topic_changes(
         let Some(partition) = topic.partitions.get(&index) else { continue };
         let known = old.and_then(|old| old.partitions.get(&index));
         is_placed_anew |= known.is_none_or(|known| known.replicas != partition.replicas);
-        // In which epoch of the controller a leader was elected the metadata does not say.
+        // The metadata does not record the controller epoch of an election.
         let state = format!(
             r#"{{"controller_epoch":1,"leader":{},"version":1,"leader_epoch":{},"isr":{}}}"#,
             partition.leader,
@@ -168,7 +169,7 @@ fn list(ids: &[i32]) -> String {
     format!("[{}]", ids.iter().map(i32::to_string).collect::<Vec<_>>().join(","))
 }
 
-/// Of topics and brokers; other kinds of resources came later.
+/// Returns the change to a topic's or broker's config znode. Other resources never had one.
 fn settings(image: &MetadataImage, resource: &ConfigResource) -> Option<Change> {
     let has_any = image.configs.resources.contains_key(resource);
     match ConfigResourceType::from_code(resource.kind)? {
@@ -215,7 +216,7 @@ fn client_changes(before: &MetadataImage, after: &MetadataImage, changes: &mut V
     changes.extend(new.iter().filter(is_new).map(|(path, values)| put(path.clone(), config_text(values))));
 }
 
-/// The znode that lists running reassignments. It exists only while there are any.
+/// Returns the change to the znode of running reassignments, which exists only while there are any.
 fn reassignments(image: &MetadataImage) -> Change {
     let path = "/admin/reassign_partitions".to_owned();
     let mut moving = Vec::new();
