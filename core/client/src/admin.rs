@@ -13,7 +13,7 @@ use crate::session::{Destination, Session};
 #[derive(Clone, Debug)]
 pub struct AdminLoop {
     session: Session,
-    /// Each with its reply, once that has come.
+    /// The pending requests, each with its reply once that has arrived.
     requests: BTreeMap<RequestId, Option<Reply>>,
 }
 
@@ -21,15 +21,15 @@ pub struct AdminLoop {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Call {
     request: Option<RequestId>,
-    /// It is not sent before this time.
+    /// The earliest time of the next attempt.
     pub not_before: Instant,
-    /// An attempt has had no response, and may have taken effect.
+    /// Whether an attempt got no response, and so may have taken effect.
     pub was_lost: bool,
     failures: u32,
 }
 
 impl Call {
-    /// Whether an attempt awaits its response.
+    /// Tells whether an attempt awaits its response.
     pub fn is_under_way(&self) -> bool {
         self.request.is_some()
     }
@@ -38,7 +38,7 @@ impl Call {
 /// The state of a [`Call`].
 #[derive(Clone, Debug)]
 pub enum Progress<T> {
-    /// It waits for its pause, its destination or its response.
+    /// The call waits for its backoff, its destination or its response.
     Pending,
     /// The response. Polling on repeats the request after a pause.
     Answered(T),
@@ -57,17 +57,18 @@ pub struct Coordinator {
 }
 
 impl AdminLoop {
-    /// Takes the session's replies from now on.
+    /// Creates a loop that takes all of the session's replies from now on.
     pub fn new(session: Session) -> Self {
         Self { session, requests: BTreeMap::new() }
     }
 
-    /// The cluster's metadata, and the links.
+    /// Returns the session, which holds the cluster's metadata and the links.
     pub fn session(&self) -> &Session {
         &self.session
     }
 
-    /// For events, ticks and effects; call [`AdminLoop::collect`] after the first two.
+    /// Returns the session, for events, ticks and effects. Call [`AdminLoop::collect`] after an
+    /// event or a tick.
     pub fn session_mut(&mut self) -> &mut Session {
         &mut self.session
     }
@@ -100,7 +101,7 @@ impl AdminLoop {
         call.is_under_way()
     }
 
-    /// Whether an attempt has ended, with a response or without.
+    /// Tells whether an attempt has ended, with a response or without.
     pub fn has_ended(&self, call: &Call) -> bool {
         call.request.is_some_and(|id| !matches!(self.requests.get(&id), Some(None)))
     }
@@ -150,10 +151,12 @@ impl AdminLoop {
         }
     }
 
-    /// The same with a group's coordinator, which is looked up first and after every lost attempt.
+    /// Polls a call to a group's coordinator, which is looked up first and after every lost
+    /// attempt.
     ///
     /// # Errors
-    /// The lookup is refused for good.
+    ///
+    /// The lookup fails with an error that is not retriable.
     pub fn poll_group<R: Request + Send + Sync + 'static>(
         &mut self,
         now: Instant,
@@ -187,25 +190,27 @@ impl AdminLoop {
 }
 
 impl Coordinator {
-    /// Not looked up yet.
+    /// Creates a group's coordinator that is still to be looked up.
     pub fn of(group_id: Str) -> Self {
         Self { group_id, target: None, lookup: Call::default() }
     }
 
-    /// Where it listens, while that is known.
+    /// Returns the coordinator's address, while it is known.
     pub fn target(&self) -> Option<&Target> {
         self.target.as_ref()
     }
 
-    /// The FindCoordinator request.
+    /// Returns the FindCoordinator call.
     pub fn lookup(&mut self) -> &mut Call {
         &mut self.lookup
     }
 
-    /// Judges the error code of its response: false if the request has to be repeated.
+    /// Checks the error code of a coordinator's response. Returns true on success, and false if the
+    /// request has to be repeated.
     ///
     /// # Errors
-    /// Repeating the request would not help.
+    ///
+    /// The error is not retriable.
     pub fn accepts(&mut self, error: ErrorCode) -> Result<bool, ErrorCode> {
         match error {
             ErrorCode::None => return Ok(true),

@@ -10,9 +10,9 @@ pub type TopicPartition = (Str, i32);
 /// A member as its leader sees it.
 #[derive(Clone, Debug, Default)]
 pub struct Subscription {
-    /// Topics it wants.
+    /// The subscribed topics.
     pub topics: Vec<Str>,
-    /// What it holds now (sticky assignors).
+    /// The partitions that the member owns now, for the sticky assignors.
     pub owned: Vec<TopicPartition>,
 }
 
@@ -21,20 +21,20 @@ pub struct Subscription {
 pub enum Assignor {
     /// Consecutive partitions of each topic to each member.
     Range,
-    /// All partitions, one after the other.
+    /// All partitions dealt out to the members in turn.
     RoundRobin,
-    /// Even, and as it was where that is possible.
+    /// A balanced assignment that moves as few partitions as possible.
     Sticky,
     /// As sticky; a partition changes hands in two rebalances, so that the others are never stopped
     /// (KIP-429).
     CooperativeSticky,
 }
 
-/// What each member gets, by member id.
+/// Each member's partitions, by member id.
 pub type Assignment = BTreeMap<Str, Vec<TopicPartition>>;
 
 impl Assignor {
-    /// Its name in the group protocol.
+    /// Returns the assignor's name in the group protocol.
     pub fn name(self) -> &'static str {
         match self {
             Self::Range => "range",
@@ -44,14 +44,14 @@ impl Assignor {
         }
     }
 
-    /// By its name in the group protocol.
+    /// Looks up an assignor by its name in the group protocol.
     pub fn by_name(name: &str) -> Option<Self> {
         [Self::Range, Self::RoundRobin, Self::Sticky, Self::CooperativeSticky]
             .into_iter()
             .find(|assignor| assignor.name() == name)
     }
 
-    /// Whether members keep what they hold during a rebalance.
+    /// Tells whether members keep their partitions during a rebalance.
     pub fn is_cooperative(self) -> bool {
         self == Self::CooperativeSticky
     }
@@ -167,7 +167,8 @@ fn sticky(
     }
 }
 
-/// A partition whose move makes shares more even: from whom, to whom, its place.
+/// Finds a move that evens out the assignment: the giving member, the receiving member, and the
+/// partition's index in the giver's list.
 fn imbalance(members: &BTreeMap<Str, Subscription>, assignment: &Assignment) -> Option<(Str, Str, usize)> {
     for (from, mine) in assignment {
         for (at, (topic, _)) in mine.iter().enumerate().rev() {
@@ -183,8 +184,8 @@ fn imbalance(members: &BTreeMap<Str, Subscription>, assignment: &Assignment) -> 
     None
 }
 
-/// A partition that another member still owns stays unassigned in this round. Its owner revokes it,
-/// and the group rebalances again.
+/// Leaves a partition unassigned in this round if another member still owns it. Its owner revokes
+/// it, and the group rebalances again.
 fn hold_back_what_moves(members: &BTreeMap<Str, Subscription>, assignment: &mut Assignment) {
     let owner: BTreeMap<&TopicPartition, &Str> =
         members.iter().flat_map(|(id, member)| member.owned.iter().map(move |owned| (owned, id))).into_map();

@@ -11,20 +11,20 @@ use ottla_protocol::messages::alter_partition_reassignments_request::{
 use ottla_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
 use ottla_protocol::messages::{AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest};
 
-/// The refusal of a cluster that gives no report.
+/// The error message for a cluster that gives no report.
 pub const ABSENT: &str =
     "The active controller has no balancer: it is Apache Kafka's, or an earlier Ottla's.";
 const STATUS: &str = "@status";
 const VERSION: &str = "balancer 1";
 
-/// The response has its outcome in the top-level error code and message.
+/// A command to the balancer. The response has its outcome in the top-level error code and message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
     /// Takes this node id, or for -1 a new one. The message of the response is the id.
     Join(i32),
     Remove(i32),
     CancelRemoval(i32),
-    /// A topic and its replication factor.
+    /// Changes a topic's replication factor.
     Replicate(String, i32),
 }
 
@@ -76,15 +76,16 @@ impl State {
     }
 }
 
-/// Its text is the message of a response: lines of fields between tabs. Unknown lines are skipped.
+/// The balancer's status. It travels as the message of a response, in lines of tab-separated
+/// fields. Unknown lines are skipped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     pub state: State,
-    /// Under way or planned. Further ones may follow from these.
+    /// The number of moves in progress or planned. Further ones may follow from these.
     pub moves: usize,
     pub bytes_left: i64,
     pub nodes: Vec<Node>,
-    /// Each is a word for programs, and a sentence.
+    /// The reasons for the state, each as a keyword for programs and a message for people.
     pub reasons: Vec<(String, String)>,
     /// The topics whose replication factor is changing.
     pub replicating: Vec<String>,
@@ -101,7 +102,7 @@ pub struct Node {
     pub state: String,
     pub replicas: usize,
     pub leaders: usize,
-    /// Its addresses for brokers, and as a voter. Either may be empty.
+    /// The node's address as a broker; `voter` is that as a voter. Either may be empty.
     pub broker: String,
     pub voter: String,
 }

@@ -8,12 +8,12 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::network::Target;
 
-/// A client's view of the cluster, as of the last Metadata answers.
+/// A client's view of the cluster, as of the last Metadata responses.
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
     /// Brokers by id.
     pub brokers: SmallMap<i32, Target>,
-    /// Whom to send what only the controller does; brokers forward it anyway.
+    /// The broker to send controller requests to. Other brokers would forward them.
     pub controller: Option<i32>,
     /// `cluster.id`.
     pub cluster_id: Option<Str>,
@@ -24,11 +24,11 @@ pub struct Cluster {
 /// A topic as a client knows it.
 #[derive(Clone, Debug, Default)]
 pub struct Topic {
-    /// Its id; zero from brokers that do not tell.
+    /// The topic id; zero from brokers that do not report one.
     pub id: Uuid,
-    /// Why nothing is known of it, when nothing is.
+    /// The topic's error in the last Metadata response, if any.
     pub error: Option<ErrorCode>,
-    /// Whether it belongs to the brokers.
+    /// Whether this is one of the brokers' internal topics.
     pub is_internal: bool,
     /// Partitions by index.
     pub partitions: BTreeMap<i32, PartitionInfo>,
@@ -39,7 +39,7 @@ pub struct Topic {
 pub struct PartitionInfo {
     /// The leader, −1 without one.
     pub leader: i32,
-    /// Its epoch, −1 from brokers that do not tell.
+    /// The leader epoch; −1 from brokers that do not report one.
     pub leader_epoch: i32,
     /// All replicas.
     pub replicas: Vec<i32>,
@@ -50,10 +50,10 @@ pub struct PartitionInfo {
 }
 
 impl Cluster {
-    /// Takes a Metadata answer in. `all_topics` says that it listed all there are.
+    /// Applies a Metadata response. `all_topics` says that it lists every topic.
     ///
-    /// What it says of a partition counts unless a later leader was heard of (KIP-320): a broker
-    /// may be behind.
+    /// A partition keeps its cached state if that has a newer leader epoch (KIP-320), since the
+    /// responding broker may be behind.
     pub fn update(&mut self, answer: &MetadataResponse, all_topics: bool) {
         self.brokers = answer
             .brokers
@@ -100,19 +100,19 @@ impl Cluster {
         }
     }
 
-    /// The epoch of a partition's leader, −1 if it is not known.
+    /// Returns a partition's leader epoch, or −1 if it is unknown.
     pub fn leader_epoch(&self, topic: &str, partition: i32) -> i32 {
         let partition = self.topics.get(topic).and_then(|topic| topic.partitions.get(&partition));
         partition.map_or(-1, |partition| partition.leader_epoch)
     }
 
-    /// The leader of a partition and where it listens.
+    /// Returns the node id and address of a partition's leader, if both are known.
     pub fn leader(&self, topic: &str, partition: i32) -> Option<(i32, &Target)> {
         let leader = self.topics.get(topic)?.partitions.get(&partition)?.leader;
         Some((leader, self.brokers.get(&leader)?))
     }
 
-    /// Partitions of a topic, 0 while it is unknown.
+    /// Returns a topic's number of partitions, or 0 while the topic is unknown.
     pub fn partition_count(&self, topic: &str) -> i32 {
         let topic = self.topics.get(topic);
         topic.map_or(0, |topic| i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX))

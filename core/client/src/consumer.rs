@@ -35,7 +35,7 @@ use crate::network::{LinkEvent, Reply, RequestId};
 /// How long a consumer that is being closed tries to commit (the default of Java's `close`), in ms.
 const CLOSE_TIMEOUT_MS: i64 = 30_000;
 
-/// What to do without a committed offset, or with one that is out of range.
+/// The policy for a partition that has no committed offset, or one that is out of range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AutoOffsetReset {
     /// Begin with the oldest record.
@@ -49,9 +49,9 @@ pub enum AutoOffsetReset {
 /// Settings of a consumer, by Kafka's names.
 #[derive(Clone, Debug)]
 pub struct ConsumerConfig {
-    /// What every client has.
+    /// The settings common to all clients.
     pub session: SessionConfig,
-    /// The group, when it is in one.
+    /// The group's settings, if the consumer has a group.
     pub membership: Option<MembershipConfig>,
     /// `auto.offset.reset`
     pub auto_offset_reset: AutoOffsetReset,
@@ -107,28 +107,22 @@ impl Default for ConsumerOptions {
 /// A record as it was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerRecord {
-    /// Its topic.
     pub topic: Str,
-    /// Its partition.
     pub partition: i32,
-    /// Its offset.
     pub offset: i64,
-    /// ms.
+    /// The timestamp, in ms since the Unix epoch.
     pub timestamp: i64,
     /// Whether the broker set the timestamp.
     pub log_append_time: bool,
-    /// The key.
     pub key: Option<Bytes>,
-    /// The value.
     pub value: Option<Bytes>,
-    /// Headers.
     pub headers: Vec<(Bytes, Option<Bytes>)>,
-    /// −1 from brokers that do not tell.
+    /// The leader epoch of the record's batch; −1 from brokers that do not report one.
     pub leader_epoch: i32,
 }
 
 impl ConsumerRecord {
-    /// Its topic and partition.
+    /// Returns the record's topic and partition.
     pub fn topic_partition(&self) -> ottla_base::ids::TopicPartition {
         ottla_base::ids::TopicPartition::new(&self.topic, self.partition)
     }
@@ -149,14 +143,14 @@ impl ConsumerRecord {
     }
 }
 
-/// What a caller may have to know besides records.
+/// An event that a consumer reports besides its records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConsumerEvent {
-    /// These partitions are its own now.
+    /// The consumer's whole assignment, after a change.
     Assigned(Vec<TopicPartition>),
-    /// Nothing is its own any more, until the next assignment.
+    /// The consumer has lost all its partitions, until the next assignment.
     Revoked,
-    /// The group refused it for good.
+    /// The group has refused the consumer with an error that is not retriable.
     Fatal(ErrorCode),
     /// A partition has no offset to begin at and `auto.offset.reset` is none.
     NoOffset(TopicPartition),
@@ -165,11 +159,11 @@ pub enum ConsumerEvent {
     /// A batch could not be read. The position stays before it, and it is fetched again after a
     /// pause, unless the caller seeks or calls [`Consumer::skip_unreadable`].
     Corrupt(TopicPartition, String),
-    /// What the group has of these offsets now: all, or an error instead.
+    /// The outcome of a commit of these offsets. Without an error all of them are committed.
     Committed { offsets: Vec<(TopicPartition, i64)>, error: Option<ErrorCode> },
 }
 
-/// Where a partition stands.
+/// A consumer's state of one assigned partition.
 #[derive(Clone, Debug)]
 struct Position {
     /// The topic that the offsets belong to, once the metadata has named it.
@@ -189,20 +183,20 @@ struct Position {
     /// The timestamp to look up, when the position must be found: −2 earliest, −1 latest, or a
     /// time.
     look_up: Option<i64>,
-    /// The request that is to find or validate this position. An answer to any other is about an
+    /// The request that is to find or validate this position. A response to any other is about an
     /// earlier position of the partition.
     awaited: Option<RequestId>,
     /// The leader epoch up to which the position is known to be on the leader's log (KIP-320).
     validated_epoch: i32,
-    /// Since then the metadata has named an older leader than a committed offset does.
+    /// The time since which the metadata's leader epoch has been below the committed one.
     doubted_since: Option<Instant>,
     /// The high watermark, or the last stable offset with `read_committed`.
     readable_end: Option<i64>,
-    /// It is not fetched.
+    /// Whether fetching is paused.
     paused: bool,
-    /// Nor are its buffered records handed out.
+    /// Whether fetching is paused and the buffered records are withheld too.
     is_held: bool,
-    /// It goes to another member once the caller has finished with it.
+    /// Whether the partition is being revoked, once the caller has finished with it.
     is_revoking: bool,
     /// Records were handed out since the last [`Consumer::take_group_offsets`].
     has_new_progress: bool,
@@ -213,7 +207,7 @@ struct Position {
 }
 
 impl Position {
-    /// Begins where `look_up` says; without it where the group has committed.
+    /// Creates a position that begins at the timestamp `look_up`, or else at the committed offset.
     fn new(look_up: Option<i64>) -> Self {
         Self {
             topic_id: None,
@@ -238,7 +232,7 @@ impl Position {
         }
     }
 
-    /// Goes on at `offset`, before which there was a record of this leader epoch.
+    /// Moves the position to `offset`. `epoch` is the leader epoch of the record before it.
     fn begin_at(&mut self, offset: i64, epoch: i32) {
         (self.fetch, self.consumed, self.look_up) = (Some(offset), Some(offset), None);
         (self.fetched_epoch, self.consumed_epoch, self.validated_epoch) = (epoch, epoch, -1);
@@ -259,7 +253,13 @@ impl Position {
     }
 }
 
-/// A consumer.
+/// A Kafka consumer without IO.
+///
+/// Create it with [`Consumer::subscribe`] or [`Consumer::assign`]. Pass socket events to
+/// [`Consumer::handle`], call [`Consumer::tick`] at [`Consumer::deadline`], and after each call
+/// carry out the effects of [`Consumer::session`]. Records come from [`Consumer::poll`], and errors
+/// and assignments from [`Consumer::take_events`]. To stop, call [`Consumer::close`] and keep
+/// driving it until [`Consumer::is_closed`].
 #[derive(Clone, Debug)]
 pub struct Consumer {
     config: ConsumerConfig,
@@ -269,7 +269,7 @@ pub struct Consumer {
     options: ConsumerOptions,
     /// The partitions with buffered records, in the order of their turns.
     ready: VecDeque<TopicPartition>,
-    /// The records that the first of them has given in its turn.
+    /// The number of records polled from the first ready partition in its current turn.
     turn_records: usize,
     last_fetch_rank: u64,
     /// Fetching waits for the caller to take records.
@@ -282,24 +282,24 @@ pub struct Consumer {
     /// A partition was taken away with progress that no [`Consumer::take_group_offsets`] has had.
     has_lost_progress: bool,
     events: Vec<ConsumerEvent>,
-    /// `None` unless the caller has asked for them.
+    /// The gaps not yet taken; `None` unless the caller has turned their reports on.
     gaps: Option<Vec<Gap>>,
     asked: SmallMap<RequestId, Asked>,
     /// Brokers that a fetch is under way to.
     fetching: SmallSet<i32>,
     next_auto_commit: Instant,
     commits_under_way: usize,
-    /// An eager rebalance goes on: nothing is handed out.
+    /// Whether an eager rebalance is in progress, during which no records are handed out.
     suspended: bool,
-    /// The generation that its partitions are of.
+    /// The generation of the current assignment.
     generation_id: i32,
     /// The commit before the member joins again, or leaves.
     last_commit: Option<LastCommit>,
-    /// All partitions of its topics are its own.
+    /// Whether the consumer has no group and reads all partitions of its topics.
     has_whole_topics: bool,
     closing: bool,
     leaving: Option<RequestId>,
-    /// Topics whose error has been told.
+    /// The topics whose error has been reported.
     told: SmallSet<Str>,
 }
 
@@ -310,12 +310,13 @@ enum Asked {
     Committed(Vec<TopicPartition>),
     /// The offsets, and the member's generation.
     Commit(Vec<(TopicPartition, i64)>, i32),
-    /// Where the log ends for the epoch of each position, asked in a leader epoch.
+    /// An OffsetForLeaderEpoch request, with each partition's current leader epoch when it was
+    /// sent.
     EpochEnds(Vec<(TopicPartition, i32)>),
 }
 
 impl Consumer {
-    /// A consumer of whole topics, in a group when the configuration names one.
+    /// Creates a consumer of whole topics, in a group if the configuration names one.
     pub fn subscribe(config: ConsumerConfig, topics: Vec<Str>) -> Self {
         let membership = config.membership.clone().map(|group| Membership::new(group, topics.clone()));
         let mut consumer = Self::new(config, membership);
@@ -339,14 +340,15 @@ impl Consumer {
         Self { options, ..self }
     }
 
-    /// Reads other topics from now on, as those do that follow a pattern.
+    /// Changes a group member's subscription, for example when a pattern matches other topics.
     pub fn subscribe_to(&mut self, topics: Vec<Str>) {
         if let Some(membership) = &mut self.membership {
             membership.subscribe(topics);
         }
     }
 
-    /// A consumer of partitions that it was told, each from an offset or by `auto.offset.reset`.
+    /// Creates a consumer of the given partitions, without a group. Each begins at its offset (−2
+    /// for the beginning, −1 for the end), or else as `auto.offset.reset` says.
     pub fn assign(config: ConsumerConfig, partitions: Vec<(TopicPartition, Option<i64>)>) -> Self {
         let mut consumer = Self::new(ConsumerConfig { membership: None, ..config }, None);
         let mut topics: Vec<Str> = partitions.iter().map(|((topic, _), _)| topic.clone()).collect();
@@ -397,13 +399,14 @@ impl Consumer {
         }
     }
 
-    /// The same over a session that knows the cluster already.
+    /// Switches to a session that already knows the cluster, and makes it ask for this consumer's
+    /// topics.
     pub fn over(self, mut session: Session, now: Instant) -> Self {
         session.want_topics(now, self.session.topics().clone(), true);
         self.following(session)
     }
 
-    /// The same over a session that hears of all topics, and goes on to.
+    /// Switches to a session that tracks all topics, and leaves its choice of topics unchanged.
     pub fn following(mut self, session: Session) -> Self {
         self.session = session;
         self
@@ -417,37 +420,38 @@ impl Consumer {
         }
     }
 
-    /// The cluster's metadata, and the links.
+    /// Returns the session, which holds the cluster's metadata and the links.
     pub fn session(&mut self) -> &mut Session {
         &mut self.session
     }
 
-    /// The partitions it reads.
+    /// Returns the assigned partitions.
     pub fn assignment(&self) -> impl Iterator<Item = &TopicPartition> {
         self.positions.keys()
     }
 
-    /// Its member id and generation, when it is in a group.
+    /// Returns the member id and generation, or `None` without a group.
     pub fn group_identity(&self) -> Option<(Str, i32)> {
         self.membership.as_ref().map(Membership::identity)
     }
 
-    /// The next offset it hands out.
+    /// Returns the next offset to hand out, or `None` if the partition has no position yet.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
         self.positions.get(partition)?.consumed
     }
 
-    /// The leader epoch of the record before [`Consumer::position`], or −1. It belongs to a commit.
+    /// Returns the leader epoch of the record before [`Consumer::position`], or −1. Commit it with
+    /// the offset.
     pub fn position_epoch(&self, partition: &TopicPartition) -> i32 {
         self.positions.get(partition).map_or(-1, |position| position.consumed_epoch)
     }
 
-    /// Whether there are events to take. A poll may bring one.
+    /// Tells whether there are events to take. A poll may add one.
     pub fn has_events(&self) -> bool {
         !self.events.is_empty()
     }
 
-    /// What happened.
+    /// Takes the events since the last call.
     pub fn take_events(&mut self) -> Vec<ConsumerEvent> {
         std::mem::take(&mut self.events)
     }
@@ -457,26 +461,27 @@ impl Consumer {
         self.seek_to(partition, Offset::At(offset));
     }
 
-    /// Drops the complaints about a position that the caller gives up.
+    /// Drops the pending `NoOffset` and `Corrupt` events of a position that the caller gives up.
     fn drop_complaints(&mut self, partition: &TopicPartition) {
         self.events.retain(
             |event| !matches!(event, ConsumerEvent::NoOffset(of) | ConsumerEvent::Corrupt(of, _) if of == partition),
         );
     }
 
-    /// Whether a poll has given [`Consumer::tick`] new work since its last call.
+    /// Tells whether a poll has given [`Consumer::tick`] new work since its last call.
     pub fn needs_tick(&self) -> bool {
         self.needs_tick
     }
 
-    /// Stops or goes on fetching a partition.
+    /// Pauses or resumes fetching a partition. Buffered records are still handed out.
     pub fn pause(&mut self, partition: &TopicPartition, paused: bool) {
         if let Some(position) = self.positions.get_mut(partition) {
             position.paused = paused;
         }
     }
 
-    /// Commits, leaves the group; [`Consumer::is_closed`] when that has been said.
+    /// Starts the last commit, after which the consumer leaves its group. [`Consumer::is_closed`]
+    /// tells when that is done.
     pub fn close(&mut self, now: Instant) {
         if self.closing {
             return;
@@ -489,7 +494,7 @@ impl Consumer {
         self.commit_last(now);
     }
 
-    /// The last commit may have to look for the group's coordinator first.
+    /// Drives the shutdown. The last commit may have to find the group's coordinator first.
     fn go_on_closing(&mut self, now: Instant) {
         if self.last_commit.is_none() {
             return;
@@ -511,12 +516,12 @@ impl Consumer {
         }
     }
 
-    /// Whether nothing is left to be said after [`Consumer::close`].
+    /// Tells whether the last commit and the leave have finished after [`Consumer::close`].
     pub fn is_closed(&self) -> bool {
         self.closing && self.last_commit.is_none() && self.commits_under_way == 0 && self.leaving.is_none()
     }
 
-    /// Takes what the shell says.
+    /// Handles a socket event from the shell, and then ticks.
     pub fn handle(&mut self, now: Now, compressors: &Compressors, event: LinkEvent) {
         self.session.handle(now.monotonic, event);
         self.tick(now, compressors);
@@ -567,7 +572,7 @@ impl Consumer {
         self.fetch(at);
     }
 
-    /// When [`Consumer::tick`] has something to do.
+    /// Returns the time at which [`Consumer::tick`] is due.
     pub fn deadline(&self) -> Option<Instant> {
         let membership = self.membership.as_ref().and_then(Membership::deadline);
         let membership = membership.filter(|_| !self.closing || self.last_commit.is_some());
@@ -581,7 +586,7 @@ impl Consumer {
         all.into_iter().flatten().min()
     }
 
-    /// Says once of each topic that it cannot be read.
+    /// Reports each topic's non-retriable error, once.
     fn tell_of_topics(&mut self) {
         for (name, topic) in &self.session.cluster().topics {
             if let Some(error) = topic.error.filter(|error| !error.is_retriable())
@@ -592,8 +597,8 @@ impl Consumer {
         }
     }
 
-    /// Without a group and without named partitions, all partitions of its topics are its own, new
-    /// ones too.
+    /// Assigns all partitions of the subscribed topics, new ones too, to a consumer without a
+    /// group.
     fn adopt_whole_topics(&mut self) {
         let look_up = self.reset_timestamp();
         let mut assigned = Vec::new();

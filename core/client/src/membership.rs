@@ -67,17 +67,17 @@ impl Default for MembershipConfig {
     }
 }
 
-/// What the consumer has to do about its partitions.
+/// A change in the group that affects the consumer's partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembershipEvent {
     /// The group rebalances: commit, and (unless cooperative) stop reading. The member joins after
     /// [`Membership::join_now`].
     Rebalancing,
-    /// These are its partitions now.
+    /// The member's whole new assignment.
     Assigned(Vec<TopicPartition>),
-    /// It was thrown out, or the session was lost: nothing is its own any more.
+    /// The member was removed from the group, or its session expired: it owns no partitions.
     Lost,
-    /// The group will not have it; retrying is of no use.
+    /// The group has refused the member with an error that is not retriable.
     Fatal(ErrorCode),
 }
 
@@ -108,12 +108,12 @@ enum State {
         heartbeat: Option<RequestId>,
         last_answer: Instant,
     },
-    /// It knows the coordinator, and joins no group.
+    /// The coordinator is known, for commits only; the consumer joins no group.
     Standalone,
     Left,
 }
 
-/// Topics of the whole group with their partitions, as of a Metadata answer.
+/// The partition counts from which the group's leader computed the assignment.
 #[derive(Clone, Debug)]
 struct Shared {
     counts: Vec<(Str, i32)>,
@@ -122,7 +122,11 @@ struct Shared {
     is_inherited: bool,
 }
 
-/// One consumer's membership.
+/// One consumer's membership in a group.
+///
+/// Its owner calls [`Membership::tick`] at [`Membership::deadline`], offers replies to
+/// [`Membership::take_reply`], and acts on [`Membership::take_events`]. After
+/// [`MembershipEvent::Rebalancing`] the member waits for [`Membership::join_now`].
 #[derive(Clone, Debug)]
 pub struct Membership {
     config: MembershipConfig,
@@ -131,11 +135,11 @@ pub struct Membership {
     joined_topics: Vec<Str>,
     owned: Vec<TopicPartition>,
     state: State,
-    /// Its generation ends: it has to join before it is at rest again.
+    /// Whether the member has to join again before it is stable.
     needs_join: bool,
-    /// It does not join before the consumer has committed.
+    /// Whether joining waits until the consumer has committed.
     is_held: bool,
-    /// What the leader has shared out: the partitions of each topic that a member wants.
+    /// The partition counts behind the assignment, if this member is the leader.
     shared: Option<Shared>,
     coordinator: Option<Target>,
     member_id: Str,
@@ -150,12 +154,13 @@ pub struct Membership {
     coordinator_backoff_ms: i64,
     /// A broker may go on naming a dead coordinator, so two lookups are a backoff apart.
     next_lookup: Instant,
-    /// Set if the caller may hold a rebalance for long: the next heartbeat while it does.
+    /// The time of the next heartbeat while a rebalance is held. Set only if the caller may hold
+    /// one for long.
     held_heartbeat: Option<Instant>,
 }
 
 impl Membership {
-    /// Not a member yet.
+    /// Creates a member that has not joined yet.
     pub fn new(config: MembershipConfig, topics: Vec<Str>) -> Self {
         Self {
             config,
@@ -200,7 +205,8 @@ impl Membership {
         self.held_heartbeat.get_or_insert_default();
     }
 
-    /// Whether a commit would leave now, and not behind a JoinGroup that ends its generation.
+    /// Tells whether a commit would be sent now, and not behind a JoinGroup that ends its
+    /// generation.
     pub(crate) fn may_commit(&self) -> bool {
         let is_settled = match self.state {
             State::Stable { .. } | State::Standalone => true,
@@ -210,17 +216,16 @@ impl Membership {
         is_settled && self.coordinator.is_some()
     }
 
-    /// The settings.
     pub fn config(&self) -> &MembershipConfig {
         &self.config
     }
 
-    /// Where offsets are committed to, once known.
+    /// Returns the address of the group's coordinator, once it is known.
     pub fn coordinator(&self) -> Option<&Target> {
         self.coordinator.as_ref()
     }
 
-    /// The coordinator is not there any more.
+    /// Forgets the coordinator, and schedules a new lookup.
     pub fn lose_coordinator(&mut self, now: Instant) {
         self.coordinator = None;
         if !matches!(self.state, State::Left | State::FindingCoordinator(_)) {
@@ -229,17 +234,17 @@ impl Membership {
         }
     }
 
-    /// Member id and generation, for commits.
+    /// Returns the member id and the generation, for commits.
     pub fn identity(&self) -> (Str, i32) {
         (self.member_id.clone(), self.generation_id)
     }
 
-    /// Whether a rebalance takes nothing away that is not given to another member (KIP-429).
+    /// Tells whether rebalances revoke only the partitions that move to another member (KIP-429).
     pub fn is_cooperative(&self) -> bool {
         self.is_classic() && self.config.assignors.iter().all(|assignor| assignor.is_cooperative())
     }
 
-    /// Whether it has its partitions and nothing is changing.
+    /// Tells whether the member is in the group and not rejoining.
     pub fn is_stable(&self) -> bool {
         matches!(self.state, State::Stable { .. })
     }
@@ -249,12 +254,12 @@ impl Membership {
         std::mem::take(&mut self.events)
     }
 
-    /// Wants other topics: a member at rest joins once more.
+    /// Changes the subscribed topics, which makes a stable member rebalance.
     pub fn subscribe(&mut self, topics: Vec<Str>) {
         self.topics = topics;
     }
 
-    /// The topics whose partitions matter here: the leader's are those of the whole group.
+    /// Returns the topics whose metadata this member needs. The leader needs the whole group's.
     pub fn metadata_topics(&self) -> Vec<Str> {
         let of_group = self.shared.iter().flat_map(|shared| &shared.counts).map(|(topic, _)| topic);
         let mut topics: Vec<Str> = self.topics.iter().chain(of_group).cloned().collect();
@@ -269,19 +274,19 @@ impl Membership {
         self.state = State::Joining { not_before: now };
     }
 
-    /// Joins, now that everything is committed. The leader of the generation that ends leads no
-    /// more.
+    /// Lets the member rejoin, now that everything is committed. It is no longer the leader.
     pub fn join_now(&mut self) {
         (self.is_held, self.shared) = (false, None);
     }
 
-    /// The consumer is being closed: the member keeps its place until it leaves, and joins no more.
+    /// Keeps the member from rejoining while the consumer closes. It keeps its place until it
+    /// leaves.
     pub fn hold(&mut self) {
         self.is_held = true;
     }
 
-    /// The group has moved on without this member. The member id is kept unless the coordinator no
-    /// longer knows it.
+    /// Gives up all partitions and rejoins, after the group has moved on without this member. The
+    /// member id is kept unless the coordinator no longer knows it.
     fn lose_membership(&mut self, now: Instant, error: ErrorCode) {
         if error == ErrorCode::UnknownMemberId {
             self.member_id = Str::default();
@@ -293,7 +298,7 @@ impl Membership {
         self.state = State::Joining { not_before: now };
     }
 
-    /// Takes what a commit was refused with, if that was in the current generation.
+    /// Handles a commit's error, if the commit was of the current generation of a classic group.
     pub fn commit_refused(&mut self, now: Instant, generation_id: i32, error: ErrorCode) {
         if generation_id != self.generation_id || !self.is_stable() || !self.is_classic() {
             return;
@@ -306,8 +311,8 @@ impl Membership {
         }
     }
 
-    /// Whether the group has to share out anew: other topics are wanted, or its leader sees other
-    /// partitions.
+    /// Tells whether a rebalance is needed: the subscription has changed, or this member leads and
+    /// sees other partition counts.
     fn is_outdated(&mut self, session: &Session) -> bool {
         if self.joined_topics != self.topics {
             return true;
@@ -336,7 +341,7 @@ impl Membership {
             State::Idle { not_before } if *not_before <= now => self.find_coordinator(now, session),
             State::Joining { not_before } if *not_before <= now && !self.is_held => self.join(now, session),
             State::Joining { .. } if self.is_held && self.held_heartbeat.is_some_and(|at| at <= now) => {
-                // The answer can only say that the group rebalances, so it is not awaited.
+                // The response can only say that the group rebalances, so it is not awaited.
                 self.held_heartbeat = Some(now.plus_ms(self.config.heartbeat_interval_ms));
                 self.send_heartbeat(now, session);
             }
@@ -355,7 +360,7 @@ impl Membership {
         }
     }
 
-    /// When [`Membership::tick`] has something to do.
+    /// Returns the time at which [`Membership::tick`] is due.
     pub fn deadline(&self) -> Option<Instant> {
         match &self.state {
             State::Joining { .. } if self.is_held => self.held_heartbeat,
@@ -401,7 +406,7 @@ impl Membership {
             protocols: self.embedded.as_ref().map_or_else(|| protocols.collect(), |it| it.protocols.clone()),
             ..JoinGroupRequest::default()
         };
-        // The answer comes when the rebalance has ended.
+        // The response comes only when the rebalance has ended.
         let patience = i64::from(self.config.rebalance_timeout_ms) + 5_000;
         let lowest = if self.config.group_instance_id.is_some() { 5 } else { 0 };
         let sent =
@@ -451,8 +456,8 @@ impl Membership {
         }
     }
 
-    /// Leaves the group, so that its partitions go to others at once; names the request. A static
-    /// member stays.
+    /// Leaves the group, so that the partitions go to others at once. Returns the request's id, if
+    /// one was sent. A static member keeps its place.
     pub fn leave(&mut self, now: Instant, session: &mut Session) -> Option<RequestId> {
         if !self.is_classic() {
             return self.leave_consumer_group(now, session);
@@ -477,7 +482,7 @@ impl Membership {
         sent
     }
 
-    /// Takes an answer, if it is one of this member's.
+    /// Handles a reply. Returns false if it is not for this member.
     pub fn take_reply(&mut self, now: Instant, session: &mut Session, reply: &Reply) -> bool {
         match &mut self.state {
             State::FindingCoordinator(id) if *id == reply.id => self.coordinator_found(now, session, reply),
@@ -562,7 +567,7 @@ impl Membership {
         self.state = State::AwaitingMetadata { members, protocol, epoch };
     }
 
-    /// Shares the partitions out, now that they are known.
+    /// Computes and sends the group's assignment, now that the partitions are known.
     fn lead(&mut self, now: Instant, session: &mut Session) {
         let State::AwaitingMetadata { members, protocol, .. } = &self.state else { return };
         let cluster = session.cluster();
@@ -667,7 +672,7 @@ impl Membership {
     }
 }
 
-/// A version, then the message: how the consumer protocol is put into the group protocol.
+/// Encodes a consumer protocol message for JoinGroup or SyncGroup: a version, then the message.
 fn embed(message: &impl ottla_protocol::Message) -> Bytes {
     let mut encoder = Encoder::new();
     encoder.put_i16(EMBEDDED_VERSION);
@@ -699,7 +704,7 @@ fn assignment(partitions: &[TopicPartition]) -> Bytes {
     embed(&ConsumerProtocolAssignment { assigned_partitions, user_data: None })
 }
 
-/// The partitions that a member's assignment names.
+/// Decodes the partitions of a member's assignment. Malformed bytes give none.
 pub fn assigned_partitions(assignment: &Bytes) -> Vec<TopicPartition> {
     let read: ConsumerProtocolAssignment = unembed(assignment).unwrap_or_default();
     let partitions = |topic: &AssignedTopic| {

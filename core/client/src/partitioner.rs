@@ -33,8 +33,8 @@ impl Partitioning {
 
 /// An application's own choice of partitions. Closures of the same signature are partitioners.
 pub trait Partitioner: Send + Sync {
-    /// The partition of a record that names none, below `partitions`. `None` leaves the choice to
-    /// the producer: by the key's hash, or a sticky partition.
+    /// Chooses a partition below `partitions` for a record that names none. `None` leaves the
+    /// choice to the producer: by the key's hash, or a sticky partition.
     fn partition(&self, record: BorrowedRecord<'_>, partitions: i32) -> Option<i32>;
 }
 
@@ -72,7 +72,7 @@ pub fn murmur2(key: &[u8]) -> i32 {
     (hash ^ (hash >> 15)).cast_signed()
 }
 
-/// The partition of a key among `partitions`, which is above 0.
+/// Returns a key's partition among `partitions`, which is above 0.
 pub fn partition_for_key(key: &[u8], partitions: i32) -> i32 {
     (murmur2(key) & i32::MAX).checked_rem(partitions).unwrap_or(0)
 }
@@ -86,14 +86,14 @@ pub struct Sticky {
 }
 
 impl Sticky {
-    /// Chooses the first one.
+    /// Chooses a partition at random.
     pub fn choose(partitions: i32, rng: &mut Rng) -> Self {
         let below = u64::try_from(partitions.max(1)).unwrap_or(1);
         Self { partition: i32::try_from(rng.below(below)).unwrap_or(0), bytes: 0 }
     }
 
-    /// The partition of the next record of so many bytes; after about `batch_size` bytes another
-    /// one is chosen.
+    /// Returns the partition for the next record. Another one is chosen after about `batch_size`
+    /// bytes.
     pub fn next(&mut self, record_bytes: usize, batch_size: usize, partitions: i32, rng: &mut Rng) -> i32 {
         if self.bytes >= batch_size || self.partition >= partitions {
             *self = Self::choose(partitions, rng);

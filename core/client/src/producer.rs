@@ -35,7 +35,7 @@ use crate::session::{Destination, Session, SessionConfig};
 /// Settings of a producer, by Kafka's names.
 #[derive(Clone, Debug)]
 pub struct ProducerConfig {
-    /// What every client has.
+    /// The settings common to all clients.
     pub session: SessionConfig,
     /// `acks`: 0, 1, or −1 for all.
     pub acks: i16,
@@ -55,8 +55,8 @@ pub struct ProducerConfig {
     pub max_request_size: usize,
     /// `max.block.ms`: how long a record waits for its topic to be known.
     pub max_block_ms: i64,
-    /// Sequence of the first record of each partition: 0 but in simulations that want to see
-    /// sequences begin anew.
+    /// The sequence of each partition's first record. It is 0 except in simulations that test the
+    /// wraparound.
     pub first_sequence: i32,
 }
 
@@ -91,9 +91,9 @@ pub struct ProducerOptions {
     pub metadata_max_idle_ms: Option<i64>,
     /// Records without a key go to another partition after so many bytes; else after `batch.size`.
     pub sticky_bytes: Option<usize>,
-    /// Is asked for each record that names no partition.
+    /// The application's partitioner, called for each record that names no partition.
     pub partitioner: Option<Arc<dyn Partitioner>>,
-    /// Applies where `partitioner` makes no choice.
+    /// The built-in strategy, used when `partitioner` makes no choice.
     #[doc(hidden)]
     pub partitioning: Partitioning,
 }
@@ -102,15 +102,13 @@ pub struct ProducerOptions {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerRecord {
     pub topic: Str,
-    /// To which partition; by key or sticky when none is named.
+    /// The partition. Without one the producer chooses, by the key or a sticky partition.
     pub partition: Option<i32>,
-    /// ms; the time of sending when none is given.
+    /// The timestamp in ms; by default the time of sending.
     pub timestamp: Option<i64>,
-    /// The key.
     pub key: Option<Bytes>,
     /// The value; none is a tombstone.
     pub value: Option<Bytes>,
-    /// Headers.
     pub headers: Vec<(Bytes, Option<Bytes>)>,
 }
 
@@ -126,12 +124,12 @@ pub struct BorrowedRecord<'a> {
 }
 
 impl<'a> BorrowedRecord<'a> {
-    /// A record with a value, and without a key.
+    /// Creates a record with a value and no key.
     pub fn new(topic: &'a Str, value: &'a [u8]) -> Self {
         Self { topic, partition: None, timestamp: None, key: None, value: Some(value), headers: &[] }
     }
 
-    /// Records with the same key go to the same partition.
+    /// Sets the key. Records with the same key go to the same partition.
     #[must_use]
     pub fn with_key(self, key: &'a [u8]) -> Self {
         Self { key: Some(key), ..self }
@@ -151,12 +149,12 @@ impl<'a> BorrowedRecord<'a> {
 }
 
 impl ProducerRecord {
-    /// A record with a value, and without a key.
+    /// Creates a record with a value and no key.
     pub fn new(topic: impl Into<Str>, value: impl Into<Bytes>) -> Self {
         Self { topic: topic.into(), value: Some(value.into()), ..Self::default() }
     }
 
-    /// Records with the same key go to the same partition.
+    /// Sets the key. Records with the same key go to the same partition.
     #[must_use]
     pub fn with_key(self, key: impl Into<Bytes>) -> Self {
         Self { key: Some(key.into()), ..self }
@@ -168,7 +166,7 @@ impl ProducerRecord {
         Self { partition: Some(partition), ..self }
     }
 
-    /// For [`Producer::send_borrowed`].
+    /// Borrows the record, for [`Producer::send_borrowed`].
     pub fn borrowed(&self) -> BorrowedRecord<'_> {
         BorrowedRecord {
             topic: &self.topic,
@@ -185,21 +183,20 @@ impl ProducerRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordId(pub u64);
 
-/// What became of a record.
+/// The final outcome of one record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
     pub id: RecordId,
     pub topic: Str,
-    /// The outcome.
+    /// The record's partition and offset, or the reason why it failed.
     pub outcome: Result<RecordMetadata, DeliveryError>,
 }
 
-/// Where a record went.
+/// The partition and offset at which a record was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordMetadata {
-    /// Its partition.
     pub partition: i32,
-    /// Its offset; −1 if the broker gave none (acks=0, or a duplicate it no longer remembers).
+    /// The offset; −1 if the broker gave none (acks=0, or a duplicate it no longer remembers).
     pub offset: i64,
 }
 
@@ -210,7 +207,7 @@ pub enum DeliveryError {
     Refused(ErrorCode),
     /// `delivery.timeout.ms` or `max.block.ms` passed.
     TimedOut,
-    /// With what the protocol adds at most it exceeds `max.request.size`.
+    /// The record, with the protocol's largest overhead, exceeds `max.request.size`.
     TooLarge { bytes: usize, max: usize },
     /// The link failed and retrying was not allowed.
     Network(Failure),
@@ -220,22 +217,27 @@ pub enum DeliveryError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BatchDelivery {
-    /// In the order of their offsets.
+    /// The records, in the order of their offsets.
     pub ids: Vec<RecordId>,
     pub topic: Str,
-    /// The place of the first record.
+    /// The first record's partition and offset, or the error of all.
     pub outcome: Result<RecordMetadata, DeliveryError>,
 }
 
 impl RecordMetadata {
-    /// The place of a later record of the same batch.
+    /// Returns the metadata of the record `records` places later in the same batch.
     #[must_use]
     pub fn plus(self, records: i64) -> Self {
         Self { offset: if self.offset < 0 { -1 } else { self.offset.saturating_add(records) }, ..self }
     }
 }
 
-/// A producer.
+/// A Kafka producer without IO.
+///
+/// Hand records to [`Producer::send`], and then call [`Producer::tick`]. Pass socket events to
+/// [`Producer::handle`], tick again at [`Producer::deadline`], and after each call carry out the
+/// effects of [`Producer::session`]. Every record gets exactly one [`Delivery`], from
+/// [`Producer::take_deliveries`].
 #[derive(Clone, Debug)]
 pub struct Producer {
     config: ProducerConfig,
@@ -267,7 +269,7 @@ pub struct Producer {
     transactions: Option<Box<Transactions>>,
 }
 
-/// Who this producer is to the brokers.
+/// The state of the producer's id and epoch.
 #[derive(Clone, Debug)]
 enum Identity {
     /// No idempotence.
@@ -292,7 +294,7 @@ impl Identity {
 }
 
 impl Producer {
-    /// A producer with no connections or metadata yet.
+    /// Creates a producer that has no connections or metadata yet.
     pub fn new(config: ProducerConfig, rng: Rng) -> Self {
         let identity = if config.enable_idempotence && config.acks == -1 {
             Identity::Unknown { not_before: Instant(0) }
@@ -332,12 +334,11 @@ impl Producer {
         Self { options, ..self }
     }
 
-    /// The session, which holds the cluster's metadata and the links.
+    /// Returns the session, which holds the cluster's metadata and the links.
     pub fn session(&mut self) -> &mut Session {
         &mut self.session
     }
 
-    /// The settings.
     pub fn config(&self) -> &ProducerConfig {
         &self.config
     }
@@ -355,7 +356,8 @@ impl Producer {
         id
     }
 
-    /// The same, but straight into a batch unless the record has to wait.
+    /// Appends a record straight to a batch, or keeps a copy if it has to wait. Its [`Delivery`]
+    /// follows.
     pub fn send_borrowed(&mut self, now: Now, record: BorrowedRecord<'_>) -> RecordId {
         self.try_append(now, record).unwrap_or_else(|| self.send(now, record.to_record()))
     }
@@ -369,7 +371,7 @@ impl Producer {
         self.transaction_status().is_none_or(|status| status == TransactionStatus::Open)
     }
 
-    /// Sends what has gathered without waiting for more, from now on.
+    /// Sends batches without lingering, until the producer is idle.
     pub fn flush(&mut self) {
         self.flushing = true;
     }
@@ -382,38 +384,38 @@ impl Producer {
         self.flushed_until
     }
 
-    /// Whether every record before `end` has had its delivery.
+    /// Tells whether every record before `end` has been delivered or has failed.
     pub fn has_delivered_until(&self, end: RecordId) -> bool {
         let batched = self.queues.values().filter_map(|queue| queue.batches.front()?.ids.first().copied());
         batched.chain(self.unassigned.first_id()).all(|id| id >= end)
     }
 
-    /// Whether every record has had its delivery.
+    /// Tells whether every record has been delivered or has failed.
     pub fn is_idle(&self) -> bool {
         self.unassigned.is_empty()
             && self.in_flight.is_empty()
             && self.queues.values().all(|queue| queue.batches.is_empty())
     }
 
-    /// Records that have not had their delivery.
+    /// Counts the records that have no outcome yet.
     pub fn outstanding(&self) -> usize {
         let queued: usize =
             self.queues.values().flat_map(|queue| &queue.batches).map(|batch| batch.ids.len()).sum();
         queued + self.unassigned.len()
     }
 
-    /// The most batches that one partition has in flight.
+    /// Returns the largest number of batches that any partition has in flight.
     #[doc(hidden)]
     pub fn deepest_pipeline(&self) -> usize {
         self.queues.values().map(|queue| queue.in_flight).max().unwrap_or(0)
     }
 
-    /// Its id to the brokers, once it has one.
+    /// Returns the producer id, once a broker has assigned one.
     pub fn producer_id(&self) -> Option<i64> {
         self.identity.known().map(|(producer_id, _)| producer_id)
     }
 
-    /// What became of records since the last call.
+    /// Takes the records' outcomes since the last call.
     pub fn take_deliveries(&mut self) -> Vec<Delivery> {
         let mut deliveries = Vec::with_capacity(self.deliveries.iter().map(|batch| batch.ids.len()).sum());
         for BatchDelivery { ids, topic, outcome } in self.take_batch_deliveries() {
@@ -426,13 +428,13 @@ impl Producer {
         deliveries
     }
 
-    /// The same by batches.
+    /// Takes the outcomes since the last call, one for each batch instead of each record.
     pub fn take_batch_deliveries(&mut self) -> Vec<BatchDelivery> {
         std::mem::take(&mut self.deliveries)
     }
 
-    /// Whether records have given [`Producer::tick`] new work since its last call. A record that
-    /// only joins a batch gives none.
+    /// Tells whether records have given [`Producer::tick`] new work since its last call. A record
+    /// that only joins a batch gives none.
     pub fn needs_tick(&self) -> bool {
         self.needs_tick
     }
@@ -451,7 +453,7 @@ impl Producer {
         self.give_up_batches(now, error, |_| true);
     }
 
-    /// Takes what the shell says.
+    /// Handles a socket event from the shell, and then ticks.
     pub fn handle(&mut self, now: Now, compressors: &Compressors, event: LinkEvent) {
         self.session.handle(now.monotonic, event);
         self.tick(now, compressors);
@@ -487,7 +489,7 @@ impl Producer {
         self.needs_tick = false;
     }
 
-    /// When [`Producer::tick`] has something to do.
+    /// Returns the time at which [`Producer::tick`] is due.
     pub fn deadline(&self) -> Option<Instant> {
         let ready = self.queues.iter().filter_map(|(place, queue)| {
             let due = self.next_batch_due(place, queue)?;
@@ -533,7 +535,7 @@ impl Producer {
         }
     }
 
-    /// A sequence has a gap: later batches begin a new one under a new id.
+    /// Asks for a new producer id after a gap in a sequence, so that later batches start afresh.
     fn renew_identity(&mut self, now: Instant) {
         // A transaction is aborted instead, which brings a new epoch.
         if self.transactions.is_none() {

@@ -47,7 +47,7 @@ pub const SECURITY_KEYS: &[&str] = &[
 const PARTITIONER_CLASS: &str = "partitioner.class";
 const GROUP_PROTOCOL: &str = "group.protocol";
 const REMOTE_ASSIGNOR: &str = "group.remote.assignor";
-/// In the consumer protocol the coordinator decides these.
+/// The keys of the classic protocol only. In the consumer protocol the coordinator decides them.
 const OF_CLASSIC: [&str; 3] =
     ["partition.assignment.strategy", "heartbeat.interval.ms", "session.timeout.ms"];
 
@@ -55,7 +55,7 @@ const OF_CLASSIC: [&str; 3] =
 #[derive(Clone, Debug, Default)]
 pub struct Properties(SmallMap<String, Given>);
 
-/// A value, and the file and line that it stands in, if it does.
+/// A property's value, with its file and line if it came from a file.
 #[derive(Clone, Debug)]
 struct Given {
     value: String,
@@ -89,17 +89,17 @@ impl Properties {
         Ok(())
     }
 
-    /// The names, in their order.
+    /// Returns the properties' names.
     pub fn keys(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
     }
 
-    /// The value of a property as it was written, blanks included: separators may be some.
+    /// Returns a value as it was written. It is not trimmed, since a separator may be whitespace.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(|given| given.value.as_str())
     }
 
-    /// The value of a client's setting. Blanks around it do not count, and it has to be text.
+    /// Returns a setting's trimmed value, or an error if it is not UTF-8.
     pub fn setting(&self, key: &str) -> Result<Option<&str>, String> {
         let Some(value) = self.get(key) else { return Ok(None) };
         if text::has_stand_ins(value) {
@@ -109,7 +109,7 @@ impl Properties {
         Ok(Some(java_trim(value)))
     }
 
-    /// A complaint about a property, with the file and the line where there is one.
+    /// Prefixes an error message with the property's file and line, if it has them.
     pub fn at(&self, key: &str, sentence: String) -> String {
         match self.0.get(key).and_then(|given| given.origin.as_ref()) {
             Some(origin) => format!("{origin}: {sentence}"),
@@ -117,30 +117,30 @@ impl Properties {
         }
     }
 
-    /// Kafka's sentence for a wrong value.
+    /// Returns Kafka's error message for an invalid value.
     pub fn invalid(&self, value: &str, key: &str, why: &str) -> String {
         self.at(key, format!("Invalid value {value} for configuration {key}: {why}"))
     }
 
-    /// Sets a property that an option stands for.
+    /// Sets a property from a command line option, if the option was given.
     pub fn set(&mut self, key: &str, value: Option<&str>) {
         if let Some(value) = value {
             self.0.insert(key.to_owned(), value.to_owned().into());
         }
     }
 
-    /// Sets a property that was not set.
+    /// Sets a property unless it is already set.
     pub fn set_default(&mut self, key: &str, value: &str) {
         self.0.or_insert_with(key.to_owned(), || value.to_owned().into());
     }
 
-    /// A property that is a number.
+    /// Parses a property as a number, or returns `default` if it is unset.
     pub fn number<N: std::str::FromStr>(&self, key: &str, default: N) -> Result<N, String> {
         let Some(text) = self.setting(key)? else { return Ok(default) };
         text.parse().map_err(|_| self.invalid(text, key, "Not a number of its type"))
     }
 
-    /// A property that is true or false.
+    /// Parses a property as `true` or `false`, or returns `default` if it is unset.
     pub fn flag(&self, key: &str, default: bool) -> Result<bool, String> {
         match self.setting(key)? {
             None => Ok(default),
@@ -150,7 +150,7 @@ impl Properties {
         }
     }
 
-    /// The session of a client; the addresses are the caller's to fill in.
+    /// Reads the settings common to all clients. The caller fills in the bootstrap addresses.
     pub fn session(&self, client_id: &str) -> Result<SessionConfig, String> {
         let default = SessionConfig::default();
         Ok(SessionConfig {
@@ -162,7 +162,7 @@ impl Properties {
         })
     }
 
-    /// A producer's settings; the addresses are the caller's to fill in.
+    /// Reads a producer's settings. The caller fills in the bootstrap addresses.
     pub fn producer(&self, client_id: &str) -> Result<ProducerConfig, String> {
         let default = ProducerConfig::default();
         let acks = match self.setting("acks")? {
@@ -220,7 +220,7 @@ impl Properties {
             .then(|| self.at(PARTITIONER_CLASS, sentence))
     }
 
-    /// A consumer's settings; the addresses are the caller's to fill in.
+    /// Reads a consumer's settings. The caller fills in the bootstrap addresses.
     pub fn consumer(&self, client_id: &str) -> Result<ConsumerConfig, String> {
         let default = ConsumerConfig::default();
         let auto_offset_reset = match self.setting("auto.offset.reset")? {
@@ -255,7 +255,7 @@ impl Properties {
         })
     }
 
-    /// The protocol of a consumer. Settings of the other protocol are refused, as Kafka's does.
+    /// Reads `group.protocol`. Like Kafka's consumer, it refuses settings of the other protocol.
     pub fn group_protocol(&self, rng: &mut Rng) -> Result<GroupProtocol, String> {
         let given = self.setting(GROUP_PROTOCOL)?.unwrap_or("classic");
         let name = given.to_ascii_uppercase();
@@ -279,7 +279,7 @@ impl Properties {
         }
     }
 
-    /// A share consumer's settings; the addresses are the caller's to fill in.
+    /// Reads a share consumer's settings. The caller fills in the bootstrap addresses.
     pub fn share_consumer(&self, client_id: &str, group_id: &str) -> Result<ShareConsumerConfig, String> {
         let limits_records = match self.setting("share.acquire.mode")?.map(str::to_lowercase).as_deref() {
             None | Some("batch_optimized") => false,
@@ -315,7 +315,7 @@ impl Properties {
         }))
     }
 
-    /// By the name of Kafka's class, or by the one of the group protocol.
+    /// Looks up an assignor by Kafka's class name or by its name in the group protocol.
     fn assignor(&self, name: &str) -> Result<Assignor, String> {
         match name.rsplit('.').next().unwrap_or(name) {
             "RangeAssignor" => Ok(Assignor::Range),
@@ -329,7 +329,7 @@ impl Properties {
     }
 }
 
-/// As Java trims: everything up to the space goes.
+/// Trims like Java's `String.trim`: all characters up to U+0020.
 fn java_trim(text: &str) -> &str {
     text.trim_matches(|letter| letter <= ' ')
 }

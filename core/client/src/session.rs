@@ -10,13 +10,13 @@ use ottla_protocol::{ErrorCode, Request, Str};
 use super::cluster::{Cluster, PartitionInfo};
 use crate::network::{Failure, Lane, LinkEffect, LinkEvent, Network, Reply, RequestId, Target};
 
-/// The highest Metadata version that this client reads.
+/// The range of Metadata versions that this client reads.
 const METADATA_VERSIONS: (i16, i16) = (0, 13);
 
 /// DescribeCluster's number for controllers.
 const CONTROLLERS: i8 = 2;
 
-/// To whom a request goes.
+/// The node to which a request goes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Destination {
     /// Any broker.
@@ -40,8 +40,8 @@ pub struct SessionConfig {
     pub retry_backoff_ms: i64,
     /// `metadata.max.age.ms`
     pub metadata_max_age_ms: i64,
-    /// The addresses are of controllers (`bootstrap.controllers`), which have no metadata to tell
-    /// but who they are (KIP-919).
+    /// Whether the addresses are of controllers (`bootstrap.controllers`), which report only their
+    /// own endpoints and no topics (KIP-919).
     pub controllers: bool,
 }
 
@@ -58,7 +58,11 @@ impl Default for SessionConfig {
     }
 }
 
-/// What a client knows and has under way.
+/// A client's links and its cached metadata, which it keeps fresh.
+///
+/// Pass socket events to [`Session::handle`] and call [`Session::tick`] at [`Session::deadline`].
+/// After each call, call [`Session::take_replies`], which also applies Metadata responses, and
+/// carry out [`Session::take_effects`].
 #[derive(Clone, Debug)]
 pub struct Session {
     config: SessionConfig,
@@ -71,11 +75,11 @@ pub struct Session {
     refresh: Refresh,
     topics: Topics,
     allow_auto_create: bool,
-    /// What the last refresh failed with.
+    /// The failure of the last refresh, if it failed.
     trouble: Option<Failure>,
-    /// Counts answered refreshes.
+    /// The number of Metadata responses that were not stale when they arrived.
     epoch: u64,
-    /// Counts all answers that changed the cached metadata.
+    /// The number of Metadata responses applied to the cache.
     updates: u64,
     /// Refreshes in a row that have failed, or left a topic without its leaders.
     failed_refreshes: u32,
@@ -89,9 +93,9 @@ pub struct Session {
 /// Which topics the client wants to know of.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Topics {
-    /// All there are.
+    /// Every topic of the cluster.
     All,
-    /// These.
+    /// Only the topics with these names.
     Named(Vec<Str>),
 }
 
@@ -101,15 +105,15 @@ enum Refresh {
     Due(Instant),
     Asked {
         id: RequestId,
-        /// It asked for all topics.
+        /// Whether the request asked for all topics.
         all: bool,
-        /// Something else is wanted since: this answer is not the last.
+        /// Whether another refresh was requested since, which has to follow this one.
         stale: bool,
     },
 }
 
 impl Session {
-    /// A session that begins by asking who is there.
+    /// Creates a session whose first tick requests metadata from a bootstrap address.
     pub fn new(config: SessionConfig) -> Self {
         Self {
             network: Network::new(config.client_id.clone()),
@@ -130,7 +134,6 @@ impl Session {
         }
     }
 
-    /// The settings.
     pub fn config(&self) -> &SessionConfig {
         &self.config
     }
@@ -140,7 +143,7 @@ impl Session {
         self.retry_backoff_max_ms = ms;
     }
 
-    /// The pause after a failure that follows so many others, in ms.
+    /// Returns the backoff in ms after a failure that follows `earlier_failures` others.
     pub fn backoff_ms(&self, earlier_failures: u32) -> i64 {
         Backoff::from_ms(self.config.retry_backoff_ms, self.retry_backoff_max_ms).pause_ms(earlier_failures)
     }
@@ -150,7 +153,7 @@ impl Session {
         self.may_create_topics = false;
     }
 
-    /// Whether the link for most requests to a broker is being opened.
+    /// Tells whether the data link to a broker is being opened.
     pub(crate) fn is_connecting(&self, target: &Target) -> bool {
         self.network.is_ready(target, Lane::Data) == Some(false)
     }
@@ -181,34 +184,34 @@ impl Session {
         self.allow_auto_create = is_allowed;
     }
 
-    /// Which topics it wants to know of.
+    /// Returns the topics whose metadata the session requests.
     pub fn topics(&self) -> &Topics {
         &self.topics
     }
 
-    /// The cached metadata of the cluster.
+    /// Returns the cached metadata of the cluster.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
     }
 
-    /// Whether the cluster has been seen.
+    /// Tells whether any broker is known.
     pub fn is_ready(&self) -> bool {
         !self.cluster.brokers.is_empty()
     }
 
-    /// Counts the Metadata answers so far that nothing was wanted after: a caller that needs news
-    /// remembers the number and waits for a higher one.
+    /// Counts the Metadata responses that were not stale when they arrived. A caller that needs
+    /// fresh metadata remembers the number, requests a refresh, and waits for a higher one.
     pub fn metadata_epoch(&self) -> u64 {
         self.epoch
     }
 
-    /// What the last attempt to learn about the cluster failed with.
+    /// Returns the failure of the last metadata refresh, if it failed.
     pub fn trouble(&self) -> Option<&Failure> {
         self.trouble.as_ref()
     }
 
-    /// Says which topics to know of; asks soon when that is news. `allow_auto_create` lets brokers
-    /// create them.
+    /// Sets the topics whose metadata is requested, and refreshes soon if they have changed.
+    /// `allow_auto_create` lets brokers create them.
     pub fn want_topics(&mut self, now: Instant, topics: Topics, allow_auto_create: bool) {
         self.allow_auto_create = allow_auto_create;
         if topics != self.topics {
@@ -217,7 +220,7 @@ impl Session {
         }
     }
 
-    /// Asks for metadata now; once more when it is being asked for.
+    /// Schedules a metadata refresh for now, or for right after the one in flight.
     pub fn refresh_soon(&mut self, now: Instant) {
         match &mut self.refresh {
             Refresh::Due(at) => *at = (*at).min(now),
@@ -237,7 +240,7 @@ impl Session {
         self.refresh_by(now.plus_ms(self.config.retry_backoff_ms));
     }
 
-    /// The same from another broker, because this one is known to be behind.
+    /// Refreshes the metadata after the backoff from another broker, because this one is behind.
     pub(crate) fn refresh_elsewhere(&mut self, now: Instant) {
         self.is_behind = true;
         self.refresh_after_backoff(now);
@@ -254,7 +257,7 @@ impl Session {
         self.send_within(now, to, versions, request, self.config.request_timeout_ms)
     }
 
-    /// As [`Session::send`], with a patience of its own in ms.
+    /// Sends a request with its own timeout, in ms. Returns `None` if the destination is unknown.
     pub fn send_within<R: Request + Send + Sync + 'static>(
         &mut self,
         now: Instant,
@@ -271,12 +274,12 @@ impl Session {
         Some(self.network.send_on(now, (&target, lane), versions, request, timeout_ms, true))
     }
 
-    /// The network, for what the session does not know of.
+    /// Returns the network, for requests that the session cannot route.
     pub fn network(&mut self) -> &mut Network {
         &mut self.network
     }
 
-    /// The address of a destination.
+    /// Returns a destination's address, if it is known.
     pub fn resolve(&self, to: &Destination) -> Option<Target> {
         match to {
             Destination::Any => self.any(),
@@ -295,7 +298,7 @@ Some(at) => former.get(at), None => bootstrap.get(self.turn.checked_rem(bootstra
         self.cluster.brokers.values().nth(turn).cloned()
     }
 
-    /// Takes what the shell says.
+    /// Handles a socket event from the shell, and then ticks.
     pub fn handle(&mut self, now: Instant, event: LinkEvent) {
         self.network.handle(event);
         self.tick(now);
@@ -338,7 +341,7 @@ Some(at) => former.get(at), None => bootstrap.get(self.turn.checked_rem(bootstra
         self.refresh = Refresh::Asked { id, all: self.topics == Topics::All, stale: false };
     }
 
-    /// The answers that came to requests of others; metadata is taken in on the way.
+    /// Applies the responses to metadata refreshes, and returns all other replies.
     pub fn take_replies(&mut self, now: Instant) -> Vec<Reply> {
         let mut others = Vec::new();
         for reply in self.network.take_replies() {
@@ -417,7 +420,7 @@ Some(at) => former.get(at), None => bootstrap.get(self.turn.checked_rem(bootstra
         self.failed_refreshes = self.failed_refreshes.saturating_add(1);
     }
 
-    /// When [`Session::tick`] has something to do.
+    /// Returns the time at which [`Session::tick`] is due.
     pub fn deadline(&self) -> Option<Instant> {
         let refresh = match self.refresh {
             Refresh::Due(at) => Some(at),
@@ -426,13 +429,13 @@ Some(at) => former.get(at), None => bootstrap.get(self.turn.checked_rem(bootstra
         [refresh, self.network.deadline()].into_iter().flatten().min()
     }
 
-    /// What the shell is to do.
+    /// Takes the effects for the shell to carry out, in order.
     pub fn take_effects(&mut self) -> Vec<LinkEffect> {
         self.network.take_effects()
     }
 }
 
-/// What controllers tell of themselves.
+/// Converts a controller's DescribeCluster response into a Metadata response.
 fn metadata_of(answer: DescribeClusterResponse) -> MetadataResponse {
     let brokers = answer.brokers.into_iter().map(|node| MetadataResponseBroker {
         node_id: node.broker_id,

@@ -25,7 +25,8 @@ pub struct ShareConsumerConfig {
     pub group_id: Str,
     /// `max.poll.records`
     pub max_poll_records: i32,
-    /// `share.acquire.mode` is `record_limit`: never more than that, even of one batch.
+    /// Whether `share.acquire.mode` is `record_limit`, which enforces `max.poll.records` even
+    /// within a batch.
     pub limits_records: bool,
     /// `fetch.max.wait.ms`
     pub fetch_max_wait_ms: i32,
@@ -35,7 +36,7 @@ pub struct ShareConsumerConfig {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharedRecord {
     pub record: ConsumerRecord,
-    /// 1 at its first delivery.
+    /// The number of times that the record has been delivered, from 1.
     pub delivery_count: i16,
     pub receipt: Receipt,
 }
@@ -56,25 +57,30 @@ pub enum ShareEvent {
     Fatal(ErrorCode),
 }
 
+/// A member of a share group, without IO.
+///
+/// Pass socket events to [`ShareConsumer::handle`], call [`ShareConsumer::tick`] at
+/// [`ShareConsumer::deadline`], and after each call carry out the session's effects. Take records
+/// with [`ShareConsumer::poll`], and pass each one's receipt to [`ShareConsumer::acknowledge`].
 #[derive(Clone, Debug)]
 pub struct ShareConsumer {
     config: ShareConsumerConfig,
     session: Session,
     heartbeat: Heartbeat,
-    /// By broker.
+    /// The share sessions, by broker id.
     lines: BTreeMap<i32, Line>,
     inbox: Inbox,
     is_closing: bool,
 }
 
-/// News for the caller.
+/// The records and events that wait for the caller.
 #[derive(Clone, Debug, Default)]
 struct Inbox {
     records: VecDeque<SharedRecord>,
     events: Vec<ShareEvent>,
 }
 
-/// A member's word on records that it holds. The numbers are those of the protocol.
+/// The way in which a member acknowledges a record. The numbers are the protocol's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AcknowledgeType {
     /// Compaction has left no record at this offset.
@@ -115,17 +121,17 @@ impl ShareConsumer {
         self.heartbeat.topics = topics;
     }
 
-    /// The session, which holds the cluster's metadata and the links.
+    /// Returns the session, which holds the cluster's metadata and the links.
     pub fn session(&mut self) -> &mut Session {
         &mut self.session
     }
 
-    /// The next record. A broker is asked for more once all of its records are acknowledged.
+    /// Takes the next record. A broker is asked for more once all of its records are acknowledged.
     pub fn poll(&mut self) -> Option<SharedRecord> {
         self.inbox.records.pop_front()
     }
 
-    /// Says what became of a record; [`ShareEvent::Acknowledged`] follows.
+    /// Acknowledges a record. [`ShareEvent::Acknowledged`] follows.
     pub fn acknowledge(&mut self, receipt: Receipt, word: AcknowledgeType) {
         if !self.lines.get_mut(&receipt.broker).is_some_and(|line| line.acknowledge(receipt, word)) {
             self.inbox.events.push(ShareEvent::Acknowledged(receipt, word, ErrorCode::InvalidRecordState));
@@ -141,12 +147,12 @@ impl ShareConsumer {
         self.is_closing = true;
     }
 
-    /// Whether nothing is left to be said after [`ShareConsumer::close`].
+    /// Tells whether the member has left its group after [`ShareConsumer::close`].
     pub fn is_closed(&self) -> bool {
         self.heartbeat.has_left()
     }
 
-    /// Takes what the shell says.
+    /// Handles a socket event from the shell, and then ticks.
     pub fn handle(&mut self, now: Now, compressors: &Compressors, event: LinkEvent) {
         self.session.handle(now.monotonic, event);
         self.tick(now, compressors);
@@ -170,7 +176,7 @@ impl ShareConsumer {
         self.heartbeat.tick(now, &mut self.session, self.is_closing && self.lines.is_empty());
     }
 
-    /// When [`ShareConsumer::tick`] has something to do.
+    /// Returns the time at which [`ShareConsumer::tick`] is due.
     pub fn deadline(&self) -> Option<Instant> {
         let retries = self.lines.values().filter_map(|line| line.retry_at);
         retries.chain(self.heartbeat.deadline()).chain(self.session.deadline()).min()

@@ -9,7 +9,7 @@ use ottla_protocol::Bytes;
 
 use super::{Consumer, ConsumerEvent, ConsumerRecord, Position, TopicPartition};
 
-/// A partition gives about so many records before the next one has its turn.
+/// The approximate number of records polled from one partition before the next has its turn.
 const TURN_RECORDS: usize = 500;
 /// The pause before a batch that could not be read is fetched again.
 const UNREADABLE_PAUSE_MS: i64 = 1_000;
@@ -20,12 +20,12 @@ const POLL_EXPANSION_BYTES_MAX: isize = 32 << 20;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Buffer {
     batches: VecDeque<Batch>,
-    /// The rest of the first batch once it is begun, with the count of its records.
+    /// The unread records of the first batch once it is opened, with their count.
     open: Option<(Records, i32)>,
     pub bytes: usize,
     pub records: usize,
     unreadable: Option<Unreadable>,
-    /// The partition is in [`Consumer::ready`].
+    /// Whether the partition is in [`Consumer::ready`].
     is_queued: bool,
 }
 
@@ -79,8 +79,8 @@ fn records_of(batch: &Batch) -> usize {
 }
 
 impl Position {
-    /// Offsets without records for the caller (markers, aborted transactions) count as consumed
-    /// once the records before them are.
+    /// Moves the consumed offset up to the fetch offset once the buffer is empty. This skips
+    /// offsets without records for the caller (markers, aborted transactions).
     pub(super) fn catch_up(&mut self) {
         if self.buffer.is_empty() && self.fetch.is_some() {
             (self.consumed, self.consumed_epoch) = (self.fetch, self.fetched_epoch);
@@ -142,7 +142,7 @@ impl Position {
 }
 
 impl Consumer {
-    /// Up to `max` records, in the order of each partition; handing them out moves the position.
+    /// Returns up to `max` records, in order within each partition, and advances the positions.
     pub fn poll(&mut self, max: usize) -> Vec<ConsumerRecord> {
         let first = self.ready.front().and_then(|partition| self.positions.get(partition));
         let mut records =
@@ -151,7 +151,7 @@ impl Consumer {
         records
     }
 
-    /// The same without a list.
+    /// Passes up to `max` records to `take`, as [`Consumer::poll`] would return them.
     pub fn poll_each(&mut self, max: usize, mut take: impl FnMut(ConsumerRecord)) {
         let (mut room, mut expansion) = (if self.suspended { 0 } else { max }, 0);
         while let Some(partition) = self.ready.front().filter(|_| room > 0) {
@@ -192,8 +192,8 @@ impl Consumer {
         }
     }
 
-    /// Stops or resumes a partition. Unlike [`Consumer::pause`] it also withholds the records that
-    /// are buffered. False if the partition is not assigned.
+    /// Stops or resumes a partition. Unlike [`Consumer::pause`] it also withholds the buffered
+    /// records. Returns false if the partition is not assigned.
     pub fn hold(&mut self, partition: &TopicPartition, is_held: bool) -> bool {
         let Some(position) = self.positions.get_mut(partition) else { return false };
         position.is_held = is_held;
@@ -201,12 +201,12 @@ impl Consumer {
         true
     }
 
-    /// The offset after the batch that has stopped a partition with [`ConsumerEvent::Corrupt`].
+    /// Returns the offset after the batch that stopped a partition with [`ConsumerEvent::Corrupt`].
     pub fn offset_after_unreadable(&self, partition: &TopicPartition) -> Option<i64> {
         Some(self.positions.get(partition)?.buffer.unreadable?.next_offset)
     }
 
-    /// Gives up the rest of that batch, and goes on behind it.
+    /// Skips the rest of the batch that stopped a partition with [`ConsumerEvent::Corrupt`].
     pub fn skip_unreadable(&mut self, partition: &TopicPartition) {
         let Some(position) = self.positions.get_mut(partition) else { return };
         let Some(Unreadable { next_offset, .. }) = position.buffer.unreadable.take() else { return };

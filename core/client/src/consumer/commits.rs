@@ -12,20 +12,20 @@ use super::{Asked, CommittedOffset, Consumer, ConsumerEvent, TopicPartition};
 use crate::network::{Failure, Reply, RequestId};
 use crate::session::Destination;
 
-/// From this version on a commit names topics by id, so a late one cannot reach a namesake.
+/// From this version on a commit names topics by id, so a late one cannot reach a recreated topic.
 const TOPIC_ID_VERSION: i16 = 10;
 
 /// An offset to commit, with the id of the topic that it was read from; zero if that is unknown.
 pub(super) type BoundOffset = (TopicPartition, Uuid, CommittedOffset);
 
-/// The commit without which a member neither joins again nor leaves.
+/// The commit that a member makes before it rejoins or leaves its group.
 #[derive(Clone, Debug)]
 pub(super) struct LastCommit {
-    /// The next attempt.
+    /// The earliest time of the next attempt.
     not_before: Instant,
-    /// The attempt that waits for its answer.
+    /// The request in flight, if any.
     asked: Option<RequestId>,
-    /// When the member goes on without it.
+    /// The deadline after which the member goes on without the commit.
     until: Instant,
 }
 
@@ -36,7 +36,8 @@ impl LastCommit {
 }
 
 impl Consumer {
-    /// Whether it commits every `auto.commit.interval.ms`; a member that joins has just done so.
+    /// Tells whether periodic auto-commits are active. They are not during a rebalance, which
+    /// begins with a commit, or while closing.
     pub(super) fn commits_by_itself(&self) -> bool {
         let is_stable = self
             .membership
@@ -45,8 +46,8 @@ impl Consumer {
         self.config.enable_auto_commit && is_stable && !self.closing
     }
 
-    /// Commits the position of every partition. Whether there was one, and it could be asked for:
-    /// [`ConsumerEvent::Committed`] follows then.
+    /// Commits the position of every partition. Returns true if a request was sent, and then
+    /// [`ConsumerEvent::Committed`] follows; false without a position or a known coordinator.
     pub fn commit(&mut self, now: Instant) -> bool {
         self.send_commit(now, |_| true).is_some()
     }
@@ -71,7 +72,7 @@ impl Consumer {
         bound.collect()
     }
 
-    /// The next offset to hand out of each partition that has one, as it is committed.
+    /// Returns the offset to commit for each partition that has a position: the next to hand out.
     pub fn positions(&self) -> Vec<(TopicPartition, CommittedOffset)> {
         let current = self
             .positions
@@ -118,7 +119,7 @@ impl Consumer {
         Some(id)
     }
 
-    /// Whether the caller, or one of its commits, has yet to finish.
+    /// Tells whether the last commit waits for the caller's revocation or for the caller's commits.
     fn last_commit_waits(&self) -> bool {
         !self.chosen_commits.is_empty() || self.awaits_revocation() && !self.closing
     }
@@ -128,7 +129,7 @@ impl Consumer {
         Some(if asked.is_some() || self.last_commit_waits() { *until } else { *not_before.min(until) })
     }
 
-    /// Brings the last commit forward, and lets the member go on once it has been made.
+    /// Sends or retries the last commit, and lets the member rejoin or leave once it is done.
     pub(super) fn commit_last(&mut self, now: Instant) {
         let Some(LastCommit { not_before, asked, until }) = self.last_commit.clone() else { return };
         if until > now && self.last_commit_waits() {

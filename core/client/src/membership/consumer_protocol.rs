@@ -1,8 +1,8 @@
 //! A member of the consumer protocol (KIP-848): it only sends heartbeats, and follows the
-//! assignment in their answers.
+//! assignment in their responses.
 //!
-//! Every heartbeat carries all fields, so every answer carries the whole assignment, and a lost
-//! answer needs no special care.
+//! Every heartbeat carries all fields, so every response carries the whole assignment, and a lost
+//! response needs no special care.
 
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
@@ -22,29 +22,30 @@ const STATIC_LEAVE_EPOCH: i32 = -2;
 /// `group.protocol`
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum GroupProtocol {
-    /// One of the members assigns, while all wait.
+    /// One of the members computes the assignment, while all wait.
     #[default]
     Classic,
     /// The coordinator assigns, and sets the session timeout and the heartbeat interval.
     Consumer {
-        /// Random; the member keeps it for its whole life (KIP-1082).
+        /// A random id that the member keeps for its whole life (KIP-1082).
         member_id: Uuid,
         /// `group.remote.assignor`
         remote_assignor: Option<Str>,
     },
 }
 
-/// A member's way from its partitions to those of the last answer.
+/// A member's progress from the partitions that it owns to its target assignment.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reconciliation {
     remote_assignor: Option<Str>,
     /// The topic's name by (topic id, partition); `None` before the first assignment.
     owned: Option<BTreeMap<(Uuid, i32), Str>>,
-    /// Void once the next heartbeat has left: partitions that it does not report may go to others.
+    /// The assignment of the last response. The next heartbeat voids it, since partitions that it
+    /// does not report may go to others.
     target: Option<BTreeSet<(Uuid, i32)>>,
     /// The consumer has stopped reading in order to commit.
     is_revoking: bool,
-    /// The partitions that it was told to give up then.
+    /// The partitions that the consumer was told to give up in this revocation.
     revoking: BTreeSet<TopicPartition>,
 }
 
@@ -61,12 +62,12 @@ impl Membership {
         }
     }
 
-    /// Whether it speaks the classic protocol.
+    /// Tells whether the member uses the classic protocol.
     pub fn is_classic(&self) -> bool {
         self.reconciliation.is_none()
     }
 
-    /// Whether the rebalance that has begun takes a partition away before it ends.
+    /// Tells whether the current rebalance revokes a partition before it completes.
     pub(crate) fn revokes(&self, partition: &TopicPartition) -> bool {
         self.reconciliation.as_ref().map_or(!self.is_cooperative(), |way| way.revoking.contains(partition))
     }
@@ -97,7 +98,8 @@ impl Membership {
         session.send(now, &Destination::Coordinator(self.coordinator.clone()?), (0, 1), request)
     }
 
-    /// A static member says that it will be back, and its partitions wait for it.
+    /// Sends the leaving heartbeat. A static member says that it will be back, so its partitions
+    /// are kept for it.
     pub(super) fn leave_consumer_group(&mut self, now: Instant, session: &mut Session) -> Option<RequestId> {
         self.generation_id =
             if self.config.group_instance_id.is_some() { STATIC_LEAVE_EPOCH } else { LEAVE_EPOCH };

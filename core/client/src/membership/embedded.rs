@@ -11,7 +11,7 @@ use ottla_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use super::{Membership, MembershipConfig, State};
 use crate::session::Session;
 
-/// A step of a rebalance that is the caller's.
+/// A step of a rebalance that the caller has to carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EmbeddedStep {
     /// This member leads these members, each with its metadata: call [`Membership::assign`].
@@ -31,13 +31,14 @@ pub(super) struct Embedded {
 
 #[doc(hidden)]
 impl Membership {
-    /// Not a member yet. It keeps its session while a rebalance waits for [`Membership::join_now`].
+    /// Creates a member that has not joined yet. It keeps its session while a rebalance waits for
+    /// [`Membership::join_now`].
     pub fn embedded(config: MembershipConfig, protocol_type: Str) -> Self {
         let embedded = Embedded { protocol_type, protocols: Vec::new(), protocol_name: None, step: None };
         Self { embedded: Some(embedded), held_heartbeat: Some(Instant(0)), ..Self::new(config, Vec::new()) }
     }
 
-    /// The names and the metadata of the next JoinGroup, the preferred first.
+    /// Sets the protocols' names and metadata for the next JoinGroup, the preferred one first.
     pub fn offer(&mut self, protocols: impl IntoIterator<Item = (Str, Bytes)>) {
         if let Some(embedded) = &mut self.embedded {
             let offered =
@@ -46,17 +47,17 @@ impl Membership {
         }
     }
 
-    /// The protocol of this generation.
+    /// Returns the protocol that the coordinator chose for this generation.
     pub fn embedded_protocol(&self) -> Option<&str> {
         self.embedded.as_ref()?.protocol_name.as_deref()
     }
 
-    /// The step that the last response has brought.
+    /// Takes the step that the last response requires, if any.
     pub fn take_embedded_step(&mut self) -> Option<EmbeddedStep> {
         self.embedded.as_mut()?.step.take()
     }
 
-    /// Ends [`EmbeddedStep::Lead`].
+    /// Sends the leader's assignments, which completes [`EmbeddedStep::Lead`].
     pub fn assign(&mut self, now: Instant, session: &mut Session, assignments: Vec<(Str, Bytes)>) {
         if matches!(self.state, State::AwaitingCaller) {
             let each = |(member_id, assignment)| SyncGroupRequestAssignment { member_id, assignment };
@@ -64,7 +65,7 @@ impl Membership {
         }
     }
 
-    /// Begins a rebalance, if the member is at rest.
+    /// Begins a rebalance, if the member is stable.
     pub fn request_rebalance(&mut self, now: Instant) {
         if self.is_stable() {
             self.rejoin(now);

@@ -20,13 +20,13 @@ const SPARE_BUILDERS_MAX: usize = 8;
 /// Records that wait for metadata or for memory, in the order of their ids.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Unassigned {
-    /// Each with the end of its `max.block.ms`.
+    /// The records, each with the deadline of its `max.block.ms`.
     records: VecDeque<(RecordId, ProducerRecord, Instant)>,
     bytes: usize,
-    /// One of them may be able to go on. Without news they are not looked at again.
+    /// Whether a record may be able to proceed. Otherwise the records are not scanned again.
     has_news: bool,
     metadata_updates: u64,
-    /// The memory that the first of them with known metadata waits for.
+    /// The bytes of buffer that the first record with known metadata waits for.
     needed_bytes: Option<usize>,
 }
 
@@ -53,18 +53,18 @@ impl Unassigned {
 #[derive(Clone, Debug)]
 pub(super) struct TopicUse {
     sticky: Option<Sticky>,
-    /// Where the round robin goes on.
+    /// The next partition of the round robin.
     next_partition: i32,
     used_at: Instant,
 }
 
 impl Producer {
-    /// The memory of the records that have not had their delivery.
+    /// Returns the memory, in bytes, of the records that have no outcome yet.
     pub fn buffered_bytes(&self) -> usize {
         self.batched_bytes + self.unassigned.bytes
     }
 
-    /// Whether `buffer.memory` has room for a record. An empty buffer has room for any.
+    /// Tells whether `buffer.memory` has room for a record. An empty buffer has room for any.
     pub fn has_room_for(&self, record: BorrowedRecord<'_>) -> bool {
         self.fits(self.buffered_bytes(), memory_of(record))
     }
@@ -103,7 +103,7 @@ impl Producer {
         self.unassigned.records.push_back((id, record, now.plus_ms(self.config.max_block_ms)));
     }
 
-    /// When [`Producer::assign`] has something to do without new metadata.
+    /// Returns the time at which [`Producer::assign`] is due even without new metadata.
     pub(super) fn unassigned_deadline(&self) -> Option<Instant> {
         let (.., give_up) = self.unassigned.records.front()?;
         let has_room = self.unassigned.needed_bytes.is_some_and(|bytes| self.fits(self.batched_bytes, bytes));
@@ -181,7 +181,8 @@ impl Producer {
         self.session.allow_auto_create(needs_creation);
     }
 
-    /// The count of its topic's partitions, once the record's own is known.
+    /// Returns the partition count of a record's topic, or `None` while the metadata lacks the
+    /// topic or the record's partition.
     fn partitions_for(&self, record: BorrowedRecord<'_>) -> Option<i32> {
         let count = i32::try_from(self.session.cluster().topics.get(record.topic)?.partitions.len()).ok()?;
         (count > 0 && record.partition.is_none_or(|partition| partition < count)).then_some(count)
@@ -284,7 +285,7 @@ impl Producer {
         batch.ids
     }
 
-    /// The bytes that `max.request.size` leaves for the entries of partitions.
+    /// Returns the bytes that `max.request.size` leaves for the entries of partitions.
     pub(super) fn request_room(&self) -> usize {
         const FIXED_FIELDS: usize = 32;
         let transactional_id =
@@ -294,7 +295,7 @@ impl Producer {
     }
 }
 
-/// The most bytes that a batch's entry in a request takes besides the batch.
+/// Returns an upper bound on a request's overhead for one batch, in bytes.
 pub(super) fn entry_bytes(topic: &Str) -> usize {
     const FIXED_FIELDS: usize = 20;
     FIXED_FIELDS + topic.len()

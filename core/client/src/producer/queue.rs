@@ -17,19 +17,20 @@ const CONFIRMED_FOR_MS: i64 = 60_000;
 pub(super) struct Batch {
     pub builder: BatchBuilder,
     pub ids: Vec<RecordId>,
-    /// Its share of `buffer.memory`.
+    /// The batch's share of `buffer.memory`, in bytes.
     pub memory: usize,
     pub created: Instant,
-    /// Set when it is first sent. Retries keep it, or the batch could be appended twice.
+    /// The sequence, set at the first attempt. Retries keep it, or the batch could be appended
+    /// twice.
     pub sequence: Option<Sequence>,
-    /// The request that carries it now.
+    /// The request in flight that carries the batch.
     pub request: Option<RequestId>,
     pub not_before: Instant,
     pub retries_left: u32,
     pub failed_attempts: u32,
-    /// An attempt may have been appended, or may still be.
+    /// Whether an attempt may have been appended, or may still be.
     pub is_in_doubt: bool,
-    /// A refusal of its sequence does not prove that no attempt is appended.
+    /// Whether an attempt may have been appended even if a broker refuses the batch's sequence.
     pub is_refusal_ambiguous: bool,
 }
 
@@ -81,7 +82,7 @@ impl PartitionQueue {
         Self { batches, next_sequence, batch_bytes_max, in_flight: 0, leader: -1, confirmed: None }
     }
 
-    /// Whether the next batch may leave before the responses to those in flight have come.
+    /// Tells whether the next batch may be sent while earlier ones are in flight.
     ///
     /// A broker takes any sequence from a producer that it does not know, so the first batch goes
     /// alone. So does a retry: later batches could push it out of the broker's last five.

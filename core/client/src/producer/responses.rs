@@ -34,7 +34,7 @@ impl Producer {
         }
     }
 
-    /// The base offset or the error of each partition of a request.
+    /// Returns the base offset or the error of each partition of a request.
     fn outcomes(
         &mut self,
         now: Instant,

@@ -15,7 +15,7 @@ use crate::session::Destination;
 
 /// The Produce versions that this client fills in; from 13 on topics go by id.
 const PRODUCE_VERSIONS: (i16, i16) = (3, 12);
-/// The same for a producer that adds partitions to its transactions itself (KIP-890).
+/// The Produce versions of a producer that adds partitions to its transactions itself (KIP-890).
 const EXPLICIT_PRODUCE_VERSIONS: (i16, i16) = (3, 11);
 
 /// The next batch of a partition, which is due.
@@ -35,7 +35,8 @@ enum Reach {
 }
 
 impl Producer {
-    /// When a partition's next batch may leave. `None` if it waits for a response instead.
+    /// Returns the time at which a partition's next batch may be sent, or `None` if there is none
+    /// or it waits for something else, such as a response.
     pub(super) fn next_batch_due(&self, place: &TopicPartition, queue: &PartitionQueue) -> Option<Instant> {
         let batch = queue.batches.get(queue.in_flight)?;
         let has_identity = matches!(self.identity, Identity::Nobody | Identity::Known { .. });
@@ -78,7 +79,7 @@ impl Producer {
         }
     }
 
-    /// The batches that are due, by leaders whose links are open.
+    /// Returns the batches that are due, by leader, for the leaders whose links are open.
     fn due_batches(&mut self, now: Instant) -> SmallMap<i32, Vec<DueBatch>> {
         let is_due = |place, queue| self.next_batch_due(place, queue).is_some_and(|due| due <= now);
         let due = self.queues.iter().filter(|(place, queue)| is_due(place, queue));
@@ -115,7 +116,7 @@ impl Producer {
         by_leader
     }
 
-    /// Opens a link to a leader unless there is one, and says what has come of it.
+    /// Opens a link to a leader unless there is one, and returns the link's state.
     fn reach(&mut self, now: Instant, leader: i32, target: &Target) -> Reach {
         match self.session.network().is_ready(target, Lane::Data) {
             Some(true) => {
@@ -183,7 +184,7 @@ impl Producer {
         self.in_flight.insert(id, (leader, places));
     }
 
-    /// The bytes of a partition's next batch, which gets its sequence if it has none.
+    /// Encodes a partition's next batch, and assigns its sequence if it has none.
     fn build_next_batch(&mut self, place: &TopicPartition, compressors: &Compressors) -> Option<Records> {
         let queue = self.queues.get_mut(place)?;
         let batch = queue.batches.get_mut(queue.in_flight)?;

@@ -5,8 +5,8 @@ use ottla_log::record::{BatchBuilder, BatchOptions, Compressors, batches, increm
 use super::queue::{Batch, PartitionQueue};
 
 impl PartitionQueue {
-    /// Puts halves in the place of a batch, without taking a retry for that. A single record
-    /// cannot be split.
+    /// Replaces a batch by parts of at most half its size, without using up a retry. Returns false
+    /// if it cannot be split, as with a single record.
     pub(super) fn split(&mut self, index: usize, compressors: &Compressors) -> bool {
         let Some(batch) = self.batches.get(index) else { return false };
         let size_max = batch.builder.estimated_size_in_bytes() / 2;
@@ -24,7 +24,7 @@ impl PartitionQueue {
     }
 }
 
-/// The records of a batch in smaller batches; their sequences go on where they were.
+/// Copies a batch's records into smaller batches. Each record keeps its sequence number.
 fn split(batch: &Batch, size_max: usize, compressors: &Compressors) -> Vec<Batch> {
     let options = BatchOptions { compression: batch.builder.compression(), ..BatchOptions::default() };
     let built = batch.builder.build(compressors);

@@ -39,16 +39,16 @@ pub struct GroupOffsets {
     pub leader_epochs: Vec<i32>,
 }
 
-/// The calls that a transactional producer takes now.
+/// The state of a transactional producer, which decides the calls that it accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransactionStatus {
-    /// It gets its epoch, or ends a transaction: no call.
+    /// The producer is getting its epoch or ending a transaction, and accepts no call.
     Busy,
     /// A transaction may begin. Holds the outcome of the last one.
     Ready(Option<TransactionOutcome>),
     /// Records and offsets may be sent.
     Open,
-    /// It is fenced or refused for good. A commit that was under way may have succeeded.
+    /// The producer is fenced or permanently refused. A commit in flight may have succeeded.
     Failed(ErrorCode),
 }
 
@@ -62,7 +62,8 @@ pub enum TransactionOutcome {
 #[derive(Clone, Debug)]
 pub(super) struct Transactions {
     pub config: TransactionConfig,
-    /// Whether leaders add their partitions; `None` until the cluster's features are known.
+    /// Whether partition leaders add partitions to the transaction (KIP-890); `None` until the
+    /// cluster's features are known.
     pub is_implicit: Option<bool>,
     coordinator: Option<Target>,
     /// The coordinator of the group whose offsets were sent last.
@@ -85,7 +86,7 @@ pub(super) struct Open {
     /// `Some(true)` once a commit was asked for, `Some(false)` an abort.
     commits: Option<bool>,
     failure: Option<DeliveryError>,
-    /// A batch was given up that may still arrive.
+    /// Whether an abandoned write may still reach a broker.
     has_strays: bool,
     /// When a coordinator first refused offsets because it does not know their partition.
     unknown_since: Option<Instant>,
@@ -96,7 +97,7 @@ impl Open {
         self.failure.is_some() || self.commits == Some(false)
     }
 
-    /// A record or an offset has failed: the transaction can only be aborted.
+    /// Notes that a record or an offset has failed, so that the transaction can only be aborted.
     pub fn fail(&mut self, error: &DeliveryError) {
         self.failure.get_or_insert_with(|| error.clone());
         self.has_strays = true;
@@ -104,15 +105,16 @@ impl Open {
 }
 
 impl Transactions {
-    /// Whether batches of a partition may leave.
+    /// Tells whether a partition's batches may be sent: it is in a transaction that can still
+    /// commit.
     pub fn admits(&self, place: &(Str, i32)) -> bool {
         self.open.as_ref().is_some_and(|open| !open.is_doomed() && open.added.contains(place))
     }
 }
 
 impl Producer {
-    /// A producer whose records are all sent within transactions. It fences every earlier producer
-    /// of its transactional id before its status becomes ready.
+    /// Creates a producer whose records are all sent within transactions. It fences every earlier
+    /// producer of its transactional id before its status becomes ready.
     pub fn transactional(config: ProducerConfig, transactions: TransactionConfig, rng: Rng) -> Self {
         let transactions = Transactions {
             is_implicit: (!transactions.uses_kip_890).then_some(false),
@@ -130,7 +132,7 @@ impl Producer {
         Self { identity: Identity::Nobody, transactions: Some(Box::new(transactions)), ..plain }
     }
 
-    /// `None` for a producer without a transactional id.
+    /// Returns the transaction's status, or `None` for a producer without a transactional id.
     pub fn transaction_status(&self) -> Option<TransactionStatus> {
         let transactions = self.transactions.as_ref()?;
         Some(match (transactions.fatal, &transactions.open) {
@@ -159,7 +161,7 @@ impl Producer {
         self.open_transaction().map(|open| open.commits = Some(true)).is_some()
     }
 
-    /// Aborts; records that have not left fail. False without a transaction.
+    /// Aborts the transaction, and fails its unsent records. Returns false if none is open.
     pub fn abort_transaction(&mut self) -> bool {
         self.open_transaction().map(|open| open.commits = Some(false)).is_some()
     }

@@ -79,7 +79,7 @@ impl Heartbeat {
         };
     }
 
-    /// The error is one that asking again will not mend.
+    /// Handles a FindCoordinator or heartbeat response. Fails only with a non-retriable error.
     pub fn answered(&mut self, now: Instant, session: &mut Session, reply: &Reply) -> Result<(), ErrorCode> {
         if self.asked.take_if(|id| *id == reply.id).is_none() || self.epoch == LEAVE_EPOCH {
             return Ok(());

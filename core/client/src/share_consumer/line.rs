@@ -18,16 +18,17 @@ const OPEN_EPOCH: i32 = 0;
 const CLOSE_EPOCH: i32 = -1;
 /// The default of `fetch.max.bytes`.
 const FETCH_MAX_BYTES: i32 = 52_428_800;
-/// Offsets of one partition in one answer that are looked at for gaps.
+/// The most acquired offsets of one partition in one response that are checked for gaps.
 const GAPS_MAX: usize = 1 << 20;
 
+/// A share session with one broker, with its acquired records and their acknowledgements.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Line {
     broker: i32,
     epoch: i32,
     /// The partitions of the session.
     known: BTreeSet<TopicIdPartition>,
-    /// Acquired, and not acknowledged by the caller yet.
+    /// The records that are acquired, and not yet acknowledged by the caller.
     held: BTreeSet<Receipt>,
     unsent: BTreeMap<Receipt, AcknowledgeType>,
     sent: BTreeMap<Receipt, AcknowledgeType>,
@@ -48,7 +49,7 @@ impl Line {
         self.asked == Some(reply.id)
     }
 
-    /// False if this session does not hold the record.
+    /// Queues an acknowledgement. Returns false if this session does not hold the record.
     pub fn acknowledge(&mut self, receipt: Receipt, word: AcknowledgeType) -> bool {
         let is_held = if word == AcknowledgeType::Renew {
             self.held.contains(&receipt)
@@ -59,7 +60,8 @@ impl Line {
         is_held
     }
 
-    /// A request for records, for acknowledgements alone, or the last of the session.
+    /// Builds the next ShareFetch, if one is due: to fetch, only to acknowledge, or to close the
+    /// session.
     pub fn next_request(
         &mut self,
         config: &ShareConsumerConfig,
@@ -120,7 +122,8 @@ impl Line {
         })
     }
 
-    /// `None`: the broker is not known any more.
+    /// Notes the request that was sent. `None` means that the broker is unknown, and ends the
+    /// session.
     pub fn sent(&mut self, request: Option<RequestId>, inbox: &mut Inbox) {
         self.asked = request;
         if request.is_none() {
@@ -128,7 +131,8 @@ impl Line {
         }
     }
 
-    /// False after an error, which new metadata and a pause may mend.
+    /// Handles a ShareFetch response. Returns false after an error, which calls for a metadata
+    /// refresh and a backoff.
     pub fn answered(
         &mut self,
         reply: &Reply,
@@ -165,14 +169,15 @@ impl Line {
         errors.is_empty()
     }
 
-    /// The session is over, and its locks with it.
+    /// Ends the session, drops its unpolled records, and fails its pending acknowledgements.
     fn end(&mut self, error: ErrorCode, inbox: &mut Inbox) {
         let ended = std::mem::replace(self, Self::new(self.broker));
         inbox.records.retain(|record| record.receipt.broker != self.broker);
         report(inbox, ended.sent.into_iter().chain(ended.unsent), error);
     }
 
-    /// Batches may hold records that were not acquired, and lack some that were.
+    /// Queues a partition's acquired records for the caller. Batches may hold records that were not
+    /// acquired, and lack some that were.
     fn take_records(
         &mut self,
         partition: TopicIdPartition,

@@ -7,7 +7,7 @@ use super::key::{ConfigType, Scope};
 use super::table;
 use super::value::split_list;
 
-/// What to do with one key; the numbers are the protocol's.
+/// An operation of IncrementalAlterConfigs on one key. The numbers are the protocol's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum AlterOp {
@@ -18,7 +18,7 @@ pub enum AlterOp {
 }
 
 impl AlterOp {
-    /// `None` for a number that Kafka does not have: the request is invalid.
+    /// Converts the protocol's number. `None` means that the request is invalid.
     pub const fn from_id(id: i8) -> Option<Self> {
         match id {
             0 => Some(AlterOp::Set),
@@ -29,7 +29,7 @@ impl AlterOp {
         }
     }
 
-    /// Kafka's name of it, as in its messages.
+    /// Returns the operation's name as in Kafka's messages.
     pub const fn name(self) -> &'static str {
         match self {
             AlterOp::Set => "SET",
@@ -49,12 +49,12 @@ pub struct Alteration {
     pub value: Option<String>,
 }
 
-/// A `ConfigRecord` holds a string of the protocol, so a value has as many bytes at most.
+/// The longest value in bytes: the limit of the protocol string in a `ConfigRecord`.
 const VALUE_BYTES_MAX: usize = i16::MAX as usize;
 
-/// The changes to `current` that `alterations` ask for: `(name, new value)`, `None` to remove. They
-/// are not validated yet: apply them to a copy and call `validate_…` on it. A broker's keys are
-/// given even when nothing changes, so that it reloads what they name.
+/// Returns the changes that `alterations` make to `current`, as `(name, new value)` with `None` to
+/// remove. They are not validated yet: apply them to a copy and call `validate_…` on it. A broker's
+/// keys are returned even when unchanged, so that it reloads what they name.
 pub fn alter_configs(
     scope: Scope,
     current: &BTreeMap<String, String>,
@@ -84,7 +84,7 @@ pub fn alter_configs(
     Ok(changes)
 }
 
-/// The value to store: a list loses its duplicates.
+/// Returns the value to store for SET. A list loses its duplicates.
 fn set_list(scope: Scope, name: &str, text: &str) -> Result<String, ConfigError> {
     let elements = match table::key(scope, name) {
         Some(key) if key.config_type == ConfigType::List => split_list(text),

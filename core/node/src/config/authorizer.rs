@@ -7,7 +7,7 @@ pub const KEYS: [&str; 2] = [SUPER_USERS, ALLOW_EVERYONE];
 const SUPER_USERS: &str = "super.users";
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-/// The authorizers of ZooKeeper's time decided alike.
+/// The accepted values of `authorizer.class.name`. The ZooKeeper-era authorizers decided alike.
 const CLASSES: [&str; 3] =
     [STANDARD, "kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
 

@@ -17,7 +17,8 @@ use super::value::Value;
 use super::zookeeper::ZOOKEEPER_LISTENER;
 
 config_struct! {
-    /// What a broker obeys. Times are milliseconds and sizes bytes unless the name says otherwise.
+    /// A broker's effective configuration. Times are milliseconds and sizes bytes unless the name
+    /// says otherwise.
     BrokerConfig: Settings as settings {
         add_partitions_to_txn_retry_backoff_max_ms: i32 = "add.partitions.to.txn.retry.backoff.max.ms",
         auto_create_topics_enable: bool = "auto.create.topics.enable",
@@ -170,7 +171,7 @@ config_struct! {
         listeners: Vec<Listener> = Vec::new(),
         /// `advertised.listeners`: what clients are told; by default the broker's `listeners`.
         advertised_listeners: Vec<Listener> = Vec::new(),
-        /// The controller's part of the same, for other nodes.
+        /// The advertised controller listeners, for other nodes; by default those in `listeners`.
         advertised_controller_listeners: Vec<Listener> = Vec::new(),
         /// `controller.listener.names`
         controller_listener_names: Vec<String> = Vec::new(),
@@ -186,9 +187,9 @@ config_struct! {
         metadata_log_dir: String = String::new(),
         /// `max.connections.per.ip.overrides`: host or address to bound.
         max_connections_per_ip_overrides: SmallMap<String, i32> = SmallMap::new(),
-        /// What a topic without settings of its own gets.
+        /// The configuration of a topic without settings of its own.
         topic_defaults: TopicConfig = TopicConfig::defaults(settings),
-        /// The settings that all this came from.
+        /// The raw settings from which this configuration was built.
         settings: Settings = settings.clone(),
     }
 }
@@ -200,7 +201,7 @@ pub struct Roles {
     pub controller: bool,
 }
 
-/// What a node is when neither a file nor an option says anything: alone, on loopback, in `./data`.
+/// The defaults of a node that starts without a file: alone, on loopback, in `./data`.
 #[doc(hidden)]
 pub const SINGLE_NODE: &[(&str, &str)] = &[
     ("log.dirs", "./data"),
@@ -212,11 +213,11 @@ pub const SINGLE_NODE: &[(&str, &str)] = &[
     ("share.coordinator.state.topic.min.isr", "1"),
 ];
 
-/// What Kafka requires, and we fill in, file or not.
+/// Defaults for keys that Kafka requires. They apply with or without a file.
 const ALWAYS: &[(&str, &str)] =
     &[("process.roles", "broker,controller"), ("controller.listener.names", "CONTROLLER")];
 
-/// The one way to choose which replica a consumer reads from, besides none.
+/// The only supported value of `replica.selector.class`.
 pub const RACK_AWARE_REPLICA_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 impl BrokerConfig {
@@ -241,7 +242,7 @@ impl BrokerConfig {
         })
     }
 
-    /// Whether an acknowledgement waits for the disk.
+    /// Tells whether an acknowledgement waits until its batch is synced to disk.
     pub fn syncs_batches(&self) -> bool {
         self.ottla_log_sync == "batch"
     }
@@ -303,9 +304,9 @@ impl BrokerConfig {
         }
     }
 
-    /// The same broker with what the cluster set at run time: for all brokers, then for this one.
-    /// Values that do not hold together are left out, as Kafka leaves them. What changes nothing
-    /// leaves this broker as it is, values that no setting gave it included.
+    /// Returns this configuration with the dynamic settings applied: the cluster-wide ones, then
+    /// this broker's. Inconsistent values are left out, as in Kafka. Settings that change nothing
+    /// leave the configuration as it is, including values that came from no setting.
     #[must_use]
     pub fn with_dynamic(&self, cluster: BTreeMap<String, String>, broker: BTreeMap<String, String>) -> Self {
         let mut settings = Settings { fixed: self.settings.fixed.clone(), cluster, broker };
@@ -324,7 +325,8 @@ impl BrokerConfig {
         config
     }
 
-    /// `with_dynamic` of one layer, with the error of settings that do not hold together.
+    /// Replaces one layer of dynamic settings. Unlike `with_dynamic` it fails if they are
+    /// inconsistent.
     pub(super) fn try_with_dynamic(
         &self,
         configs: &BTreeMap<String, String>,
@@ -348,7 +350,7 @@ impl BrokerConfig {
         })
     }
 
-    /// The error names the key whose setting is at fault.
+    /// Builds and checks a configuration. The error names the key whose setting is at fault.
     pub(super) fn build(settings: &Settings) -> Result<Self, (&'static str, ConfigError)> {
         let mut config = BrokerConfig::from_values(settings, |settings, name| settings.in_force(name));
         config.derive(settings)?;
@@ -384,13 +386,13 @@ impl BrokerConfig {
         self.derive_listeners(settings)
     }
 
-    /// The security protocol of the listeners with this name, here and on other nodes.
+    /// Returns the security protocol of the listeners with this name, here and on other nodes.
     pub fn security_protocol(&self, listener: &str) -> SecurityProtocol {
         self.security_protocols.get(listener).copied().unwrap_or(SecurityProtocol::Plaintext)
     }
 
-    /// Whether the znodes are here: where ZooKeeper's protocol is spoken, be it in ZooKeeper's
-    /// place, and at brokers that found their cluster there.
+    /// Tells whether this node keeps a replica of the znodes: it serves ZooKeeper's protocol, is
+    /// told to keep one, or belongs to a cluster that was set up from ZooKeeper's files.
     pub fn serves_zookeeper(&self) -> bool {
         !self.ottla_zookeeper_listeners.is_empty()
             || self.ottla_zookeeper_replica_enable
@@ -398,12 +400,13 @@ impl BrokerConfig {
             || self.controller_listener_names.iter().any(|name| name == ZOOKEEPER_LISTENER)
     }
 
-    /// Where a node listens that was started with a `zookeeper.properties`.
+    /// Returns the listener at ZooKeeper's port, if the node was started with a
+    /// `zookeeper.properties`.
     pub fn zookeepers_place(&self) -> Option<&Listener> {
         self.listeners.iter().find(|listener| listener.name == ZOOKEEPER_LISTENER)
     }
 
-    /// Whether controllers are spoken to by this listener.
+    /// Tells whether a listener is a controller listener, which includes those at ZooKeeper's port.
     pub fn is_controller_listener(&self, name: &str) -> bool {
         super::zookeeper::is_at_port(name)
             || self.controller_listener_names.iter().any(|listener| listener == name)
@@ -459,7 +462,7 @@ impl Default for BrokerConfig {
     }
 }
 
-/// `host:count,…`
+/// Parses `max.connections.per.ip.overrides`: `host:count,…`.
 pub(super) fn parse_ip_overrides(text: Option<String>) -> Result<SmallMap<String, i32>, ConfigError> {
     let text = text.unwrap_or_default();
     let entries = text.split(',').map(str::trim).filter(|e| !e.is_empty());

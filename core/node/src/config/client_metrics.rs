@@ -2,7 +2,7 @@
 
 use ottla_pattern::JavaPattern;
 
-/// What of a client a subscription can look at.
+/// The attributes of a client that a subscription can match on.
 pub const SELECTORS: [&str; 6] = [
     "client_instance_id",
     "client_id",
@@ -12,13 +12,13 @@ pub const SELECTORS: [&str; 6] = [
     "client_source_port",
 ];
 
-/// Which clients are meant: all whose selectors match.
+/// A subscription's `match` rule. A client matches if all selectors do.
 #[derive(Clone, Debug, Default)]
 pub struct Matching(Vec<(&'static str, JavaPattern)>);
 
 impl Matching {
-    /// Reads `match`: `selector=regular expression`, separated by commas. The error is the part
-    /// that is none.
+    /// Parses `match`: `selector=regular expression`, separated by commas. The error is the invalid
+    /// part.
     pub fn parse(text: &str) -> Result<Self, &str> {
         let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
         let read = |part: &'_ str| {
@@ -31,7 +31,7 @@ impl Matching {
         parts.map(|part| read(part).ok_or(part)).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Whether a client is meant, of whom `tell` knows.
+    /// Tells whether a client matches. `tell` returns the client's value for a selector.
     pub fn is_met<'a>(&self, tell: impl Fn(&str) -> &'a str) -> bool {
         self.0.iter().all(|(selector, pattern)| pattern.matches(tell(selector)) == Ok(true))
     }

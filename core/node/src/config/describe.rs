@@ -12,7 +12,7 @@ use super::table;
 use super::topic::topic_value;
 use super::value::Value;
 
-/// Who set a value; the numbers are the protocol's.
+/// The source of a value in DescribeConfigs. The numbers are the protocol's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum ConfigSource {
@@ -26,7 +26,7 @@ pub enum ConfigSource {
     GroupConfig = 8,
 }
 
-/// A key that could have given the value, with what it is worth, the strongest first.
+/// A setting or default that could supply a key's value. Lists of them are in order of precedence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedSynonym {
     pub name: String,
@@ -50,7 +50,7 @@ pub struct DescribedConfig {
     pub documentation: Option<&'static str>,
 }
 
-/// Every key of this broker, and what else its file sets. Ordered by name.
+/// Describes every key of this broker, and any other that is set on it, ordered by name.
 pub fn describe_broker(broker: &BrokerConfig) -> Vec<DescribedConfig> {
     let settings = &broker.settings;
     // Confluent's keys show only when they are set, so that no tool takes this for its server.
@@ -77,7 +77,7 @@ pub fn describe_broker(broker: &BrokerConfig) -> Vec<DescribedConfig> {
     names.iter().map(describe).collect()
 }
 
-/// What was set for all brokers at run time: the resource BROKER with an empty name.
+/// Describes the cluster-wide dynamic settings: the resource BROKER with an empty name.
 pub fn describe_cluster_default(broker: &BrokerConfig) -> Vec<DescribedConfig> {
     let describe = |(name, value): (&String, &String)| {
         let key = table::key(Scope::Broker, name);
@@ -91,7 +91,7 @@ pub fn describe_cluster_default(broker: &BrokerConfig) -> Vec<DescribedConfig> {
     broker.settings.cluster.iter().map(describe).collect()
 }
 
-/// Every key of a topic with the settings `overrides`. Ordered by name.
+/// Describes every key of a topic with the settings `overrides`, ordered by name.
 pub fn describe_topic<'a>(
     broker: &BrokerConfig,
     overrides: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -113,7 +113,7 @@ pub fn describe_topic<'a>(
     names_of(Scope::Topic, &overrides).into_iter().map(describe).collect()
 }
 
-/// Every key of a group with the settings `overrides`. Ordered by name.
+/// Describes every key of a group with the settings `overrides`, ordered by name.
 pub fn describe_group<'a>(
     broker: &BrokerConfig,
     overrides: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -142,7 +142,7 @@ pub fn describe_group<'a>(
     names_of(Scope::Group, &overrides).into_iter().map(describe).collect()
 }
 
-/// Every key of a client metrics subscription with the settings `overrides`. Ordered by name.
+/// Describes every key of a client metrics subscription with `overrides`, ordered by name.
 pub fn describe_client_metrics<'a>(
     overrides: impl IntoIterator<Item = (&'a str, &'a str)>,
 ) -> Vec<DescribedConfig> {
@@ -163,7 +163,7 @@ pub fn describe_client_metrics<'a>(
     names_of(Scope::ClientMetrics, &overrides).into_iter().map(describe).collect()
 }
 
-/// What the broker gives a group that does not set `name` itself.
+/// Returns the broker's default for a group that does not set `name` itself.
 pub(super) fn group_default(broker: &BrokerConfig, name: &str) -> Value {
     match (group_synonym(name), table::key(Scope::Group, name)) {
         (Some(synonym), _) => broker.settings.effective(synonym),
@@ -217,8 +217,8 @@ fn described(
     }
 }
 
-/// Every setting and default of a broker key's family, from the strongest on. As in Kafka, what
-/// precedes the key's own first appearance is dropped, so that a key which only a weaker synonym
+/// Lists the settings and defaults of a broker key and its synonyms, in order of precedence. As in
+/// Kafka, entries before the key's own first one are dropped, so a key that only a weaker synonym
 /// sets has none.
 fn synonyms_of(settings: &Settings, name: &str, key: Option<&'static ConfigKey>) -> Vec<DescribedSynonym> {
     let family = key.map_or(vec![name], |_| broker_synonyms(name));

@@ -7,13 +7,13 @@ use super::key::Scope;
 /// Why a key or a value was refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigError {
-    /// No such key on this kind of thing.
+    /// The key does not exist for this type of resource.
     UnknownKey { scope: Scope, name: String },
     /// The value does not parse as the key's type, or is out of bounds.
     InvalidValue { name: String, value: String, reason: String },
     /// A list is empty, or has duplicate or empty elements; or keys contradict each other.
     Rule(String),
-    /// A feature that we do not have, asked for by a value away from the default.
+    /// The value, which is not the default, asks for a feature that Ottla does not have.
     NotBuilt { name: String, value: String },
 }
 

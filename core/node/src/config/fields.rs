@@ -6,7 +6,7 @@ use super::value::Value;
 
 /// A Rust type that a key's value turns into.
 pub(crate) trait FromValue: Sized {
-    /// `None` when the value is of another kind: the field and the table disagree.
+    /// Converts a value. `None` means that it has another type: the field and the table disagree.
     fn from_value(value: Value) -> Option<Self>;
 }
 
@@ -47,7 +47,7 @@ impl FromValue for String {
 pub struct Password(String);
 
 impl Password {
-    /// Its bytes; `None` where it is empty, which is none at all.
+    /// Returns the secret's bytes, or `None` if it is empty, which counts as unset.
     pub fn bytes(&self) -> Option<&[u8]> {
         (!self.0.is_empty()).then_some(self.0.as_bytes())
     }

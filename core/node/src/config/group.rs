@@ -15,7 +15,7 @@ fn assignor(known: &[(&'static str, &str)], given: &str) -> Option<&'static str>
 }
 
 impl BrokerConfig {
-    /// `group.consumer.assignors` by their short names; the first is the default.
+    /// Returns `group.consumer.assignors` by their short names. The first is the default.
     pub fn consumer_assignors(&self) -> Vec<&'static str> {
         let given = self.group_list("group.consumer.assignors");
         given.iter().filter_map(|given| assignor(CONSUMER_ASSIGNORS, given)).collect()

@@ -16,7 +16,7 @@ pub enum ConfigType {
 }
 
 impl ConfigType {
-    /// The number that DescribeConfigs carries in `ConfigType` (0 is "unknown").
+    /// Returns the number that DescribeConfigs carries in `ConfigType` (0 is "unknown").
     pub const fn id(self) -> i8 {
         match self {
             ConfigType::Boolean => 1,
@@ -31,7 +31,7 @@ impl ConfigType {
         }
     }
 
-    /// Kafka's name of the type, upper case as in its error messages.
+    /// Returns Kafka's name of the type, in upper case as in its error messages.
     pub const fn name(self) -> &'static str {
         match self {
             ConfigType::Boolean => "BOOLEAN",
@@ -50,7 +50,7 @@ impl ConfigType {
 /// The default value of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Preset {
-    /// Kafka refuses to start without it; we fall back on the single node's settings.
+    /// A key without which Kafka refuses to start. Ottla falls back on the single node's settings.
     Required,
     Null,
     Is(&'static str),
@@ -71,11 +71,11 @@ pub enum Bounds {
     NonEmptyString,
     /// A list without duplicates and without empty elements.
     Distinct,
-    /// The same, with one element at least.
+    /// A list of at least one element, without duplicates and without empty elements.
     DistinctNonEmpty,
     /// Elements of this set, without duplicates; may be empty.
     SetOf(&'static [&'static str]),
-    /// The same, with one element at least.
+    /// At least one element of this set, without duplicates.
     NonEmptySetOf(&'static [&'static str]),
     /// `*`, or `partition:broker` pairs.
     ThrottledReplicas,
@@ -119,7 +119,7 @@ pub enum UpdateMode {
     Entity,
 }
 
-/// What we do with a key.
+/// The extent to which Ottla implements a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
     Honoured,
@@ -129,7 +129,7 @@ pub enum Status {
     NotBuilt,
 }
 
-/// One row of the table.
+/// The declaration of one configuration key.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ConfigKey {
     pub name: &'static str,
@@ -146,14 +146,14 @@ pub struct ConfigKey {
 }
 
 impl ConfigKey {
-    /// Never shown to anybody.
+    /// Tells whether the value is a secret, which is never shown.
     pub fn is_sensitive(&self) -> bool {
         self.config_type == ConfigType::Password
     }
 }
 
 impl ConfigKey {
-    /// What the key takes, for people: `an integer of at least 1`.
+    /// Describes the accepted values for people, such as `an integer of at least 1`.
     pub fn allowed(&self) -> String {
         match (self.status, self.preset) {
             (Status::NotBuilt, Preset::Is("") | Preset::Null | Preset::Required) => {

@@ -8,13 +8,13 @@ use super::error::ConfigError;
 /// An address with the name of the listener that it belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
-    /// Upper case, as Kafka normalises it.
+    /// The listener's name, in upper case as Kafka normalises it.
     pub name: String,
     pub security_protocol: SecurityProtocol,
-    /// Without the brackets of IPv6. Empty binds to every interface; an empty *advertised* host
-    /// means that the shell puts the machine's name there.
+    /// The host, without the brackets of IPv6. Empty binds to every interface; an empty
+    /// *advertised* host means that the shell puts the machine's name there.
     pub host: String,
-    /// 0 lets the system choose.
+    /// The port; 0 lets the system choose.
     pub port: u16,
 }
 
@@ -79,12 +79,12 @@ fn split_entry(entry: &str) -> Option<(&str, &str, u16)> {
     Some((name, host, port.parse().ok()?))
 }
 
-/// Whether an address leads to the machine itself, whichever that is.
+/// Tells whether a host is `localhost` or a loopback address.
 pub fn is_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.starts_with("127.") || matches!(host, "::1" | "[::1]")
 }
 
-/// Whether a listener's host stands for every interface, and so names no machine.
+/// Tells whether a listener's host stands for every interface, and so names no machine.
 pub fn is_wildcard(host: &str) -> bool {
     matches!(host, "" | "0.0.0.0" | "::")
 }

@@ -83,7 +83,7 @@ impl NetworkSettings {
     }
 }
 
-/// Whether a key belongs to [`NetworkSettings`].
+/// Tells whether a key belongs to [`NetworkSettings`].
 pub(crate) fn is_of_network(name: &str) -> bool {
     decides_listeners(name) || is_connection_limit(name)
 }
@@ -110,7 +110,8 @@ fn named<'a>(listeners: &'a [Listener], name: &str) -> Option<&'a Listener> {
     listeners.iter().find(|listener| listener.name == name)
 }
 
-/// An advertised host or port that differs from the bound one is a proxy's, which can follow.
+/// Checks that a changed listener is still reachable at its advertised address. An advertised host
+/// or port that differs from the bound one is a proxy's, which can be repointed.
 fn check_still_reachable(
     advertised: &Listener,
     at_start: &[Listener],

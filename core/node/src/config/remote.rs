@@ -7,7 +7,7 @@ use super::{BrokerConfig, ConfigError, TopicConfig};
 /// A local retention that is the same as the total one.
 const INHERITED: i64 = -2;
 
-/// The shape of `__remote_log_metadata`.
+/// The settings with which `__remote_log_metadata` is created.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MetadataTopic {
     pub partitions: i32,
@@ -23,8 +23,8 @@ impl BrokerConfig {
         self.remote_log_storage_system_enable && prefixes.into_iter().any(|it| key.starts_with(it))
     }
 
-    /// It has as many replicas as `__consumer_offsets` by default, so that a lone node needs no
-    /// key.
+    /// Reads the settings of `__remote_log_metadata`. By default it has as many replicas as
+    /// `__consumer_offsets`, so that a single node needs no key.
     pub(crate) fn remote_metadata_topic(&self) -> Result<MetadataTopic, ConfigError> {
         let number = |name: &str, default: i64, allowed: std::ops::RangeInclusive<i64>| {
             let key =
@@ -75,7 +75,7 @@ impl TopicConfig {
         }
     }
 
-    /// The segments that are not copied yet, although they are closed.
+    /// Returns the age and size up to which closed segments are not yet copied to remote storage.
     pub(crate) fn copy_lag(&self) -> Retention {
         let (local, or) = (self.local_retention(), |lag, local| if lag < 0 { local } else { lag });
         let bytes =
@@ -83,7 +83,7 @@ impl TopicConfig {
         Retention { ms: or(self.remote_copy_lag_ms, local.ms), bytes }
     }
 
-    /// For a topic with `remote.storage.enable`.
+    /// Checks the settings of a topic that has `remote.storage.enable`.
     pub(super) fn check_remote_storage(&self, broker: &BrokerConfig) -> Result<(), ConfigError> {
         let rule = |sentence: &str| Err(ConfigError::Rule(sentence.to_owned()));
         if !broker.remote_log_storage_system_enable {

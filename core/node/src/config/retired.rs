@@ -4,9 +4,9 @@
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Retired {
     name: &'static str,
-    /// What to do now.
+    /// The advice shown to the operator.
     pub advice: &'static str,
-    /// `true` asked for protection that there is not: the broker does not start.
+    /// Whether the value `true` asks for a protection that Ottla lacks, and so prevents the start.
     pub protects: bool,
 }
 
@@ -49,7 +49,7 @@ const RETIRED: &[Retired] = &[
     gone("zookeeper.metadata.migration.enable", NOTHING),
 ];
 
-/// What became of a key.
+/// Looks up a retired key. Every `zookeeper.*` key counts as one.
 pub(super) fn find(name: &str) -> Option<&'static Retired> {
     const OF_ZOOKEEPER: Retired = gone("zookeeper.", ZOOKEEPER);
     let of_zookeeper = || name.starts_with(OF_ZOOKEEPER.name).then_some(&OF_ZOOKEEPER);

@@ -7,7 +7,7 @@ use super::listener::Listener;
 use super::settings::Settings;
 use super::value::Value;
 
-/// The first rule that is broken, with the key whose setting should change.
+/// Checks the rules between settings. The error is the first broken rule, with the key to change.
 pub(super) fn check(config: &BrokerConfig, settings: &Settings) -> Result<(), (&'static str, ConfigError)> {
     check_roles(config, settings)?;
     check_listeners(config)?;
@@ -51,7 +51,7 @@ fn check_roles(config: &BrokerConfig, settings: &Settings) -> Result<(), Broken>
 
 fn check_listeners(config: &BrokerConfig) -> Result<(), Broken> {
     let plaintext = |l: &Listener| l.security_protocol == SecurityProtocol::Plaintext;
-    // TLS and the users of SASL are the server's to lend.
+    // Only the native server provides TLS and SASL's users.
     if cfg!(target_arch = "wasm32")
         && let Some(secure) = config.listeners.iter().find(|l| !plaintext(l))
     {

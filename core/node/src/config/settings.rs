@@ -20,7 +20,7 @@ pub enum Origin {
     SingleNode,
     File {
         name: String,
-        /// From 1.
+        /// The line number, from 1.
         line: u32,
     },
     /// `--override key=value`.
@@ -66,21 +66,21 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The text that holds for `name`, if anybody set it.
+    /// Returns the raw text of `name` from the strongest source that sets it.
     pub fn text(&self, name: &str) -> Option<&str> {
         let dynamic = self.broker.get(name).or_else(|| self.cluster.get(name)).map(String::as_str);
         dynamic.or_else(|| self.fixed.get(name).map(|s| s.value.as_str()))
     }
 
-    /// Whether `name` is unset in the file and on the command line. A single node's defaults count
-    /// as unset.
+    /// Tells whether `name` is unset in the file and on the command line. A single node's defaults
+    /// count as unset.
     pub fn is_default(&self, name: &str) -> bool {
         self.fixed.get(name).is_none_or(|setting| setting.origin == Origin::SingleNode)
     }
 
-    /// The value that holds for a broker key: the strongest setting that parses, or the default. A
-    /// dynamic setting also takes the place of its synonyms beneath it: `log.retention.ms` set at
-    /// run time undoes the file's `log.retention.hours`.
+    /// Returns a broker key's effective value: the strongest setting that parses, or the default. A
+    /// dynamic setting also overrides its synonyms in weaker sources: `log.retention.ms` set at run
+    /// time undoes the file's `log.retention.hours`.
     pub fn effective(&self, name: &str) -> Value {
         let Some(key) = table::key(Scope::Broker, name) else { return Value::Null };
         for layer in [&self.broker, &self.cluster] {
@@ -94,8 +94,8 @@ impl Settings {
         self.fixed_value(key)
     }
 
-    /// The value that the broker uses. A read-only key keeps its startup value, even if the cluster
-    /// changes its synonyms.
+    /// Returns the value that the broker uses. A read-only key keeps its startup value, even if the
+    /// cluster changes its synonyms.
     pub(super) fn in_force(&self, name: &str) -> Value {
         match table::key(Scope::Broker, name) {
             Some(key) if key.update_mode == UpdateMode::ReadOnly => self.fixed_value(key),
@@ -108,7 +108,8 @@ impl Settings {
         fixed.unwrap_or_else(|| key.default_value())
     }
 
-    /// What was set at run time for keys that may change then, the stronger after the weaker.
+    /// Returns the dynamic settings of keys that are not read-only: cluster-wide ones first, then
+    /// this broker's.
     pub(crate) fn changeable(&self) -> impl Iterator<Item = (&String, &String)> {
         let all = self.cluster.iter().chain(&self.broker);
         all.filter(|(name, _)| find(name).is_some_and(|(key, _)| key.update_mode != UpdateMode::ReadOnly))
@@ -176,7 +177,8 @@ impl Settings {
         (errors, notices)
     }
 
-    /// Speaks of a controller without a port, if its role was asked for: Kafka refuses that file.
+    /// Warns of a configured controller role without a controller listener, which Kafka would
+    /// refuse.
     pub(super) fn alone(&self, config: &super::BrokerConfig) -> Option<Notice> {
         let origin = self.fixed.get("process.roles")?.origin.clone();
         let has_port = config.listeners.iter().any(|listener| config.is_controller_listener(&listener.name));
@@ -184,7 +186,7 @@ impl Settings {
         is_alone.then_some(Notice::Alone { origin })
     }
 
-    /// Speaks of several controllers that are to log in with each other by SCRAM.
+    /// Warns if several controllers are to authenticate to each other with SCRAM.
     pub(super) fn scram_between_controllers(&self, config: &super::BrokerConfig) -> Option<Notice> {
         let listener = config.controller_listener_names.first()?;
         let of_listener = |key: &str| {
@@ -202,7 +204,7 @@ impl Settings {
         is_stuck.then(|| Notice::ScramBetweenControllers { origin: mechanism.origin.clone() })
     }
 
-    /// Settings that look like protection and give none, since nothing uses them.
+    /// Warns of security settings that give no protection, since nothing uses them.
     pub(super) fn unused_security(&self, config: &super::BrokerConfig) -> Vec<Notice> {
         let listeners = config.listeners.iter().map(|listener| &listener.name);
         let mut listeners = listeners.chain(&config.controller_listener_names);
@@ -257,7 +259,8 @@ pub(crate) fn why_dynamic_key_is_ignored(name: &str, per_broker: bool) -> Option
     })
 }
 
-/// The row for a name, also when it is qualified as `listener.name.{listener}.{key}`.
+/// Looks up a broker key, also in the form `listener.name.{listener}.{key}`. The flag tells whether
+/// the name had that prefix.
 pub(super) fn find(name: &str) -> Option<(&'static ConfigKey, bool)> {
     if let Some(key) = table::key(Scope::Broker, name) {
         return Some((key, false));
@@ -283,14 +286,14 @@ fn check_one(key: &ConfigKey, name: &str, text: &str) -> Result<(), ConfigError>
     Ok(())
 }
 
-/// Whether a name, which may have a listener in front, is a key of TLS or SASL.
+/// Tells whether a name, with or without a listener's prefix, is a key of TLS or SASL.
 pub(crate) fn is_of_security(name: &str) -> bool {
     // A listener may be called SSL.
     let key = find(name).map_or(name, |(key, _)| key.name);
     ["ssl.", "sasl.", "reauth."].iter().any(|part| key.contains(part))
 }
 
-/// Whether a key says how TLS or SASL is spoken: on listeners without them it says nothing.
+/// Tells whether a key configures TLS or SASL, and so has no effect on plaintext listeners.
 pub(super) fn is_of_secure_listeners(key: &ConfigKey) -> bool {
     key.name.starts_with("ssl.") || key.name.starts_with("sasl.") || key.name == "connections.max.reauth.ms"
 }
@@ -305,7 +308,7 @@ fn is_default(key: &ConfigKey, text: &str) -> bool {
 /// Why a broker does not start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StartError {
-    /// Where the setting stands, unless several keys are at fault together.
+    /// The origin of the setting at fault, unless several keys are at fault together.
     pub origin: Option<Origin>,
     pub error: ConfigError,
     /// The values that the key accepts.
@@ -331,12 +334,12 @@ fn is_quoted(value: &str) -> bool {
     matches!(value.trim().as_bytes(), [b'"', .., b'"'] | [b'\'', .., b'\''])
 }
 
-/// All that is wrong, a line each.
+/// Formats startup errors, one on each line.
 pub fn complaints(errors: &[StartError]) -> String {
     errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }
 
-/// What the operator should know although the broker starts.
+/// A warning about the configuration that does not prevent the start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     UnknownKey {
@@ -350,7 +353,7 @@ pub enum Notice {
         origin: Origin,
         reason: &'static str,
     },
-    /// What looks like a comment is part of the value.
+    /// A value contains what looks like a trailing comment.
     NoComment {
         name: String,
         origin: Origin,
@@ -360,7 +363,7 @@ pub enum Notice {
         name: String,
         origin: Origin,
     },
-    /// A key of before Kafka 4.0.
+    /// A key that Kafka removed in 4.0 or earlier.
     Retired {
         name: String,
         origin: Origin,

@@ -4,8 +4,8 @@ use ottla_auth::properties::{Property, parse_properties};
 
 use super::settings::{Origin, Setting};
 
-/// The settings of a file whose name is `file`, for `BrokerConfig::resolve`. The error names the
-/// file and the line.
+/// Parses the text of the file named `file` into settings for `BrokerConfig::resolve`. The error
+/// names the file and the line.
 pub fn file_settings(file: &str, text: &str) -> Result<Vec<(String, Setting)>, String> {
     let properties = parse_properties(text).map_err(|error| format!("{file}: {error}"))?;
     let setting = |Property { key, value, line }| {
@@ -14,7 +14,7 @@ pub fn file_settings(file: &str, text: &str) -> Result<Vec<(String, Setting)>, S
     Ok(properties.into_iter().map(setting).collect())
 }
 
-/// One `key=value` of the command line; `None` without `=`.
+/// Parses one `key=value` of the command line. Returns `None` without `=`.
 pub fn override_setting(argument: &str) -> Option<(String, Setting)> {
     let (key, value) = argument.split_once('=')?;
     Some((key.trim().to_owned(), Setting { value: value.to_owned(), origin: Origin::Override }))

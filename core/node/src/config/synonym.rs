@@ -54,13 +54,14 @@ const TOPIC: &[(&str, &[Synonym])] = &[
     ("unclean.leader.election.enable", &[("unclean.leader.election.enable", Same)]),
 ];
 
-/// The broker keys behind a topic key, the strongest first; empty where the topic alone decides.
+/// Returns the broker keys that give a topic key its default, in order of precedence. It is empty
+/// for a key that only topics have.
 pub fn topic_synonyms(name: &str) -> &'static [Synonym] {
     TOPIC.iter().find(|(topic_key, _)| *topic_key == name).map_or(&[], |(_, synonyms)| synonyms)
 }
 
-/// Broker keys that mean the same thing in other units, the strongest first; `name` alone when it
-/// has none.
+/// Returns the broker keys that set the same thing as `name`, in order of precedence; `name` alone
+/// if there are no others.
 pub fn broker_synonyms(name: &str) -> Vec<&str> {
     let family = TOPIC
         .iter()
@@ -80,7 +81,7 @@ pub fn is_topic_synonym(name: &str) -> bool {
     TOPIC.iter().any(|(_, synonyms)| synonyms.iter().any(|(broker_key, _)| *broker_key == name))
 }
 
-/// The broker key that gives a group key its default.
+/// Returns the broker key that gives a group key its default, if any.
 pub fn group_synonym(name: &str) -> Option<&'static str> {
     const OF_THE_GROUP_ALONE: [&str; 3] =
         ["share.auto.offset.reset", "share.isolation.level", "share.renew.acknowledge.enable"];

@@ -9,7 +9,7 @@ use super::table;
 use super::value::Value;
 
 config_struct! {
-    /// What a topic's partitions obey. Times are milliseconds, sizes bytes; -1 means "no limit"
+    /// A topic's effective configuration. Times are milliseconds, sizes bytes; -1 means "no limit"
     /// where Kafka says so.
     TopicConfig: Settings as settings {
         cleanup_policy: CleanupPolicy = "cleanup.policy",
@@ -54,8 +54,9 @@ config_struct! {
 }
 
 impl TopicConfig {
-    /// The topic's own settings (`name`, `value`) over `broker`'s. A setting that does not parse
-    /// (it was checked when it was made, perhaps by another version) falls back on the broker's.
+    /// Applies a topic's own settings (`name`, `value`) over `broker`'s. A setting that does not
+    /// parse (it was checked when it was made, perhaps by another version) falls back on the
+    /// broker's.
     pub fn new<'a>(broker: &BrokerConfig, overrides: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         let overrides: Vec<(&str, &str)> = overrides.into_iter().collect();
         if overrides.is_empty() {
@@ -69,13 +70,13 @@ impl TopicConfig {
         config
     }
 
-    /// What a topic without settings of its own gets.
+    /// Returns the configuration of a topic without settings of its own.
     pub(super) fn defaults(settings: &Settings) -> Self {
         TopicConfig::from_values(settings, topic_default)
     }
 
-    /// How old the active segment may grow: `max.compaction.lag.ms` bounds it when the topic is
-    /// compacted.
+    /// Returns the age at which the active segment rolls, in ms. For a compacted topic
+    /// `max.compaction.lag.ms` bounds it.
     pub fn segment_ms_max(&self) -> i64 {
         if self.cleanup_policy.compact && self.max_compaction_lag_ms > 0 {
             self.segment_ms.min(self.max_compaction_lag_ms)
@@ -92,7 +93,7 @@ impl Default for TopicConfig {
     }
 }
 
-/// The value of one topic key and where it came from, as `TopicConfig` sees it.
+/// Returns a topic key's effective value: the topic's own setting, or else the broker's default.
 pub(super) fn topic_value(settings: &Settings, overrides: &[(&str, &str)], name: &str) -> Value {
     let Some(key) = table::key(Scope::Topic, name) else { return Value::Null };
     if let Some((_, text)) = overrides.iter().rev().find(|(n, _)| *n == name)
@@ -103,7 +104,7 @@ pub(super) fn topic_value(settings: &Settings, overrides: &[(&str, &str)], name:
     topic_default(settings, name)
 }
 
-/// What the broker gives a topic that does not set `name` itself.
+/// Returns the broker's default for a topic that does not set `name` itself.
 pub(super) fn topic_default(settings: &Settings, name: &str) -> Value {
     for (synonym, conversion) in topic_synonyms(name) {
         match (settings.effective(synonym), conversion) {
@@ -121,7 +122,7 @@ pub(super) fn topic_default(settings: &Settings, name: &str) -> Value {
     table::key(Scope::Topic, name).map_or(Value::Null, |key| key.default_value())
 }
 
-/// Any negative retention of the broker's means "for ever".
+/// Normalises a negative `retention.ms` from the broker's keys to -1, which means "for ever".
 fn retention(name: &str, value: Value) -> Value {
     match value {
         Value::Number(ms) if name == "retention.ms" && ms < 0 => Value::Number(-1),
@@ -129,13 +130,14 @@ fn retention(name: &str, value: Value) -> Value {
     }
 }
 
-/// Kafka's key for tests that want segments smaller than `segment.bytes` allows.
+/// Reads `internal.segment.bytes`, Kafka's key for tests that need segments smaller than
+/// `segment.bytes` allows.
 fn internal_segment_bytes(overrides: &[(&str, &str)]) -> Option<i32> {
     let (_, text) = overrides.iter().rev().find(|(name, _)| *name == "internal.segment.bytes")?;
     text.trim().parse().ok().filter(|bytes| *bytes > 0)
 }
 
-/// What happens to old records; neither means that they are kept for ever.
+/// A topic's `cleanup.policy`. With neither flag, records are kept for ever.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleanupPolicy {
     pub compact: bool,
@@ -176,7 +178,7 @@ impl FromValue for CompressionType {
     }
 }
 
-/// Whose clock stamps records.
+/// The source of records' timestamps: the producer's clock or the broker's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimestampType {
     CreateTime,

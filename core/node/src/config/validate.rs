@@ -1,4 +1,4 @@
-//! Whether a topic, a group, a subscription or a running broker may have these settings.
+//! Validates the settings of a topic, a group, a metrics subscription or a running broker.
 
 use ottla_base::tree::{BTreeMap, IntoTree as _};
 
@@ -15,15 +15,15 @@ use super::value::Value;
 /// Settings of one resource: name and value.
 type Configs = BTreeMap<String, String>;
 
-/// One topic setting by itself.
+/// Validates one topic setting by itself.
 pub fn validate_topic_config(name: &str, value: &str) -> Result<(), ConfigError> {
     let key = table::key(Scope::Topic, name)
         .ok_or_else(|| ConfigError::UnknownKey { scope: Scope::Topic, name: name.to_owned() })?;
     key.parse(value).map(drop)
 }
 
-/// All settings that a topic would have, where it had `existing` ones: names first, then values,
-/// then what they mean together with the broker's.
+/// Validates all settings that a topic would have in place of `existing`: names first, then values,
+/// then their consistency with each other and with the broker's.
 pub fn validate_topic_configs(
     broker: &BrokerConfig,
     existing: &Configs,
@@ -53,7 +53,7 @@ pub fn validate_topic_configs(
     Ok(())
 }
 
-/// All settings that a group would have.
+/// Validates all settings that a group would have.
 pub fn validate_group_configs(broker: &BrokerConfig, configs: &Configs) -> Result<(), ConfigError> {
     check_all(Scope::Group, configs)?;
     let rule = |sentence: String| Err(ConfigError::Rule(sentence));
@@ -97,7 +97,7 @@ pub fn validate_group_configs(broker: &BrokerConfig, configs: &Configs) -> Resul
 
 const RACK_TAGS: &str = "streams.rack.aware.assignment.tags";
 
-/// In Kafka's order.
+/// The group keys that the broker's minimum and maximum bound, in the order of Kafka's checks.
 const BOUNDED_GROUP_KEYS: &[&str] = &[
     "consumer.heartbeat.interval.ms",
     "consumer.session.timeout.ms",
@@ -125,7 +125,7 @@ fn group_number(broker: &BrokerConfig, configs: &Configs, name: &str) -> i64 {
     }
 }
 
-/// All settings that a client metrics subscription would have (KIP-714).
+/// Validates all settings that a client metrics subscription would have (KIP-714).
 pub fn validate_client_metrics_configs(name: &str, configs: &Configs) -> Result<(), ConfigError> {
     if name.is_empty() {
         return Err(ConfigError::Rule("Subscription name can't be empty".into()));
@@ -144,8 +144,8 @@ pub fn validate_client_metrics_configs(name: &str, configs: &Configs) -> Result<
         .map_err(|part| ConfigError::Rule(format!("Illegal client matching pattern: {part}")))
 }
 
-/// All settings that a broker (`per_broker`) or the cluster's default for brokers would have at run
-/// time. Keys that the table does not know are let through, as Kafka lets plugins' keys through.
+/// Validates all dynamic settings that one broker (`per_broker`) or the cluster-wide default would
+/// have. Unknown keys pass, as plugins' keys do in Kafka.
 pub fn validate_broker_configs(
     broker: &BrokerConfig,
     configs: &Configs,
@@ -186,7 +186,7 @@ pub fn validate_broker_configs(
     broker.try_with_dynamic(configs, per_broker).map(drop)
 }
 
-/// Names first, then values.
+/// Checks that all keys exist in the scope, and then that all values parse.
 fn check_all(scope: Scope, configs: &Configs) -> Result<(), ConfigError> {
     if let Some(name) = configs.keys().find(|name| table::key(scope, name).is_none()) {
         return Err(ConfigError::UnknownKey { scope, name: name.clone() });

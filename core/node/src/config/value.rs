@@ -21,7 +21,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// As Kafka's DescribeConfigs shows it; `None` for null.
+    /// Formats the value as Kafka's DescribeConfigs shows it. Returns `None` for null.
     pub fn render(&self) -> Option<String> {
         match self {
             Value::Null => None,
@@ -42,7 +42,7 @@ impl ConfigKey {
         Ok(value)
     }
 
-    /// The value of the key when it is not set.
+    /// Returns the key's value when it is not set.
     pub fn default_value(&self) -> Value {
         match self.preset {
             Preset::Required | Preset::Null => Value::Null,
@@ -169,7 +169,7 @@ impl ConfigKey {
         }
     }
 
-    /// `{id}@{host}:{port}`
+    /// Checks that an entry has the form `{id}@{host}:{port}`.
     fn check_voter(&self, entry: &str) -> Result<(), ConfigError> {
         let form = format!(
             "configuration {}. Each entry should be in the form `{{id}}@{{host}}:{{port}}`.",
@@ -220,12 +220,12 @@ impl ConfigKey {
     }
 }
 
-/// Java's `String.trim`: everything up to the space goes.
+/// Trims like Java's `String.trim`: all characters up to U+0020.
 pub(super) fn java_trim(text: &str) -> &str {
     text.trim_matches(|c: char| c <= ' ')
 }
 
-/// Elements between commas, trimmed; blank text is the empty list.
+/// Splits at commas and trims the elements. Blank text is the empty list.
 pub(super) fn split_list(text: &str) -> Vec<String> {
     let text = java_trim(text);
     if text.is_empty() {
@@ -243,11 +243,12 @@ fn parse_double(text: &str) -> Option<f64> {
         _ => {}
     }
     let digits = text.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(text);
-    // What Rust reads besides are words: `inf`, `nan`.
+    // Rust would also parse words such as `inf` and `nan`.
     digits.ends_with(|last: char| last.is_ascii_digit() || last == '.').then(|| digits.parse().ok())?
 }
 
-/// Java's `toString` of a double or a float: shortest digits, scientific below 10^-3 and from 10^7.
+/// Formats a double or a float like Java's `toString`: shortest digits, scientific below 10^-3 and
+/// from 10^7.
 pub fn java_decimal<N: Copy + Into<f64> + fmt::Debug + fmt::LowerExp>(number: N) -> String {
     let wide: f64 = number.into();
     let magnitude = wide.abs();
@@ -274,7 +275,7 @@ fn is_throttled_replicas(elements: &[String]) -> bool {
     elements == ["*"] || elements.iter().all(|e| e.is_empty() || pair(e))
 }
 
-/// `host:port`, as lenient as Kafka: a scheme before it and an empty host pass.
+/// Tells whether an entry is `host:port`. As in Kafka, a leading scheme and an empty host pass.
 fn is_host_and_port(entry: &str) -> bool {
     let name = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'%' | b'.' | b'_');
     let address = match entry.split_once("://") {

@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::settings::{Origin, Setting};
 
-/// The listener that takes ZooKeeper's place: who comes to it finds controllers and brokers.
+/// The listener at ZooKeeper's address, through which clients find controllers and brokers.
 pub const ZOOKEEPER_LISTENER: &str = "ZOOKEEPER";
 /// The listener of Ottla's tools at ZooKeeper's port, which no file can name. It does what
 /// Kafka 2's tools did with znodes, and takes only clients that may write those.
@@ -21,19 +21,19 @@ pub const TOOLS_LISTENER: &str = "zookeeper-tools";
 pub const TOOLS_CLIENT_ID: &str = "zookeeper-tool";
 /// ZooKeeper's port, where none is named.
 pub const ZOOKEEPER_PORT: u16 = 2181;
-/// `node.id` of the node that takes ZooKeeper's place, and those of several come after it: no
-/// `broker.id` of old is so high.
+/// The `node.id` of the node that replaces ZooKeeper; an ensemble's servers add their number. No
+/// `broker.id` of an existing cluster is this high.
 const NODE_ID: i32 = 1_000_000_000;
-/// Where the servers of an ensemble speak to each other, and brokers to the one that leads.
+/// The listener on which an ensemble's servers reach each other, and brokers reach the leader.
 const ENSEMBLE_LISTENER: &str = "ENSEMBLE";
-/// Before the number of a server.
+/// The prefix of the `server.N` keys.
 const SERVER: &str = "server.";
 
-/// The znode that says below which chroot the cluster's brokers look for it; `/` is for none.
+/// The znode that holds the chroot in the brokers' `zookeeper.connect`; `/` means none.
 pub const CHROOT_MARK: &str = "/zookeeper/kafka_chroot";
-/// `tickTime`, ms, where it is not set.
+/// The default of `tickTime`, in ms.
 const TICK_MS: i64 = 3_000;
-/// What asks for clients that prove who they are, or for encryption, in a `zookeeper.properties`.
+/// The prefixes of the `zookeeper.properties` keys that ask for authentication or encryption.
 const PROTECTIONS: [&str; 10] = [
     "authProvider",
     "enforce.auth",
@@ -46,7 +46,7 @@ const PROTECTIONS: [&str; 10] = [
     "sessionRequireClientSASLAuth",
     "ssl",
 ];
-/// Of these the values that ask for nothing. The providers are those that there are.
+/// The values with which a key of [`PROTECTIONS`] asks for nothing that Ottla lacks.
 const HARMLESS: [&str; 8] = [
     "",
     "false",
@@ -68,29 +68,29 @@ const TLS_KEYS: [&str; 7] = [
     "ssl.trustStore.type",
     "ssl.protocol",
 ];
-/// Those that Kafka calls otherwise.
+/// ZooKeeper's TLS keys that have another name in Kafka, with that name.
 const RENAMED_TLS_KEYS: [(&str, &str); 2] =
     [("ssl.ciphersuites", "ssl.cipher.suites"), ("ssl.enabledProtocols", "ssl.enabled.protocols")];
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 
-/// Whether clients of this listener came by ZooKeeper's port.
+/// Tells whether a listener is one of those at ZooKeeper's port.
 pub(crate) fn is_at_port(listener: &str) -> bool {
     listener == ZOOKEEPER_LISTENER || listener == TOOLS_LISTENER
 }
 
-/// Where a broker of old finds its cluster.
+/// The parsed `zookeeper.connect` of a ZooKeeper-era broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Connection {
     pub servers: Vec<(String, u16)>,
-    /// Below which its znodes stand; `/` without one.
+    /// The chroot of the cluster's znodes; `/` without one.
     pub chroot: String,
-    /// Whether the broker has a number of its own.
+    /// Whether the file sets a `node.id` or `broker.id` other than -1.
     pub is_numbered: bool,
 }
 
 impl Connection {
-    /// What settings say that have not gone through [`broker_settings`]; nothing of a node that has
-    /// roles.
+    /// Reads settings that have not gone through [`broker_settings`]. Returns `None` without
+    /// `zookeeper.connect`, or with `process.roles`.
     pub fn of(settings: &[(String, Setting)]) -> Option<Self> {
         let text = |key: &str| {
             let found = settings.iter().rev().find(|(other, _)| other == key);
@@ -106,7 +106,7 @@ impl Connection {
     }
 }
 
-/// Refuses a `zookeeper.connect` at which a broker would wait in vain; the error is a sentence.
+/// Refuses a `zookeeper.connect` without any valid host. The error is a message for the user.
 pub fn check_connect(settings: &[(String, Setting)]) -> Result<(), String> {
     let last = settings.iter().rev().find(|(key, _)| key == "zookeeper.connect");
     let Some((key, Setting { value, origin })) = last else { return Ok(()) };
@@ -129,7 +129,7 @@ pub fn check_connect(settings: &[(String, Setting)]) -> Result<(), String> {
 /// [`BrokerConfig::resolve`](super::BrokerConfig::resolve) takes them.
 type Given = SmallMap<String, Setting>;
 
-/// The settings of a `server.properties`, with keys of old as those that took their place.
+/// Translates the ZooKeeper-era keys of a `server.properties` into those that replaced them.
 pub fn broker_settings(settings: impl IntoIterator<Item = (String, Setting)>) -> Given {
     let mut given: Given = settings.into_iter().collect();
     let [host, port] = ["host.name", "port"].map(|key| given.remove(key));
@@ -157,7 +157,7 @@ pub fn broker_settings(settings: impl IntoIterator<Item = (String, Setting)>) ->
         set("process.roles", "broker".to_owned());
         set("controller.listener.names", ZOOKEEPER_LISTENER.to_owned());
         set("controller.quorum.bootstrap.servers", servers.collect::<Vec<_>>().join(","));
-        // Nothing is left for them to pace.
+        // These timeouts have nothing left to apply to.
         for key in
             ["zookeeper.connection.timeout.ms", "zookeeper.session.timeout.ms", "zookeeper.sync.time.ms"]
         {
@@ -168,7 +168,7 @@ pub fn broker_settings(settings: impl IntoIterator<Item = (String, Setting)>) ->
     given
 }
 
-/// `zookeeper.ssl.*` of a broker, as the keys of the listener in ZooKeeper's place.
+/// Translates a broker's `zookeeper.ssl.*` into the keys of the listener in ZooKeeper's place.
 fn speak_tls_to_zookeeper(given: &mut Given) {
     let enables = |key: &String, it: &Setting| {
         key == "zookeeper.ssl.client.enable" && it.value.trim().eq_ignore_ascii_case("true")
@@ -220,8 +220,8 @@ fn secure_port(given: &mut Given) -> Result<Given, String> {
     Ok(node)
 }
 
-/// The settings of the node that a `zookeeper.properties` asks for; the error is a sentence.
-/// `my_id` reads the file `myid` of a directory.
+/// Translates a `zookeeper.properties` into a controller's settings. The error is a message for the
+/// user. `my_id` reads the `myid` file at a path.
 pub fn controller_settings(
     settings: impl IntoIterator<Item = (String, Setting)>,
     my_id: impl FnOnce(&str) -> Option<String>,
@@ -373,20 +373,19 @@ fn server(key: &str, Setting { value, origin }: &Setting) -> Result<Server, Stri
     }
 }
 
-/// The id of the cluster that an ensemble begins: all of its servers know it, for their files have
-/// the same voters.
+/// Derives a new ensemble's cluster id from its voters, so that all its servers agree on it.
 pub fn cluster_id(voters: &str) -> String {
     let digest: [u8; 32] = Sha256::digest(voters).into();
     digest.first_chunk().map_or(Uuid::ZERO, |bytes| Uuid(*bytes)).to_string()
 }
 
-/// The addresses of `host:port,host:port/chroot`.
+/// Parses the addresses of `host:port,host:port/chroot`.
 pub fn servers(connect: &str) -> Vec<(&str, u16)> {
     let addresses = connect.split('/').next().unwrap_or_default().split(',').map(str::trim);
     addresses.filter(|address| !address.is_empty()).map(address).collect()
 }
 
-/// Its chroot, without a slash at the end; `/` alone is none.
+/// Returns the chroot of a `zookeeper.connect`, without a trailing slash. `/` alone gives `None`.
 pub fn chroot(connect: &str) -> Option<&str> {
     let path = connect.get(connect.find('/')?..)?;
     Some(path.trim_end_matches('/')).filter(|path| !path.is_empty())

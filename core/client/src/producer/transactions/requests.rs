@@ -1,4 +1,4 @@
-//! The requests of a transactional producer to its coordinators, and their answers.
+//! The requests of a transactional producer to its coordinators, and their responses.
 
 use ottla_base::ids::grouped;
 use ottla_base::time::Instant;
@@ -160,7 +160,7 @@ impl Producer {
         }
     }
 
-    /// Takes a reply; false if it does not answer a request of the transaction.
+    /// Handles a reply. Returns false if it is not for a request of the transaction.
     pub(in crate::producer) fn take_transaction_reply(&mut self, now: Instant, reply: &Reply) -> bool {
         let Some(it) = &mut self.transactions else { return false };
         let Some((_, asked)) = it.asked.take_if(|(id, _)| *id == reply.id) else { return false };
@@ -179,7 +179,7 @@ impl Producer {
 }
 
 impl Transactions {
-    /// The producer's new identity, if the answer has one.
+    /// Applies a coordinator's response. Returns the producer's new id and epoch, if it has them.
     fn answered(&mut self, asked: &Asked, reply: &Reply) -> Result<Option<Identity>, ErrorCode> {
         let known =
             |producer_id, epoch| Ok((producer_id >= 0).then_some(Identity::Known { producer_id, epoch }));
@@ -264,7 +264,7 @@ impl Transactions {
         }
     }
 
-    /// The transaction has ended. A new epoch keeps its stray writes out of the next one.
+    /// Records the end of the transaction. A new epoch keeps its stray writes out of the next one.
     fn close(&mut self) {
         let Some(open) = self.open.take() else { return };
         self.needs_epoch = open.has_strays && self.is_implicit != Some(true);
@@ -308,7 +308,7 @@ fn decode<R: Response>(reply: &Reply) -> Result<R, ErrorCode> {
     })
 }
 
-/// The first error that is a cause, and not the consequence of another one.
+/// Fails with the first error that is a cause, and not the consequence of another one.
 fn check(codes: impl IntoIterator<Item = i16>) -> Result<(), ErrorCode> {
     let mut errors = codes.into_iter().map(ErrorCode::of);
     errors
