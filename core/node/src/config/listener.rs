@@ -12,7 +12,7 @@ pub struct Listener {
     pub name: String,
     pub security_protocol: SecurityProtocol,
     /// The host, without the brackets of IPv6. Empty binds to every interface; an empty
-    /// *advertised* host means that the shell puts the machine's name there.
+    /// advertised host means that the shell puts the machine's name there.
     pub host: String,
     /// The port; 0 lets the system choose.
     pub port: u16,
