@@ -22,11 +22,12 @@ use crate::store::Durable;
 /// long.
 const PATIENCE: Duration = Duration::from_millis(10);
 
-/// What an alarm is for.
+/// The work that an alarm starts when it fires.
 #[derive(Debug)]
 pub(super) enum Target<S: Durable> {
     Client(Weak<Client<S>>),
     Storage(Storage),
+    /// A check for machines that have waited too long for a thread.
     Leftovers,
     /// Shares the work on long requests, beginning with this machine.
     Help(Option<Storage>),
@@ -93,7 +94,7 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// Whether a deadline has passed; if it has moved, the alarm is set again.
+    /// Tells whether the timer's deadline has passed. If it has moved, the alarm is set again.
     fn is_due(&self, timer: &Timer, target: impl FnOnce() -> Target<S>) -> bool {
         let is_due = timer.rang(self.clock.monotonic());
         if let Some(at) = timer.to_arm() {
@@ -108,7 +109,7 @@ impl<S: Durable> Driver<S> {
             Storage::Controller => &self.controller.timer,
             Storage::LogDirs => &self.log_dirs.timer,
             Storage::Lifecycle => &self.lifecycle.timer,
-            // It waits for nothing.
+            // The quota machine has no deadlines.
             Storage::Quotas => return None,
             Storage::ZooKeeper => &self.zookeeper.as_ref()?.timer,
         })
@@ -130,7 +131,8 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// Ends the count in `busy` that the caller has begun.
+    /// Drives `ready` as work on a long request, then decrements `busy`, which the caller has
+    /// incremented.
     pub(super) fn run_long(&self, mut ready: Ready<S>) {
         ready.is_long = true;
         self.run(ready);
@@ -151,7 +153,7 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// Has another thread go on with a machine.
+    /// Has another thread continue to drive a machine.
     pub(super) fn hand_over(&self, storage: Storage) {
         self.busy.fetch_add(1, Ordering::Relaxed);
         self.call_helper(Some(storage));
@@ -168,8 +170,8 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// Whether the oldest has waited for too long. The watch ends once nothing was left behind in a
-    /// whole round.
+    /// Tells whether the oldest leftover has waited too long. Schedules the next check, unless no
+    /// machine was left behind since the last one.
     fn are_leftovers_stuck(&self) -> bool {
         let (left, oldest) = self.leftovers.look();
         if left {

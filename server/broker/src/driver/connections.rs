@@ -19,15 +19,15 @@ pub(super) struct Client<S: Durable> {
     pub(super) id: ConnectionId,
     pub(super) slot: Slot<S, Connection<S>>,
     pub(super) outbox: Arc<dyn Outbox>,
-    /// What the machine said at the end of its last turn.
+    /// Whether the machine accepted more requests at the end of its last turn.
     wants_more: AtomicBool,
     pub(super) is_logged_in: AtomicBool,
-    /// Its transport has stopped reading and waits to be told.
+    /// Whether the transport has stopped reading and waits for `resumed`.
     is_paused: AtomicBool,
     pub(super) resumed: Arc<Notify>,
 }
 
-/// Requests that may wait in the mailbox of a machine that another thread drives.
+/// The number of waiting events in a client's mailbox at which its socket is no longer read.
 const WAITING_MAX: usize = 16;
 
 /// All clients of a node.
@@ -75,7 +75,7 @@ impl<S: Durable> Connections<S> {
         client
     }
 
-    /// A number for a connection that is none of Kafka's.
+    /// Allocates an id for a connection that does not speak Kafka's protocol.
     pub(super) fn number(&self) -> ConnectionId {
         let mut table = self.table();
         let id = ConnectionId(table.next);
@@ -92,7 +92,7 @@ impl<S: Durable> Connections<S> {
         drop(removed);
     }
 
-    /// Takes newer metadata for those to come, and tells those that are there.
+    /// Stores newer metadata for future clients, and calls `tell` for each connected client.
     pub(super) fn publish(&self, published: &Arc<Published>, mut tell: impl FnMut(&Arc<Client<S>>)) {
         let mut table = self.table();
         table.published = Arc::clone(published);
@@ -117,7 +117,7 @@ impl<S: Durable> Client<S> {
         self.wants_more.store(wants_more, Ordering::SeqCst);
     }
 
-    /// Whether its transport may read on; if not, it will be told at the end of a turn.
+    /// Tells whether the transport may keep reading. If not, it is woken at the end of a turn.
     pub(super) fn wants_more(&self) -> bool {
         let wants_more =
             || self.wants_more.load(Ordering::SeqCst) && self.slot.mailbox.waiting() < WAITING_MAX;
@@ -125,11 +125,11 @@ impl<S: Durable> Client<S> {
             return true;
         }
         self.is_paused.store(true, Ordering::SeqCst);
-        // The turn that would have told it may have ended just before.
+        // The turn that would have woken the transport may have ended just before.
         wants_more()
     }
 
-    /// Whether the transport waits to be told that a turn has ended.
+    /// Clears the paused flag. Returns `true` if it was set, so the transport has to be woken.
     pub(super) fn is_paused_no_more(&self) -> bool {
         self.is_paused.load(Ordering::SeqCst) && self.is_paused.swap(false, Ordering::SeqCst)
     }

@@ -1,10 +1,10 @@
 //! The one thread that wakes others: timers, and work that a driving thread must not keep to
 //! itself.
 //!
-//! A worker of the runtime that wakes a task keeps that task in a place that no other worker takes
-//! from, and runs it when its present one ends. If its present one goes on to drive a machine that
-//! stalls on a disk, the task stalls with it. So wakes from driving threads come through here: from
-//! a thread that is no worker they enter the queue of all.
+//! When a Tokio worker wakes a task, it keeps the task in a slot that other workers cannot steal
+//! from, and runs it after its current task. If the current task goes on to drive a machine that
+//! stalls on a disk, the woken task stalls too. So driving threads send their wakes through the
+//! dispatcher: it is not a worker, so the tasks that it wakes enter the runtime's global queue.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -16,19 +16,19 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-/// What the dispatcher can start.
+/// A job that the dispatcher starts on the runtime.
 pub trait Work: Send + Sync {
-    /// Asked on the dispatcher's own thread, which it must not keep: whether there is anything to
-    /// do by now.
+    /// Tells whether the job still has to run. It is called on the dispatcher's thread, so it must
+    /// not block.
     fn is_needed(&self) -> bool {
         true
     }
 
-    /// Does it, on a worker of the runtime.
+    /// Runs the job, on a worker of the runtime.
     fn run(self: Arc<Self>);
 }
 
-/// A handle on the dispatcher's thread, which ends with its last handle.
+/// A handle on the dispatcher's thread, which exits when the last handle is dropped.
 #[derive(Clone)]
 pub struct Dispatcher {
     shared: Arc<Shared>,
@@ -38,7 +38,8 @@ struct Shared {
     jobs: Mutex<Jobs>,
     arrived: Condvar,
     started: Instant,
-    /// A worker is woken for the sockets at most once in a millisecond.
+    /// When a worker was last woken to poll the sockets, in ms since `started`. It limits such
+    /// wakes to one per millisecond.
     watched_ms: AtomicU64,
 }
 
@@ -52,7 +53,7 @@ struct Jobs {
 }
 
 struct Timer {
-    /// When; then the order in which they were set.
+    /// The due time, then the order in which the timers were set.
     key: Reverse<(Instant, u64)>,
     work: Arc<dyn Work>,
 }
@@ -77,7 +78,7 @@ impl Dispatcher {
         Ok(Self { shared })
     }
 
-    /// Wakes the task that waits.
+    /// Wakes the task that waits on `waiting`, from the dispatcher's thread.
     pub fn wake(&self, waiting: Arc<Notify>) {
         self.shared.add(|jobs| {
             jobs.wakes.push(waiting);
@@ -93,8 +94,8 @@ impl Dispatcher {
         });
     }
 
-    /// Comes before long work. The worker that has found it watched all sockets until then, and the
-    /// runtime wakes no other to go on with that. Any worker that is woken does.
+    /// Wakes another worker to poll the sockets; call it before long work. The current worker may
+    /// have been polling all sockets, and the runtime wakes no other to take that over.
     pub(crate) fn watch_sockets(&self) {
         struct Nothing;
         impl Work for Nothing {
@@ -116,7 +117,7 @@ impl Dispatcher {
         });
     }
 
-    /// Ends the thread; what has not started never will.
+    /// Stops the thread. Jobs that have not started are dropped.
     pub fn end(&self) {
         self.shared.add(|jobs| {
             jobs.ended = true;
@@ -126,7 +127,7 @@ impl Dispatcher {
 }
 
 impl Shared {
-    /// How long the thread sleeps before it looks whether anybody still has a handle.
+    /// The longest time that the thread sleeps before it checks whether a handle still exists.
     const PATIENCE: Duration = Duration::from_secs(1);
 
     fn add(&self, add: impl FnOnce(&mut Jobs) -> bool) {

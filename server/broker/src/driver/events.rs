@@ -9,14 +9,14 @@ use ottla_base::time::Timestamp;
 use ottla_base::trace::TraceEvent;
 use tokio::sync::broadcast::{Receiver, Sender, channel};
 
-/// Events that a watcher may be behind; one who is further behind begins again.
+/// The most events by which a watcher may lag. One that lags further starts over.
 const BEHIND_MAX: usize = 16 * 1024;
 
-/// A node that can be watched.
+/// A node whose events can be streamed to `/events`.
 pub trait Watched: Debug + Send + Sync + 'static {
-    /// Where its events are handed out.
+    /// Returns the broadcaster of the node's events.
     fn events(&self) -> &Events;
-    /// Has every machine trace how it stands.
+    /// Has every shard emit its current state as events.
     fn survey(&self);
 }
 
@@ -34,19 +34,19 @@ impl Default for Events {
 }
 
 impl Events {
-    /// Whether anybody watches.
+    /// Tells whether there is at least one watcher.
     pub fn are_watched(&self) -> bool {
         self.watchers.load(Ordering::Relaxed) > 0
     }
 
-    /// Hands out what happened.
+    /// Broadcasts an event to all watchers.
     pub fn happened(&self, at_ms: Timestamp, event: TraceEvent) {
         // The last watcher may have left.
         let _ = self.sender.send(Arc::new(Feed::Happened { at_ms, event }));
     }
 }
 
-/// Counts a watcher for as long as it is there.
+/// A guard that counts one watcher until it is dropped.
 pub(crate) struct Watching<'a>(&'a Events);
 
 impl<'a> Watching<'a> {

@@ -28,12 +28,12 @@ pub(super) struct Links {
 }
 
 impl Links {
-    /// None yet.
+    /// Creates an empty set of links, whose tasks will run on `runtime`.
     pub fn new(runtime: Handle) -> Self {
         Self { runtime, open: Arc::default() }
     }
 
-    /// Does what a machine asks for.
+    /// Opens a link, sends a frame on it or closes it, as `effect` asks.
     pub fn perform<S: Durable>(&self, owner: LinkOwner, effect: LinkEffect, driver: &Weak<Driver<S>>) {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         match effect {
@@ -71,7 +71,7 @@ fn tell<S: Durable>(driver: &Weak<Driver<S>>, owner: LinkOwner, event: LinkEvent
     }
 }
 
-/// Sends and receives until either side has enough.
+/// Connects a link, then sends and receives frames until either side closes it.
 async fn speak<S: Durable>(
     (owner, link): Key,
     (target, dialer): (&Target, Dialer),
@@ -86,7 +86,8 @@ async fn speak<S: Durable>(
         driver.tell(Message::Controller(ControllerEvent::LinkRefused(link)));
     }
     let stream = connected?;
-    // Told before the handshake, so that a node which hangs in it counts as silent. Frames wait.
+    // Reported before the handshake, so that a node which hangs in it counts as unresponsive.
+    // Frames stay queued meanwhile.
     tell(driver, owner, LinkEvent::Opened(link));
     let (mut sender, mut receiver) = dialer.secure(stream, target).await?;
     let read = async {
@@ -108,8 +109,9 @@ async fn speak<S: Durable>(
 }
 
 impl<S: Durable> Driver<S> {
-    /// How a link is secured, and whether it is a controller's look at a broker. A look only asks
-    /// whether a process reacts: it needs no login, and a failed handshake is no fault.
+    /// Returns the TLS and login settings of a link, and whether the link is a controller's probe
+    /// of a broker. A probe only checks that the process responds: it needs no login, and a failed
+    /// handshake is not reported.
     fn dialer(&self, owner: LinkOwner, target: &Target) -> (Dialer, bool) {
         let (settings, published) = (self.security.settings(), self.published());
         let mut endpoints = published.image.brokers().flat_map(|broker| &broker.endpoints);

@@ -13,48 +13,52 @@ use std::fmt;
 
 use crate::sync::{Mutex, MutexGuard};
 
-/// A machine and what it has not seen yet.
+/// A machine and the queue of events that it has not handled yet.
+///
+/// A thread calls `post`. If that returns `true`, the thread calls `claim`, handles the events of
+/// the `Turn`, and calls `Turn::release`. It claims again while `release` returns `true`.
 pub struct Mailbox<M, E> {
     inbox: Mutex<Inbox<M, E>>,
 }
 
 struct Inbox<M, E> {
     events: VecDeque<E>,
-    /// `None` while a thread drives it.
+    /// The machine, or `None` while a thread drives it.
     machine: Option<Box<M>>,
 }
 
-/// The right to drive a machine: at most one exists for each.
+/// Exclusive access to a machine and some of its events. It must end with `release`.
 pub struct Turn<'a, M, E> {
     mailbox: &'a Mailbox<M, E>,
-    /// Returned to the mailbox by `release` only.
+    /// The machine, which only `release` returns to the mailbox.
     machine: Box<M>,
     events: VecDeque<E>,
 }
 
 impl<M, E> Mailbox<M, E> {
-    /// A free machine with an empty mailbox.
+    /// Creates an empty mailbox whose machine is free.
     pub fn new(machine: M) -> Self {
         let inbox = Inbox { events: VecDeque::new(), machine: Some(Box::new(machine)) };
         Self { inbox: Mutex::new(inbox) }
     }
 
-    /// Puts an event behind those that wait. `true` when the machine is free: then the caller is to
-    /// [`claim`](Self::claim) it once it drives no other; else its present driver will see the
-    /// event.
+    /// Appends an event. Returns `true` if the machine is free: the caller must then
+    /// [`claim`](Self::claim) it once it drives no other. Otherwise the thread that drives the
+    /// machine will see the event.
     #[must_use = "a free machine needs a driver"]
     pub fn post(&self, event: E) -> bool {
         self.post_with(|events| events.push_back(event))
     }
 
-    /// The same for an event that finds its own place among those that wait.
+    /// Posts an event at the position in the queue that `insert` chooses. Returns `true` if the
+    /// machine is free, so the caller must claim it.
     pub(crate) fn post_with(&self, insert: impl FnOnce(&mut VecDeque<E>)) -> bool {
         let mut inbox = self.lock();
         insert(&mut inbox.events);
         inbox.machine.is_some()
     }
 
-    /// How many events wait.
+    /// Returns the number of queued events.
     pub fn waiting(&self) -> usize {
         self.lock().events.len()
     }
@@ -91,7 +95,7 @@ impl<M, E> Turn<'_, M, E> {
         &mut self.machine
     }
 
-    /// The next event of this turn.
+    /// Takes the next event of this turn, or returns `None` if none is left.
     pub fn next_event(&mut self) -> Option<E> {
         self.events.pop_front()
     }
@@ -100,15 +104,15 @@ impl<M, E> Turn<'_, M, E> {
         !self.events.is_empty()
     }
 
-    /// Gives the machine back, with the events that it has not seen. `true` when events wait: then
-    /// the caller has to come again.
+    /// Returns the machine and its unhandled events to the mailbox. Returns `true` if events are
+    /// queued: the caller must then claim the machine again.
     #[must_use = "events that wait need a driver"]
     pub fn release(self) -> bool {
         let Self { mailbox, machine, events } = self;
         let mut inbox = mailbox.lock();
         inbox.machine = Some(machine);
         if inbox.events.is_empty() {
-            // The turn's queue is kept for its room.
+            // Reuse the allocation of the turn's queue.
             inbox.events = events;
         } else {
             events.into_iter().rev().for_each(|event| inbox.events.push_front(event));

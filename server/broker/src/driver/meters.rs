@@ -15,10 +15,10 @@ use super::Driver;
 use crate::driver::metrics::{Metered, Process};
 use crate::store::Durable;
 
-/// Threads that count requests at a time without waiting for each other, mostly.
+/// The number of separately locked sets of meters, so that threads rarely wait for each other.
 const COUNTERS: usize = 8;
 
-/// What has been counted, and answers that are being collected.
+/// A node's metrics, and the scrapes that still wait for measurements from shards.
 #[derive(Debug, Default)]
 pub(super) struct Meters {
     requests: [Mutex<RequestMeters>; COUNTERS],
@@ -26,11 +26,12 @@ pub(super) struct Meters {
     clients: Mutex<ClientMeters>,
     asked: Mutex<Vec<Asked>>,
     changes: Mutex<PartitionChanges>,
-    /// The broker has been in all its ISRs since it was unfenced. It stays ready from then on, or
-    /// one leader with a bad network would make all its followers unready.
+    /// Whether the broker has been in all its ISRs since it was unfenced. It stays ready from then
+    /// on, or one leader with a bad network would make all its followers unready.
     has_caught_up: AtomicBool,
 }
 
+/// A scrape that waits for one measurement from each shard.
 #[derive(Debug)]
 struct Asked {
     answers: Vec<Measured>,
@@ -45,7 +46,7 @@ impl Meters {
         answer
     }
 
-    /// The meters that count a client's requests.
+    /// Locks the meters that count a client's requests.
     pub(super) fn requests_of(&self, client: u64) -> MutexGuard<'_, RequestMeters> {
         self.requests[(client % COUNTERS as u64) as usize].lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -60,7 +61,7 @@ impl Meters {
         all
     }
 
-    /// The metrics that clients push.
+    /// Locks the metrics that clients push.
     pub(super) fn clients(&self) -> MutexGuard<'_, ClientMeters> {
         self.clients.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -73,7 +74,8 @@ impl Meters {
         all
     }
 
-    /// A shard answered one who has not heard from it yet.
+    /// Adds a shard's measurement to the oldest scrape that lacks it, and completes that scrape if
+    /// all shards have responded.
     pub(super) fn measured(&self, measured: Measured) {
         let mut asked = self.asked();
         asked.retain(|one| !one.to.is_closed());
@@ -82,7 +84,7 @@ impl Meters {
         asked[position].answers.push(measured);
         if asked[position].answers.len() == asked[position].shards {
             let Asked { answers, to, .. } = asked.remove(position);
-            // Who asked may have lost patience.
+            // The scrape may have been abandoned.
             let _ = to.send(answers);
         }
     }
@@ -97,7 +99,7 @@ impl Meters {
 }
 
 impl<S: Durable> Driver<S> {
-    /// Takes metadata that is about to be published.
+    /// Counts the partition changes in metadata that is about to be published.
     pub(super) fn count_changes(&self, after: &Published) {
         let (before, node_id) = (self.published(), self.config.node_id);
         let is_serving = self.identity.is_let_in(&before.image);
@@ -107,7 +109,8 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// A partition without a leader is not waited for: its leader may be the next node to start.
+    /// Tells whether the broker has joined all its ISRs. A partition without a leader is ignored,
+    /// since its leader may be the next node to start.
     fn is_caught_up(&self, published: &Published) -> bool {
         if self.meters.has_caught_up.load(Ordering::Relaxed) {
             return true;

@@ -9,18 +9,18 @@ use tokio::sync::oneshot;
 
 use crate::system;
 
-/// A node that can be measured.
+/// A node that provides metrics and its readiness.
 pub trait Metered: Debug + Send + Sync + 'static {
-    /// Has every shard say what it has measured; the answer comes when all have.
+    /// Asks every shard for its measurements. The receiver completes when all have responded.
     fn measure(&self) -> oneshot::Receiver<Vec<Measured>>;
-    /// Whether clients had better come here: the cluster has let the broker in, it has caught up,
-    /// and it does not leave. A node that is no broker is ready.
+    /// Tells whether clients should be sent to this node: the cluster has admitted the broker, it
+    /// has caught up, and it is not shutting down. A node that is not a broker is always ready.
     fn is_ready(&self) -> bool;
-    /// All of it as text, with what the node knows besides.
+    /// Renders the metrics of the shards, the process and the node as the text of `/metrics`.
     fn exposition(&self, shards: &[Measured], process: &Process) -> String;
 }
 
-/// What the system knows of this process.
+/// The operating system's statistics for this process.
 #[derive(Clone, Copy, Debug)]
 pub struct Process {
     /// CPU time, in s.
@@ -29,20 +29,20 @@ pub struct Process {
     pub resident_bytes: u64,
     /// Files and sockets that are open; 0 where the system does not say.
     pub open_files: usize,
-    /// When it began, in s since 1970.
+    /// The start time of the process, in seconds since 1970.
     pub started_at: f64,
 }
 
 static STARTED_AT: LazyLock<f64> =
     LazyLock::new(|| SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());
 
-/// To be called when the process begins.
+/// Records the start time of the process. Call it at startup.
 pub fn begin() {
     LazyLock::force(&STARTED_AT);
 }
 
 impl Process {
-    /// As it is now.
+    /// Reads the current statistics.
     pub(crate) fn now() -> Self {
         let cpu = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
         Self {

@@ -63,14 +63,22 @@ use crate::remote::RemoteStore;
 use crate::security::Security;
 use crate::store::Durable;
 
-/// Events that a machine handles before its thread looks after others.
+/// The most events that a machine handles in one turn.
 const EVENTS_MAX: usize = 64;
-/// A turn also ends after this time, since the responses that it has made leave only then.
+/// The time after which a turn ends, in µs. The responses of a turn are sent only at its end.
 const TURN_US_MAX: u64 = 300;
-/// A socket is not read while its thread drives machines. After this time another thread goes on.
+/// How long a socket's thread may drive machines before it hands them to another thread, in µs. The
+/// socket is not read meanwhile.
 const AWAY_FROM_SOCKET_US_MAX: u64 = 1_000;
 
-/// One node.
+/// Runs the machines of one node: delivers their events and carries out their effects.
+///
+/// Frames from listeners, timers and completed syncs go in as events; responses, syncs and requests
+/// to other nodes come out. Machines have no threads of their own: the thread that posts an event
+/// to a free machine drives it.
+///
+/// Call `open` first, and wait for `let_in` before serving clients. To shut down, call `leave` to
+/// move the leaderships away, then `stop`.
 pub struct Driver<S: Durable> {
     this: Weak<Self>,
     config: Arc<BrokerConfig>,
@@ -82,16 +90,18 @@ pub struct Driver<S: Durable> {
     lifecycle: Slot<S, Lifecycle>,
     quotas: Slot<S, Quotas>,
     zookeeper: Option<Slot<S, ZooKeeper<S>>>,
+    /// The clients that speak ZooKeeper's protocol.
     guests: Guests,
     connections: Connections<S>,
     leftovers: Leftovers,
     validations: Arc<ValidationQueue>,
     cores: usize,
-    /// The threads that work on long requests, or were called to.
+    /// The number of threads that work on long requests, or have been woken to help.
     busy: AtomicUsize,
     links: Links,
     remote: Option<RemoteStore>,
-    /// The metadata log's syncs do not queue behind those of partitions.
+    /// A separate syncer for the metadata log and ZooKeeper's log, so that their syncs do not queue
+    /// behind those of partitions.
     quorum_syncer: Syncer<S>,
     syncer: Syncer<S>,
     store: S,
@@ -106,13 +116,13 @@ pub struct Driver<S: Durable> {
     published: Notify,
 }
 
-/// What a driver is built from, besides the node.
+/// The resources that a driver needs besides the node's configuration.
 pub struct Surroundings<S> {
-    /// Files.
+    /// The store that holds the node's files.
     pub store: S,
     /// The compressors lent to machines.
     pub compressors: Compressors,
-    /// The clocks.
+    /// The monotonic and wall clocks.
     pub clock: Clock,
     /// The thread for timers and wakes.
     pub dispatcher: Dispatcher,
@@ -120,7 +130,7 @@ pub struct Surroundings<S> {
     pub runtime: Handle,
     /// Called with the reason when the node cannot go on.
     pub halt: Box<dyn Fn(&str) + Send + Sync>,
-    /// From which connections draw their randomness.
+    /// The seed of the node's and its connections' randomness.
     pub seed: u64,
 }
 
@@ -192,7 +202,7 @@ impl<S: Durable> Driver<S> {
         let mut syncs = Vec::new();
         for effect in asked.drain() {
             match effect {
-                // ZooKeeper shows nothing before it is durable.
+                // ZooKeeper's syncs need not be awaited: it serves nothing that is not durable.
                 Effect::Sync { targets, then } if then.waiter != Waiter::ZooKeeper => {
                     syncs.push((targets, then));
                 }
@@ -210,15 +220,15 @@ impl<S: Durable> Driver<S> {
         Ok(driver)
     }
 
-    /// Tells a machine something and drives whatever that sets in motion.
+    /// Posts a message to its machine, and drives every machine that becomes ready as a result.
     pub fn tell(&self, message: Message<S>) {
         let mut ready = Ready::of_socket();
         self.post(message, &mut ready);
         self.run(ready);
     }
 
-    /// Has the leaderships of the node moved elsewhere, and waits until that is done; clients are
-    /// still served.
+    /// Asks for the node's leaderships to be moved to other brokers, and waits until they are.
+    /// Clients are still served.
     pub async fn leave(&self) {
         self.tell(Node::leave_message());
         self.relieved.notified().await;
@@ -231,12 +241,12 @@ impl<S: Durable> Driver<S> {
         self.stopped.notified().await;
     }
 
-    /// The newest metadata that was published.
+    /// Returns the newest published metadata.
     pub fn published(&self) -> Arc<Published> {
         self.connections.published()
     }
 
-    /// Waits until the broker may serve clients: the cluster has let it in.
+    /// Waits until the cluster has admitted the broker, so that it may serve clients.
     pub async fn let_in(&self) {
         self.until(|published| self.identity.is_let_in(&published.image)).await;
     }
@@ -251,17 +261,18 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// The configuration it was opened with.
+    /// Returns the configuration that the node was opened with.
     pub fn config(&self) -> &Arc<BrokerConfig> {
         &self.config
     }
 
-    /// Clients connected just now.
+    /// Returns the number of connected Kafka clients.
     pub fn connected(&self) -> usize {
         self.connections.len()
     }
 
-    /// Drives until nothing is left to drive.
+    /// Drives the machines in `ready`, and those that they wake, until none is left or the rest is
+    /// handed to another thread.
     fn run(&self, mut ready: Ready<S>) {
         let (mut calls_helpers, mut began) = (ready.is_long, None);
         loop {
@@ -292,6 +303,8 @@ impl<S: Durable> Driver<S> {
         }
     }
 
+    /// Runs one turn of a client's machine and flushes its responses. Returns `true` if more events
+    /// are queued.
     fn turn_client(&self, client: &Arc<Client<S>>, ready: &mut Ready<S>) -> bool {
         let began = self.clock.monotonic();
         let more = self.turn(&client.slot, Some(client), ready, |machine| {
@@ -312,6 +325,7 @@ impl<S: Durable> Driver<S> {
         more == Some(true)
     }
 
+    /// Runs one turn of a machine that is not a client's. Returns `true` if more events are queued.
     fn turn_storage(&self, storage: Storage, ready: &mut Ready<S>) -> bool {
         let more = match storage {
             Storage::Shard(shard) => match self.shards.get(shard) {
@@ -334,8 +348,8 @@ impl<S: Durable> Driver<S> {
         more == Some(true)
     }
 
-    /// One turn of a machine. `None` when another thread has it or nothing waits for it; else
-    /// whether more waits.
+    /// Runs one turn of a machine. Returns whether more events are queued, or `None` if another
+    /// thread drives the machine or it had no events.
     fn turn<M: Machine<S>>(
         &self,
         slot: &Slot<S, M>,
@@ -380,8 +394,8 @@ impl<S: Durable> Driver<S> {
         Some(turn.release())
     }
 
-    /// Carries out an effect as far as that is possible while a machine is held: nothing here waits
-    /// or drives.
+    /// Carries out an effect. The caller may hold a machine, so this never blocks and drives no
+    /// machine: it adds those that need driving to `ready`.
     fn perform(&self, effect: Effect<S>, client: Option<&Arc<Client<S>>>, ready: &mut Ready<S>) {
         match effect {
             Effect::Tell(message) => self.post(message, ready),
@@ -447,7 +461,7 @@ impl<S: Durable> Driver<S> {
             }
             Effect::Measured(measured) => self.meters.measured(*measured),
             Effect::Publish(published) => self.publish(&published, ready),
-            // Only who has seen the event begin can say.
+            // Handled in `turn`, which knows when the event began.
             Effect::Time(_) => {}
             Effect::SetLevels(changes) => logging::set_levels(&changes),
             Effect::SayLevels { connection, request } => {
@@ -467,7 +481,8 @@ impl<S: Durable> Driver<S> {
         for message in router::announcements(self.shards.len(), [].iter(), published) {
             self.post(message, ready);
         }
-        // Under the lock of their list, so that a new connection misses no metadata.
+        // Posted under the lock of the connection table, so that a new connection misses no
+        // metadata.
         self.connections.publish(published, |client| {
             if client.slot.mailbox.post(ConnectionEvent::Metadata(Arc::clone(published))) {
                 ready.client(Arc::clone(client));
@@ -524,7 +539,7 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// Tells every shard the same, and drives them.
+    /// Posts an event to every shard, and drives them.
     fn tell_shards(&self, event: impl Fn() -> ShardEvent) {
         let mut ready = Ready::default();
         (0..self.shards.len()).for_each(|shard| self.post_to_shard(shard, event(), &mut ready));

@@ -26,18 +26,18 @@ use ottla_link::transport::{SEALED_MAX, Writer};
 /// Slices shorter than this are copied into the response: one `write` costs less than a `sendfile`
 /// of its own.
 const COPY_MAX: u64 = 16 * 1024;
-/// Pieces that one `sendmsg` takes.
+/// The most buffers in one `sendmsg`.
 const PIECES_MAX: usize = 64;
-/// Bytes that one `sendfile` is asked for.
+/// The most bytes in one `sendfile`.
 const SENDFILE_MAX: u64 = 1 << 20;
 
-/// The sending side of a transport, as the node knows it.
+/// The sending side of a client's transport.
 pub trait Outbox: Send + Sync + Debug {
-    /// Queues a frame behind those that wait; never waits itself.
+    /// Appends a frame to the queue, without blocking.
     fn push(&self, frame: Frame<Slice>);
     /// Sends what can be sent without waiting. Called when no machine is held.
     fn flush(&self);
-    /// Ends the connection once all that was queued has left.
+    /// Closes the connection once all queued frames have been sent.
     fn close(&self, reason: &str);
 }
 
@@ -48,27 +48,27 @@ pub struct TcpOutbox {
     queue: Mutex<VecDeque<Chunk<Slice>>>,
     /// Bytes queued or being written.
     bytes: AtomicUsize,
-    /// Bytes that have left since the beginning.
+    /// The total number of bytes sent.
     sent: AtomicU64,
     /// Chunks that a flush has dequeued but not yet sent. The thread that holds this lock writes;
     /// only the connection's own task waits for it.
     sending: Mutex<VecDeque<Chunk<Slice>>>,
     closing: AtomicBool,
-    /// The socket is full, or a slice is cold, or it is to be closed: the connection's own task
-    /// goes on.
+    /// Wakes the connection's task when the socket is full, a slice is not in the page cache, or
+    /// the connection has to close.
     stuck: Arc<Notify>,
-    /// The connection's own task is awake and looks at [`is_stuck`](Self::is_stuck) before it
-    /// sleeps.
+    /// Whether the connection's task is awake, and will check [`is_stuck`](Self::is_stuck) before
+    /// it sleeps.
     is_attended: AtomicBool,
     is_stuck: AtomicBool,
     dispatcher: Dispatcher,
     memory: Arc<Memory>,
 }
 
-/// How far a flush came.
+/// The outcome of a flush.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flushed {
-    /// Everything queued has left, or another thread is at it.
+    /// Everything queued was sent, or another thread is sending it.
     All,
     /// The socket takes no more for now.
     SocketFull,
@@ -79,8 +79,8 @@ pub enum Flushed {
 }
 
 impl TcpOutbox {
-    /// An empty queue in front of `socket`. What a flush cannot finish is the task's that waits at
-    /// [`stuck`](Self::stuck), woken through `dispatcher`.
+    /// Creates an empty queue for `socket`. If a flush cannot finish, `dispatcher` wakes the task
+    /// that waits in [`stuck`](Self::stuck) to send the rest.
     pub fn new(socket: impl Into<Writer>, dispatcher: Dispatcher, memory: Arc<Memory>) -> Self {
         Self {
             writer: socket.into(),
@@ -111,7 +111,7 @@ impl TcpOutbox {
         self.is_stuck.swap(false, Ordering::SeqCst)
     }
 
-    /// Has the connection's own task go on.
+    /// Asks the connection's task to drain the queue, and wakes it if necessary.
     fn call(&self) {
         self.is_stuck.store(true, Ordering::SeqCst);
         if !self.is_attended.load(Ordering::SeqCst) && self.is_stuck.swap(false, Ordering::SeqCst) {
@@ -119,8 +119,8 @@ impl TcpOutbox {
         }
     }
 
-    /// [`drain`](Self::drain), unless others need the memory that answers hold which the client
-    /// does not take.
+    /// Runs [`drain`](Self::drain), but gives up and returns `false` if other clients need the
+    /// memory held by responses that this client does not read.
     pub async fn drain_in_time(&self) -> bool {
         tokio::select! {
             biased;
@@ -132,32 +132,32 @@ impl TcpOutbox {
         }
     }
 
-    /// Whether more than a little of what has not left is in memory, and not in a file.
+    /// Tells whether at least `COUNTED_MIN` unsent bytes are in memory rather than in files.
     fn holds_memory(&self) -> bool {
         let sending = self.sending();
         let bytes = |chunk: &Chunk<Slice>| if let Chunk::Bytes(bytes) = chunk { bytes.len() } else { 0 };
         sending.iter().chain(self.queue().iter()).map(bytes).sum::<usize>() >= COUNTED_MIN
     }
 
-    /// Bytes that have not left.
+    /// Returns the number of bytes not sent yet.
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Bytes that have left since the beginning.
+    /// Returns the total number of bytes sent.
     pub fn sent(&self) -> u64 {
         self.sent.load(Ordering::Relaxed)
     }
 
-    /// Ends the connection now, whatever waits.
+    /// Closes the connection at once, without sending what is queued.
     pub fn shut_down(&self) {
         self.closing.store(true, Ordering::Release);
         self.writer.say_goodbye();
         let _ = rustix::net::shutdown(self.writer.socket(), rustix::net::Shutdown::Both);
     }
 
-    /// Waits until everything has left. `false` when the connection is over: closed by us, or its
-    /// peer gone.
+    /// Waits until everything queued is sent. Returns `false` if the connection is closing or the
+    /// peer is gone.
     pub async fn drain(&self) -> bool {
         loop {
             // The caller shuts the socket down next, so the last frame must have left: one that was
@@ -204,8 +204,8 @@ impl TcpOutbox {
         }
     }
 
-    /// As a flush, but the first slice has just been read in: it goes even if the cache has dropped
-    /// it again.
+    /// Flushes after the first slice was read into the page cache. That slice is sent even if it
+    /// has been evicted again.
     fn send_warmed(&self) -> Flushed {
         self.send_all(&mut self.sending(), true)
     }
@@ -248,8 +248,8 @@ impl TcpOutbox {
         }
     }
 
-    /// One `sendmsg` of the pieces in front that are in memory; short slices among them are read
-    /// first.
+    /// Sends the leading in-memory chunks with one `sendmsg`. Short slices among them are read into
+    /// memory first.
     fn send_bytes(&self, sending: &mut VecDeque<Chunk<Slice>>) -> io::Result<()> {
         for chunk in sending.iter_mut().take(PIECES_MAX) {
             if let Chunk::Slice(slice) = chunk {
@@ -287,7 +287,7 @@ impl TcpOutbox {
         Ok(())
     }
 
-    /// One `sendfile` of the slice in front.
+    /// Sends from the first slice with one `sendfile`, or one encrypted write.
     fn send_slice(&self, sending: &mut VecDeque<Chunk<Slice>>) -> io::Result<()> {
         let Some(Chunk::Slice(slice)) = sending.front_mut() else { return Ok(()) };
         if slice.len() > SENDFILE_MAX / 2 {
@@ -377,7 +377,7 @@ impl Outbox for TcpOutbox {
     }
 }
 
-/// An empty piece would look like a closed socket.
+/// Tells whether a chunk has no bytes. Sending such a chunk would look like a closed socket.
 fn is_empty(chunk: &Chunk<Slice>) -> bool {
     match chunk {
         Chunk::Bytes(bytes) => bytes.is_empty(),
@@ -385,7 +385,7 @@ fn is_empty(chunk: &Chunk<Slice>) -> bool {
     }
 }
 
-/// A frame's bytes without the length prefix, for transports that have their own framing.
+/// Returns a frame's bytes without the length prefix, for transports with their own framing.
 pub fn body(frame: Frame<Slice>) -> io::Result<Bytes> {
     let mut chunks = frame.chunks;
     if let [Chunk::Bytes(only)] = chunks.as_mut_slice() {

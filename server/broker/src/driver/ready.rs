@@ -8,7 +8,8 @@ use std::time::Instant;
 use super::connections::Client;
 use crate::store::Durable;
 
-/// A machine that is no client's; all but two may touch a disk.
+/// Identifies a machine that is not a client connection. All but `Lifecycle` and `Quotas` may touch
+/// a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Storage {
     Shard(usize),
@@ -19,16 +20,16 @@ pub(super) enum Storage {
     ZooKeeper,
 }
 
-/// The machines that a thread found free when it told them something.
+/// The machines that a thread has to drive, because they were free when it posted to them.
 #[derive(Debug)]
 pub(super) struct Ready<S: Durable> {
     clients: VecDeque<Arc<Client<S>>>,
     storage: Vec<Storage>,
     /// Responses to Produce that the present turn of a client has not flushed yet.
     pub(super) produces_answered: usize,
-    /// The thread works on long requests, so it shares work with others that do.
+    /// Whether the thread works on a long request, and so shares work with other such threads.
     pub(super) is_long: bool,
-    /// The thread has a socket to go back to.
+    /// Whether the thread has a socket to return to.
     pub(super) has_socket: bool,
 }
 
@@ -37,7 +38,7 @@ pub(super) struct Ready<S: Durable> {
 #[derive(Debug, Default)]
 pub(super) struct Leftovers {
     left: Mutex<Left>,
-    /// That of the queue, so that a thread with nothing to leave takes no lock.
+    /// The length of the queue, which can be read without the lock.
     len: AtomicUsize,
     pub(super) are_watched: AtomicBool,
 }
@@ -45,7 +46,7 @@ pub(super) struct Leftovers {
 #[derive(Debug, Default)]
 struct Left {
     queue: VecDeque<(Instant, Storage)>,
-    /// Something was left since the last look.
+    /// Whether a machine was added since the last call of `look`.
     is_news: bool,
 }
 
@@ -66,12 +67,13 @@ impl<S: Durable> Ready<S> {
         }
     }
 
-    /// Clients go first: they never wait for a disk.
+    /// Takes the next client to drive. Clients go first, since they never wait for a disk.
     pub(super) fn next_client(&mut self) -> Option<Arc<Client<S>>> {
         self.clients.pop_front()
     }
 
-    /// The next machine to drive. Other ready machines are left for the first free thread.
+    /// Takes the next machine to drive, and moves the others to `leftovers` for any free thread.
+    /// Takes a leftover if this thread has no machine of its own.
     pub(super) fn next_storage(&mut self, leftovers: &Leftovers) -> Option<Storage> {
         match self.storage.len() {
             0 => leftovers.take(),
@@ -117,7 +119,8 @@ impl Leftovers {
         self.len.load(Ordering::SeqCst)
     }
 
-    /// Whether anything was left since the last look, and since when the oldest waits.
+    /// Returns whether any machine is waiting or was added since the last call, and the time since
+    /// which the oldest has waited.
     pub(super) fn look(&self) -> (bool, Option<Instant>) {
         let mut left = self.lock();
         let oldest = left.queue.front().map(|(since, _)| *since);

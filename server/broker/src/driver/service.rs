@@ -13,17 +13,18 @@ use tokio::sync::Notify;
 use crate::driver::outbox::Outbox;
 use crate::security::Security;
 
-/// Answers frames.
+/// The node behind a listener: it opens a session for each client.
 pub trait Service: Send + Sync + 'static {
-    /// A client has connected. Frames for it go into `outbox`.
+    /// Opens a session for a new client. Frames for the client go into `outbox`.
     fn connected(self: Arc<Self>, peer: Peer, outbox: Arc<dyn Outbox>) -> Box<dyn Session>;
-    /// How many connections may come from `host` to a listener in a second.
+    /// Returns how many connections per second a listener accepts from `host`.
     fn connection_limits(&self, listener: &str, host: IpAddr) -> ConnectionLimits;
-    /// Where a client of this listener finds another broker; `None` when a tunnel cannot lead
-    /// there.
+    /// Returns the address of another broker for clients of this listener, or `None` if a tunnel
+    /// cannot reach it.
     fn address(&self, node: i32, listener: &str) -> Option<Target>;
 
-    /// As [`connected`](Self::connected), for a client that has proved something on its way in.
+    /// Opens a session like [`connected`](Self::connected), with the identity that the client's
+    /// transport has established.
     fn connected_with(
         self: Arc<Self>,
         peer: Peer,
@@ -33,40 +34,40 @@ pub trait Service: Send + Sync + 'static {
         self.connected(peer, outbox)
     }
 
-    /// Its TLS and SASL. Without them, a TLS listener refuses every client.
+    /// Returns the node's TLS and SASL settings. With `None`, a TLS listener refuses every client.
     fn security(&self) -> Option<&Arc<Security>> {
         None
     }
 }
 
-/// What the shell knows of a client before its first frame.
+/// The identity that a client's transport has established before the first frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Proof {
     None,
-    /// It came by the listener's TLS, with the certificate of this user or without any.
+    /// The client used the listener's TLS. Holds the user of its certificate, if it showed one.
     Tls(Option<User>),
-    /// The page has let it in as this user.
+    /// The client logged in to the node's HTTP server as this user.
     Visitor(User),
 }
 
-/// One client, until it is dropped.
+/// A client's connection as the node handles it. Dropping it tells the node of the disconnect.
 pub trait Session: Send + Sync {
-    /// A whole frame arrived, without its length prefix.
+    /// Handles one complete frame, given without its length prefix.
     fn received(&self, frame: Bytes);
-    /// Takes the first of some frames that have arrived together, or more of them.
+    /// Handles the first of several frames that arrived together, and possibly more of them.
     #[doc(hidden)]
     fn received_all(&self, frames: &mut dyn Iterator<Item = Bytes>) {
         frames.take(1).for_each(|frame| self.received(frame));
     }
-    /// Whether another frame may be handed over; while not, the socket is not read.
+    /// Tells whether the session accepts another frame. While it does not, the socket is not read.
     fn wants_more(&self) -> bool;
-    /// Told when [`wants_more`](Self::wants_more) becomes true again.
+    /// Returns the signal that fires when [`wants_more`](Self::wants_more) becomes true again.
     fn resumed(&self) -> &Notify;
-    /// Whether a node that stops may send this client away now: nothing that it produces is on its
-    /// way.
+    /// Tells whether a stopping node may disconnect this client now, because none of its Produce
+    /// requests is in flight.
     fn may_part(&self) -> bool;
 
-    /// Whether the client has logged in, or need not.
+    /// Tells whether the client has logged in or needs no login.
     fn is_logged_in(&self) -> bool {
         true
     }
@@ -77,6 +78,6 @@ pub trait Session: Send + Sync {
 pub struct Peer {
     /// Name of the listener.
     pub listener: Arc<str>,
-    /// Its address.
+    /// The client's IP address.
     pub host: IpAddr,
 }

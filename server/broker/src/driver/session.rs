@@ -1,4 +1,4 @@
-//! The node as its listeners see it.
+//! The driver's implementation of `Service` and `Session`, through which listeners reach the node.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,7 +20,8 @@ use crate::driver::service::{Peer, Proof, Service, Session};
 use crate::security::{Security, nonce};
 use crate::store::Durable;
 
-/// Shorter requests are done sooner than another thread wakes.
+/// The size from which requests count as long. Shorter ones finish before another thread could wake
+/// up to help.
 const LONG_BYTES: usize = 24 << 10;
 
 struct ClientSession<S: Durable> {
@@ -59,7 +60,7 @@ impl<S: Durable> Service for Driver<S> {
 }
 
 impl<S: Durable> Driver<S> {
-    /// A client that speaks Kafka's protocol.
+    /// Opens a session for a client that speaks Kafka's protocol.
     pub(super) fn admit(
         self: Arc<Self>,
         peer: Peer,
@@ -150,7 +151,7 @@ impl<S: Durable> Drop for ClientSession<S> {
     }
 }
 
-/// Closes a connection, and gives a session that takes nothing of it.
+/// Closes a connection as a failed login, and returns a session that ignores its frames.
 pub(super) fn turn_away(outbox: &dyn Outbox, reason: &str) -> Box<dyn Session> {
     outbox.close(&format!("{LOGIN_FAILED}{reason}"));
     Box::new(TurnedAway(Notify::new()))

@@ -1,4 +1,4 @@
-//! Where a machine sits: its mailbox, what it is lent, and its timer.
+//! A machine's place in the driver: its mailbox, the resources lent to it, and its timer.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,14 +9,14 @@ use ottla_node::machine::{Effects, Machine};
 
 use crate::driver::mailbox::Mailbox;
 
-/// A machine in its place.
+/// A machine's mailbox and timer.
 #[derive(Debug)]
 pub(super) struct Slot<S: LogStore, M: Machine<S>> {
     pub(super) mailbox: Mailbox<Seat<S, M>, M::Event>,
     pub(super) timer: Timer,
 }
 
-/// What the thread that drives a machine has in its hands.
+/// A machine with the store and buffers that a thread needs to drive it.
 #[derive(Debug)]
 pub(super) struct Seat<S: LogStore, M> {
     pub(super) machine: M,
@@ -43,23 +43,24 @@ pub(super) struct Timer {
     armed: AtomicU64,
 }
 
-/// No deadline, no alarm.
+/// The value that stands for no deadline, or no alarm.
 const NEVER: u64 = u64::MAX;
 
 impl Timer {
-    /// The machine's deadline after a turn.
+    /// Stores the machine's deadline after a turn.
     pub(super) fn set(&self, deadline: Option<Instant>) {
         self.deadline.store(deadline.map_or(NEVER, |at| at.0), Ordering::SeqCst);
     }
 
-    /// When the caller is to set an alarm, because none rings early enough.
+    /// Returns the time for which the caller must set an alarm, or `None` if no earlier alarm is
+    /// needed.
     pub(super) fn to_arm(&self) -> Option<Instant> {
         let deadline = self.deadline.load(Ordering::SeqCst);
         (deadline < self.armed.fetch_min(deadline, Ordering::SeqCst)).then_some(Instant(deadline))
     }
 
-    /// An alarm rang. `true` when the deadline has passed; else [`to_arm`](Self::to_arm) is to be
-    /// asked again.
+    /// Notes that an alarm fired. Returns `true` if the deadline has passed; otherwise the caller
+    /// must call [`to_arm`](Self::to_arm) again.
     pub(super) fn rang(&self, now: Instant) -> bool {
         self.armed.store(NEVER, Ordering::SeqCst);
         let deadline = self.deadline.load(Ordering::SeqCst);

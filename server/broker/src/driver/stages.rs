@@ -17,20 +17,20 @@ use super::meters::Meters;
 use super::validations::{Job, ValidationQueue};
 use crate::store::Durable;
 
-/// A request passes the Produce requests of other connections that are so much longer than it.
+/// How many bytes longer another connection's Produce request must be for a request to overtake it.
 const PASSED_BYTES_MIN: usize = 64 << 10;
-/// A request that has waited this long is not passed any more.
+/// The wait after which a request can no longer be overtaken, in ms.
 const PASSED_MS_MAX: i64 = 100;
 
-/// A shard, and the stages of its Produce requests.
+/// A shard, wrapped to measure the time that Produce requests spend in each stage.
 #[derive(Debug)]
 pub(super) struct TimedShard<S: Durable> {
     shard: Shard<S>,
     clock: Clock,
     meters: Arc<Meters>,
     validations: Arc<ValidationQueue>,
-    /// Requests that are appended and not answered yet. The shard answers each, at the latest when
-    /// its time has run out.
+    /// The append time of each request that awaits its response. The shard responds to each, at the
+    /// latest when it times out.
     appended_at: HashMap<Token, Instant>,
 }
 
@@ -38,11 +38,11 @@ pub(super) struct TimedShard<S: Durable> {
 #[derive(Debug)]
 pub(super) struct Posted {
     event: ShardEvent,
-    /// The Produce requests in it, and when each was posted.
+    /// The Produce requests in the event, and when each was posted.
     produces: Vec<(Token, Instant)>,
-    /// By the positions of their batches.
+    /// The validation jobs of the event's batches, each with the index of its batch.
     validations: Vec<(usize, Arc<Job>)>,
-    /// The length of their batches.
+    /// The total size of the event's batches, in bytes.
     bytes: usize,
 }
 
@@ -122,8 +122,8 @@ impl Posted {
         }
     }
 
-    /// A short request does not wait behind a flood of long ones. To their producers that is the
-    /// same as if they had arrived a little later.
+    /// Inserts the event into a shard's queue. A short request overtakes long Produce requests of
+    /// other connections, which to their producers looks as if they had arrived a little later.
     pub(super) fn enqueue(self, waiting: &mut VecDeque<Self>, clock: &Clock) {
         let at = waiting.len() - waiting.iter().rev().take_while(|it| self.passes(it, clock)).count();
         let apart = match at.checked_sub(1) {
@@ -135,6 +135,7 @@ impl Posted {
         }
     }
 
+    /// Tells whether this event may overtake `other` in the queue.
     fn passes(&self, other: &Self, clock: &Clock) -> bool {
         let (ShardEvent::Data { token, .. }, Some((first, since))) = (&self.event, other.produces.first())
         else {
@@ -146,7 +147,8 @@ impl Posted {
             && clock.monotonic() < since.plus_ms(PASSED_MS_MAX)
     }
 
-    /// Takes in the next Produce request of its connection, and gives any other event back.
+    /// Merges `next` into this event if both are Produce requests of one connection that can share
+    /// a write. Otherwise returns `next`.
     fn join(&mut self, next: Self) -> Option<Self> {
         let connection = |it: &Self| {
             it.produces
@@ -185,7 +187,7 @@ fn parts(event: &mut ShardEvent) -> &mut [ProducePart] {
     }
 }
 
-/// The Produce request that an effect answers.
+/// Returns the Produce request that an effect responds to, if any.
 fn acknowledged<S: Durable>(effect: &Effect<S>) -> Option<Token> {
     let Effect::Tell(Message::Connection(connection, event)) = effect else { return None };
     let ConnectionEvent::Shard { request, response: DataResponse::Produced(_), .. } = event else {

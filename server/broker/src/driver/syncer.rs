@@ -13,9 +13,9 @@ use super::Driver;
 use super::ready::Ready;
 use crate::store::{Durable, File};
 
-/// One lane of syncs: while the device is busy with some, those that come meanwhile are grouped,
-/// and a file that several ask for is synced once. It has its thread from the start, as the system
-/// may have none to give later.
+/// A thread that syncs files. Syncs that arrive while the device is busy are grouped, and a file
+/// that several of them name is synced once. The thread starts at once, since the system may refuse
+/// one later.
 #[derive(Debug)]
 pub(super) struct Syncer<S: Durable> {
     queue: Sender<Job<S>>,
@@ -24,7 +24,7 @@ pub(super) struct Syncer<S: Durable> {
 type Job<S> = ((Vec<SyncTarget<S>>, SyncCompletion), Arc<Driver<S>>);
 
 impl<S: Durable> Syncer<S> {
-    /// The thread ends when the syncer is dropped.
+    /// Starts the thread, which exits when the syncer is dropped.
     pub(super) fn start(runtime: Handle) -> Result<Self, String> {
         let (queue, jobs) = channel();
         let started = Builder::new().name("ottla-sync".into()).spawn(move || {
@@ -36,7 +36,7 @@ impl<S: Durable> Syncer<S> {
 
     /// Queues a sync; its completion goes to `driver`.
     pub(super) fn add(&self, targets: Vec<SyncTarget<S>>, then: SyncCompletion, driver: Arc<Driver<S>>) {
-        // The thread ends early only by a panic, which ends the node.
+        // The thread exits early only by a panic, which stops the node.
         let _ = self.queue.send(((targets, then), driver));
     }
 }
@@ -53,10 +53,11 @@ fn work<S: Durable>(jobs: &Receiver<Job<S>>) {
     }
 }
 
-/// Threads that sync at once: the file system commits them together.
+/// The most threads that sync concurrently. The file system commits their syncs together.
 const AT_ONCE_MAX: usize = 8;
 
-/// Files first, then directories: an entry is not to be durable before what it names.
+/// Syncs each target of a group once, and returns one outcome for each request. Files go before
+/// directories, so that no directory entry is durable before its file.
 pub(super) fn sync_all<S: Durable>(
     store: &S,
     group: &[(Vec<SyncTarget<S>>, SyncCompletion)],
@@ -94,7 +95,7 @@ pub(super) fn sync_all<S: Durable>(
     group.iter().map(|(targets, _)| of_all(targets)).collect()
 }
 
-/// Syncs all of them, several at a time, and returns the outcomes in order.
+/// Syncs all targets, several at a time, and returns the outcomes in order.
 fn each<T: Sync>(targets: &[T], sync: impl Fn(&T) -> SyncOutcome + Sync) -> Vec<SyncOutcome> {
     let per_thread = targets.len().div_ceil(AT_ONCE_MAX).max(1);
     if targets.len() <= 2 {
@@ -110,7 +111,7 @@ fn each<T: Sync>(targets: &[T], sync: impl Fn(&T) -> SyncOutcome + Sync) -> Vec<
         let failed = |len| vec![SyncOutcome::Failed("a sync panicked".to_owned()); len];
         let outcomes = threads.into_iter().flat_map(|(part, thread)| match thread {
             Ok(thread) => thread.join().unwrap_or_else(|_| failed(part.len())),
-            // The system has no thread to give.
+            // The system refused a thread, so sync on this one.
             Err(_) => all(part),
         });
         outcomes.collect()

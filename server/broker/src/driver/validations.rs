@@ -10,18 +10,21 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use bytes::Bytes;
 use ottla_log::record::{BatchHeader, CompressionType, Compressors, Walk};
 
-/// A shorter batch is checked sooner than another thread has fetched it.
+/// The size of the smallest batch to queue. A shorter one is checked faster than another thread
+/// could pick it up.
 const BYTES_MIN: usize = 4 << 10;
 
+/// The compressed batches that any free thread may validate ahead of their shard.
 #[derive(Debug, Default)]
 pub(super) struct ValidationQueue {
     queue: Mutex<VecDeque<Weak<Job>>>,
     /// The length of the queue, so that other requests take no lock.
     waiting: AtomicUsize,
-    /// The threads that are at one. Each holds a decompressed batch.
+    /// The number of threads that are validating. Each holds a decompressed batch.
     working: AtomicUsize,
 }
 
+/// The validation of one compressed batch, and its result.
 #[derive(Debug)]
 pub(super) struct Job {
     records: Bytes,
@@ -30,6 +33,8 @@ pub(super) struct Job {
 }
 
 impl ValidationQueue {
+    /// Queues a batch for validation. Returns `None` if it is short, uncompressed or has no
+    /// readable header.
     pub(super) fn offer(&self, records: &Bytes) -> Option<Arc<Job>> {
         if records.len() < BYTES_MIN
             || BatchHeader::read(records).ok()?.compression()? == CompressionType::None
@@ -52,7 +57,8 @@ impl ValidationQueue {
         self.waiting.load(Ordering::Relaxed)
     }
 
-    /// Does the oldest job, unless so many threads are at one. False if it has done none.
+    /// Runs the oldest job, unless `threads_max` threads are validating already. Returns whether it
+    /// ran one.
     pub(super) fn help(&self, threads_max: usize, compressors: &Compressors) -> bool {
         if self.waiting() == 0 || self.working.load(Ordering::Relaxed) >= threads_max {
             return false;
@@ -64,7 +70,8 @@ impl ValidationQueue {
         job.map(|job| self.work(&job, compressors)).is_some()
     }
 
-    /// While another thread is at this job, the shard's thread does the next one.
+    /// Returns a job's result, and runs the job if no thread has. If another thread is running it,
+    /// this one runs the next job meanwhile.
     pub(super) fn finish(&self, job: &Job, compressors: &Compressors) -> Option<Walk> {
         if !job.take() && job.walk.get().is_none() {
             self.help(usize::MAX, compressors);
@@ -87,6 +94,7 @@ impl ValidationQueue {
 }
 
 impl Job {
+    /// Claims the job. Returns `false` if it was claimed already.
     fn take(&self) -> bool {
         !self.is_taken.swap(true, Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! Clients of ZooKeeper's port: routes their answers, and tells Kafka clients apart.
+//! Clients of ZooKeeper's port: routes their responses, and tells Kafka clients apart.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -22,7 +22,7 @@ use crate::driver::outbox::Outbox;
 use crate::driver::service::{Peer, Proof, Session};
 use crate::store::{Durable, Slice};
 
-/// Requests of one client that are not answered; then nothing more is read from it.
+/// The number of a client's requests in flight at which its socket is no longer read.
 const IN_HAND_MAX: usize = 1_000;
 
 /// A client of ZooKeeper.
@@ -31,25 +31,25 @@ struct Guest {
     id: ConnectionId,
     outbox: Arc<dyn Outbox>,
     in_hand: AtomicUsize,
-    /// Its transport has stopped reading and waits to be told.
+    /// Whether the transport has stopped reading and waits for `resumed`.
     is_paused: AtomicBool,
     resumed: Arc<Notify>,
 }
 
 impl Guest {
-    /// Whether its transport may read on; if not, it will be told.
+    /// Tells whether the transport may keep reading. If not, it is woken later.
     fn wants_more(&self) -> bool {
         let wants_more = || self.in_hand.load(Ordering::SeqCst) < IN_HAND_MAX;
         if wants_more() {
             return true;
         }
         self.is_paused.store(true, Ordering::SeqCst);
-        // The answer that would have told it may have left just before.
+        // The response that would have woken the transport may have left just before.
         wants_more()
     }
 }
 
-/// All of them.
+/// All connected ZooKeeper clients.
 #[derive(Debug, Default)]
 pub(super) struct Guests {
     here: Mutex<HashMap<ConnectionId, Arc<Guest>>>,
@@ -75,13 +75,13 @@ impl Guests {
         self.with(id, |guest| guest.outbox.close(reason));
     }
 
-    /// A request is over.
+    /// Notes that one of a client's requests is complete.
     pub(super) fn served(&self, id: ConnectionId) {
         self.with(id, |guest| _ = guest.in_hand.fetch_sub(1, Ordering::SeqCst));
     }
 
-    /// Sends what was pushed, and has those read on who were waited for. Called when no machine is
-    /// held.
+    /// Sends the queued frames, and resumes paused clients that may read again. Call it when no
+    /// machine is held.
     pub(super) fn flush(&self, dispatcher: &Dispatcher) {
         for guest in std::mem::take(&mut *lock(&self.touched)) {
             guest.outbox.flush();
@@ -98,13 +98,14 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A connection to ZooKeeper's port. Its first frame says what it speaks.
+/// A connection to ZooKeeper's port. The first frame shows whether it speaks ZooKeeper's protocol
+/// or Kafka's.
 struct AnySession<S: Durable> {
     driver: Arc<Driver<S>>,
     host: IpAddr,
     outbox: Arc<dyn Outbox>,
     proof: Proof,
-    /// It may use the znodes without a password.
+    /// Whether the client may use the znodes without a password.
     is_trusted: bool,
     speaks: OnceLock<Box<dyn Session>>,
     silent: Notify,
@@ -117,7 +118,7 @@ struct GuestSession<S: Durable> {
 }
 
 impl<S: Durable> Driver<S> {
-    /// A client came by ZooKeeper's port.
+    /// Opens a session for a client of ZooKeeper's port.
     pub(super) fn welcome(
         self: Arc<Self>,
         peer: &Peer,
@@ -144,8 +145,9 @@ impl<S: Durable> Driver<S> {
 }
 
 impl<S: Durable> AnySession<S> {
-    /// A ConnectRequest begins with the protocol's version, 0; Kafka's requests with an API key,
-    /// which is not that of Produce at first.
+    /// Opens the session for the protocol of the first frame. ZooKeeper's ConnectRequest begins
+    /// with its protocol version, 0. A Kafka request begins with its API key, and the first one is
+    /// not Produce, whose key is 0.
     fn meet(&self, frame: &Bytes) -> Box<dyn Session> {
         if frame.len() == 4 || frame.starts_with(&[0; 4]) {
             self.of_zookeeper()
@@ -190,7 +192,7 @@ impl<S: Durable> AnySession<S> {
         }))
     }
 
-    /// The client was told that a broker is here.
+    /// Opens a session for a Kafka client that was given this port as a broker's address.
     fn of_kafka(&self) -> Box<dyn Session> {
         let place = self.driver.config.zookeepers_place();
         // A handshake of this port proves nothing for another listener.
@@ -209,7 +211,7 @@ impl<S: Durable> AnySession<S> {
     }
 }
 
-/// Whether a request of Kafka's comes from one of Ottla's tools with `--zookeeper`.
+/// Tells whether a Kafka request comes from one of Ottla's tools run with `--zookeeper`.
 fn is_of_tool(frame: &Bytes) -> bool {
     let header = decode_request_header(&mut Decoder::new(frame.clone()));
     header.is_ok_and(|(_, header)| header.client_id.as_deref() == Some(TOOLS_CLIENT_ID))

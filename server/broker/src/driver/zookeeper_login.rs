@@ -25,7 +25,7 @@ const AUTH_FAILED: i32 = -115;
 /// The four letter words that name no znode and no client.
 const HARMLESS_WORDS: [&[u8]; 4] = [b"ruok", b"srvr", b"isro", b"mntr"];
 
-/// Stands before the session of a ZooKeeper's client until that has logged in.
+/// A wrapper of a ZooKeeper client's session that refuses its requests until it has logged in.
 pub(super) struct ZooKeeperLogin {
     pub session: Box<dyn Session>,
     pub outbox: Arc<dyn Outbox>,
@@ -35,7 +35,8 @@ pub(super) struct ZooKeeperLogin {
     pub stage: Mutex<Stage>,
     /// Tells the node that the client may have its session.
     pub logged_in: Box<dyn Fn() + Send + Sync>,
-    /// The task that waits for the end of the login. It ends with the connection.
+    /// The task that closes the connection when the login expires. It is dropped with the
+    /// connection.
     pub expiry: Mutex<JoinSet<()>>,
 }
 
@@ -82,7 +83,7 @@ impl ZooKeeperLogin {
     }
 }
 
-/// `name:password` of an auth request.
+/// Returns the `name:password` of an auth request, or `None` if it is not a valid digest request.
 fn digest(frame: &[u8]) -> Option<String> {
     let mut rest = frame.get(12..)?.strip_prefix(b"\0\0\0\x06digest")?;
     let length = usize::try_from(rest.try_get_i32().ok()?).ok()?;

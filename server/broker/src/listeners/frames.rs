@@ -11,13 +11,14 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::memory::{COUNTED_MIN, Charge, Memory};
 
-/// Room made for a read when nothing is known of what comes.
+/// The buffer space reserved for a read when the next frame's size is unknown, in bytes.
 const READ_MIN: usize = 8 * 1024;
-/// Room made at once on the word of a length prefix; a longer frame gets room as its bytes arrive.
+/// The most bytes reserved on the strength of a length prefix alone. A longer frame's buffer grows
+/// as its bytes arrive.
 const TRUSTED_MAX: usize = 256 * 1024;
-/// The same for a client that has just sent a frame of half that length.
+/// The most bytes reserved in advance for a client whose last frame was at least half as long.
 const USUAL_MAX: usize = 2 << 20;
-/// The short requests that one read has room for.
+/// The number of short requests that one read has room for.
 const PIPELINED: usize = 6;
 
 /// Cuts a stream into frames. A short frame shares the buffer that it was read into, which is used
@@ -29,37 +30,37 @@ pub struct FrameReader {
     /// Length of the last frame and its prefix: the next one is likely to be about as long.
     last: usize,
     memory: Arc<Memory>,
-    /// Of the frame that is being read, if it is a long one.
+    /// The memory charged for the frame that is being read, if that frame is long.
     charge: Option<Charge>,
 }
 
-/// Why a stream cannot be read on.
+/// An invalid length prefix, after which the stream cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameError {
     /// The length prefix is negative.
     Negative(i32),
     /// The length prefix exceeds `socket.request.max.bytes`.
     TooLarge {
-        /// What it says.
+        /// The length in the prefix, in bytes.
         bytes: usize,
-        /// The limit.
+        /// The limit, in bytes.
         bytes_max: usize,
     },
 }
 
 impl FrameReader {
-    /// A reader of frames of at most `frame_bytes_max` bytes (`socket.request.max.bytes`).
-    /// A long one takes of `memory`.
+    /// Creates a reader of frames of at most `frame_bytes_max` bytes (`socket.request.max.bytes`).
+    /// Long frames are charged to `memory`.
     pub fn new(frame_bytes_max: usize, memory: Arc<Memory>) -> Self {
         Self { buffer: BytesMut::new(), frame_bytes_max, last: 0, memory, charge: None }
     }
 
-    /// Another bound, from the next frame on.
+    /// Changes the size limit, from the next frame on.
     pub fn set_frame_bytes_max(&mut self, frame_bytes_max: usize) {
         self.frame_bytes_max = frame_bytes_max;
     }
 
-    /// The next frame, without its prefix; `None` when it has not arrived whole.
+    /// Takes the next frame, without its prefix. Returns `None` if it has not fully arrived.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
         let Some(len) = self.announced()? else { return Ok(None) };
         if self.buffer.len() - PREFIX_BYTES < len {
@@ -79,31 +80,32 @@ impl FrameReader {
         }))
     }
 
-    /// The same if it is of a kind. An error is left for [`Self::next_frame`].
+    /// Takes the next frame if it is complete and `is_wanted` accepts it. An error is left for
+    /// [`Self::next_frame`].
     pub(crate) fn next_frame_if(&mut self, is_wanted: fn(&[u8]) -> bool) -> Option<Bytes> {
         let frame = self.buffer.get(PREFIX_BYTES..PREFIX_BYTES + self.announced().ok()??)?;
         if is_wanted(frame) { self.next_frame().ok()? } else { None }
     }
 
-    /// Whether there has to be memory before more is read: a long frame has begun to arrive, and
-    /// nothing is taken for it yet.
+    /// Tells whether memory must be charged before the next read: a long frame has begun to arrive,
+    /// and has no charge yet.
     pub fn wants_memory(&self) -> bool {
         self.charge.is_none()
             && self.buffer.len() >= COUNTED_MIN
             && self.announced().is_ok_and(|len| len.is_some_and(|len| PREFIX_BYTES + len > self.buffer.len()))
     }
 
-    /// What the frame that is being read holds.
+    /// Returns the memory charged for the frame that is being read, if any.
     pub fn charge(&self) -> Option<&Charge> {
         self.charge.as_ref()
     }
 
-    /// Whether nothing has arrived of a frame that is not whole yet.
+    /// Tells whether no bytes are buffered.
     pub fn is_empty(&self) -> bool {
         self.buffer.is_empty()
     }
 
-    /// Reads once; 0 is the end of the stream. Cancelling loses nothing.
+    /// Reads once, and returns the number of bytes: 0 at the end of the stream. It is cancel safe.
     pub async fn fill(&mut self, from: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
         let buffered = self.buffer.len();
         if self.wants_memory()
@@ -137,7 +139,7 @@ impl FrameReader {
         .await
     }
 
-    /// What the prefix in front says.
+    /// Returns the length in the next frame's prefix, or `None` if the prefix has not arrived.
     fn announced(&self) -> Result<Option<usize>, FrameError> {
         let Some(prefix) = self.buffer.first_chunk::<PREFIX_BYTES>() else { return Ok(None) };
         let announced = i32::from_be_bytes(*prefix);

@@ -4,7 +4,7 @@ use std::io::{Error, ErrorKind};
 
 use ottla_log::store::StoreError;
 
-/// The store's error for one of the system's, with what was tried and where.
+/// Converts an IO error to a store error. The message names the operation and the path.
 pub(super) fn store_error(path: &str, verb: &str, error: &Error) -> StoreError {
     match error.kind() {
         ErrorKind::NotFound => StoreError::NotFound,

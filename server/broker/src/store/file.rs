@@ -9,36 +9,36 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockRea
 
 use tokio::sync::OwnedSemaphorePermit;
 
-/// Parts that one `pwritev` takes (IOV_MAX).
+/// The most buffers in one `pwritev` (IOV_MAX).
 const PARTS_MAX: usize = 1_024;
 
 /// A logical file: cheap to clone, opened on demand, following its renames.
 #[derive(Clone)]
 pub struct File(pub(super) Arc<Inner>);
 
-/// What all handles on one file share.
+/// The state that all handles on one file share.
 #[derive(Debug)]
 pub(super) struct Inner {
     state: Mutex<State>,
-    /// Used since the cache last looked.
+    /// Whether the file was used since the descriptor cache last considered closing it.
     pub(super) used: AtomicBool,
 }
 
 #[derive(Debug)]
 pub(super) struct State {
-    /// `None` once it was removed or replaced.
+    /// The current path, or `None` once the file was removed or replaced.
     pub(super) path: Option<String>,
     pub(super) open: Option<Arc<Open>>,
     pub(super) inode: Arc<Inode>,
     pub(super) readers: Arc<Readers>,
-    /// Spans all slices since the last time that none was out.
+    /// The byte range that covers all slices made since the file last had none.
     sliced: Range<u64>,
 }
 
-/// What the slices of one inode share; its count of holders tells whether any are out.
+/// The state that the slices of one inode share. Its reference count shows whether any exist.
 #[derive(Debug, Default)]
 pub(super) struct Readers {
-    /// Their descriptor, once the file has lost its name or their bytes.
+    /// The slices' own descriptor, once the file was removed, replaced or truncated.
     kept: OnceLock<(Arc<Open>, OwnedSemaphorePermit)>,
     /// Held from the choice of a descriptor to the end of the read.
     reading: RwLock<()>,
@@ -57,16 +57,16 @@ impl Readers {
         self.reading.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A read that has begun may be on the file's own descriptor.
+    /// Waits for reads in progress, which may still use the file's own descriptor.
     pub(super) fn wait_for_reads(&self) {
         drop(self.reading.write());
     }
 }
 
-/// What all descriptors on one inode share.
+/// The state that all descriptors on one inode share.
 #[derive(Debug, Default)]
 pub(super) struct Inode {
-    /// Bytes; valid once `open` has been there.
+    /// The file's length in bytes, valid once the file has been opened.
     len: AtomicU64,
     /// Held while `len` and the file's own length may differ.
     resizing: Mutex<()>,
@@ -80,17 +80,17 @@ pub(super) struct Open {
 }
 
 impl File {
-    /// Its present path, or what became of it.
+    /// Returns the current path, or `(removed)`.
     pub(super) fn path_for_errors(&self) -> String {
         self.0.state().path.clone().unwrap_or_else(|| "(removed)".to_owned())
     }
 
-    /// Something that handles on one file share, and no others have while it lives.
+    /// Returns a number that identifies the file for as long as a handle on it exists.
     pub fn key(&self) -> usize {
         Arc::as_ptr(&self.0) as usize
     }
 
-    /// Whether two handles are the same file.
+    /// Tells whether two handles refer to the same file.
     pub fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
@@ -124,7 +124,7 @@ impl Inner {
         }
     }
 
-    /// The name is gone; the inode goes with its last slice.
+    /// Marks the file as removed and drops its descriptor. The inode is freed with its last slice.
     pub(super) fn removed(&self) {
         let mut state = self.state();
         state.path = None;
@@ -137,12 +137,12 @@ impl State {
         Arc::strong_count(&self.readers) > 1
     }
 
-    /// Spans the slices that are out.
+    /// Returns a byte range that covers all live slices, or `None` if there are none.
     pub(super) fn sliced(&self) -> Option<Range<u64>> {
         self.has_slices_out().then(|| self.sliced.clone())
     }
 
-    /// Notes one more slice.
+    /// Registers a new slice, and returns the state that it shares with the others.
     pub(super) fn slice(&mut self, bytes: &Range<u64>) -> Arc<Readers> {
         let others = self.sliced().unwrap_or_else(|| bytes.clone());
         self.sliced = others.start.min(bytes.start)..others.end.max(bytes.end);
@@ -151,7 +151,7 @@ impl State {
 }
 
 impl Open {
-    /// Takes a descriptor on `inode` into use.
+    /// Wraps a descriptor on `inode`, and reads the file's length.
     pub(super) fn new(file: std::fs::File, inode: Arc<Inode>) -> io::Result<Self> {
         // An append or a truncation may be running on a descriptor that the cache has dropped. It
         // stores the new length itself, and a length read now could overwrite that with an old one.
@@ -161,7 +161,7 @@ impl Open {
         Ok(Self { file, inode })
     }
 
-    /// The same for a file just created.
+    /// Wraps the descriptor of a newly created, empty file.
     pub(super) fn of_empty(file: std::fs::File, inode: Arc<Inode>) -> Self {
         Self { file, inode }
     }
@@ -178,8 +178,8 @@ impl Open {
         self.inode.resizing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes all parts behind the end, and says where they are. What was written of a failed
-    /// append is cut off again.
+    /// Appends all parts, and returns their byte range in the file. A failed append is truncated
+    /// away.
     pub(super) fn append(&self, parts: &[IoSlice<'_>]) -> io::Result<Range<u64>> {
         let _resizing = self.resizing();
         let begin = self.len();
@@ -198,7 +198,8 @@ impl Open {
         Ok(begin..end)
     }
 
-    /// One write of the rest of `parts` after `written` bytes. The parts start at position `begin`.
+    /// Writes the rest of `parts` after `written` bytes, in one call. The parts start at position
+    /// `begin`.
     fn write_from(&self, parts: &[IoSlice<'_>], written: usize, begin: u64) -> io::Result<usize> {
         if written == 0 {
             let parts = parts.get(..PARTS_MAX).unwrap_or(parts);

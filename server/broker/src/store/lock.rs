@@ -33,8 +33,8 @@ impl DirectoryLocks {
         Self::of_node(config, take, || quorum::check_format(&mut FileStore::for_reading(), config, options))
     }
 
-    /// A directory without a lock file may be the mount point of a missing disk, so it is not
-    /// touched before `check` has passed.
+    /// Locks a node's directories. One without a lock file may be the mount point of a missing
+    /// disk, so it is not touched before `check` has passed.
     fn of_node(
         config: &BrokerConfig,
         take: fn(&[String]) -> Result<Self, String>,
@@ -58,8 +58,8 @@ impl DirectoryLocks {
         Ok(Self { _files: files })
     }
 
-    /// Locks the directories that can be used; the others are for the node to find, which may do
-    /// without some.
+    /// Locks the usable directories and skips the others: the node detects those itself, and may
+    /// run without some.
     pub fn take_usable<'a>(directories: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
         let mut files = Vec::new();
         for directory in directories {
@@ -68,8 +68,8 @@ impl DirectoryLocks {
         Ok(Self { _files: files })
     }
 
-    /// Keeps brokers out of directories that are only looked at, changing nothing: where no broker
-    /// has been there is nothing to lock.
+    /// Takes shared locks that keep brokers out while a tool reads the directories. It creates
+    /// nothing: a directory without a lock file is skipped.
     pub fn share<'a>(directories: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
         let mut files = Vec::new();
         for directory in directories {
@@ -101,14 +101,15 @@ fn refuse_aliases(directories: &[String]) -> Result<(), String> {
     Ok(())
 }
 
-/// Sees through spellings, links and bind mounts.
+/// Tells whether two paths name one directory, also through links and bind mounts.
 fn is_same(one: &str, other: &str) -> bool {
     let inode = |path| std::fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
     let absolute = |path| std::path::absolute(path).ok();
     absolute(one) == absolute(other) || inode(one).is_some_and(|found| Some(found) == inode(other))
 }
 
-/// Outer error: another process holds the lock. Inner error: the directory is unusable.
+/// Locks a directory. The outer error means that another process holds the lock, the inner one that
+/// the directory is unusable.
 fn lock(directory: &str) -> Result<Result<File, String>, String> {
     let opened = create(Path::new(directory)).and_then(|()| {
         let path = Path::new(directory).join(LOCK_FILE);

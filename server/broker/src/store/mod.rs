@@ -36,16 +36,21 @@ pub(crate) use shortage::DescriptorShares;
 pub use slice::Slice;
 use writeback::Writeback;
 
-/// Descriptors kept open when the limit of the process is not known to be smaller.
+/// The most descriptors that a store keeps open, unless the process's limit calls for fewer.
 pub const OPEN_FILES_MAX: usize = 4_096;
 
-/// The same for tools, which go from file to file.
+/// The most descriptors that a tool's store keeps open. Tools read one file after another.
 const OPEN_FILES_MAX_OF_TOOLS: usize = 16;
 
-/// On a volume with less room a removed file is freed at once: the next write may need its blocks.
+/// The free space below which a removed file is freed at once, not in the background: the next
+/// write may need its blocks.
 const ROOM_BYTES_MIN: u64 = 1 << 30;
 
-/// Files under any directory, by plain paths.
+/// The `LogStore` on the real file system, which addresses files by their paths.
+///
+/// Clones share their open files, and may be used on different threads. A write is durable only
+/// after a sync through `Durable`. If the system is short of descriptors or memory, calls block and
+/// retry instead of failing.
 #[derive(Clone, Debug)]
 pub struct FileStore {
     shared: Arc<Shared>,
@@ -62,7 +67,7 @@ struct Shared {
     removals: Removals,
 }
 
-/// What a driver needs of a store beyond what machines may do: to make durable, off their path.
+/// A store that can sync. Machines only ask for syncs; the driver runs them in the background.
 pub trait Durable: LogStore<File = File, Slice = Slice> + Clone + Send + Sync + 'static {
     /// Waits until the file's bytes and length are on the device.
     fn sync_file(&self, file: &File) -> Result<(), StoreError>;
@@ -71,7 +76,7 @@ pub trait Durable: LogStore<File = File, Slice = Slice> + Clone + Send + Sync + 
     /// Waits until all that was written below the directory is on the device.
     fn sync_tree(&self, path: &str) -> Result<(), StoreError>;
 
-    /// The time that this handle has spent in appends, if it measures that.
+    /// Returns the time that this handle has spent in appends, or zero if it does not measure it.
     #[doc(hidden)]
     fn appending(&self) -> Duration {
         Duration::ZERO
@@ -79,14 +84,13 @@ pub trait Durable: LogStore<File = File, Slice = Slice> + Clone + Send + Sync + 
 }
 
 impl FileStore {
-    /// A store that keeps at most `open_files_max` descriptors open, and an eighth more for
-    /// removed files whose slices are on their way out.
+    /// Creates a store that keeps at most `open_files_max` descriptors open, and an eighth more for
+    /// removed files whose slices are still being sent.
     pub fn new(open_files_max: usize) -> Self {
         Self::with(OpenFiles::new(open_files_max, true))
     }
 
-    /// A store for tools that only look: its files are opened for reading alone, so that they may
-    /// be another user's.
+    /// Creates a store for tools. It opens files read-only, so they may belong to another user.
     pub fn for_reading() -> Self {
         Self::with(OpenFiles::new(OPEN_FILES_MAX_OF_TOOLS, false))
     }
@@ -105,7 +109,7 @@ impl FileStore {
         self.shared.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The one logical file at `path`.
+    /// Returns the one logical file for `path`, and registers it if it is new.
     fn logical(&self, path: String) -> File {
         let mut files = self.files();
         if let Some(file) = files.get(&path).and_then(Weak::upgrade) {
@@ -120,7 +124,7 @@ impl FileStore {
         File(file)
     }
 
-    /// Every logical file at or under `path`, with its path.
+    /// Returns every logical file at or under `path`, with its path.
     fn under(files: &BTreeMap<String, Weak<Inner>>, path: &str) -> Vec<(String, Arc<Inner>)> {
         let below = format!("{path}/");
         let within = files.range(below.clone()..).take_while(|(key, _)| key.starts_with(&below));
@@ -128,7 +132,8 @@ impl FileStore {
         all.filter_map(|(key, file)| Some((key.clone(), file.upgrade()?))).collect()
     }
 
-    /// The files at or under `path` are about to lose their names.
+    /// Keeps the slices of the files at or under `path` readable. Call it before the files are
+    /// removed or replaced.
     fn keep_for_slices(&self, path: &str) {
         let files = Self::under(&self.files(), path);
         files.iter().for_each(|(_, file)| self.shared.open.keep_for_slices(file));
@@ -144,7 +149,7 @@ impl FileStore {
         self.shared.open.waiting(operation).map_err(|error| store_error(path, verb, &error))
     }
 
-    /// The same on a file's descriptor.
+    /// Runs an operation on a file's descriptor, waiting out any shortage.
     fn perform_on<T>(
         &self,
         verb: &str,
@@ -179,7 +184,7 @@ impl FileStore {
 }
 
 impl Default for FileStore {
-    /// A cache of the logs' share of the process's descriptors.
+    /// Creates a store that may use the logs' share of the process's descriptors.
     fn default() -> Self {
         Self::new(DescriptorShares::of_process().files)
     }
@@ -296,8 +301,8 @@ impl LogStore for FileStore {
     }
 }
 
-/// A shortage is waited out up to the sync itself, which is never repeated: the pages of one that
-/// failed may be gone.
+/// Opening a file is retried in a shortage, but a sync never is: after a failed sync the dirty
+/// pages may be gone.
 impl Durable for FileStore {
     fn sync_file(&self, file: &File) -> Result<(), StoreError> {
         let open = self.shared.open.get(&file.0)?;
@@ -319,8 +324,8 @@ impl Durable for FileStore {
     }
 }
 
-/// One spelling for each path, so that the table of files finds it: no doubled and no trailing
-/// separators, no `.` steps.
+/// Normalizes a path for the table of files: no doubled or trailing separators, and no `.`
+/// components.
 fn normal(path: &str) -> String {
     let mut normal = String::with_capacity(path.len());
     if path.starts_with('/') {

@@ -14,7 +14,8 @@ use super::error::store_error;
 use super::file::{Inner, Open, Readers, State};
 use super::shortage::{self, is_shortage};
 
-/// Second chance: a file that was used since the hand last passed stays open.
+/// A cache of open descriptors with clock (second chance) eviction: a file that was used since the
+/// clock hand last passed it stays open.
 #[derive(Debug)]
 pub(super) struct OpenFiles {
     max: usize,
@@ -22,7 +23,8 @@ pub(super) struct OpenFiles {
     writes: bool,
     /// Files with an open descriptor, in the order in which the hand will pass them.
     clock: Mutex<VecDeque<Weak<Inner>>>,
-    /// Descriptors for files that have lost their name while slices of them are out.
+    /// Permits for the descriptors that keep slices of removed, replaced or truncated files
+    /// readable.
     nameless: Arc<Semaphore>,
 }
 
@@ -32,8 +34,8 @@ impl OpenFiles {
         Self { max: max.max(1), writes, clock: Mutex::default(), nameless }
     }
 
-    /// Runs an operation on files until it ends otherwise than in a shortage. To its caller a
-    /// shortage is a slow disk, so no log is left half changed and no directory fails.
+    /// Runs a file operation, and retries it while descriptors or memory are short. To the caller a
+    /// shortage looks like a slow disk, so no log is left half changed and no directory fails.
     pub(super) fn waiting<T>(&self, mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         loop {
             match self.with_room(&mut operation) {
@@ -43,7 +45,8 @@ impl OpenFiles {
         }
     }
 
-    /// Runs an operation, and in a shortage again while the cache has descriptors to close.
+    /// Runs an operation, and retries it in a shortage for as long as the cache can close
+    /// descriptors.
     fn with_room<T>(&self, mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         loop {
             match operation() {
@@ -53,14 +56,15 @@ impl OpenFiles {
         }
     }
 
-    /// The descriptor of a file, opened if need be.
+    /// Returns a file's descriptor, and opens the file if necessary.
     pub(super) fn get(&self, file: &Arc<Inner>) -> Result<Arc<Open>, StoreError> {
         // The file is not locked during a pause: a connection that sends it must be free to end.
         self.waiting(|| self.open(file, &mut file.state()))
             .map_err(|error| store_error(file.state().path.as_deref().unwrap_or_default(), "open", &error))
     }
 
-    /// The descriptor for a slice. It does not wait: a connection that ends gives one back.
+    /// Returns the descriptor from which a slice reads. It fails in a lasting shortage instead of
+    /// waiting, since the connection then closes and frees a descriptor.
     pub(super) fn get_for(&self, file: &Arc<Inner>, readers: &Arc<Readers>) -> io::Result<Arc<Open>> {
         self.with_room(|| {
             let mut state = file.state();
@@ -86,7 +90,7 @@ impl OpenFiles {
         Ok(open)
     }
 
-    /// Takes in the descriptor of a file just created.
+    /// Adds the descriptor of a newly created file to the cache.
     pub(super) fn adopt(&self, file: &Arc<Inner>, opened: fs::File) {
         let mut state = file.state();
         // A file removed from outside and created anew: whatever was known of the old inode is
@@ -96,15 +100,16 @@ impl OpenFiles {
         self.entered(file);
     }
 
-    /// Before a file loses its name: the slices that are out get a descriptor of their own.
+    /// Gives a file's live slices their own descriptor. Call it before the file is removed or
+    /// replaced.
     pub(super) fn keep_for_slices(&self, file: &Arc<Inner>) {
         if file.state().has_slices_out() {
             self.redirect_slices(file, || self.get(file).ok());
         }
     }
 
-    /// Gives the slices that are out another descriptor. Beyond the bound they get none, and their
-    /// clients have to connect and fetch again.
+    /// Gives a file's live slices another descriptor, and returns their shared state. If no permit
+    /// is left they get none, and their clients have to reconnect and fetch again.
     fn redirect_slices(&self, file: &Inner, open: impl FnOnce() -> Option<Arc<Open>>) -> Arc<Readers> {
         let permit = Arc::clone(&self.nameless).try_acquire_owned().ok();
         let kept = permit.and_then(|permit| Some((open()?, permit)));
@@ -116,7 +121,7 @@ impl OpenFiles {
         readers
     }
 
-    /// Cuts a file to `len` bytes. If slices that are out reach further, they get a copy.
+    /// Truncates a file to `len` bytes. If live slices reach beyond that, they get a copy.
     pub(super) fn truncate(&self, file: &Arc<Inner>, len: u64) -> Result<(), StoreError> {
         let open = self.get(file)?;
         let path = file.state().path.clone().ok_or(StoreError::NotFound)?;
@@ -141,7 +146,7 @@ impl OpenFiles {
         shrink_to(&mut clock, self.max);
     }
 
-    /// False if there was nothing to close.
+    /// Closes half of the cached descriptors. Returns `false` if it could close none.
     fn close_half(&self) -> bool {
         let mut clock = self.clock();
         let before = clock.len();
@@ -166,8 +171,8 @@ fn shrink_to(clock: &mut VecDeque<Weak<Inner>>, target: usize) {
     }
 }
 
-/// A sparse file with these bytes of the file at `path`, at the same positions. The name that it
-/// has for a moment is one that Kafka and we remove when a log is opened.
+/// Copies a byte range of the file at `path` to the same positions of an unlinked sparse file. Both
+/// Kafka and Ottla remove a file with its temporary name when they open a log.
 fn nameless_copy(path: &str, bytes: &Range<u64>) -> io::Result<Open> {
     let temporary = format!("{path}.truncated.deleted");
     let mut copy = fs::File::options().read(true).write(true).create(true).truncate(true).open(&temporary)?;

@@ -10,12 +10,12 @@ use ottla_log::store::LogStore as _;
 
 use super::FileStore;
 
-/// The queue of the thread, which starts with the first removal and ends with the store.
+/// The queue of the removal thread, which starts with the first removal and exits with the store.
 #[derive(Debug, Default)]
 pub(super) struct Removals(OnceLock<Sender<String>>);
 
 impl FileStore {
-    /// False if the system has refused the thread.
+    /// Queues `path` for removal in the background. Returns `false` if the thread could not start.
     pub(super) fn queue_removal(&self, path: &str) -> bool {
         let start = || {
             let ((queue, paths), shared) = (channel::<String>(), Arc::downgrade(&self.shared));

@@ -14,15 +14,15 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// The interval between two warnings of a shortage.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Shares of the process's limit of open files. What they leave is for listeners, links to other
+/// The shares of the process's limit of open files. The remainder is for listeners, links to other
 /// nodes, syncs, and removed files that are still being sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DescriptorShares {
-    /// For the files of logs.
+    /// The descriptors for log files.
     pub files: usize,
-    /// For the connections of Kafka's and ZooKeeper's listeners.
+    /// The descriptors for connections to Kafka's and ZooKeeper's listeners.
     pub connections: usize,
-    /// For the connections of the page's listeners.
+    /// The descriptors for connections to the HTTP listeners.
     pub page: usize,
 }
 
@@ -39,14 +39,14 @@ impl DescriptorShares {
     }
 }
 
-/// Whether an error says nothing about the disk, and the same call may succeed later.
+/// Tells whether an error is transient and not the disk's fault, so that a retry may succeed.
 pub(super) fn is_shortage(error: &io::Error) -> bool {
     const PASSING: [Errno; 6] =
         [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::NOBUFS, Errno::AGAIN, Errno::INTR];
     Errno::from_io_error(error).is_some_and(|errno| PASSING.contains(&errno))
 }
 
-/// Lets a moment pass, and tells the operator now and then.
+/// Sleeps before a retry, and logs a warning at most once per `WARNING_INTERVAL`.
 pub(super) fn pause(cause: &io::Error) {
     static WARNED: Mutex<Option<Instant>> = Mutex::new(None);
     let mut warned = WARNED.lock().unwrap_or_else(PoisonError::into_inner);

@@ -11,9 +11,9 @@ use super::Shared;
 use super::file::{File, Open, Readers};
 use crate::system;
 
-/// (file, range). It takes a descriptor from the store's cache only while it is read, so answers
-/// that wait for their clients hold none. The store keeps the bytes readable if the file is
-/// truncated, replaced or removed.
+/// A byte range of a file. It takes a descriptor from the store's cache only while it is read, so
+/// queued responses hold none. The store keeps the bytes readable if the file is truncated,
+/// replaced or removed.
 #[derive(Clone)]
 pub struct Slice {
     store: Arc<Shared>,
@@ -34,24 +34,24 @@ impl Slice {
         self.store.open.get_for(&self.file.0, &self.readers)
     }
 
-    /// One `sendfile` of at most `bytes_max` bytes from its beginning. Returns how many were sent.
+    /// Sends at most `bytes_max` bytes from the slice's start with one `sendfile`. Returns how many
+    /// were sent.
     pub(crate) fn send_to(&self, socket: impl AsFd, bytes_max: u64) -> io::Result<usize> {
         let count = usize::try_from(self.len().min(bytes_max)).unwrap_or(0);
         let _reading = self.readers.reading();
         system::send_file(socket.as_fd(), self.open()?.file().as_fd(), self.range.start, count)
     }
 
-    /// Where in the file it begins, and where it ends.
+    /// Returns the slice's byte range in its file.
     pub fn range(&self) -> Range<u64> {
         self.range.clone()
     }
 
-    /// Bytes.
+    /// Returns the length in bytes.
     pub fn len(&self) -> u64 {
         self.range.end - self.range.start
     }
 
-    /// Whether it holds no byte.
     pub fn is_empty(&self) -> bool {
         self.range.is_empty()
     }
@@ -61,14 +61,14 @@ impl Slice {
         self.range.start = self.range.end.min(self.range.start.saturating_add(bytes));
     }
 
-    /// Whether its first byte is in the page cache; `true` when the file system cannot tell.
+    /// Tells whether the first byte is in the page cache. Returns `true` if that is unknown.
     pub fn is_resident(&self) -> bool {
         // An error shows again where the slice is read.
         self.is_empty()
             || self.open().map_or(true, |open| system::is_cached(open.file().as_fd(), self.range.start))
     }
 
-    /// Reads its bytes into the page cache and forgets them: for a thread that may wait for a disk.
+    /// Loads the slice into the page cache. Call it on a thread that may block on a disk.
     pub fn warm(&self) -> io::Result<()> {
         let mut scratch = [0; 64 * 1024];
         let mut at = self.range.start;
@@ -82,7 +82,7 @@ impl Slice {
         Ok(())
     }
 
-    /// Its bytes.
+    /// Reads the whole slice into memory.
     pub fn read(&self) -> io::Result<Bytes> {
         let len = usize::try_from(self.len()).map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))?;
         let mut bytes = BytesMut::zeroed(len);

@@ -1,4 +1,4 @@
-//! Making all that is below a directory durable at once.
+//! Syncs a whole directory tree at once.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use super::open_files::OpenFiles;
 use crate::system;
 
-/// Waits until the device has all of it: the file system is asked, and those of directories in it
-/// that are mounted from elsewhere or linked to. A file system holds more than this tree, so that
-/// one pays for many files what others have left to write.
+/// Makes everything below `path` durable. Where possible it syncs the whole file system, and those
+/// of subdirectories that are mounts or links. That takes one call for many files, but also waits
+/// for other programs' unwritten data.
 pub(super) fn sync(files: &OpenFiles, path: &Path) -> io::Result<()> {
     let Some(sync_file_system) = system::file_system_sync() else { return sync_each(files, path) };
     let mut file_systems = BTreeMap::from([(files.waiting(|| fs::metadata(path))?.dev(), path.to_owned())]);
@@ -23,7 +23,7 @@ pub(super) fn sync(files: &OpenFiles, path: &Path) -> io::Result<()> {
     file_systems.values().try_for_each(|path| sync_file_system(&files.waiting(|| File::open(path))?))
 }
 
-/// File by file, and then the directories that name them.
+/// Syncs a tree file by file, and each directory after its contents.
 fn sync_each(files: &OpenFiles, path: &Path) -> io::Result<()> {
     for (path, metadata) in files.waiting(|| entries(path))? {
         let synced = match metadata.is_dir() {
@@ -36,7 +36,7 @@ fn sync_each(files: &OpenFiles, path: &Path) -> io::Result<()> {
     files.waiting(|| File::open(path))?.sync_all()
 }
 
-/// Leaves out dangling links, and entries that were removed meanwhile.
+/// Lists a directory, without dangling links and entries that were removed meanwhile.
 pub(super) fn entries(path: &Path) -> io::Result<Vec<(PathBuf, fs::Metadata)>> {
     let mut entries = Vec::new();
     for entry in fs::read_dir(path)? {

@@ -1,9 +1,9 @@
 //! Keeps the disk out of the way of appends.
 //!
-//! Left alone, the system gathers gigabytes and writes them at once. It allocates their blocks
-//! meanwhile, behind all that IO, and an append to the same file waits for it. So a thread has a
-//! growing file written step by step. That promises nothing: a failure is left for the next sync.
-//! The same thread frees removed segments.
+//! Left alone, the kernel gathers gigabytes of dirty pages and writes them at once. It allocates
+//! their blocks behind all that IO, and an append to the same file waits for it. So a thread starts
+//! the writeback of a growing file step by step. That guarantees no durability: a failure shows at
+//! the next sync. The same thread frees removed segments.
 
 use std::fs;
 use std::ops::Range;
@@ -18,12 +18,13 @@ use crate::system;
 
 /// A file is written whenever its length passes a multiple of this.
 const STEP_BYTES: u64 = 1 << 20;
-/// A shorter file is freed sooner than the thread is woken.
+/// The size from which a removed file is freed in the background. A shorter one is freed faster
+/// than the thread wakes.
 const LONG_FILE_BYTES: u64 = 1 << 20;
-/// Jobs that wait for the thread. Some hold a descriptor.
+/// The most jobs that may wait for the thread. Some hold a descriptor.
 const JOBS_MAX: usize = 32;
 
-/// The way to the thread, which starts with the first job and ends with the store.
+/// The queue of the writeback thread, which starts with the first job and exits with the store.
 #[derive(Debug, Default)]
 pub(super) struct Writeback(OnceLock<SyncSender<Job>>);
 
@@ -34,7 +35,8 @@ enum Job {
 }
 
 impl Writeback {
-    /// Writes whole steps only: a page that is being written may hold up an append to it.
+    /// Queues the writeback of the steps that an append has completed. A partial step is left out,
+    /// since a page under writeback may block an append to it.
     pub(super) fn appended(&self, open: &Arc<Open>, bytes: Range<u64>) {
         let [start, end] = [bytes.start, bytes.end].map(|position| position - position % STEP_BYTES);
         if start < end {
@@ -42,7 +44,8 @@ impl Writeback {
         }
     }
 
-    /// Runs `remove`, which then only takes the name of a long file away.
+    /// Runs `remove` while a large file is held open, so that it only unlinks the file and the
+    /// thread frees the blocks.
     pub(super) fn removing<T>(&self, path: &str, remove: impl FnOnce() -> T) -> T {
         let is_long = fs::symlink_metadata(path).is_ok_and(|it| it.is_file() && it.len() >= LONG_FILE_BYTES);
         let kept = is_long.then(|| fs::File::open(path).ok()).flatten().filter(has_room);
@@ -53,8 +56,8 @@ impl Writeback {
         removed
     }
 
-    /// Never waits. If the thread is behind or missing, the system writes in its own time, and a
-    /// descriptor is closed here.
+    /// Queues a job without blocking. If the thread is behind or missing, the job is dropped: the
+    /// kernel writes in its own time, and a descriptor is closed here.
     fn add(&self, job: Job) {
         let start = || {
             let (jobs, received) = sync_channel(JOBS_MAX);
