@@ -47,12 +47,12 @@ pub const LAG_TABLE: Table =
 /// The default of `socket.request.max.bytes`.
 const REQUEST_BYTES_MAX: usize = 100 << 20;
 
-/// The keys of its file, beside those of its client.
+/// Returns the keys of the console's file, apart from those of its Kafka client.
 pub fn keys() -> impl Iterator<Item = &'static str> {
     Server::KEYS.iter().chain(lag::Settings::KEYS).copied().chain(Parts::keys())
 }
 
-/// Serves until Ctrl-C. The error is a sentence.
+/// Serves until Ctrl-C. The error is a message for the user.
 pub fn run(keys: Keys, connection: Connection) -> Result<(), String> {
     process::run(&mut Builder::new_multi_thread(), async {
         let (cluster, settings) = (Cluster::new(&keys)?, lag::Settings::read(&keys)?);
@@ -80,7 +80,7 @@ pub fn run(keys: Keys, connection: Connection) -> Result<(), String> {
     })
 }
 
-/// The playground is left out: it would take this server for a node.
+/// Serves the console's files. The playground is left out: it would take this server for a node.
 async fn file(request: Request) -> Response<Body> {
     match request.uri().path().split('/').nth(1) {
         Some("console") => page::serve(request).await,

@@ -43,33 +43,34 @@ use crate::security::Security;
 use crate::security::visitors::Pass;
 use ottla_link::link::Dialer;
 
-/// Watchers have nothing to say.
+/// The size limit of a message from a client of `/events`, which has nothing to send.
 const WATCHER_BYTES_MAX: usize = 1024;
-/// A WebSocket keeps its read buffer while it is idle, and the library's is 128 KiB.
+/// The size of a WebSocket's read buffer. It is kept while the socket is idle, and the library's
+/// default is 128 KiB.
 const READ_BYTES: usize = 8 << 10;
 
-/// What the handlers answer from.
+/// The state that a node's HTTP handlers share.
 #[derive(Clone)]
 pub struct Web {
     /// The node that WebSockets lead to.
     pub service: Arc<dyn Service>,
-    /// The same node, for `/events`.
+    /// The source of `/events`.
     pub watched: Arc<dyn Watched>,
-    /// The same node, for `/metrics`.
+    /// The source of `/metrics` and `/ready`.
     pub metered: Arc<dyn Metered>,
-    /// Its number: `/kafka/{node}`.
+    /// This node's id, as in `/kafka/{node}`.
     pub node_id: i32,
     /// Name of the Kafka listener whose addresses WebSocket clients are told.
     pub listener: Arc<str>,
-    /// Where ZooKeeper's clients are listened to.
+    /// The addresses that ZooKeeper's plain port is bound to.
     pub zookeeper: Arc<[IpAddr]>,
     /// `socket.request.max.bytes`
     pub request_bytes_max: usize,
     /// Names by which this server may be called, besides loopback and addresses.
     pub own_names: Arc<[String]>,
-    /// For wakes.
+    /// The dispatcher that wakes the tasks of WebSockets.
     pub dispatcher: Dispatcher,
-    /// For long answers.
+    /// The memory budget for long requests and responses.
     pub memory: Arc<Memory>,
 }
 
@@ -131,7 +132,7 @@ fn router(web: Web, console: Option<Arc<Console>>) -> Router {
         .layer(middleware::from_fn_with_state(web.clone(), login::check))
         .route("/ready", get(ready))
         .layer(middleware::from_fn_with_state(web.clone(), check_host))
-        // Probes come by whatever name.
+        // Health probes may use any host name.
         .route("/health", get(async || "ok\n"))
         .layer(middleware::map_response(hosts::protect))
         .with_state(web)
@@ -221,6 +222,7 @@ async fn events(
         .into_response()
 }
 
+/// Tells whether a request comes from a page of an origin that may not open a WebSocket.
 fn is_foreign(web: &Web, pass: Option<&Pass>, headers: &HeaderMap) -> bool {
     !hosts::allows_origin(headers, &web.own_names)
         || pass.is_some_and(Pass::is_required) && !hosts::is_same_origin(headers)
@@ -236,7 +238,7 @@ async fn check_host(State(web): State<Web>, request: Request, next: Next) -> Res
     next.run(request).await
 }
 
-/// Whether a client at `host` could connect to one of the `bound` addresses.
+/// Tells whether a client at `host` could connect to one of the `bound` addresses.
 fn reaches(host: IpAddr, headers: &HeaderMap, bound: &[IpAddr]) -> bool {
     let is_here = hosts::is_on_this_machine(host, headers);
     bound.iter().any(|address| is_here || !address.is_loopback())

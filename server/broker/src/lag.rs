@@ -27,12 +27,11 @@ pub(crate) const CLUSTER: &str = "local";
 /// Requests wait for the first report until this long after the start.
 const FIRST_REPORT_WAIT: Duration = Duration::from_secs(5);
 
-/// The lag of one cluster's groups. It is watched from the first question on; with a webhook, from
-/// the start.
+/// The lag monitor of one cluster. It starts at the first request, or at once with a webhook.
 #[derive(Debug)]
 pub(crate) struct Lag {
     node: Option<i32>,
-    /// The monitor's thread takes it.
+    /// The state for the monitor's thread, until that starts.
     unstarted: Mutex<Option<Start>>,
     seen: watch::Receiver<Seen>,
     is_stopped: Arc<AtomicBool>,
@@ -47,15 +46,15 @@ struct Start {
 
 #[derive(Debug)]
 struct Seen {
-    /// The error says why there is none.
+    /// The last report, or the reason why there is none.
     report: Result<Arc<Report>, String>,
     brokers: SmallMap<i32, Target>,
     started: Option<tokio::time::Instant>,
 }
 
 impl Lag {
-    /// For the broker `node`, or for a program beside the cluster. The error of `connection` says
-    /// why no lag is watched.
+    /// Creates the monitor of the broker `node`, or with `None` that of a separate program. An
+    /// error in `connection` says why no lag is monitored.
     pub(crate) fn new(
         settings: Settings,
         node: Option<i32>,
@@ -81,18 +80,18 @@ impl Lag {
         self.node
     }
 
-    /// The last report. The error is a sentence.
+    /// Returns the last report, and waits briefly for the first. The error says why there is none.
     pub(crate) async fn report(&self) -> Result<Arc<Report>, String> {
         self.wait_for(|seen| seen.report.is_ok()).await;
         self.last_report()
     }
 
-    /// The same without waiting for the first.
+    /// Returns the last report without waiting. The error says why there is none.
     pub(crate) fn last_report(&self) -> Result<Arc<Report>, String> {
         self.seen.borrow().report.clone()
     }
 
-    /// The brokers that the cluster has last named, by id.
+    /// Returns the brokers in the cluster's latest metadata, by id.
     pub(crate) async fn brokers(&self) -> SmallMap<i32, Target> {
         self.wait_for(|seen| !seen.brokers.is_empty()).await;
         self.seen.borrow().brokers.clone()
@@ -112,7 +111,8 @@ impl Lag {
         }
     }
 
-    /// A node that stops would see its own partitions go, and raise alarms.
+    /// Stops the monitor. On a stopping node it would see the partitions go, and raise false
+    /// alarms.
     pub(crate) fn stop(&self) {
         self.is_stopped.store(true, Ordering::Relaxed);
     }
@@ -151,8 +151,8 @@ impl Start {
     }
 }
 
-/// Drives a monitor on this thread until `look` has a result. After each tick, `look` gets the
-/// report of a round that has ended, and a sentence while the cluster cannot be reached.
+/// Drives a monitor on this thread until `look` returns a result. After each tick, `look` gets the
+/// report of a finished round, if any, and an error message while the cluster is unreachable.
 pub fn watch<T>(
     connection: Connection,
     rules: Rules,

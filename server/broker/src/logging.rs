@@ -1,4 +1,4 @@
-//! The log, to standard error: who says what (`broker::loggers`), at levels that can be changed
+//! Logging to standard error, with the loggers of `broker::loggers`, whose levels can be changed
 //! while the node runs.
 
 use std::io::IsTerminal as _;
@@ -25,7 +25,7 @@ struct Log {
 static LOG: OnceLock<Log> = OnceLock::new();
 static WANTS_TRACES: AtomicBool = AtomicBool::new(false);
 
-/// Starts logging at `level`, or as `RUST_LOG` says, or what an operator wants to know.
+/// Starts logging at `level`, or else as `RUST_LOG` says, or else at the default levels.
 pub fn start(level: Option<&str>) -> Result<(), String> {
     let directives = level.map(str::to_owned).or_else(|| std::env::var("RUST_LOG").ok()).unwrap_or_default();
     let levels = Levels::parse(&directives).map_err(|error| format!("--log {directives}: {error}"))?;
@@ -39,7 +39,7 @@ pub fn start(level: Option<&str>) -> Result<(), String> {
     LOG.set(log).map_err(|_| "the log was started already".to_owned())
 }
 
-/// The levels in force.
+/// Returns the current log levels.
 pub fn levels() -> Levels {
     let levels = |log: &Log| log.levels.lock().unwrap_or_else(PoisonError::into_inner).clone();
     LOG.get().map(levels).unwrap_or_default()
@@ -55,12 +55,12 @@ pub fn set_levels(changes: &[LevelChange]) {
     }
 }
 
-/// Whether the log's level asks for the machines' traces.
+/// Tells whether the log levels ask for the machines' traces.
 pub fn wants_traces() -> bool {
     WANTS_TRACES.load(Ordering::Relaxed)
 }
 
-/// What the log lets through at these levels; machines trace if any of them wants that.
+/// Builds the filter for these levels, and turns the machines' traces on if any is debug or finer.
 fn targets(levels: &Levels) -> Targets {
     WANTS_TRACES.store(levels.all().iter().any(|(_, level)| *level >= Level::Debug), Ordering::Relaxed);
     let mut targets = Targets::new();
@@ -80,8 +80,8 @@ fn targets(levels: &Levels) -> Targets {
     targets
 }
 
-/// Logs what happened: what went wrong with storage, or was mended after an unclean stop, and the
-/// rest only at a finer level.
+/// Logs a trace event. Faults and recoveries are warnings or errors; routine events are logged at
+/// debug or trace level.
 pub fn happened(event: &TraceEvent) {
     match event {
         TraceEvent::StorageFailed { path, reason } => {
@@ -139,8 +139,8 @@ pub fn happened(event: &TraceEvent) {
     }
 }
 
-/// Logs a failed login or a denied request. Outsiders cause these, so beyond twenty a second they
-/// are of the level debug, and their text cannot begin a line.
+/// Logs a failed login or a denied request. Outsiders can cause these, so beyond twenty a second
+/// they are logged at debug level, and control characters are replaced.
 pub(crate) fn refused(sentence: &str) {
     const LINES_MAX: u32 = 20;
     static SAID: Mutex<(i64, u32)> = Mutex::new((0, 0));
@@ -153,7 +153,7 @@ pub(crate) fn refused(sentence: &str) {
     }
 }
 
-/// Names a client that Apache Kafka 4 would not serve.
+/// Warns of a client that Apache Kafka 4 would not serve.
 pub fn old_client(client: &OldClient) {
     let OldClient { client_id, software: (name, release), address, api, version } = client;
     let client_id = client_id.escape_debug();
@@ -171,8 +171,8 @@ pub fn answered(connection: u64, request: &Answered) {
     tracing::debug!(target: "kafka.request.logger", connection, api, version, request_bytes, took_us, "answered");
 }
 
-/// A panic is a broken invariant of ours: it is logged and ends the process, whatever thread it
-/// happened on, before anything claims that the stop was clean.
+/// Makes a panic on any thread log itself and exit the process. A panic is a broken invariant, so
+/// nothing may mark the shutdown as clean afterwards.
 pub fn end_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let backtrace = std::backtrace::Backtrace::force_capture();

@@ -39,24 +39,24 @@ use ottla_link::compressors::compressors;
 
 /// How long clients may take to see that a stopping node has closed their connections.
 const PARTING: Duration = Duration::from_secs(1);
-/// How long flushing may take; a service manager kills at some point, too.
+/// The time limit of each step of a shutdown: moving leaderships, and flushing.
 const STOP_MAX: Duration = Duration::from_secs(60);
-/// Threads that stay for others when every shard, the controller and the log directories wait for a
-/// disk.
+/// The worker threads that remain when every shard, the controller and the log directories wait for
+/// a disk.
 const SPARE_WORKERS: usize = 2;
 
-/// Not generic, so that a node's tasks are compiled in this crate: `cargo xtask dist --pgo` trains
-/// them in another program than `ottla`.
+/// The callback that runs once clients can connect. It is not generic, so that a node's tasks are
+/// compiled in this crate: `cargo xtask dist --pgo` trains them in another program than `ottla`.
 type Start<'a> = Box<dyn FnOnce(&BrokerConfig, &Parts) -> Box<dyn Any> + 'a>;
 
-/// Runs a node until it is told to stop. The error is a sentence.
+/// Runs a node until it is told to stop. The error is a message for the user.
 pub fn run(config: BrokerConfig, started: Instant) -> Result<(), String> {
     run_with(config, started, Box::new(|_, _| Box::new(())))
 }
 
-/// The same, and calls `start` once clients can connect, with the ports that were bound and the
-/// console's parts. Its result is dropped before the node stops, so the clients that it has started
-/// can end cleanly.
+/// Runs a node, and calls `start` with the bound ports and the console's parts once clients can
+/// connect. The result of `start` is dropped before the node stops, so the clients that it has
+/// started can exit cleanly.
 #[doc(hidden)]
 pub fn run_with(config: BrokerConfig, started: Instant, start: Start<'_>) -> Result<(), String> {
     system::keep_few_heaps();
@@ -73,11 +73,12 @@ pub fn run_with(config: BrokerConfig, started: Instant, start: Start<'_>) -> Res
         .map_err(|error| format!("no threads: {error}"))?;
     runtime.spawn(async { ottla_link::panics::failpoint("process", "node") });
     let lived = runtime.block_on(live(config, started, start));
-    // What still runs waits for clients that are gone.
+    // The remaining tasks only wait for clients that are gone.
     runtime.shutdown_background();
     lived
 }
 
+/// Binds the listeners, opens the node, serves until a signal or its removal, and shuts down.
 async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> Result<(), String> {
     let of_console = console::Settings::read(&config)?;
     config.software_version = Some(crate::version());
@@ -133,7 +134,7 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
             tokio::spawn(listener.serve(service, limits.clone(), dispatcher.clone(), stops))
         };
     let mut signals = Signals::listen()?;
-    // Until the end: while this node hands over, others need to reach it.
+    // Controller listeners stay open to the end: other nodes need this one while it hands over.
     let of_controllers = limits.apart(&config);
     let mut network =
         Network::new(Arc::clone(&driver), dispatcher.clone(), limits.clone(), of_controllers.clone());
@@ -165,7 +166,7 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
             }
         }
     }
-    // Clients meet the settings that the cluster has for this broker, not those of its file.
+    // Clients get the cluster's settings for this broker, not those of its file.
     tokio::task::block_in_place(|| security.reload());
     joining::say_what_is_not_heeded(&config, &driver.published().image);
     joining::warn_of_unlisted_controllers(&config, &driver.published().image);
@@ -223,7 +224,7 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
     stop(&driver, &dispatcher).await
 }
 
-/// A second signal skips the clean shutdown.
+/// Makes the next signal exit the process at once, without a clean shutdown.
 fn end_at_once_on_the_next(mut signals: Signals) {
     tokio::spawn(async move {
         let signal = signals.next().await;
@@ -232,7 +233,7 @@ fn end_at_once_on_the_next(mut signals: Signals) {
     });
 }
 
-/// Brings everything to the disk, and notes there that the stop was clean.
+/// Flushes everything to disk, and marks the shutdown as clean.
 async fn stop(driver: &Driver<FileStore>, dispatcher: &Dispatcher) -> Result<(), String> {
     if tokio::time::timeout(STOP_MAX, driver.stop()).await.is_err() {
         return Err(format!(
@@ -264,13 +265,12 @@ fn open(
     )
 }
 
-/// A seed from the system.
+/// Returns a random seed from the operating system.
 pub fn seed() -> Result<u64, String> {
     ottla_link::process::seed().map_err(|error| format!("no randomness: {error}"))
 }
 
-/// Fills in what only the shell knows of the addresses that clients are told: ports that the system
-/// chose, and this machine's name.
+/// Completes the advertised listeners with the ports that the system chose and this machine's name.
 fn advertise(config: &mut BrokerConfig, bound: &[KafkaListener]) {
     for advertised in &mut config.advertised_listeners {
         let address =
@@ -296,8 +296,8 @@ pub fn localize(config: &mut BrokerConfig) {
     }
 }
 
-/// This machine as `controller.quorum.bootstrap.servers` names it, or else by its own name, as in
-/// Kafka. Nothing where all controllers are on loopback, or where static voters name them.
+/// Returns this machine's host as `controller.quorum.bootstrap.servers` names it, or else its own
+/// name, as in Kafka. Returns `None` if all controllers are on loopback, or the voters are static.
 fn host_among_controllers(config: &BrokerConfig) -> Option<String> {
     let mut servers = bootstrap_servers(config);
     servers.retain(|(host, _)| !is_loopback(host));
@@ -334,7 +334,7 @@ async fn bind_http(config: &BrokerConfig) -> Result<Vec<(TcpListener, bool)>, St
     Ok(bound)
 }
 
-/// All that is bound; the page's listeners come with whether they have TLS.
+/// Lists all bound ports. Each `http` listener comes with whether it has TLS.
 fn ports(kafka: &[KafkaListener], zookeeper: &[KafkaListener], http: &[(TcpListener, bool)]) -> Vec<Port> {
     let kafka = kafka.iter().map(|it| (it.name(), it.address(), it.has_tls()));
     let zookeeper = zookeeper.iter().map(|it| (zookeeper::key(it.has_tls()), it.address(), it.has_tls()));

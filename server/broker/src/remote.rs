@@ -20,14 +20,15 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use self::layout::Layout;
 use crate::store::Slice;
 
-/// S3 takes no part below 5 MiB but the last.
+/// The size of each part of an upload. S3 requires 5 MiB for every part but the last.
 const PART_BYTES: u64 = 8 << 20;
 const THREADS_MAX: usize = 96;
-/// A file system that hangs has no deadline of its own.
+/// The timeout of a read, since a hanging file system has none of its own.
 const LOAD_MAX: Duration = Duration::from_secs(60);
-/// A store that is silent for longer does not delay the start.
+/// How long startup waits for the store to respond to its check.
 const CHECK_MAX: Duration = Duration::from_secs(3);
-/// A fresh buffer costs more in page faults than the read that fills it.
+/// The most buffers kept for reuse. A fresh one costs more in page faults than the read that fills
+/// it.
 const SPARE_BUFFERS_MAX: usize = 4;
 const SPARE_BYTES: Range<usize> = (512 << 10)..(9 << 20);
 
@@ -39,13 +40,13 @@ static SPARE_BUFFERS: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
 /// The content of an object, in order.
 pub type Parts<'a> = &'a mut dyn Iterator<Item = Result<Bytes, StoreFailure>>;
 
-/// Objects by their keys. Each call blocks.
+/// An object store, such as a bucket or a directory. Each call blocks.
 pub trait Objects: Send + Sync {
-    /// For people.
+    /// Returns an object's name for messages.
     fn name(&self, key: &str) -> String;
-    /// Refuses a wrong place or login. No object has the key.
+    /// Checks that the store's location and credentials work. `key` must name no object.
     fn check(&self, key: &str) -> Result<(), StoreFailure>;
-    /// The object is durable afterwards.
+    /// Writes an object, which is durable when the call returns.
     fn put(&self, key: &str, parts: Parts<'_>) -> Result<(), StoreFailure>;
     fn get(&self, key: &str, range: Option<Range<u64>>, into: &mut Vec<u8>) -> Result<(), StoreFailure>;
     fn delete(&self, key: &str) -> Result<(), StoreFailure>;
@@ -64,14 +65,14 @@ struct Segments {
     verifications: Quota,
 }
 
-/// The time until which the bytes so far take at their rate.
+/// A byte rate limiter. It holds the time at which the bytes counted so far are paid off.
 struct Quota(Mutex<Instant>);
 
-/// It becomes a spare when the last response with its bytes has left.
+/// A pooled buffer, which is kept for reuse when the last response with its bytes has been sent.
 struct Buffer(Vec<u8>);
 
 impl RemoteStore {
-    /// `None` without tiered storage. The error is a sentence that names the key.
+    /// Opens the store, or returns `None` without tiered storage. The error message names the key.
     pub(crate) fn open(config: &BrokerConfig) -> Result<Option<Self>, String> {
         if !config.remote_log_storage_system_enable || !config.process_roles.broker {
             return Ok(None);
@@ -100,7 +101,8 @@ impl RemoteStore {
         Ok(Some(store))
     }
 
-    /// Calls `respond` once, on a thread of the store.
+    /// Runs a request in the background, and calls `respond` once, on a thread of the store. `rate`
+    /// is in bytes per second.
     pub(crate) fn submit(
         &self,
         request: StoreRequest<Slice>,
@@ -240,6 +242,7 @@ fn read_part(records: &Slice, positions: Range<u64>) -> std::io::Result<Bytes> {
 }
 
 impl Quota {
+    /// Counts `bytes`, and returns how long to wait before transferring them.
     fn pause(&self, bytes: u64, bytes_per_second: i64) -> Duration {
         let (now, mut busy_until) = (Instant::now(), self.0.lock().unwrap_or_else(PoisonError::into_inner));
         // The cap lets a rate that was set too low be raised again.

@@ -26,7 +26,7 @@ struct Answer<'a> {
     request: Value,
 }
 
-/// The one member that differs between the answers.
+/// The one JSON member that differs between the responses.
 #[derive(Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Content {
@@ -82,7 +82,7 @@ async fn respond(
     json(status, &Answer { error: found.is_err(), message, content: found.ok().map(|(_, it)| it), request })
 }
 
-/// With Burrow's messages.
+/// Returns Burrow's message and the content for a path below `/v3/kafka`.
 async fn find(console: &Console, rights: &Rights, path: &[&str]) -> Result<(&'static str, Content), Error> {
     let report = async |cluster: &str, only_group| match cluster {
         CLUSTER => console.report(rights, only_group).await,
@@ -153,7 +153,7 @@ impl ConsumerStatus {
     }
 }
 
-/// Burrow lists every partition of a group's topics, and gives one without a commit the lag 0.
+/// Lists every partition of a group's topics as Burrow does, with lag 0 for one without a commit.
 fn all_partitions(report: &Report, group: &GroupStatus) -> Vec<PartitionStatus> {
     let known: BTreeMap<_, _> = group.partitions.iter().map(|it| ((&it.topic, it.partition), it)).collect();
     let mut all = Vec::new();
@@ -170,7 +170,7 @@ fn all_partitions(report: &Report, group: &GroupStatus) -> Vec<PartitionStatus> 
     all
 }
 
-/// By topic. The slots of a window that are not filled yet come first, as null.
+/// Returns the partitions' commit windows by topic. Unfilled slots come first, as null.
 fn windows(partitions: &[PartitionStatus]) -> Value {
     let mut topics: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
     for it in partitions {

@@ -20,7 +20,7 @@ use super::rights::Rights;
 use super::{burrow, demo};
 use crate::lag::Lag;
 
-/// Tells an error of this server from a part's own answer.
+/// The header that distinguishes this server's errors from a part's own responses.
 const ERROR_HEADER: &str = "ottla-error";
 
 /// The state of the console's API and of Burrow's, in a node or beside a cluster.
@@ -28,12 +28,12 @@ const ERROR_HEADER: &str = "ottla-error";
 pub(crate) struct Console {
     pub(crate) lag: Arc<Lag>,
     pub(crate) parts: Parts,
-    /// For the `--bootstrap-server` of the commands that the console shows.
+    /// The value of `--bootstrap-server` in the commands that the console shows.
     pub(crate) bootstrap: String,
     pub(crate) has_logins: bool,
 }
 
-/// A refusal, with a code for the page and a sentence.
+/// An error response of the console's API: a status, a code for the page, and a message.
 #[derive(Debug)]
 pub(super) struct Error {
     pub(super) status: StatusCode,
@@ -41,7 +41,8 @@ pub(super) struct Error {
     pub(super) message: String,
 }
 
-/// The server has checked `Host` and the login before them.
+/// Returns the routes of the console's and Burrow's APIs. The caller must check `Host` and the
+/// login before them.
 pub(crate) fn routes<S>(console: Arc<Console>) -> Router<S> {
     Router::new()
         .route("/console/api/server", get(server))
@@ -115,7 +116,7 @@ async fn group(
 }
 
 impl Console {
-    /// The last report, as far as the user may see it.
+    /// Returns the last lag report, reduced to what the user may see.
     pub(super) async fn report(
         &self,
         rights: &Rights,

@@ -28,12 +28,12 @@ struct Demo {
     headers: HeaderMap,
 }
 
-/// The demo's own things that exist.
+/// The demo's connectors and query that currently exist.
 #[derive(Default)]
 struct Found {
     connectors: Vec<&'static str>,
     has_query: bool,
-    /// A stream or table of the user's that depends on them.
+    /// A user's stream or table that depends on the demo.
     dependant: Option<String>,
 }
 
@@ -68,7 +68,7 @@ pub(super) async fn respond(
 }
 
 impl Demo {
-    /// Goes on where an earlier attempt has failed.
+    /// Starts the demo, or continues where an earlier attempt has failed.
     async fn start(&self, found: &Found) -> Result<(), Error> {
         if let Some(name) = self.taken_name(found).await? {
             return Err(conflict(format!(
@@ -130,7 +130,7 @@ impl Demo {
         Ok(found)
     }
 
-    /// Something that has one of the demo's names, and is not its own.
+    /// Returns a resource that has one of the demo's names but is not the demo's, if there is one.
     async fn taken_name(&self, found: &Found) -> Result<Option<String>, Error> {
         let connectors = [SOURCE, SINK].into_iter().filter(|it| !found.connectors.contains(it));
         let mut paths = Vec::from_iter(connectors.map(|it| format!("connect/connectors/{it}")));
@@ -183,7 +183,7 @@ impl Demo {
         Ok(())
     }
 
-    /// Offsets and a sink's group would outlive their connector.
+    /// Stops a connector and deletes its offsets, since they and a sink's group would outlive it.
     async fn stop_and_reset(&self, name: &str) -> Result<(), Error> {
         let path = format!("connect/connectors/{name}");
         self.call(Method::PUT, &format!("{path}/stop"), Value::Null).await?;
@@ -209,7 +209,7 @@ impl Demo {
         .await
     }
 
-    /// Null if there is no such thing.
+    /// Sends a GET to a part. Returns null for a 404.
     async fn get(&self, path: &str) -> Result<Value, Error> {
         self.call(Method::GET, path, Value::Null).await
     }
@@ -262,7 +262,7 @@ fn conflict(message: String) -> Error {
     Error::new(StatusCode::CONFLICT, "demo_failed", message)
 }
 
-/// About five orders a second, for five hours.
+/// Returns the source connector's configuration: about five orders a second, for five hours.
 fn source() -> Value {
     let field =
         |name, kind, drawn| json!({ "name": name, "type": { "type": kind, "arg.properties": drawn } });

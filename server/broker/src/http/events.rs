@@ -13,10 +13,10 @@ use tokio::time::sleep;
 
 use crate::driver::events::{Watched, Watching};
 
-/// Events of one message.
+/// The most events in one message.
 const TOGETHER_MAX: usize = 512;
 
-/// Without events a watcher is asked this often whether it is there.
+/// The interval between pings while there are no events.
 const QUIET_MAX: Duration = Duration::from_secs(60);
 
 /// Sends the feed until either side ends it. Each message is a list of [`Feed`] behind
@@ -24,7 +24,7 @@ const QUIET_MAX: Duration = Duration::from_secs(60);
 pub async fn serve(mut socket: WebSocket, node: Arc<dyn Watched>, node_id: NodeId) {
     let (_watching, mut receiver) = Watching::begin(node.events());
     loop {
-        // What comes before the survey is told by it; what comes after follows in order.
+        // The survey covers earlier events; later ones follow in order.
         receiver = receiver.resubscribe();
         if !send(&mut socket, &[Arc::new(Feed::Begins { node: node_id })]).await {
             return;
@@ -36,7 +36,7 @@ pub async fn serve(mut socket: WebSocket, node: Arc<dyn Watched>, node_id: NodeI
     }
 }
 
-/// `false` at the end of the connection, `true` when the watcher fell behind.
+/// Forwards events. Returns `true` if the watcher fell behind, `false` if the connection ended.
 async fn follow(socket: &mut WebSocket, receiver: &mut Receiver<Arc<Feed>>) -> bool {
     loop {
         let mut news = tokio::select! {
@@ -45,7 +45,7 @@ async fn follow(socket: &mut WebSocket, receiver: &mut Receiver<Arc<Feed>>) -> b
                 Err(RecvError::Lagged(_)) => return true,
                 Err(RecvError::Closed) => return false,
             },
-            // To a watcher that is there, a node without news is not one that is gone.
+            // A ping shows the watcher that a node without events is still alive.
             () = sleep(QUIET_MAX) => match socket.send(Message::Ping(Bytes::new())).await {
                 Ok(()) => continue,
                 Err(_) => return false,

@@ -12,10 +12,10 @@ use crate::http::page::plain;
 use crate::http::visitors::Visit;
 use crate::security::visitors::{Claim, Pass};
 
-/// These show all topics and groups.
+/// The paths that show all topics and groups, and so need Describe on the cluster.
 const WATCHING: [&str; 2] = ["/metrics", "/events"];
 
-/// Lets a request on with its `Option<Pass>`, or asks for a login.
+/// Authenticates a request and passes it on with its `Option<Pass>`, or responds with 401 or 403.
 pub(super) async fn check(
     State(web): State<Web>,
     ConnectInfo(visit): ConnectInfo<Visit>,
@@ -55,7 +55,7 @@ fn claim(headers: &HeaderMap) -> Option<Claim> {
     }
 }
 
-/// Serves a WebSocket until the visitor's login ends, or `holds` no longer does.
+/// Serves a WebSocket until the client's login ends or `holds` returns `false`.
 pub(super) async fn as_long_as(
     pass: Option<Pass>,
     holds: fn(&Pass) -> bool,

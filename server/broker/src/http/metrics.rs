@@ -1,4 +1,4 @@
-//! `/metrics`: how a node stands in numbers, for Prometheus. See [`ottla_node::metrics`].
+//! `/metrics`: a node's metrics for Prometheus. See [`ottla_node::metrics`].
 
 use std::time::Duration;
 
@@ -13,15 +13,15 @@ use crate::driver::metrics::{Metered, Process};
 use crate::http::page::plain;
 use crate::lag::{CLUSTER, Lag};
 
-/// A node whose disk stalls is not waited for longer than a scrape takes.
+/// How long a scrape waits for the shards, whose disks may stall.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Answers a scrape.
+/// Responds to a scrape.
 pub async fn respond(node: &dyn Metered) -> Response<Body> {
     respond_with(node, None).await
 }
 
-/// The same with the lag of the groups that the node coordinates.
+/// Responds to a scrape, including the lag of the groups that the node coordinates.
 pub(super) async fn respond_with(node: &dyn Metered, lag: Option<&Lag>) -> Response<Body> {
     let Ok(Ok(shards)) = tokio::time::timeout(PATIENCE, node.measure()).await else {
         return plain(
@@ -42,8 +42,9 @@ pub(super) async fn respond_with(node: &dyn Metered, lag: Option<&Lag>) -> Respo
     response
 }
 
-/// Burrow's metrics, and the seconds of kafka-lag-exporter. An unknown value has no sample. Of a
-/// node come only the groups that it coordinates, so that a sum over all nodes counts each once.
+/// Renders Burrow's metrics, and kafka-lag-exporter's lag in seconds. An unknown value has no
+/// sample. With `node`, only the groups that it coordinates are included, so that a sum over all
+/// nodes counts each once.
 pub(crate) fn of_lag(report: &Report, node: Option<i32>) -> String {
     let groups = || report.groups.iter().filter(|group| node.is_none() || group.coordinator == node);
     let labels = |group: &GroupStatus, more: &[(&'static str, String)]| {

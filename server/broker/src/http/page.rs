@@ -12,29 +12,29 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCod
 use axum::response::IntoResponse as _;
 pub use ottla_http::plain;
 
-/// By their paths below the page. Empty unless the page was built before a release build of this
-/// binary. A file is read when it is first asked for, and takes no memory until then.
+/// The files built into the binary, by path. It is empty unless the page was built before a release
+/// build of this binary. A file takes no memory until it is first requested.
 static EMBEDDED: LazyLock<BTreeMap<&str, Embedded>> = LazyLock::new(|| {
     let files: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/page.rs"));
     files.iter().map(|&(path, bytes)| (path, Embedded { bytes, file: OnceLock::new() })).collect()
 });
 
-/// Where a binary without the page finds it. A folder `dist` of the working directory may be
-/// anybody's: only a debug build, which is one of this repository's, takes it unasked.
+/// The folder from which a binary without embedded files serves the page. Only a debug build
+/// defaults to `dist`, since in an arbitrary working directory that folder may be anybody's.
 static FOLDER: LazyLock<Option<PathBuf>> =
     LazyLock::new(|| folder_of(env::var_os("OTTLA_PAGE").map(PathBuf::from), cfg!(debug_assertions)));
 
-/// In the page's folder while it is being built: how far that is.
+/// The file in the page's folder that shows the progress of a running build.
 const BUILDING: &str = "building.txt";
 
 /// Tells the user of a binary without the page how to get it.
 pub const MISSING: &str = "this binary has no page: `cargo xtask install` or `cargo xtask dist` in Ottla's repository builds one that has it";
 
-/// What a path leads to, as it is or compressed.
+/// A static file's content, plain or compressed.
 #[derive(Clone)]
 struct File {
     bytes: Bytes,
-    /// Its ETag: other bytes have another one.
+    /// The ETag, a hash of the content.
     tag: HeaderValue,
 }
 
@@ -43,7 +43,7 @@ struct Embedded {
     file: OnceLock<File>,
 }
 
-/// The route of all files.
+/// Serves any static file of the playground or the console.
 pub(crate) async fn serve(request: Request) -> Response<Body> {
     match request.uri().path() {
         "/console" => to_console(&request),
@@ -51,7 +51,7 @@ pub(crate) async fn serve(request: Request) -> Response<Body> {
     }
 }
 
-/// The address is relative, so that it holds behind a proxy's prefix.
+/// Redirects to `console/`. The location is relative, so that it works behind a proxy's prefix.
 pub(crate) fn to_console(request: &Request) -> Response<Body> {
     let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
     (StatusCode::FOUND, [(header::LOCATION, format!("console/{query}"))]).into_response()
@@ -85,7 +85,7 @@ pub async fn respond(method: &Method, path: &str, headers: &HeaderMap) -> Respon
     }
 }
 
-/// The file, or that the browser has it already.
+/// Responds with the file, or with 304 if the browser has it already.
 fn answer(asked: &HeaderMap, path: &str, file: File, is_compressed: bool) -> Response<Body> {
     let is_known = listed(asked, header::IF_NONE_MATCH)
         .any(|tag| tag.trim_start_matches("W/").as_bytes() == file.tag.as_bytes());
@@ -94,7 +94,7 @@ fn answer(asked: &HeaderMap, path: &str, file: File, is_compressed: bool) -> Res
     headers.insert(header::ETAG, file.tag);
     headers.insert(header::VARY, HeaderValue::from_static("accept-encoding"));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    // Of all headers the page can read this one: it knows by it that there is a cluster to look at.
+    // The page's script can read this header, and learns from it that a cluster serves it.
     headers.insert("server-timing", HeaderValue::from_static("ottla"));
     if is_known {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
@@ -108,7 +108,7 @@ fn answer(asked: &HeaderMap, path: &str, file: File, is_compressed: bool) -> Res
     response
 }
 
-/// What a header lists, which may be there several times.
+/// Returns the comma-separated values of all headers with this name.
 fn listed(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
     let values = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split(',')).map(str::trim)
@@ -159,7 +159,7 @@ fn media_type(path: &str) -> &'static str {
     }
 }
 
-/// A page that asks again until the real one is there.
+/// Returns a page that shows the build's progress, and reloads until the real one exists.
 fn being_built(progress: &str) -> Response<Body> {
     let progress = progress.replace('&', "&amp;").replace('<', "&lt;");
     let text = format!(
@@ -178,7 +178,7 @@ fn html(status: StatusCode, text: String) -> Response<Body> {
     response
 }
 
-/// Whether there is a page to be served, now or soon.
+/// Tells whether the page is embedded, or has a folder to be served from.
 pub fn is_there() -> bool {
     !EMBEDDED.is_empty() || FOLDER.is_some()
 }

@@ -1,4 +1,7 @@
-//! The console's way to the parts: `/console/api/PART/…` is passed on to the part's own REST API.
+//! The console's proxy to the parts: `/console/api/PART/…` is forwarded to the part's own REST API.
+//!
+//! A part is reached only at the URL that a key names or that `ottla up` has started it on. It
+//! checks the client's login itself.
 //!
 //! A part is reached only at the URL that a key names or that `ottla up` has started it on. It
 //! judges the visitor's login itself.
@@ -43,19 +46,20 @@ const PARTS: [(&str, &str, &str); 4] = [
     ("sql", SQL_URL.name, "ottla ksql-server-start"),
     ("lake", LAKE_URL.name, "ottla lake"),
 ];
-/// For the head of an answer. Connect takes up to 90 s; the body of a query may never end.
+/// The timeout for the headers of a part's response. Connect takes up to 90 s; the body of a query
+/// may never end.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
-/// No cookie and no `Origin` of the visitor's goes to a part.
+/// The request headers that are forwarded to a part. Cookies and `Origin` are not.
 const PASSED_ON: [&str; 4] = ["accept", "authorization", "content-type", "ottla-notices"];
 
-/// Where the parts are.
+/// The URLs of the registry, Connect, the SQL server and the lake, for the console's proxy.
 #[derive(Debug)]
 pub struct Parts {
-    /// In the order of [`PARTS`].
+    /// Each part's endpoint, in the order of [`PARTS`].
     endpoints: [OnceLock<Endpoint>; PARTS.len()],
     /// The listeners that `ottla up` has started, in the same order.
     listeners: [OnceLock<String>; PARTS.len()],
-    /// For their certificates.
+    /// The settings with the trust store for the parts' certificates.
     keys: Keys,
     bodies: Bodies,
 }
@@ -65,7 +69,7 @@ impl Parts {
         PARTS.into_iter().map(|(_, key, _)| key)
     }
 
-    /// The error names file, line and key.
+    /// Reads the parts' URLs. The error names the file, line and key.
     pub(crate) fn read(keys: Keys) -> Result<Self, String> {
         let endpoints: [OnceLock<Endpoint>; PARTS.len()] = Default::default();
         for (key, endpoint) in Self::keys().zip(&endpoints) {
@@ -76,7 +80,7 @@ impl Parts {
         Ok(Self { endpoints, listeners: Default::default(), keys, bodies: Bodies::default() })
     }
 
-    /// Takes the listener of a part that `ottla up` starts, unless a key names another.
+    /// Registers the listener of a part that `ottla up` starts. A configured URL takes precedence.
     pub fn add_started(&self, name: &str, listener: &str) {
         let url = listener.replace("://:", "://127.0.0.1:").replace("://0.0.0.0:", "://127.0.0.1:");
         let Some(index) = PARTS.iter().position(|(own, ..)| *own == name) else { return };
@@ -86,7 +90,7 @@ impl Parts {
         _ = self.listeners[index].set(url);
     }
 
-    /// The name and the listener of each part that `ottla up` starts.
+    /// Returns the name and the listener of each part that `ottla up` starts.
     pub(crate) fn started(&self) -> impl Iterator<Item = (&'static str, &String)> {
         PARTS.iter().zip(&self.listeners).filter_map(|((name, ..), url)| Some((*name, url.get()?)))
     }
@@ -200,7 +204,7 @@ async fn asks_for_logins(endpoint: &Endpoint) -> io::Result<bool> {
     Ok(send(endpoint, request).await?.status() == StatusCode::UNAUTHORIZED)
 }
 
-/// The body of the response flows as it comes. Dropping it closes the connection to the part.
+/// Sends a request to a part, and streams its response. Dropping the body closes the connection.
 async fn send(endpoint: &Endpoint, request: http::Request<Bytes>) -> io::Result<Response<Body>> {
     let ((tell_head, head), (chunks, mut received)) = (oneshot::channel(), mpsc::channel(1));
     let tls = endpoint.tls.clone();
@@ -230,7 +234,7 @@ async fn send(endpoint: &Endpoint, request: http::Request<Bytes>) -> io::Result<
     *response.status_mut() = head.status;
     let headers = response.headers_mut();
     headers.extend(head.headers.get(header::CONTENT_TYPE).map(|value| (header::CONTENT_TYPE, value.clone())));
-    // The answer has the console's origin: it must never run as a page.
+    // The response has the console's origin: it must never run as a page.
     headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox; default-src 'none'"));
     Ok(response)
 }

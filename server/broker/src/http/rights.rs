@@ -11,12 +11,12 @@ use ottla_node::broker::authorizer::{Operation, Resource};
 use super::visitors::Visit;
 use crate::security::visitors::Pass;
 
-/// The login has been checked by then.
+/// The permissions of the authenticated user behind an HTTP request.
 #[derive(Debug)]
 pub(super) enum Rights {
-    /// In a node, which has the ACLs.
+    /// A client of a node, which checks its own copy of the ACLs.
     Visitor { pass: Pass, is_on_this_machine: bool, forwarded: String },
-    /// Beside a cluster, which is asked.
+    /// A client of `ottla console`, which asks the cluster for permissions.
     Caller(Caller),
 }
 
@@ -39,7 +39,7 @@ impl<S: Sync> FromRequestParts<S> for Rights {
 }
 
 impl Rights {
-    /// `User:alice`
+    /// Returns the user's principal, such as `User:alice`, or `None` without a login.
     pub(super) fn principal(&self) -> Option<String> {
         match self {
             Self::Visitor { pass, .. } => pass.is_required().then(|| pass.user.principal.to_string()),
@@ -54,7 +54,7 @@ impl Rights {
         }
     }
 
-    /// The header `Forwarded` with the visitor's address.
+    /// Returns the value of the `Forwarded` header with the client's address.
     pub(super) fn forwarded(&self) -> String {
         match self {
             Self::Visitor { forwarded, .. } => forwarded.clone(),
@@ -87,8 +87,8 @@ impl Rights {
         })
     }
 
-    /// The groups and topics of a report that the user may describe. With `only_group` the others
-    /// may be left out.
+    /// Reduces a report to the groups and topics that the user may describe. With `only_group`,
+    /// other groups may be left out.
     pub(super) async fn filter(
         &self,
         report: Arc<Report>,

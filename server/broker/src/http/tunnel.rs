@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use ottla_link::link::{self, Receiver, Sender};
 use ottla_link::transport::Transport;
 
-/// How long a client may take to hear why its tunnel ends.
+/// The timeout for sending the close frame to the client.
 const PARTING: Duration = Duration::from_millis(500);
 
 /// Connects to the other broker.
@@ -26,13 +26,14 @@ pub async fn open(target: &Target) -> io::Result<TcpStream> {
     link::connect(target).await
 }
 
-/// Carries frames until either side ends it. Each direction goes as fast as its taker, and waits
-/// for nothing else.
+/// Forwards frames until either side closes. Each direction runs at its receiver's pace,
+/// independently of the other.
 pub async fn carry(socket: WebSocket, stream: TcpStream, node: i32) {
     carry_link(socket, link::halves(Transport::plain(stream)), node).await;
 }
 
-/// The same over a link, which may have TLS and the visitor's login.
+/// Forwards frames over a link, which may have TLS and the client's login, until either side
+/// closes.
 pub async fn carry_link(socket: WebSocket, (to_node, from_node): (Sender, Receiver), node: i32) {
     let (mut to_client, from_client) = socket.split();
     let (code, reason) = tokio::select! {

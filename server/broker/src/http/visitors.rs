@@ -22,7 +22,7 @@ use crate::security::listeners::HTTPS;
 use crate::security::pending_logins::PendingLogin;
 use ottla_link::transport::Transport;
 
-/// A listener that lets in as many as there may be.
+/// An HTTP listener that enforces the connection limits.
 #[derive(Debug)]
 pub struct Visitors {
     listener: TcpListener,
@@ -32,7 +32,7 @@ pub struct Visitors {
     handshakes: JoinSet<Option<(Visitor, SocketAddr)>>,
 }
 
-/// One of them, until nothing has come or gone for `connections.max.idle.ms`.
+/// An HTTP connection, which closes after `connections.max.idle.ms` without traffic.
 #[derive(Debug)]
 pub struct Visitor {
     transport: Transport,
@@ -46,13 +46,13 @@ pub struct Visitor {
 #[derive(Clone, Copy, Debug)]
 pub struct Caller(pub IpAddr);
 
-/// The same, with what the connection knows of it.
+/// The client's address and authentication state on one HTTP connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Visit {
     pub caller: Caller,
-    /// The user that its certificate names.
+    /// The user that the client's certificate names.
     pub certified: Option<User>,
-    /// Told when a request on the connection has shown a login.
+    /// Notified when a request on the connection has authenticated.
     pub logged_in: Arc<Notify>,
 }
 
@@ -61,13 +61,13 @@ impl Visitors {
         Self { listener, limits, security: None, has_tls: false, handshakes: JoinSet::new() }
     }
 
-    /// The same, with the node's bounds before a login, and its TLS if `has_tls`.
+    /// Adds the node's limits on connections before their login, and its TLS if `has_tls`.
     #[must_use]
     pub fn secured(self, security: Arc<Security>, has_tls: bool) -> Self {
         Self { security: Some(security), has_tls, ..self }
     }
 
-    /// Makes a visitor of a connection, on a task of its own: a handshake may take long.
+    /// Sets up an accepted connection on a task of its own, since a TLS handshake may take long.
     fn greet(&mut self, stream: TcpStream, address: SocketAddr, place: Place) {
         let (host, has_tls) = (address.ip().to_canonical(), self.has_tls);
         let security = self.security.clone().filter(|it| has_tls || it.settings().locked_front().is_some());
@@ -85,7 +85,7 @@ impl Visitors {
     }
 }
 
-/// Whether a client has logged in before it had to go.
+/// Waits for the client's login. Returns `false` if it times out or is displaced first.
 async fn probation(pending: PendingLogin, logged_in: Arc<Notify>) -> bool {
     tokio::select! {
         () = logged_in.notified() => true,
@@ -140,8 +140,8 @@ impl Drop for Visitor {
 }
 
 impl Visitor {
-    /// Begins the time anew when something moved; when nothing did and it is over, the connection
-    /// is, too.
+    /// Passes on the result of a read or write, and restarts the idle timer if it is ready. A
+    /// pending one fails with `TimedOut` once the idle time or the time to log in is over.
     fn watch<T>(&mut self, cx: &mut Context<'_>, moved: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if moved.is_pending()
             && let Some(probation) = &mut self.probation

@@ -43,7 +43,7 @@ impl Outbox for SocketOutbox {
     }
 }
 
-/// Carries frames until either side ends it.
+/// Serves Kafka's protocol on a WebSocket until either side closes it.
 pub async fn serve(
     socket: WebSocket,
     service: Arc<dyn Service>,
@@ -54,7 +54,7 @@ pub async fn serve(
     serve_with(socket, service, (peer, Proof::None), dispatcher, memory).await;
 }
 
-/// The same for a visitor that has proved something.
+/// Serves Kafka's protocol on a WebSocket, for a client with the identity in `proof`.
 pub async fn serve_with(
     mut socket: WebSocket,
     service: Arc<dyn Service>,
@@ -92,13 +92,13 @@ pub async fn serve_with(
     }
 }
 
-/// `false` at the end of the connection.
+/// Sends all queued frames. Returns `false` if the connection is broken or closing.
 async fn send_all(socket: &mut WebSocket, outbox: &SocketOutbox) -> bool {
     loop {
         // One frame at a time, so that the file slices of the others stay out of memory.
         let frame = outbox.frames.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
         let Some(frame) = frame else { break };
-        // Slices may be cold.
+        // Reading the slices may block on the disk.
         let Ok(Ok(body)) = tokio::task::spawn_blocking(|| outbox::body(frame)).await else { return false };
         let _charge = (body.len() >= COUNTED_MIN).then(|| outbox.memory.take(body.len()));
         if socket.send(Message::Binary(body)).await.is_err() {

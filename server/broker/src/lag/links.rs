@@ -23,7 +23,8 @@ const PREFIX_BYTES: usize = 4;
 /// How a monitor reaches its cluster.
 pub struct Connection {
     pub(super) bootstrap: Vec<Target>,
-    /// Asked again after a refusal: a node's certificates change while it runs.
+    /// Returns the current TLS and login. It is called again after a refusal, since a node's
+    /// certificates change while it runs.
     dialer: Box<dyn Fn() -> Dialer + Send>,
     own: Option<OwnNode>,
 }
@@ -31,9 +32,9 @@ pub struct Connection {
 /// The node that a monitor runs in.
 pub(crate) struct OwnNode {
     pub(crate) service: Arc<dyn Service>,
-    /// The listener between brokers.
+    /// The name of the inter-broker listener.
     pub(crate) listener: Arc<str>,
-    /// One that no ACL binds.
+    /// A user with all permissions.
     pub(crate) user: User,
 }
 
@@ -42,14 +43,14 @@ pub(super) struct MonitorLinks {
     events: (Sender<Event>, Receiver<Event>),
     sockets: Links<Event>,
     refusal: Option<String>,
-    /// A link to the own node has a session.
+    /// The open links. One to the monitor's own node has a session instead of a socket.
     open: BTreeMap<LinkId, Option<Box<dyn Session>>>,
 }
 
 #[derive(Debug)]
 enum Event {
     Link(LinkEvent),
-    /// From the own node. Its slices of files are read on the monitor's thread.
+    /// A response from the monitor's own node. Its file slices are read on the monitor's thread.
     Frame(LinkId, Frame<Slice>),
 }
 
@@ -57,12 +58,12 @@ enum Event {
 struct ChannelOutbox(LinkId, Sender<Event>);
 
 impl Connection {
-    /// For a program beside the cluster.
+    /// Creates the connection of a program that runs outside the cluster's nodes.
     pub fn new(bootstrap: Vec<Target>, dialer: Dialer) -> Self {
         Self { bootstrap, dialer: Box::new(move || dialer.clone()), own: None }
     }
 
-    /// For the node that advertises `address`.
+    /// Creates the connection of a monitor in the node that advertises `address`.
     pub(crate) fn of_node(
         address: Target,
         dialer: impl Fn() -> Dialer + Send + 'static,
@@ -71,13 +72,13 @@ impl Connection {
         Self { bootstrap: vec![address], dialer: Box::new(dialer), own }
     }
 
-    /// As in `bootstrap.servers`.
+    /// Returns the bootstrap addresses, formatted as in `bootstrap.servers`.
     pub(crate) fn addresses(&self) -> String {
         self.bootstrap.iter().map(address).collect::<Vec<_>>().join(",")
     }
 }
 
-/// As `--bootstrap-server` takes it.
+/// Formats an address as `--bootstrap-server` takes it.
 pub(crate) fn address(Target { host, port }: &Target) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
@@ -89,7 +90,7 @@ impl MonitorLinks {
         Self { connection, events, sockets, refusal: None, open: BTreeMap::new() }
     }
 
-    /// The sentence of a refused handshake or login, until a broker answers again.
+    /// Returns the error message of a refused handshake or login, until a broker responds again.
     pub(super) fn refusal(&self) -> Option<&str> {
         self.refusal.as_deref()
     }

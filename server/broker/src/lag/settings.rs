@@ -23,11 +23,11 @@ keys! {
     THRESHOLD = "ottla.lag.webhook.threshold", Choice("WARN", "WARN or ERR");
 }
 
-/// How lag is judged, and where incidents are told.
+/// The rules that give a lag its status, and the webhook for incidents.
 #[derive(Debug)]
 pub struct Settings {
     pub rules: Rules,
-    /// With the status at which an incident opens.
+    /// The webhook, and the status at which an incident opens.
     pub(super) webhook: Option<(Endpoint, Status)>,
 }
 
@@ -42,7 +42,7 @@ impl Settings {
     /// The keys that [`Settings::read`] reads.
     pub const KEYS: &[&str] = &[RULES.name, ALLOWED_LAG.name, WEBHOOK.name, THRESHOLD.name];
 
-    /// The error names file, line and key.
+    /// Reads the settings. The error names the file, line and key.
     pub fn read(keys: &Keys) -> Result<Self, String> {
         let (set, allowed_lag) = (RULES.get(keys, RuleSet::parse)?, ALLOWED_LAG.get(keys)?);
         let threshold = THRESHOLD.get(keys, |word| match word {
@@ -61,8 +61,8 @@ impl Settings {
 }
 
 impl Endpoint {
-    /// `trusted` has the keys `ssl.truststore.*`. The error does not repeat the URL, which may hold
-    /// a secret.
+    /// Parses a URL. `trusted` has the keys `ssl.truststore.*`. The error does not repeat the URL,
+    /// which may hold a secret.
     pub(crate) fn parse(url: &str, trusted: &Keys) -> Result<Self, String> {
         let tls = is_https(url)?.then(|| Connector::nameless(trusted)).transpose()?;
         Ok(Self { url: url.parse::<Uri>().map_err(|error| error.to_string())?, tls })

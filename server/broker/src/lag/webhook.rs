@@ -16,10 +16,10 @@ use tokio::time::{sleep, timeout};
 
 use super::{CLUSTER, Endpoint};
 
-/// Further notices are dropped, with a warning.
+/// The most queued notices. Further ones are dropped, with a warning.
 const NOTICES_MAX: usize = 10_000;
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Further attempts at one notice.
+/// The most retries of one notice.
 const RETRIES: u32 = 6;
 const BACKOFF: Backoff = Backoff::from_ms(1_000, 32_000);
 

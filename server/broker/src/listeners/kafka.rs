@@ -25,24 +25,24 @@ use crate::security::pending_logins::PendingLogin;
 use crate::store::DescriptorShares;
 use ottla_link::transport::{Reader, Transport};
 
-/// A socket's buffers when their keys are not set. Kafka's default of 100 KiB wakes a thread for
-/// every two batches.
+/// The size of a socket's buffers unless it is configured. Kafka's default of 100 KiB wakes a
+/// thread for every two batches.
 const BUFFER_BYTES: u32 = 1 << 20;
-/// Bytes of responses that may wait for a slow client before its next request is read. Apache Kafka
-/// has it take the whole response.
+/// The most unsent response bytes at which a client's next request is still read. Apache Kafka
+/// waits until the whole response is sent.
 const UNSENT_BYTES_MAX: usize = 64 << 10;
-/// Produce requests that are handed over at once, if they have come in one read.
+/// The most Produce requests from one read that are passed to the session together.
 const TOGETHER_MAX: usize = 8;
-/// An idle connection is looked at this often within `connections.max.idle.ms`.
+/// How many times an idle connection is checked within `connections.max.idle.ms`.
 const IDLE_CHECKS: u32 = 4;
 
-/// How long a stopping node waits for a client to take its last responses.
+/// How long a stopping node waits for a client to read its last responses.
 const PARTING: Duration = Duration::from_millis(500);
-/// How long it waits for a moment in which a client has no request on its way that could fail, and
-/// how often it looks.
+/// How long a stopping node waits for a client to have no request in flight that could fail. It
+/// checks every `QUIET_CHECK`.
 const QUIET_MAX: Duration = Duration::from_millis(300);
 const QUIET_CHECK: Duration = Duration::from_millis(1);
-/// How long the Produce requests of a client that has left are still worked on.
+/// How long the Produce requests of a disconnected client are still processed.
 const LAST_REQUESTS_MAX: Duration = Duration::from_secs(30);
 
 /// A bound socket that does not accept yet: clients that come early wait in its backlog.
@@ -53,7 +53,7 @@ pub struct KafkaListener {
     socket: TcpListener,
 }
 
-/// What holds for every connection of a node.
+/// The limits on connections, request size and memory that a group of listeners shares.
 #[derive(Clone, Debug)]
 pub struct Limits {
     request_bytes_max: usize,
@@ -67,7 +67,7 @@ pub struct Limits {
     clock: Clock,
 }
 
-/// When a listener ends, and when its connections do.
+/// The signals that stop a listener from accepting, and that close its connections.
 #[derive(Clone, Debug)]
 pub struct Stops {
     pub listener: watch::Receiver<bool>,
@@ -88,13 +88,13 @@ struct IpLimits {
     overrides: HashMap<IpAddr, usize>,
 }
 
-/// The reasons for which the node closes a connection that behaves well.
+/// The signals on which the node closes a healthy connection: a shutdown, or an eviction.
 struct Closing {
     stop: watch::Receiver<bool>,
     counted: CountedConnection,
 }
 
-/// One client's place in the count of its address.
+/// A connection's share of the per-address limit and of the descriptors. Dropping it frees both.
 #[derive(Debug)]
 pub struct Place {
     per_ip: Arc<PerIp>,
@@ -109,22 +109,23 @@ impl KafkaListener {
         Ok(Self { name: listener.name.as_str().into(), protocol: listener.security_protocol, socket })
     }
 
-    /// Where it is bound: the port is the system's choice if the configuration says 0.
+    /// Returns the bound address. If the configured port is 0, the system has chosen one.
     pub fn address(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()
     }
 
-    /// Name of the listener.
+    /// Returns the listener's name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Whether its connections are encrypted.
+    /// Tells whether the listener's connections are encrypted.
     pub fn has_tls(&self) -> bool {
         self.protocol.has_tls()
     }
 
-    /// Accepts until the first of `stops` says so; connections live until the second does.
+    /// Accepts connections until `stops.listener` is set. They stay open until `stops.connections`
+    /// is.
     pub async fn serve(
         self,
         service: Arc<dyn Service>,
@@ -186,7 +187,7 @@ impl KafkaListener {
     }
 }
 
-/// Reads requests until the client goes, misbehaves, idles, or is sent away.
+/// Serves one connection until the client disconnects, misbehaves or idles, or the node closes it.
 async fn serve_connection(
     mut stream: TcpStream,
     peer: Peer,
@@ -247,7 +248,7 @@ async fn serve_connection(
     outbox.shut_down();
 }
 
-/// Returns when a client has to go because it has not logged in.
+/// Completes when a client must be disconnected because it has not logged in.
 async fn dismissed(pending: Option<&(PendingLogin, usize)>, session: &dyn Session) {
     if let Some((pending, _)) = pending {
         pending.dismissed().await;
@@ -264,7 +265,8 @@ fn never_leaves_the_machine(stream: &TcpStream) -> bool {
     matches!((peer, own), (Ok(peer), Ok(own)) if peer.ip() == own.ip() || peer.ip().to_canonical().is_loopback())
 }
 
-/// A `pending` comes with the longest frame that it may send before its login.
+/// Reads requests and passes them to `session` until the connection ends. `pending` holds the
+/// pending login, and the size limit of frames before the login.
 async fn read_requests(
     mut read: Reader,
     host: IpAddr,
@@ -384,15 +386,15 @@ fn is_short_produce(frame: &[u8]) -> bool {
     frame.len() < COUNTED_MIN && is_produce(frame)
 }
 
-/// A connection of a node that stops: it ends when its client has nothing on its way, or when that
-/// takes too long.
+/// The shutdown of one connection when its node stops. The connection closes once the client has no
+/// request in flight, or after `QUIET_MAX`.
 struct Parting<'a> {
     stop: &'a mut watch::Receiver<bool>,
     until: Option<Instant>,
 }
 
 impl Parting<'_> {
-    /// Waits until it may be over.
+    /// Waits until `is_over` should be checked again.
     async fn next(&mut self) {
         match self.until {
             None => stopped(self.stop).await,
@@ -401,7 +403,7 @@ impl Parting<'_> {
     }
 
     fn is_over(&mut self, is_quiet: impl FnOnce() -> bool) -> bool {
-        // A sender that is gone is a node that is gone.
+        // A dropped sender means that the node has stopped.
         if self.until.is_none() && (*self.stop.borrow() || self.stop.has_changed().is_err()) {
             self.until = Some(Instant::now() + QUIET_MAX);
         }
@@ -409,7 +411,7 @@ impl Parting<'_> {
     }
 }
 
-/// Returns once others need what a frame that is still being read holds.
+/// Completes when other clients need the memory held by a partly read frame.
 async fn frames_wanted_back(since: Option<Instant>, memory: &Memory) {
     match since {
         Some(since) => memory.wanted_back(since).await,
@@ -418,7 +420,7 @@ async fn frames_wanted_back(since: Option<Instant>, memory: &Memory) {
 }
 
 async fn stopped(stop: &mut watch::Receiver<bool>) {
-    // A sender that is gone is a node that is gone.
+    // A dropped sender means that the node has stopped.
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
@@ -465,7 +467,8 @@ impl Idle {
 }
 
 impl Limits {
-    /// As the configuration says. Names in `max.connections.per.ip.overrides` are looked up here.
+    /// Creates the limits from the configuration, and resolves the host names in
+    /// `max.connections.per.ip.overrides`.
     pub async fn new(config: &BrokerConfig) -> Self {
         let per_ip = PerIp::new(IpLimits::resolve(config).await);
         Self {
@@ -487,7 +490,7 @@ impl Limits {
         *self.per_ip.limits.lock().unwrap_or_else(PoisonError::into_inner) = per_ip;
     }
 
-    /// The account of long requests and unsent answers.
+    /// Returns the memory budget for long requests and unsent responses.
     pub fn memory(&self) -> &Arc<Memory> {
         &self.memory
     }
@@ -504,8 +507,8 @@ impl Limits {
         }
     }
 
-    /// The same for ZooKeeper's listeners, which count the connections of an address for
-    /// themselves; 0 is any number.
+    /// Returns separate limits for ZooKeeper's listeners, with their own limit per address, for
+    /// which 0 means unlimited.
     #[must_use]
     pub fn of_zookeeper(&self, config: &BrokerConfig) -> Self {
         let max = usize::try_from(config.ottla_zookeeper_max_client_cnxns).ok().filter(|max| *max > 0);
@@ -513,7 +516,8 @@ impl Limits {
         Self { per_ip: Arc::new(per_ip), ..self.apart(config) }
     }
 
-    /// The same for the page's listeners: who looks does not take a client's place.
+    /// Returns limits for the HTTP listeners, with their own descriptors, so that browsers do not
+    /// use up those of Kafka clients.
     #[must_use]
     pub fn of_the_page(&self, config: &BrokerConfig) -> Self {
         Self {
@@ -522,7 +526,7 @@ impl Limits {
         }
     }
 
-    /// `connections.max.idle.ms`
+    /// Returns `connections.max.idle.ms`, or `None` if idle connections stay open.
     pub fn idle_max(&self) -> Option<Duration> {
         self.idle_max
     }
@@ -541,12 +545,14 @@ impl Limits {
         }
     }
 
-    /// How long a listener that has accepted a connection waits.
+    /// Counts an accepted connection, and returns how long the listener must pause to keep its rate
+    /// limit.
     fn accepted(&self, listener: &str, pace: ConnectionLimits) -> Duration {
         ms(self.rates().accept(self.clock.monotonic(), listener, pace))
     }
 
-    /// Whether a connection is let in, or how long it is held.
+    /// Checks a connection against the rate limit of its address. The error is how long to hold the
+    /// connection before closing it.
     fn pace(&self, listener: &str, host: IpAddr, pace: ConnectionLimits) -> Result<(), Duration> {
         self.rates().admit(self.clock.monotonic(), listener, host, pace).map_err(ms)
     }
@@ -555,7 +561,8 @@ impl Limits {
         self.rates.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A place in the count of this address, if it has one left.
+    /// Counts a connection against the limit of its address. Returns `None` if the limit is
+    /// reached.
     pub fn admit(&self, host: IpAddr, permit: OwnedSemaphorePermit) -> Option<Place> {
         let max = self.per_ip.max(host);
         let mut counts = self.per_ip.counts.lock().unwrap_or_else(PoisonError::into_inner);

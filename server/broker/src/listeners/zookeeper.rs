@@ -1,4 +1,4 @@
-//! ZooKeeper's port: where it is bound, and the words that operators say to it without a frame.
+//! ZooKeeper's port: binding it, and reading the four letter words, which come without a frame.
 
 use std::time::Duration;
 
@@ -50,13 +50,13 @@ pub async fn bind(config: &mut BrokerConfig) -> Result<Vec<KafkaListener>, Strin
     Ok(bound)
 }
 
-/// The key that opens such a port.
+/// Returns the configuration key of the plain or the TLS port.
 pub(crate) fn key(has_tls: bool) -> &'static str {
     if has_tls { "ottla.zookeeper.secure.listeners" } else { "ottla.zookeeper.listeners" }
 }
 
-/// The four letters that some send in the place of a frame, whose length they would be otherwise.
-/// Without any bytes in time, an error.
+/// Reads a four letter word such as `ruok`. Returns `None`, and consumes nothing, if the first four
+/// bytes are a frame's length. Fails if they do not arrive in time.
 pub async fn word(stream: &mut TcpStream) -> Result<Option<Bytes>, ()> {
     let mut letters = [0; 4];
     let first_bytes = async {

@@ -1,4 +1,4 @@
-//! A node's console and lag: their settings, and the monitor's way into the cluster.
+//! A node's console and lag monitor: their settings, and the monitor's connection to the cluster.
 
 use std::sync::Arc;
 
@@ -12,14 +12,15 @@ use crate::http::parts::Parts;
 use crate::lag::{self, Connection, Lag, OwnNode};
 use crate::store::FileStore;
 
-/// Read before the node opens, so that a wrong value stops it at once.
+/// The settings of the console and the lag monitor. They are read before the node opens, so that a
+/// wrong value stops it at once.
 pub(super) struct Settings {
     lag: lag::Settings,
     parts: Parts,
 }
 
 impl Settings {
-    /// The error names file, line and key.
+    /// Reads the settings. The error names the file, line and key.
     pub(super) fn read(config: &BrokerConfig) -> Result<Self, String> {
         let mut keys = Keys::of_node(&config.settings);
         for key in lag::Settings::KEYS.iter().copied().chain(Parts::keys()) {
@@ -41,7 +42,8 @@ impl Settings {
     }
 }
 
-/// The monitor is a client of the listener between brokers.
+/// Returns the lag monitor's connection, to the inter-broker listener. The error says why this node
+/// runs no monitor.
 fn connection(config: &BrokerConfig, driver: &Arc<Driver<FileStore>>) -> Result<Connection, &'static str> {
     if config.settings.effective("ottla.lag.enable") == Value::Boolean(false) {
         return Err("this node watches no lag: ottla.lag.enable is false");
@@ -63,7 +65,8 @@ fn advertised(config: &BrokerConfig, name: &str) -> Option<Target> {
     Some(Target { host: listener.host.as_str().into(), port: listener.port })
 }
 
-/// Any user where there are no ACLs, and else the first super user.
+/// Returns a user with all permissions: `ANONYMOUS` without an authorizer, or else the first super
+/// user, if there is one.
 fn unlimited_user(config: &BrokerConfig) -> Option<User> {
     let anonymous = User::named("ANONYMOUS");
     if config.authorizer.is_none() {

@@ -1,6 +1,6 @@
-//! Nodes that are configured as in ZooKeeper's time are not formatted by hand: the one in
-//! ZooKeeper's place begins a cluster, and a broker learns at `zookeeper.connect` which cluster it
-//! joins, below which chroot, and by which number.
+//! Starts nodes that have a ZooKeeper-era configuration, which are not formatted by hand. The node
+//! that replaces ZooKeeper creates a cluster. A broker learns its cluster id, chroot and broker id
+//! from `zookeeper.connect`.
 
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -28,18 +28,17 @@ const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// The interval between warnings that no server answers.
 const COMPLAINT: Duration = Duration::from_secs(5);
 
-/// How long a broker that was here before may still be known after its end: a session, and a little
-/// more.
+/// How long a broker's registration may outlive its process: a session timeout and a little more.
 const EARLIER_LIFE: Duration = Duration::from_secs(12);
-/// How long a broker that has its place looks for the znodes of its cluster.
+/// How long an already formatted broker tries to reach the znodes of its cluster.
 const KNOWN_PATIENCE: Duration = Duration::from_secs(3);
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
-/// Numbers that are given begin above this one, as `reserved.broker.max.id` had it.
+/// Generated broker ids start above this number, the default of `reserved.broker.max.id`.
 const RESERVED_MAX: i32 = 1_000;
-/// Kafka's counter of the numbers that were given.
+/// The znode whose version counts the generated broker ids.
 const SEQUENCE: &str = "/brokers/seqid";
 
-/// What Kafka 2's tools could write before the first broker ran.
+/// The znodes that Kafka 2's tools could write before the first broker ran.
 const WRITTEN_EARLY: [&str; 6] = [
     "/config/users",
     "/config/clients",
@@ -78,7 +77,7 @@ pub fn admit(config: &BrokerConfig, connection: &Connection) -> Result<Option<i3
                     return Err(sentence);
                 }
             }
-            // It has its place already, and finds its controllers as any node does.
+            // The broker is formatted already, and finds its controllers as any node does.
             Err(error) if known.is_some() && (is_absent(&error) || began.elapsed() >= KNOWN_PATIENCE) => {
                 return Ok(given);
             }
@@ -92,12 +91,12 @@ pub fn admit(config: &BrokerConfig, connection: &Connection) -> Result<Option<i3
     }
 }
 
-/// Whether the server is absent, rather than not ready.
+/// Tells whether an error means that the server is absent, rather than not ready.
 fn is_absent(error: &std::io::Error) -> bool {
     matches!(error.kind(), std::io::ErrorKind::ConnectionRefused | std::io::ErrorKind::NotFound)
 }
 
-/// The value that the node's directories were formatted with, under any of these keys.
+/// Returns the value of any of `keys` in the `meta.properties` of the node's directories.
 pub fn stored(config: &BrokerConfig, keys: &[&str]) -> Option<String> {
     config.log_dirs.iter().chain([&config.metadata_log_dir]).find_map(|directory| {
         let properties =
@@ -107,8 +106,9 @@ pub fn stored(config: &BrokerConfig, keys: &[&str]) -> Option<String> {
     })
 }
 
+/// The outcome of checking a broker's cluster, chroot and id against the znodes.
 enum Settled {
-    /// With a number, if it had to be given one.
+    /// The broker may start. Holds its id, if one was generated.
     Admitted(Option<i32>),
     Refused(String),
     Taken {
@@ -117,6 +117,8 @@ enum Settled {
     },
 }
 
+/// Checks a broker's cluster id, chroot and broker id against the znodes, and generates a broker id
+/// if it has none.
 fn settle(
     znodes: &mut Znodes,
     config: &BrokerConfig,
@@ -186,7 +188,7 @@ fn settle(
     Ok(Settled::Taken { address: format!("{host}:{port}"), is_alive })
 }
 
-/// The addresses in a broker's znode: `"endpoints":["PLAINTEXT://host:9092"]`.
+/// Parses the addresses in a broker's znode: `"endpoints":["PLAINTEXT://host:9092"]`.
 fn endpoints(registered: &str) -> Vec<(String, u16)> {
     let listed = registered.split_once("\"endpoints\":[").and_then(|(_, rest)| rest.split_once("\"]"));
     let entries = listed.map_or("", |(entries, _)| entries).split(',');
@@ -198,8 +200,7 @@ fn endpoints(registered: &str) -> Vec<(String, u16)> {
     entries.filter_map(address).collect()
 }
 
-/// Whether anybody takes connections at the address that a broker has registered: one that has
-/// ended does not.
+/// Tells whether an address accepts connections, which that of an exited broker does not.
 fn is_listened_at(host: &str, port: u16) -> bool {
     use std::net::{TcpStream, ToSocketAddrs as _};
     let addresses = (host, port).to_socket_addrs().into_iter().flatten();
@@ -237,15 +238,14 @@ pub fn prepare(config: &BrokerConfig) -> Result<(), String> {
     format::write(config, &options, super::seed()?).map(|_| ()).map_err(|error| error.to_string())
 }
 
-/// What the file of a broker could say in ZooKeeper's time, and the controllers decide now, with
-/// its default.
+/// The keys of a ZooKeeper-era broker file that the controllers decide now, with their defaults.
 const DECIDED_BY_CONTROLLERS: [(&str, &str); 3] = [
     ("unclean.leader.election.enable", "false"),
     ("auto.leader.rebalance.enable", "true"),
     ("delete.topic.enable", "true"),
 ];
 
-/// Says now and then that the broker is not let in yet, and where it asks. It never returns.
+/// Warns periodically that the broker still waits for its controllers. It never returns.
 pub async fn tell_of_waiting(config: &BrokerConfig) {
     let keys = ["zookeeper.connect", "controller.quorum.voters", "controller.quorum.bootstrap.servers"];
     let named = |key| Some(format!(" at {key}={}", config.settings.text(key).filter(|it| !it.is_empty())?));
@@ -259,7 +259,7 @@ pub async fn tell_of_waiting(config: &BrokerConfig) {
     }
 }
 
-/// Says which settings of a broker's old file have no effect.
+/// Warns of the settings in a ZooKeeper-era broker file that have no effect.
 pub fn say_what_is_not_heeded(config: &BrokerConfig, image: &MetadataImage) {
     let is_of_old = config.controller_listener_names.iter().any(|name| name == ZOOKEEPER_LISTENER);
     if !is_of_old || config.process_roles.controller {
@@ -280,7 +280,8 @@ pub fn say_what_is_not_heeded(config: &BrokerConfig, image: &MetadataImage) {
     }
 }
 
-/// The first node of a cluster that has grown cannot tell from an empty disk that it has peers.
+/// Warns if other controllers have joined but the bootstrap servers name none. On an empty disk
+/// this node would then start a new cluster.
 pub(super) fn warn_of_unlisted_controllers(config: &BrokerConfig, image: &MetadataImage) {
     if other_controllers(config).is_empty() && image.controllers().any(|it| it.id != config.node_id) {
         tracing::warn!(target: "kafka.server", "controller.quorum.bootstrap.servers names no other controller, though others have joined. Add them or start with --join, or this node would begin a new cluster on an empty disk");
@@ -309,7 +310,7 @@ pub fn check_standalone(config: &BrokerConfig) -> Result<(), String> {
     Ok(())
 }
 
-/// Asks the controllers; it waits until one answers, as a broker waits for its registration.
+/// Asks the controllers for the cluster id, and blocks until one responds.
 fn cluster_id(config: &BrokerConfig) -> Result<String, String> {
     let (servers, mut said) = (bootstrap_servers(config), None);
     let addresses = servers.iter().map(|(host, port)| format!("{host}:{port}")).collect::<Vec<_>>().join(",");
@@ -323,7 +324,8 @@ fn cluster_id(config: &BrokerConfig) -> Result<String, String> {
     Ok(found.map_err(|reason| format!("zookeeper.connect: {reason}"))?.unwrap_or_default().0)
 }
 
-/// The id of these controllers' cluster, and whether it has a leader. `None` once `waits` is false.
+/// Returns the id of these controllers' cluster, and whether it has a leader. Returns `None` if
+/// `waits` returns `false` first.
 fn describe(
     config: &BrokerConfig,
     servers: Vec<(Str, u16)>,

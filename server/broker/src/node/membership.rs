@@ -10,17 +10,19 @@ use crate::driver::Driver;
 use crate::listeners::kafka::KafkaListener;
 use crate::store::FileStore;
 
-/// The next port would be that of a second broker on the machine.
+/// The distance of the implied controller port from the inter-broker port. The very next port may
+/// belong to a second broker on the machine.
 const PORT_DISTANCE: u16 = 10_000;
-/// A node that is catching up may see a removal that was cancelled later.
+/// How long a removal must persist before the node stops. A node that is catching up may see a
+/// removal that was cancelled later.
 const CONFIRMATION: Duration = Duration::from_secs(3);
 
 /// An empty file in the directory of a removed node, which `--join` then does not choose.
 #[doc(hidden)]
 pub const REMOVED_FILE: &str = "ottla-removed-v1";
 
-/// The listener of a controller whose settings give it none. It is as open as the one between
-/// brokers, so there is none if that has TLS or logins.
+/// Returns the listener for a controller whose settings give it none. It has no TLS or SASL, so the
+/// result is `None` if the inter-broker listener has either.
 #[doc(hidden)]
 pub fn implied_listener(config: &BrokerConfig, among: &[Listener]) -> Option<Listener> {
     let (name, beside) = (
@@ -51,7 +53,7 @@ pub(super) async fn bind_when_joined(driver: &Driver<FileStore>, listener: &List
     }
 }
 
-/// Ends when `ottla remove` has unregistered this broker.
+/// Completes when `ottla remove` has unregistered this broker.
 pub(super) async fn removal(driver: &Driver<FileStore>) -> &'static str {
     let BrokerConfig { node_id: id, process_roles, log_dirs, metadata_log_dir, .. } = &**driver.config();
     let mark = std::path::Path::new(metadata_log_dir).join(REMOVED_FILE);

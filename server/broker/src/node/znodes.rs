@@ -1,4 +1,4 @@
-//! A session with ZooKeeper's port, for the little that a broker of old does there before it
+//! A minimal ZooKeeper client, for the steps that a broker with `zookeeper.connect` takes before it
 //! starts.
 
 use std::io;
@@ -11,7 +11,7 @@ use crate::security::credentials::Source;
 use ottla_link::link::{self, Dialer, Receiver, Sender};
 use ottla_link::links;
 
-/// How long a server may take to connect, and to answer.
+/// The timeout for connecting and for each response.
 const PATIENCE: Duration = Duration::from_secs(3);
 const SESSION_TIMEOUT_MS: i32 = 6_000;
 const CREATE: i32 = 1;
@@ -24,22 +24,22 @@ const BAD_ARGUMENTS: i32 = -8;
 const NO_NODE: i32 = -101;
 const NO_AUTH: i32 = -102;
 const NODE_EXISTS: i32 = -110;
-/// Where a znode's version stands in its `Stat`.
+/// The byte position of a znode's version in its `Stat`.
 const VERSION_AT: usize = 32;
-/// Everybody may do anything with a znode: the access control list of one entry.
+/// The ACL entry that gives everyone all permissions.
 const OPEN: (i32, &str, &str) = (31, "world", "anyone");
 
-/// One session; it ends when it is dropped.
+/// A blocking ZooKeeper session, which is closed when it is dropped.
 #[derive(Debug)]
 pub struct Session(Sender, Receiver);
 
 impl Session {
-    /// With the first server that answers.
+    /// Opens a session with the first server that responds.
     pub fn open(servers: &[(String, u16)]) -> io::Result<Self> {
         Self::secured(servers, &Dialer::default())
     }
 
-    /// The same, with the TLS and the password of a node's links to its controllers.
+    /// Opens a session with the first server that responds, using the TLS and password of `dialer`.
     pub fn secured(servers: &[(String, u16)], dialer: &Dialer) -> io::Result<Self> {
         let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
         for (host, port) in servers {
@@ -73,7 +73,7 @@ impl Session {
         if error == 0 { Ok(session) } else { Err(refused("the login", error)) }
     }
 
-    /// What a znode holds, if it is there.
+    /// Returns a znode's data, or `None` if it does not exist.
     pub fn data(&mut self, path: &str) -> io::Result<Option<Vec<u8>>> {
         let (error, body) = self.ask(GET_DATA, |frame| {
             put(frame, path.as_bytes());
@@ -90,7 +90,7 @@ impl Session {
         }
     }
 
-    /// Creates a znode. Whether it was not there.
+    /// Creates a znode. Returns `false` if it exists already.
     pub fn create(&mut self, path: &str, data: &[u8]) -> io::Result<bool> {
         let (error, _) = self.ask(CREATE, |frame| {
             put(frame, path.as_bytes());
@@ -109,7 +109,7 @@ impl Session {
         }
     }
 
-    /// Writes a znode that is there, and says how often it has been written.
+    /// Writes empty data to an existing znode, and returns its new version.
     pub fn touch(&mut self, path: &str) -> io::Result<i32> {
         self.set(path, b"")
     }
@@ -147,7 +147,8 @@ impl Session {
         if error == 0 { int(&body, VERSION_AT) } else { Err(refused(path, error)) }
     }
 
-    /// The error and the body of an answer. There is one request at a time, and no watch.
+    /// Sends a request, and returns the error code and body of its response. There is one request
+    /// at a time, and no watch.
     fn ask(&mut self, operation: i32, write: impl FnOnce(&mut Vec<u8>)) -> io::Result<(i32, Vec<u8>)> {
         let mut frame = [1_i32.to_be_bytes(), operation.to_be_bytes()].concat();
         write(&mut frame);

@@ -12,11 +12,12 @@ use ottla_node::remote::StoreFailure;
 use super::{Objects, Parts};
 
 pub(super) struct Directory {
-    /// While it is absent, as when its volume is not mounted, the store is unavailable, not empty.
+    /// The store's directory. While it is absent, as when its volume is not mounted, the store is
+    /// unavailable, not empty.
     root: PathBuf,
-    /// The cluster has tiered before, so a missing root must not be created.
+    /// Whether the cluster has tiered before, so that a missing root must not be created.
     is_in_use: bool,
-    /// An empty folder is not removed just before it gets a file.
+    /// A lock that keeps an empty folder from being removed just before it gets a file.
     folders: RwLock<()>,
 }
 

@@ -12,7 +12,7 @@ use super::Objects;
 
 const INDEXES: &str = ".indexes";
 const MANIFEST: &str = ".rsm-manifest";
-/// By [`Index`].
+/// The names of the indexes in a manifest, in the order of [`Index`].
 const MANIFEST_NAMES: [&str; 5] = ["offset", "timestamp", "producerSnapshot", "leaderEpoch", "transaction"];
 const FILE_SUFFIXES: [&str; 5] =
     [".index", ".timeindex", ".snapshot", ".leader_epoch_checkpoint", ".txnindex"];
@@ -33,7 +33,7 @@ impl Layout {
         format!("{}ottla-check", if let Self::Aiven { prefix, .. } = self { prefix } else { "" })
     }
 
-    /// The keys of a segment's objects, without their suffixes.
+    /// Returns the common start of the keys of a segment's objects, without a suffix.
     pub(super) fn stem(&self, segment: &RemoteSegment) -> Result<String, StoreFailure> {
         let (topic, topic_id, partition) =
             (&segment.topic, segment.partition.topic_id, segment.partition.partition);
@@ -53,7 +53,7 @@ impl Layout {
         }
     }
 
-    /// Of all objects but the records.
+    /// Returns the suffixes of all of a segment's objects but the `.log`.
     pub(super) fn suffixes(&self) -> &'static [&'static str] {
         if matches!(self, Self::Local) { &FILE_SUFFIXES } else { &[INDEXES, MANIFEST] }
     }
@@ -103,7 +103,8 @@ impl Layout {
         vec![(INDEXES, indexes.concat().into()), (MANIFEST, manifest.to_string().into())]
     }
 
-    /// The object that has an index, and the index's bytes in it.
+    /// Returns the key of the object that holds an index, and the index's byte range in it: `None`
+    /// for the whole object.
     pub(super) fn locate(
         &self,
         objects: &dyn Objects,
@@ -129,14 +130,15 @@ impl Layout {
         Ok((format!("{stem}{INDEXES}"), Some(range)))
     }
 
-    /// The true reason that a segment seems to be damaged.
+    /// Returns an error if Aiven's plugin compressed or encrypted the segment, which makes it look
+    /// damaged.
     pub(super) fn transformation(&self, objects: &dyn Objects, stem: &str) -> Option<StoreFailure> {
         let (name, manifest) = matches!(self, Self::Aiven { .. }).then(|| manifest(objects, stem))?.ok()?;
         transformation(&name, &manifest)
     }
 }
 
-/// Its name and its content, which is null if it is not JSON.
+/// Reads a segment's manifest. Returns its name and its content, which is null if it is not JSON.
 fn manifest(objects: &dyn Objects, stem: &str) -> Result<(String, Value), StoreFailure> {
     let (key, mut text) = (format!("{stem}{MANIFEST}"), Vec::new());
     objects.get(&key, None, &mut text)?;
@@ -152,7 +154,7 @@ fn transformation(name: &str, manifest: &Value) -> Option<StoreFailure> {
     )))
 }
 
-/// Aiven's custom metadata is a section of tagged fields.
+/// Returns a string from Aiven's custom metadata, which is a section of tagged fields.
 fn custom_field(segment: &RemoteSegment, wanted: u32) -> Option<Str> {
     let mut fields = Decoder::new(segment.custom_metadata.clone()?);
     for _ in 0..fields.varint().ok()? {

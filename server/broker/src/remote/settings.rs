@@ -18,7 +18,8 @@ const BACKEND: &str = "storage.backend.class";
 const S3: &str = "io.aiven.kafka.tieredstorage.storage.s3.S3Storage";
 const FILES: &str = "io.aiven.kafka.tieredstorage.storage.filesystem.FileSystemStorage";
 const BUCKET: &str = "storage.s3.bucket.name";
-/// Other values ask for objects that Ottla does not write.
+/// The plugin's keys that have only one supported value. Other values ask for objects that Ottla
+/// does not write.
 const ONLY: [(&str, &str); 4] = [
     ("compression.enabled", "false"),
     ("encryption.enabled", "false"),
@@ -29,7 +30,8 @@ const HONOURED: &str = "chunk.size dir key.prefix storage.backend.class storage.
     storage.aws.secret.access.key storage.aws.session.token storage.s3.bucket.name storage.s3.endpoint.url \
     storage.s3.region storage.s3.path.style.access.enabled storage.s3.api.call.attempt.timeout";
 
-/// The objects, their layout, and the beginning of a sentence that blames their key.
+/// Opens the configured store. Returns it, its layout, and a prefix for error messages that names
+/// its configuration key.
 pub(super) fn open(
     config: &BrokerConfig,
     runtime: Handle,

@@ -22,10 +22,11 @@ pub const ZOOKEEPER: &str = "ZOOKEEPER";
 /// of 512 KiB is for Kerberos.
 const LOGIN_BYTES_MAX: i64 = 32 << 10;
 
-/// They are no setting, so that no request can read or change them.
+/// Additional users of SASL/PLAIN. They are not a setting, so that no request can read or change
+/// them.
 static PLAIN_USERS: OnceLock<Vec<(String, String)>> = OnceLock::new();
 
-/// How clients get in at one listener.
+/// The TLS and SASL settings of one listener.
 #[derive(Debug, Default)]
 pub struct ListenerSecurity {
     pub tls: Option<Acceptor>,
@@ -33,36 +34,37 @@ pub struct ListenerSecurity {
 }
 
 impl ListenerSecurity {
-    /// Whether every client has to show a certificate.
+    /// Tells whether every client has to show a certificate.
     pub fn needs_certificate(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.needs_certificate)
     }
 
-    /// Whether every client has to prove its name.
+    /// Tells whether every client has to authenticate, by SASL or by a certificate.
     pub fn asks_for_login(&self) -> bool {
         self.realm.is_some() || self.needs_certificate()
     }
 }
 
-/// All of them, as the settings and files were at one moment.
+/// A snapshot of the TLS and SASL settings of all listeners and outgoing links.
 #[derive(Debug, Default)]
 pub struct SecuritySettings {
     listeners: BTreeMap<String, ListenerSecurity>,
-    /// The listener whose clients the visitors of the page and of ZooKeeper's port count as: the
-    /// first that asks for a login, and if possible not the one between brokers.
+    /// The listener whose logins also apply to HTTP and ZooKeeper clients: the first that requires
+    /// a login, and if possible not the inter-broker listener.
     pub front: String,
     is_locked: bool,
-    /// For tunnels to that listener of other brokers.
+    /// The TLS settings for tunnels to the `front` listener of other brokers.
     pub tunnel: Option<Connector>,
     pub to_brokers: Dialer,
     pub to_controllers: Dialer,
     pub login_bytes_max: usize,
-    /// By address.
+    /// The key sets for OAUTHBEARER, by their JWKS URL.
     pub(super) key_sets: BTreeMap<String, Arc<KeySet>>,
 }
 
 impl SecuritySettings {
-    /// Reads the stores. Key sets are taken over from `before`. The error is a sentence.
+    /// Builds the settings, reading the key and trust stores. Key sets are reused from `before`.
+    /// The error is a message for the user.
     pub(super) fn new(config: &BrokerConfig, keys: &Keys, before: &Self) -> Result<Self, String> {
         let mut settings = Self::default();
         for listener in &config.listeners {
@@ -100,18 +102,18 @@ impl SecuritySettings {
         Ok(settings)
     }
 
-    /// The security of a listener.
+    /// Returns a listener's security. An unknown listener has neither TLS nor SASL.
     pub fn of(&self, listener: &str) -> &ListenerSecurity {
         static OPEN: ListenerSecurity = ListenerSecurity { tls: None, realm: None };
         self.listeners.get(listener).unwrap_or(&OPEN)
     }
 
-    /// The security of [`Self::front`], if it asks for a login.
+    /// Returns the security of [`Self::front`], or `None` if it requires no login.
     pub fn locked_front(&self) -> Option<&ListenerSecurity> {
         self.is_locked.then(|| self.of(&self.front))
     }
 
-    /// Whether nothing has TLS or SASL.
+    /// Tells whether no listener and no link to a controller has TLS or SASL.
     pub(super) fn are_plain(&self) -> bool {
         self.to_controllers.is_plain()
             && self.listeners.values().all(|it| it.tls.is_none() && it.realm.is_none())
@@ -144,7 +146,8 @@ impl SecuritySettings {
     }
 }
 
-/// A listener with SASL asks for certificates only by a key of its own (KIP-684).
+/// Returns a listener's settings. One with SASL asks for client certificates only if its own
+/// prefixed key says so (KIP-684).
 fn keys_of(config: &BrokerConfig, keys: &Keys, listener: &str) -> Keys {
     let mut keys = keys.clone();
     if config.security_protocol(listener).has_sasl() {
@@ -159,12 +162,12 @@ pub fn add_plain_users(users: Vec<(String, String)>) {
     _ = PLAIN_USERS.set(users);
 }
 
-/// How a broker speaks to the others.
+/// Returns the TLS and login with which a broker connects to other brokers.
 pub fn to_brokers(config: &BrokerConfig, keys: &Keys) -> Result<Dialer, String> {
     dialer(config, keys, &config.inter_broker_listener_name, "sasl.mechanism.inter.broker.protocol")
 }
 
-/// How a node speaks to controllers: as their first listener asks.
+/// Returns the TLS and login with which a node connects to the first controller listener.
 pub fn to_controllers(config: &BrokerConfig, keys: &Keys) -> Result<Dialer, String> {
     let listener = config.controller_listener_names.first().map_or("", String::as_str);
     dialer(config, keys, listener, "sasl.mechanism.controller.protocol")

@@ -23,10 +23,10 @@ use self::pending_logins::{PendingLogin, PendingLogins};
 use crate::logging;
 use ottla_link::transport::Transport;
 
-/// How often settings and files are looked at.
+/// How often settings and files are checked for changes.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// Of one node.
+/// A node's TLS and SASL state, which is reloaded when its settings or files change.
 #[derive(Debug)]
 pub struct Security {
     config: Arc<BrokerConfig>,
@@ -38,16 +38,16 @@ pub struct Security {
     sources: Mutex<Sources>,
     published: RwLock<Arc<Published>>,
     pub strangers: PendingLogins,
-    /// Passwords outside of SASL are hashed here, one at a time.
+    /// A single permit, so that passwords outside of SASL are hashed one at a time.
     hashing: Arc<Semaphore>,
 }
 
-/// The settings of security, and the length and time of each file that they name.
+/// The security settings, and the length and modification time of each file that they name.
 #[derive(Debug, PartialEq)]
 struct Sources(Keys, Vec<Option<(u64, SystemTime)>>);
 
 impl Security {
-    /// By the node's file. The error is a sentence.
+    /// Reads TLS and SASL from the node's configuration. The error is a message for the user.
     pub fn open(config: Arc<BrokerConfig>) -> Result<Arc<Self>, String> {
         let sources = Sources::of(&config);
         Ok(Arc::new(Self {
@@ -66,7 +66,7 @@ impl Security {
         }))
     }
 
-    /// As they are now.
+    /// Returns the current settings.
     pub fn settings(&self) -> Arc<SecuritySettings> {
         Arc::clone(&self.settings.read().unwrap_or_else(PoisonError::into_inner))
     }
@@ -81,7 +81,8 @@ impl Security {
         Arc::clone(&self.listening.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Reads the TLS and SASL of a listener that is about to open. The error is a sentence.
+    /// Reads the TLS and SASL of a listener that is about to open. The error is a message for the
+    /// user.
     pub(crate) fn add_listener(self: &Arc<Self>, listener: &Listener) -> Result<(), String> {
         let mut known = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
         let mut listening = Arc::unwrap_or_clone(self.listening());
@@ -105,7 +106,7 @@ impl Security {
         Arc::make_mut(&mut listening).listeners.retain(|open| open.name != name);
     }
 
-    /// Takes the newest users, ACLs and settings.
+    /// Stores the newest metadata, with its users, ACLs and settings.
     pub(crate) fn publish(&self, published: &Arc<Published>) {
         *self.published.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(published);
     }
@@ -114,7 +115,8 @@ impl Security {
         Arc::clone(&self.published.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Follows settings and files from now on, as long as the node lives.
+    /// Starts the thread that reloads changed settings and files, unless the node has no TLS or
+    /// SASL.
     pub(crate) fn watch(self: &Arc<Self>) {
         if self.settings().are_plain() {
             return;
@@ -136,7 +138,7 @@ impl Security {
         });
     }
 
-    /// Takes what has changed. Open connections stay as they are.
+    /// Reloads the settings if they or their files have changed. Open connections are not affected.
     pub(crate) fn reload(&self) {
         if self.settings().are_plain() {
             return;
@@ -158,7 +160,8 @@ impl Security {
         }
     }
 
-    /// Shakes hands with a client of a listener; `None` if that fails or takes too long.
+    /// Runs the TLS handshake with a client. Returns the transport and the user of its certificate,
+    /// or `None` if the handshake fails or takes too long.
     pub async fn accept(
         &self,
         listener: &str,

@@ -8,13 +8,13 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-/// Of all listeners of a node together.
+/// The most pending logins on all listeners of a node together.
 const PENDING_LOGINS_MAX: usize = 1_024;
-/// From the connection to the end of the login.
+/// The time limit from connecting to the end of the login.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// When there are too many, the oldest of the address with the most has to go. So a flood cannot
-/// keep out a client that logs in at once.
+/// The connections that have not logged in yet. When there are too many, the oldest one of the
+/// address with the most is closed, so a flood cannot keep out a client that logs in promptly.
 #[derive(Debug, Default)]
 pub struct PendingLogins(Arc<Mutex<Table>>);
 
@@ -25,7 +25,7 @@ struct Table {
     next: u64,
 }
 
-/// One of them.
+/// One connection that has not logged in yet. It is counted until `leave` or its drop.
 #[derive(Debug)]
 pub struct PendingLogin {
     table: Arc<Mutex<Table>>,
@@ -71,12 +71,12 @@ impl Table {
 }
 
 impl PendingLogin {
-    /// Returns when its time is over, or its place is needed.
+    /// Completes when the login has timed out, or a newer connection has displaced this one.
     pub async fn dismissed(&self) {
         let _ = timeout_at(self.until, self.displaced.notified()).await;
     }
 
-    /// Gives its place back.
+    /// Stops counting this connection as pending.
     pub fn leave(&self) {
         lock(&self.table).remove(self.host, self.number);
     }

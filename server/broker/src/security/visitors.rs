@@ -1,5 +1,5 @@
-//! Logins outside of Kafka's protocol: at the page and at ZooKeeper's port. Both count as clients
-//! of the node's front listener, with its users and its demands.
+//! Logins outside of Kafka's protocol: over HTTP and at ZooKeeper's port. Such a client, a visitor,
+//! counts as a client of the node's front listener, with its users and requirements.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -19,10 +19,11 @@ use super::{LOOK_AGAIN, Security, now_ms};
 use crate::logging;
 use ottla_link::link::Dialer;
 
-/// A login is checked no more often, whatever `connections.max.reauth.ms` says: hashing is costly.
+/// The shortest interval between checks of a login, whatever `connections.max.reauth.ms` says:
+/// hashing is costly.
 const RECHECK_MS_MIN: i64 = 100;
 
-/// What a visitor says of itself.
+/// The unverified password or token that an HTTP or ZooKeeper client presents.
 #[derive(Clone)]
 pub(crate) enum Claim {
     /// `name:password`
@@ -30,20 +31,20 @@ pub(crate) enum Claim {
     Token(String),
 }
 
-/// A visitor that was let in.
+/// An admitted HTTP or ZooKeeper client, whose permissions can be checked.
 #[derive(Clone, Debug)]
 pub(crate) struct Pass {
     security: Arc<Security>,
     host: IpAddr,
     pub user: User,
-    /// For tunnels, which log in at other brokers as the visitor.
+    /// The credentials with which tunnels log in to other brokers as this client.
     credentials: Option<Credentials>,
-    /// `None` for a visitor that has shown no password and no token.
+    /// The login to check again, or `None` if the client showed no password or token.
     login: Option<Login>,
 }
 
-/// HTTP and ZooKeeper's protocol cannot ask for a new login (KIP-368), so the old one is kept and
-/// checked again.
+/// A verified password or token. HTTP and ZooKeeper's protocol cannot ask for a new login
+/// (KIP-368), so the old one is kept and checked again.
 #[derive(Clone)]
 struct Login {
     claim: Claim,
@@ -52,7 +53,8 @@ struct Login {
 }
 
 impl Security {
-    /// Lets a visitor in that needs no password. `certified` is the user of its certificate.
+    /// Admits a client without a password, or returns `None` if it has to log in. `certified` is
+    /// the user of its certificate.
     pub(crate) fn wave_in(self: &Arc<Self>, host: IpAddr, certified: Option<&User>) -> Option<Pass> {
         let user = match self.settings().locked_front() {
             None => certified.cloned().unwrap_or_else(|| User::named("ANONYMOUS")),
@@ -61,17 +63,19 @@ impl Security {
         Some(self.pass(host, user))
     }
 
-    /// For a visitor whose name is proved.
+    /// Admits a client that is already authenticated as `user`.
     pub(crate) fn pass(self: &Arc<Self>, host: IpAddr, user: User) -> Pass {
         Pass { security: Arc::clone(self), host, user, credentials: None, login: None }
     }
 
-    /// The listener whose addresses visitors are told; none at a controller.
+    /// Returns the listener whose addresses HTTP and ZooKeeper clients are given. The name is empty
+    /// on a node that is not a broker.
     pub(crate) fn visitors_listener(&self) -> String {
         if self.config.process_roles.broker { self.settings().front.clone() } else { String::new() }
     }
 
-    /// Checks a password or a token. A failure is told after the delay of failed logins.
+    /// Checks a password or a token. On failure it returns `None`, after the delay for failed
+    /// logins.
     pub(crate) async fn log_in(
         self: &Arc<Self>,
         host: IpAddr,
@@ -125,7 +129,7 @@ impl Security {
 }
 
 impl Pass {
-    /// Puts a question to the ACLs, as the visitor.
+    /// Calls `question` with the ACLs as they apply to this client.
     pub fn ask<T>(&self, question: impl FnOnce(Access<'_>) -> T) -> T {
         let anonymous = RequestContext::anonymous("", format!("/{}", self.host));
         let context = RequestContext { principal: self.user.principal.clone(), ..anonymous };
@@ -136,18 +140,19 @@ impl Pass {
         })
     }
 
-    /// Whether no ACL binds the visitor.
+    /// Tells whether the client has all permissions, whatever the ACLs say.
     pub fn is_unlimited(&self) -> bool {
         self.ask(|access| access.is_unlimited())
     }
 
-    /// Whether it may see all topics and groups, as DescribeLogDirs and ListGroups would show them.
+    /// Tells whether the client has Describe on the cluster, and so may see all topics and groups,
+    /// as DescribeLogDirs and ListGroups would show them.
     pub fn may_watch(&self) -> bool {
         self.ask(|access| access.allows(Operation::Describe, Resource::Cluster))
     }
 
-    /// Returns once `holds` no longer does, or the login has ended: its token has expired, or it
-    /// has failed the check that is due after `connections.max.reauth.ms`.
+    /// Completes when `holds` returns `false` or the login ends: its token has expired, or it has
+    /// failed the check that is due after `connections.max.reauth.ms`.
     pub async fn lapsed(mut self, holds: fn(&Self) -> bool) {
         while holds(&self) {
             let due = self.checked_again_at().or(self.user.expires);
@@ -176,24 +181,26 @@ impl Pass {
         Some(checked_at.saturating_add(lifetime_ms.max(RECHECK_MS_MIN)))
     }
 
-    /// Whether other brokers would judge the visitor as this one does, though they see this node's
-    /// address.
+    /// Tells whether other brokers would give the client the same permissions as this one, although
+    /// they see this node's address.
     pub fn may_tunnel(&self) -> bool {
         self.ask(|access| access.is_unlimited() || access.image.acls.values().all(|acl| acl.host == WILDCARD))
     }
 
-    /// Whether visitors have to log in.
+    /// Tells whether the node requires HTTP and ZooKeeper clients to log in.
     pub fn is_required(&self) -> bool {
         self.security.settings().locked_front().is_some()
     }
 
-    /// Whether there is a way to other brokers. There is none where they ask for a certificate.
+    /// Tells whether the client can tunnel to other brokers. It cannot if they require a
+    /// certificate.
     pub fn has_tunnels(&self) -> bool {
         let settings = self.security.settings();
         self.may_tunnel() && !settings.of(&settings.front).needs_certificate()
     }
 
-    /// The way to another broker.
+    /// Returns the address and login for a tunnel to the broker `node`, or `None` if none is
+    /// possible.
     pub fn tunnel(&self, node: i32) -> Option<(Target, Dialer)> {
         let (settings, published) = (self.security.settings(), self.security.published());
         if !self.has_tunnels() {
@@ -206,7 +213,7 @@ impl Pass {
     }
 }
 
-/// The claim is a secret.
+/// Omits the claim, which is a secret.
 impl std::fmt::Debug for Login {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Login").field("checked_at", &self.checked_at).finish_non_exhaustive()

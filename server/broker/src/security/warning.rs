@@ -14,8 +14,8 @@ pub struct Port {
     pub has_tls: bool,
 }
 
-/// A warning that lists the unprotected ports and the settings that secure them; `None` if there
-/// are none.
+/// Returns a warning that lists the unprotected ports and the settings that secure them, or `None`
+/// if there are none.
 pub fn of(config: &BrokerConfig, settings: &SecuritySettings, ports: &[Port]) -> Option<String> {
     let (mut faults, mut lines) = (Vec::new(), Vec::new());
     for Port { name, address, has_tls } in ports.iter().filter(|port| !port.address.ip().is_loopback()) {

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use rustix::io::{Errno, ReadWriteFlags};
 use rustix::net::{SendAncillaryBuffer, SendFlags};
 
-/// One write to a socket. If more follows at once, a header gets no packet of its own.
+/// Writes buffers to a socket in one call. With `has_more`, a header gets no packet of its own.
 pub fn send_pieces(socket: BorrowedFd<'_>, pieces: &[IoSlice<'_>], has_more: bool) -> io::Result<usize> {
     let more = if has_more { SendFlags::MORE } else { SendFlags::empty() };
     let flags = more | SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
@@ -28,14 +28,13 @@ pub fn send_file(
     Ok(rustix::fs::sendfile(socket, file, Some(&mut position), count)?)
 }
 
-/// Whether a byte is in the page cache; `true` when the file system cannot tell.
+/// Tells whether a byte is in the page cache. Returns `true` if the file system cannot tell.
 pub fn is_cached(file: BorrowedFd<'_>, position: u64) -> bool {
     let read = rustix::io::preadv2(file, &mut [IoSliceMut::new(&mut [0])], position, ReadWriteFlags::NOWAIT);
     read != Err(Errno::AGAIN)
 }
 
-/// Has a part of a file written to the device, and does not wait. A later sync still hears of a
-/// write that fails.
+/// Starts the writeback of a byte range without waiting. A later sync still reports a failed write.
 #[allow(unsafe_code)]
 pub(crate) fn begin_writing(file: BorrowedFd<'_>, part: Range<u64>) {
     let (start, bytes) = (part.start.cast_signed(), (part.end - part.start).cast_signed());
@@ -48,7 +47,8 @@ pub fn stop_pacing(socket: BorrowedFd<'_>) {
     let _ = rustix::net::sockopt::set_tcp_congestion(socket, "reno");
 }
 
-/// The call that syncs the whole file system of a file. Before Linux 5.8 it hides failed writes.
+/// Returns the function that syncs a file's whole file system, or `None` before Linux 5.8, where it
+/// hides failed writes.
 pub fn file_system_sync() -> Option<fn(&File) -> io::Result<()>> {
     let system = rustix::system::uname();
     let mut numbers = system.release().to_str().ok()?.split(['.', '-']).map(str::parse::<u32>);
@@ -70,7 +70,7 @@ pub fn keep_few_heaps() {
     }
 }
 
-/// The memory of the machine, or of this process's container.
+/// Returns the memory of the machine or of this process's container, whichever is less.
 pub fn memory_bytes() -> u64 {
     let system = rustix::system::sysinfo();
     let machine = u64::from(system.mem_unit).saturating_mul(system.totalram);
@@ -79,24 +79,24 @@ pub fn memory_bytes() -> u64 {
     container.map_or(machine, |bytes: u64| bytes.min(machine))
 }
 
-/// The resident memory of this process; 0 if it is unknown.
+/// Returns the resident memory of this process, or 0 if it is unknown.
 pub fn resident_bytes() -> u64 {
     let pages = fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let pages: Option<u64> = pages.split(' ').nth(1).and_then(|pages| pages.parse().ok());
     pages.unwrap_or(0) * rustix::param::page_size() as u64
 }
 
-/// The number of this process's descriptors; 0 if it is unknown.
+/// Returns the number of this process's descriptors, or 0 if it is unknown.
 pub fn open_files() -> usize {
     fs::read_dir("/proc/self/fd").map_or(0, Iterator::count)
 }
 
-/// The path by which this program was called, with its links unresolved.
+/// Returns the path by which this program was called, with its links unresolved.
 pub fn called() -> &'static Path {
     Path::new(OsStr::from_bytes(rustix::param::linux_execfn().to_bytes()))
 }
 
-/// The id and the command line of each process.
+/// Returns the id and the command line of each process.
 pub fn processes() -> Vec<(i32, Vec<String>)> {
     let process = |entry: fs::DirEntry| {
         let pid = entry.file_name().to_str()?.parse().ok()?;
@@ -106,7 +106,7 @@ pub fn processes() -> Vec<(i32, Vec<String>)> {
     fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(process).collect()
 }
 
-/// The directory in which a process runs.
+/// Returns a path to the working directory of a process.
 pub fn working_directory(pid: i32) -> Option<PathBuf> {
     Some(format!("/proc/{pid}/cwd").into())
 }

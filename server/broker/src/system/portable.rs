@@ -1,4 +1,4 @@
-//! The jobs of `linux`, whose functions say what each is, with POSIX's calls and programs.
+//! The functions of `linux`, which documents them, built on POSIX's calls and programs.
 
 use std::env;
 use std::fs::{self, File};
@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::process::{self, Command};
 use std::sync::LazyLock;
 
-/// Bytes that a socket does not take are read again, so a larger copy would often be wasted.
+/// The most bytes that `send_file` copies at once. Bytes that a socket does not take are read
+/// again, so a larger copy would often be wasted.
 const COPY_BYTES_MAX: usize = 64 << 10;
 
 pub fn send_pieces(socket: BorrowedFd<'_>, pieces: &[IoSlice<'_>], _has_more: bool) -> io::Result<usize> {
@@ -69,7 +70,7 @@ pub fn called() -> &'static Path {
     &CALLED
 }
 
-/// An argument with a blank in it counts as two.
+/// Returns the id and the command line of each process. An argument with a space counts as two.
 pub fn processes() -> Vec<(i32, Vec<String>)> {
     let process = |line: &str| {
         let mut words = line.split_whitespace();
@@ -83,7 +84,7 @@ pub fn working_directory(pid: i32) -> Option<PathBuf> {
     fields.lines().find_map(|line| line.strip_prefix('n')).map(PathBuf::from)
 }
 
-/// Empty if the program is not there.
+/// Runs a program and returns its standard output, which is empty if the program is missing.
 fn output_of(program: &str, arguments: &str) -> String {
     let output = Command::new(program).args(arguments.split(' ')).output();
     output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
