@@ -1,4 +1,5 @@
-//! `ottla certs`: an authority, certificates and a first user, and the lines that use them.
+//! `ottla certs`: creates a certificate authority, certificates and a first user, and prints the
+//! settings that use them.
 
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -40,7 +41,7 @@ const PUBLIC: u32 = 0o644;
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 
-/// Runs the command.
+/// Runs `ottla certs`.
 pub fn run(arguments: &[String]) -> ExitCode {
     if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
         return say(HELP);
@@ -131,7 +132,7 @@ impl Folder {
         self.write(file, &(pem("PRIVATE KEY", key.serialized_der()) + &certificate), SECRET)
     }
 
-    /// Writes the administrator's file, and gives the lines of a server.
+    /// Writes the administrator's client properties, and returns the lines for `server.properties`.
     fn settings(&self, host: &str) -> Outcome<String> {
         const MODULES: &str = "org.apache.kafka.common.security";
         let password = self.read("admin.password")?.map_or_else(nonce, |it| Ok(it.trim().to_owned()))?;
@@ -176,7 +177,7 @@ super.users=User:admin;User:CN={NODE}
         }
     }
 
-    /// By a rename, so that a running server never reads half of it.
+    /// Writes a file by a rename, so that a running server never reads half of it.
     fn write(&self, file: &str, text: &str, mode: u32) -> Outcome<()> {
         let (path, draft) = (self.0.join(file), self.0.join(format!(".{}", nonce()?)));
         let created = std::fs::File::options().write(true).create_new(true).mode(mode).open(&draft);

@@ -11,8 +11,8 @@ use crate::output::refuse;
 use crate::scripts::{KAFKA_START, SECURITY_MIGRATION, ZOOKEEPER_START};
 
 const USAGE: &str = "USAGE: kafka-run-class.sh [-daemon] [-name servicename] [-loggc] classname [opts]";
-/// Classes without their packages, which were others in older releases, and the scripts that run
-/// them.
+/// Each Java class and the script that runs it. Packages are left out, since they differ between
+/// Kafka's releases.
 const CLASSES: &[(&str, &str)] = &[
     ("AclCommand", "kafka-acls"),
     ("BrokerApiVersionsCommand", "kafka-broker-api-versions"),
@@ -52,7 +52,8 @@ const CLASSES: &[(&str, &str)] = &[
     ("ZooKeeperMainWithTlsSupportForKafka", ZOOKEEPER_SHELL),
 ];
 
-/// Becomes the script that runs a class, so that `jps` and the scripts that stop nodes know it.
+/// Replaces this process with the script that runs a class, so that `jps` and the stop scripts
+/// recognize it.
 pub fn run(arguments: &[String]) -> ExitCode {
     #[cfg(feature = "streams")]
     if let Some(ended) = crate::streams_demos::run(arguments) {
@@ -60,8 +61,8 @@ pub fn run(arguments: &[String]) -> ExitCode {
     }
     let command = script(arguments).and_then(|(name, arguments)| {
         let own = std::env::current_exe().map_err(|error| error.to_string())?;
-        // By the link beside its own, which says where Kafka's directory is. In Apache Kafka's that
-        // is another program.
+        // Prefer the link beside this one, which shows where Kafka's directory is. In Apache
+        // Kafka's own directory that file is another program.
         let link = called().with_file_name(format!("{name}.sh"));
         let is_own = link.canonicalize().is_ok_and(|target| target == own);
         let program = if is_own { link } else { own };
@@ -70,7 +71,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
     refuse(&command.unwrap_or_else(|sentence| sentence))
 }
 
-/// The script that corresponds to the named class, and its arguments.
+/// Returns the script that corresponds to the named class, and its arguments.
 fn script(mut arguments: &[String]) -> Result<(&'static str, Vec<&str>), String> {
     let mut called_with = Vec::new();
     loop {

@@ -12,7 +12,7 @@ use crate::output::{refuse, say};
 use crate::serve::serve;
 use crate::{certs, container, demo, format, install, keys, lag, parts, scripts, tools, up};
 
-/// Does what the arguments (the program's name first) ask for.
+/// Runs the command that the arguments name. The first argument is the program's name.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     ottla_broker::set_version(crate::BUILD);
     #[cfg(feature = "s3")]

@@ -30,7 +30,7 @@ use ottla_broker::security::listeners;
 use ottla_link::link::Dialer;
 use ottla_link::text;
 
-/// The files of the image, which know nothing of the container: variables take their place.
+/// The image's default files. They are not specific to a container, so variables replace them.
 const OWN_FILES: [&str; 4] = [
     include_str!("../deploy/image/server.properties"),
     include_str!("../deploy/image/zookeeper.properties"),
@@ -50,7 +50,8 @@ const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 /// How often the creation of a topic is tried. The pauses double from one second on.
 const CREATION_ATTEMPTS: u32 = 8;
 
-/// Runs a command, the container's own with what its variables say.
+/// Runs a container's command. A broker, a ZooKeeper or a part is configured from the environment
+/// variables first.
 pub fn run(command: &[String]) -> ExitCode {
     let lossy = |text: OsString| text.to_string_lossy().into_owned();
     let mut all: BTreeMap<_, _> =
@@ -105,8 +106,8 @@ pub fn run(command: &[String]) -> ExitCode {
     start(&variables, &path, rest, is_zookeeper)
 }
 
-/// A start script's file, and the arguments after it. `-daemon` is passed over: a container ends
-/// with its first process.
+/// Splits a start script's arguments into its file and the rest. `-daemon` is ignored, since a
+/// container stops with its first process.
 fn file_and_rest(arguments: &[String]) -> (Option<&str>, &[String]) {
     match arguments {
         [flag, rest @ ..] if flag == "-daemon" => file_and_rest(rest),
@@ -115,8 +116,8 @@ fn file_and_rest(arguments: &[String]) -> (Option<&str>, &[String]) {
     }
 }
 
-/// Path and text of the first file that is not the image's own. Bitnami's directory is a link to
-/// the image's, so the image's file is found among the mounted ones too.
+/// Returns the path and text of the first file that is not one of the image's defaults. Bitnami's
+/// directory is a link to the image's, so a default file is found among the mounted ones too.
 fn own_file<'a>(named: Option<&'a str>, mounted: &[&'a str]) -> Result<Option<(&'a str, String)>, String> {
     let mounted = mounted.iter().copied().filter(|path| Path::new(path).exists());
     for path in named.into_iter().chain(mounted) {
@@ -161,7 +162,8 @@ fn start(variables: &Variables, path: &Path, rest: &[String], is_zookeeper: bool
     serve::serve(&arguments, is_zookeeper, Instant::now())
 }
 
-/// A volume that is formatted keeps its cluster, unless a variable names another.
+/// Returns the arguments for formatting. A formatted volume keeps its cluster id, unless a variable
+/// names another.
 fn format_arguments(variables: &Variables, file: &str, overrides: &[String]) -> Result<Vec<String>, String> {
     let mut config = serve::configuration(Some(Path::new(file)), overrides)?.config;
     ottla_broker::node::localize(&mut config);
@@ -186,8 +188,8 @@ fn format_with(mut arguments: Vec<String>, overrides: &[String]) -> ExitCode {
     crate::format::run(&arguments)
 }
 
-/// `KAFKA_CREATE_TOPICS`. The tool waits until this broker answers, but a topic with replicas also
-/// needs the brokers of containers that start later.
+/// Creates the topics of `KAFKA_CREATE_TOPICS`, with retries: a replicated topic also needs the
+/// brokers of containers that start later.
 fn create(mut topics: Vec<Vec<String>>, servers: &str, dialer: &Dialer) {
     let common = ["--create", "--if-not-exists", "--bootstrap-server", servers].map(str::to_owned);
     for attempt in 1..=CREATION_ATTEMPTS {
@@ -204,7 +206,7 @@ fn create(mut topics: Vec<Vec<String>>, servers: &str, dialer: &Dialer) {
     }
 }
 
-/// Where a listener has TLS or SASL: how the other brokers reach this one.
+/// Returns this broker's inter-broker address and login, or `None` if no listener has TLS or SASL.
 fn as_a_broker(file: &Path, overrides: &[String]) -> Option<(String, Dialer)> {
     let config = serve::configuration(Some(file), overrides).ok()?.config;
     config.listeners.iter().find(|it| it.security_protocol != SecurityProtocol::Plaintext)?;
@@ -216,13 +218,14 @@ fn as_a_broker(file: &Path, overrides: &[String]) -> Option<(String, Dialer)> {
     ))
 }
 
-/// The `dataDir` of a file.
+/// Returns the `dataDir` of a properties file.
 fn data_of(path: &Path) -> Option<String> {
     let properties = ottla_node::config::parse_properties(&text::read(path).ok()?).ok()?;
     properties.into_iter().rev().find(|property| property.key == "dataDir").map(|found| found.value)
 }
 
-/// Writes the file beside the one that the command names, or where temporary files are.
+/// Writes the generated properties next to `beside`, or else to the temporary directory, and
+/// returns their path.
 fn write(beside: Option<&Path>, properties: &str) -> Result<PathBuf, String> {
     let directory = beside.and_then(Path::parent).map(Path::to_path_buf);
     let places = [directory, Some(std::env::temp_dir())].into_iter().flatten();
@@ -238,7 +241,7 @@ fn write(beside: Option<&Path>, properties: &str) -> Result<PathBuf, String> {
     Err(failure)
 }
 
-/// Becomes another command. Kafka's tools are there by their names.
+/// Replaces this process with `command`. Kafka's tools are found by their names.
 fn execute(command: &[String]) -> ExitCode {
     let Some((program, arguments)) = command.split_first() else {
         return refuse("USAGE: ottla entrypoint COMMAND...");

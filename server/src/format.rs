@@ -28,7 +28,7 @@ fn with_seed(run: impl FnOnce(u64) -> ottla_tools::Exit) -> ExitCode {
     node::seed().map_or_else(|sentence| refuse(&sentence), |seed| end(run(seed)))
 }
 
-/// This machine.
+/// This machine's disks, as the storage tool sees them.
 struct Own {
     seed: u64,
 }

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use crate::output::{refuse, say};
 use crate::{parts, scripts, tools};
 
-/// What `config` holds.
+/// The names and contents of the files in `config`.
 const FILES: [(&str, &str); 12] = [
     ("connect-distributed.properties", include_str!("../deploy/config/connect-distributed.properties")),
     ("connect-file-sink.properties", include_str!("../deploy/config/connect-file-sink.properties")),
@@ -25,7 +25,7 @@ const FILES: [(&str, &str); 12] = [
     ("zookeeper.properties", include_str!("../deploy/config/zookeeper.properties")),
 ];
 
-/// Lays out `directory`.
+/// Creates `bin` and `config` in `directory`.
 pub fn run(directory: &Path) -> ExitCode {
     let laid_out = this_binary().and_then(|binary| {
         let scripts = link_scripts(&binary, &directory.join("bin"))?;
@@ -39,8 +39,8 @@ pub fn run(directory: &Path) -> ExitCode {
     }
 }
 
-/// The path of this program. Falls back to `argv[0]`, because `/proc` is not mounted during an
-/// image build.
+/// Returns the path of this program. Falls back to `argv[0]`, because `/proc` is not mounted during
+/// an image build.
 fn this_binary() -> io::Result<PathBuf> {
     std::env::current_exe().or_else(|error| {
         let called = std::env::args_os().next().map(PathBuf::from);
@@ -48,8 +48,8 @@ fn this_binary() -> io::Result<PathBuf> {
     })
 }
 
-/// Links to this binary under the names of Kafka's scripts, with `.sh` and, as Confluent has them,
-/// without, and Java's `jps`. Links that are there already are replaced, other files are not.
+/// Links this binary as `jps` and as each of Kafka's scripts, with `.sh` and, like Confluent,
+/// without. Returns the number of tools. Existing links are replaced, other files are not.
 fn link_scripts(binary: &Path, bin: &Path) -> io::Result<usize> {
     std::fs::create_dir_all(bin)?;
     // These are too general as names of programs on the path.
@@ -71,7 +71,7 @@ fn link_scripts(binary: &Path, bin: &Path) -> io::Result<usize> {
     Ok(scripts.len() + 1)
 }
 
-/// Files that are there already have been edited, and stay.
+/// Writes the sample configuration files. Existing ones are kept, since they may have been edited.
 fn write_files(config: &Path) -> io::Result<()> {
     std::fs::create_dir_all(config)?;
     for (name, text) in FILES {

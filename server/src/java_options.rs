@@ -10,7 +10,8 @@ const HEEDED: [&str; 4] =
 /// Keys that offer a login, and keep no client out at Apache ZooKeeper either.
 const LOGINS: [&str; 2] = ["authProvider", "requireClientAuthScheme"];
 
-/// Puts them beneath the settings of the file, which count for more at Apache ZooKeeper too.
+/// Inserts the supported options before the file's settings, which override them, as in Apache
+/// ZooKeeper.
 pub fn lay_beneath(settings: &mut Vec<(String, Setting)>) {
     // Without that port the stores are meant for tools that share the variable.
     let has_tls = settings.iter().any(|(key, _)| key == "secureClientPort");
@@ -25,7 +26,7 @@ pub fn lay_beneath(settings: &mut Vec<(String, Setting)>) {
     settings.splice(..0, heeded);
 }
 
-/// Each such option: its variable, its key without `zookeeper.`, and its value.
+/// Returns each `-Dzookeeper.` option as its variable, its key without that prefix, and its value.
 pub fn of_zookeeper() -> Vec<(&'static str, String, String)> {
     let mut options = Vec::new();
     for name in VARIABLES {

@@ -45,7 +45,8 @@ pub(crate) fn prepare(given: &mut Given, addresses: Option<&str>) -> Result<(), 
     joined.map_err(|sentence| format!("--join {addresses}: {sentence}"))
 }
 
-/// The log names the voters, so a whole cluster starts while none of its brokers answers.
+/// Checks that a formatted node belongs to the cluster of `--join`. It starts even if no broker
+/// responds: its log names the voters, and the whole cluster may be restarting.
 fn rejoin(
     given: &mut Given,
     broker: &mut Broker,
@@ -130,8 +131,8 @@ fn join(given: &mut Given, broker: &mut Broker, path: &Path) -> Result<(), Strin
         .map_err(|error| error.to_string())
 }
 
-/// Of `./data`, `./data-2` and so on, the first that no running node has. One with a node
-/// in it comes before a new one.
+/// Sets `log.dirs` to the first of `./data`, `./data-2` and so on that no running node uses. A
+/// formatted directory is preferred to a new one.
 fn choose_directory(given: &mut Given) -> Result<(), String> {
     let mut paths = Vec::from_iter(
         (1..100).map(|it| PathBuf::from(if it == 1 { "./data".into() } else { format!("./data-{it}") })),
@@ -152,7 +153,8 @@ fn choose_directory(given: &mut Given) -> Result<(), String> {
     Err("no directory ./data-N is free: set log.dirs".into())
 }
 
-/// Clients of a listener that the node lacks would lose the partitions that move to it.
+/// Checks that the node's listeners fit the cluster's. Clients of a listener that the node lacks
+/// would lose the partitions that move to it.
 fn check_listeners(config: &BrokerConfig, report: &Report) -> Result<(), String> {
     let Some((of_controllers, of_brokers)) = report.listeners.split_first() else { return Ok(()) };
     let is_lacking =
@@ -176,7 +178,7 @@ fn check_listeners(config: &BrokerConfig, report: &Report) -> Result<(), String>
     }
 }
 
-/// Nodes on several machines cannot name each other by loopback.
+/// Refuses loopback addresses in a cluster that spans several machines.
 fn check_addresses(config: &BrokerConfig, report: &Report, asked: &Target) -> Result<(), String> {
     if is_here(&asked.host) {
         return Ok(());
@@ -205,12 +207,12 @@ fn check_addresses(config: &BrokerConfig, report: &Report, asked: &Target) -> Re
     }
 }
 
-/// Only an address of this machine can be bound.
+/// Tells whether `host` is an address of this machine, by binding it.
 fn is_here(host: &str) -> bool {
     UdpSocket::bind((host, 0)).is_ok()
 }
 
-/// The address from which this machine reaches another. No packet is sent.
+/// Returns the local address from which this machine reaches `to`. No packet is sent.
 fn own_address(to: &Target) -> Result<IpAddr, String> {
     let route = |any| {
         UdpSocket::bind((any, 0))

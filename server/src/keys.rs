@@ -55,7 +55,7 @@ struct Entry {
     changes: &'static str,
 }
 
-/// Runs it.
+/// Runs `ottla config`.
 pub fn run(arguments: &[String]) -> ExitCode {
     if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
         return say(HELP);
@@ -127,7 +127,7 @@ fn describe(Entry { scope, name, meaning, limit, takes, default, changes, .. }: 
     format!("{name} ({scope})\n{}\n", lines.collect::<String>())
 }
 
-/// The keys of one scope.
+/// Renders the keys of one scope as a Markdown table.
 fn table(entries: &[Entry]) -> String {
     let cell = |text: &String| text.trim().replace('|', "\\|").replace('<', "&lt;");
     let row = |entry: &Entry| {

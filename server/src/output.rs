@@ -1,4 +1,4 @@
-//! The last words of a command, and its exit code.
+//! The final output of a command, and its exit code.
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use ottla_node::config::text as encoding;
 use ottla_tools::{Exit, Output};
 
-/// Prints to standard output; a closed pipe is the reader's choice.
+/// Prints to standard output and returns success, also if the pipe is closed.
 pub(crate) fn say(text: &str) -> ExitCode {
     let _ = io::stdout().write_all(text.as_bytes());
     ExitCode::SUCCESS
@@ -18,7 +18,7 @@ pub(crate) fn refuse(sentence: &str) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Says why a tool did not start, or all that it has to say.
+/// Prints the output of a tool that has finished or did not start, and returns its exit code.
 pub fn end(Exit { stdout, stderr, code }: Exit) -> ExitCode {
     print(&Output { stdout, stderr });
     exit_code(code)
@@ -28,7 +28,7 @@ pub(crate) fn exit_code(code: i32) -> ExitCode {
     u8::try_from(code).map_or(ExitCode::FAILURE, ExitCode::from)
 }
 
-/// Prints, and ends the process if the reader has gone.
+/// Prints a tool's output, and exits the process if standard output is closed.
 pub(crate) fn print(output: &Output) {
     let mut stdout = io::stdout().lock();
     let written = stdout.write_all(&encoding::bytes(&output.stdout)).and_then(|()| stdout.flush());

@@ -8,12 +8,13 @@ use ottla_part::{Row, Support, Table};
 
 use crate::output::{refuse, say};
 
-/// Set for a child of `ottla up`, which ends when its standard input does.
+/// The environment variable that marks a child of `ottla up`, which exits when its standard input
+/// closes.
 pub(crate) const IS_CHILD: &str = "OTTLA_CHILD_OF_UP";
-/// Its value if the first line of that input is an [`Inherited`], as JSON.
+/// The value of `IS_CHILD` if the first line of standard input is an [`Inherited`], as JSON.
 pub(crate) const HAS_SETTINGS: &str = "2";
-/// Each key with its value and its origin, and the [routes](ottla_link::link::set_routes) to the
-/// node.
+/// The settings that `ottla up` passes to a part: each key with its value and origin, and the
+/// [routes](ottla_link::link::set_routes) to the node.
 pub(crate) type Inherited = (Vec<[String; 3]>, Vec<[(String, u16); 2]>);
 /// A part has this long to stop cleanly.
 pub(crate) const STOP_MAX: Duration = Duration::from_secs(10);
@@ -43,16 +44,16 @@ const TABLES: &[&[Table]] = &[
     &[ottla_broker::console::TABLE, ottla_broker::console::LAG_TABLE],
 ];
 
-/// A server beside the node.
+/// A server that runs beside the node: the registry, Connect, SQL or the lake.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Part {
-    /// As in `--without NAME`.
+    /// The part's name, as in `--without NAME`.
     pub(crate) name: &'static str,
     pub(crate) command: &'static str,
     pub(crate) port: u16,
     /// The key that names the brokers.
     pub(crate) bootstrap_key: &'static str,
-    /// The beginning of its variables in a container, as in Confluent's images.
+    /// The prefix of the part's variables in a container, as in Confluent's images.
     pub(crate) variable_prefix: &'static str,
 }
 
@@ -136,7 +137,8 @@ fn inherit() -> Option<()> {
     Some(())
 }
 
-/// The pipe also closes when the parent is killed, on every system.
+/// Shuts the part down when standard input closes, which on every system also happens if the parent
+/// is killed.
 fn end_with_parent() {
     _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
     ottla_part::process::request_shutdown();

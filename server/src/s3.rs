@@ -26,7 +26,7 @@ struct S3 {
     runtime: Handle,
 }
 
-/// Aiven's keys come before AWS's variables.
+/// Opens the bucket that the keys name. Aiven's keys take precedence over AWS's variables.
 pub(crate) fn open(keys: &Keys, runtime: Handle) -> Result<Box<dyn Objects>, String> {
     let get = |setting| keys.get(key_of(setting));
     let or_variable = |setting, names: [&str; 2]| {
@@ -89,7 +89,8 @@ impl S3 {
         outcome.map_err(|error| self.failure(key, &error))
     }
 
-    /// The sentence of an outage names no object, so that the log has it only once.
+    /// Converts an S3 error. The message of an outage names no object, so that it is logged only
+    /// once.
     fn failure(&self, key: &str, error: &Error) -> StoreFailure {
         let causes = || std::iter::successors(error.source(), |it| (*it).source());
         let status = causes().find_map(|it| it.downcast_ref::<RetryError>()?.status());
@@ -126,7 +127,8 @@ impl Objects for S3 {
         format!("s3://{}/{key}", self.bucket)
     }
 
-    /// Without the permission to list, S3 denies the read of a missing object. Some stores delete
+    /// Reads and deletes a missing object. `AccessDenied` is accepted for the read: without the
+    /// permission to list, S3 responds so. A delete alone is not enough, since some stores delete
     /// from a bucket that does not exist.
     fn check(&self, key: &str) -> Result<(), StoreFailure> {
         self.wait(key, async |path| {

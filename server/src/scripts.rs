@@ -15,16 +15,16 @@ use crate::output::{refuse, say};
 use crate::serve;
 use crate::{classes, parts, tools};
 
-/// Starts a broker as a `server.properties` says.
+/// The script that starts a broker from a `server.properties`.
 pub const KAFKA_START: &str = "kafka-server-start";
-/// Starts what brokers find their cluster by, as a `zookeeper.properties` says.
+/// The script that starts the node in ZooKeeper's place from a `zookeeper.properties`.
 pub const ZOOKEEPER_START: &str = "zookeeper-server-start";
-/// What a container begins with, before the script.
+/// The command that a container's entry point puts before the script.
 pub const ENTRYPOINT: &str = "entrypoint";
 const KAFKA_STOP: &str = "kafka-server-stop";
 const ZOOKEEPER_STOP: &str = "zookeeper-server-stop";
 const RUN_CLASS: &str = "kafka-run-class";
-/// Lists both by the names that Java's tool has for them.
+/// The command that lists running nodes by their Java class names.
 pub const JPS: &str = "jps";
 
 /// The scripts that there are, by their names in Kafka's `bin` (without `.sh`).
@@ -43,7 +43,7 @@ pub const SCRIPTS: [&str; 9] = [
 /// A script that is there only to say what to do instead.
 pub(crate) const SECURITY_MIGRATION: &str = "zookeeper-security-migration";
 
-/// Runs a script, if there is one of this name.
+/// Runs a script. Returns `None` if there is none of this name.
 pub fn run(name: &str, arguments: &[String]) -> Option<ExitCode> {
     if let Some(command) = parts::command(name) {
         return Some(match arguments.split_first() {
@@ -70,7 +70,7 @@ pub fn run(name: &str, arguments: &[String]) -> Option<ExitCode> {
     })
 }
 
-/// `[-daemon] file [--override property=value]*`
+/// Runs a start script, whose arguments are `[-daemon] file [--override property=value]*`.
 fn start(name: &str, arguments: &[String]) -> ExitCode {
     let started = Instant::now();
     let rest = match arguments.split_first() {
@@ -88,7 +88,7 @@ fn start(name: &str, arguments: &[String]) -> ExitCode {
     }
 }
 
-/// The same in the background: what it says goes where Kafka's scripts put it.
+/// Runs a script in the background, with its output in the file that Kafka's scripts use.
 fn daemon(name: &str, arguments: &[String]) -> Result<ExitCode, String> {
     let logs = std::env::var_os("LOG_DIR").map_or_else(|| installation(name).join("logs"), PathBuf::from);
     let out = logs.join(match name {
@@ -110,7 +110,8 @@ fn daemon(name: &str, arguments: &[String]) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The directory in whose `bin` the script is; here if it is none.
+/// Returns the directory whose `bin` holds the script, or the working directory if the program was
+/// not called as that script.
 fn installation(name: &str) -> PathBuf {
     let called = called();
     let is_script = called.file_stem().is_some_and(|stem| stem == name);
@@ -121,7 +122,7 @@ fn installation(name: &str) -> PathBuf {
     bin.map_or_else(PathBuf::new, |bin| bin.join(".."))
 }
 
-/// What a process is in Java's eyes.
+/// The kind of Java process that a node stands in for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Kafka,
@@ -129,7 +130,7 @@ enum Kind {
 }
 
 impl Kind {
-    /// Its class, with its package.
+    /// Returns the fully qualified name of the Java class.
     fn class(self) -> &'static str {
         match self {
             Self::Kafka => "kafka.Kafka",
@@ -137,7 +138,8 @@ impl Kind {
         }
     }
 
-    /// Of a command line, if it is a node's; with the arguments that say which.
+    /// Returns the kind of node that a command line starts, and its arguments, or `None` if it
+    /// starts no node.
     fn of(command_line: &[String]) -> Option<(Self, &[String])> {
         let (program, arguments) = command_line.split_first()?;
         let name = Path::new(program).file_name()?.to_str()?;
@@ -173,7 +175,7 @@ fn nodes() -> Vec<Node> {
     nodes
 }
 
-/// `jps [-l] [-m]`: with packages, with arguments.
+/// Runs `jps`, which lists the nodes: with packages for `-l`, with arguments for `-m`.
 fn jps(arguments: &[String]) -> ExitCode {
     let has = |letter: char| arguments.iter().any(|flag| flag.starts_with('-') && flag.contains(letter));
     let named = |class: &'static str| match has('l') {
@@ -214,7 +216,7 @@ fn stop(kind: Kind, arguments: &[String]) -> ExitCode {
     code
 }
 
-/// What its files and overrides say.
+/// Returns a running node's id, as its file and overrides set it.
 fn node_id(node: &Node) -> Option<String> {
     let arguments = serve::parse_server(&node.arguments).ok()?;
     let directory = system::working_directory(node.pid)?;

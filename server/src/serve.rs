@@ -13,7 +13,7 @@ use crate::help::SERVERS;
 use crate::java_options;
 use crate::output::{refuse, say};
 
-/// What `ottla server` was asked for.
+/// The parsed arguments of `ottla server`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct ServerArguments {
     pub file: Option<PathBuf>,
@@ -22,7 +22,7 @@ pub(crate) struct ServerArguments {
     join: Option<String>,
 }
 
-/// The settings of a file and of overrides, the later over the earlier.
+/// The settings from a file and from overrides. Later ones take precedence.
 #[derive(Debug)]
 pub(crate) struct Given {
     pub file: Option<PathBuf>,
@@ -53,7 +53,8 @@ pub(crate) fn end(outcome: Result<(), String>) -> ExitCode {
     outcome.map_or_else(|sentence| refuse(&sentence), |()| ExitCode::SUCCESS)
 }
 
-/// The keys of each provider have no row in the core's table, so the core calls them unknown.
+/// Tells whether a notice is about a key below `config.providers.`. The core reports those as
+/// unknown, since its table has no row for them.
 pub fn is_of_a_provider(notice: &Notice) -> bool {
     matches!(notice, Notice::UnknownKey { name, .. } if name.starts_with("config.providers."))
 }
@@ -83,7 +84,7 @@ pub(crate) fn parse_server(arguments: &[String]) -> Result<ServerArguments, Stri
     Ok(parsed)
 }
 
-/// The configuration that a file and overrides make; the error is one sentence a line.
+/// Resolves a file and overrides into a configuration. The error has one message per line.
 pub(crate) fn configuration(file: Option<&Path>, overrides: &[String]) -> Result<Resolved, String> {
     Given::read(file, overrides)?.resolve(false)
 }
@@ -104,8 +105,8 @@ impl Given {
         Ok(Self { file: file.map(Path::to_owned), settings })
     }
 
-    /// The configuration to run with. A broker with `zookeeper.connect` may first be given its id
-    /// there.
+    /// Returns the configuration to run with. A broker with `zookeeper.connect` may first get its
+    /// id from there.
     pub(crate) fn admit(&mut self, is_zookeeper: bool) -> Result<BrokerConfig, String> {
         let Resolved { config, notices } = self.resolve(is_zookeeper)?;
         for notice in notices.iter().filter(|notice| !is_of_a_provider(notice)) {

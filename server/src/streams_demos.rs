@@ -7,7 +7,7 @@ use ottla_streams::{KafkaStreams, StreamsConfig, Topology, quickstart};
 
 use crate::output::refuse;
 
-/// Runs the class that the arguments begin with, if it is one of them.
+/// Runs the quickstart class that the arguments begin with. Returns `None` for any other class.
 pub(crate) fn run(arguments: &[String]) -> Option<ExitCode> {
     let (class, files) = arguments.split_first()?;
     let (topology, config) = quickstart::program(class)?;

@@ -33,9 +33,10 @@ use ottla_link::{providers, text};
 pub use crate::output::end;
 use crate::output::{exit_code, print};
 
-/// Lines that are read ahead of the records that have not been delivered.
+/// The most input lines that are read ahead of the delivered records.
 const LINES_AHEAD: usize = 10_000;
-/// A tool waits for its sockets beyond this, which only a producer with `acks=0` reaches.
+/// The unsent bytes above which a tool waits for its sockets. Only a producer with `acks=0` reaches
+/// it.
 const UNWRITTEN_BYTES_MAX: usize = 32 << 20;
 /// Options that name a file whose contents a tool needs.
 const FILE_OPTIONS: [&str; 15] = [
@@ -56,18 +57,19 @@ const FILE_OPTIONS: [&str; 15] = [
     "--reassignment-json-file",
 ];
 
-/// The least of such an option that is enough: other options are no shorter forms of it.
+/// The length of the shortest accepted abbreviation of a file option, so that other options are not
+/// mistaken for one.
 const PREFIX_MIN: usize = 9;
-/// Options whose files are the properties of a client, in which other places may be named.
+/// The options that name a file of client properties, which may refer to config providers.
 const CLIENT_OPTIONS: [&str; 5] =
     ["--command-config", "--config", "--producer.config", "--consumer.config", "--admin.config"];
 
-/// All tools of Kafka's that Ottla has, by name.
+/// Returns the names of the Kafka tools that Ottla has.
 pub fn names() -> impl Iterator<Item = &'static str> {
     TOOLS.iter().copied().chain([DUMP_LOG, STORAGE])
 }
 
-/// The same with Confluent's tools for schemas.
+/// Returns the names of Kafka's tools and of Confluent's, such as those for schemas.
 pub(crate) fn all_names() -> impl Iterator<Item = &'static str> {
     let all = names().chain(["kafka-remove-brokers"]);
     #[cfg(feature = "registry")]
@@ -75,7 +77,7 @@ pub(crate) fn all_names() -> impl Iterator<Item = &'static str> {
     all
 }
 
-/// Whether Kafka has a tool of this name that Ottla has too; `.sh` may follow it.
+/// Tells whether `name`, with or without `.sh`, is one of the tools.
 pub fn is_tool(name: &str) -> bool {
     let name = name.strip_suffix(".sh").unwrap_or(name);
     all_names().any(|tool| tool == name)
@@ -96,7 +98,8 @@ pub fn run(name: &str, arguments: &[String]) -> ExitCode {
     run_by(name, arguments, None)
 }
 
-/// Runs a tool that talks to a cluster: by this dialer, or as its arguments say.
+/// Runs a tool that talks to a cluster, with the TLS and login of `dialer` or else of its
+/// arguments.
 pub(crate) fn run_by(name: &str, arguments: &[String], dialer: Option<Dialer>) -> ExitCode {
     try_run(name, arguments, dialer, |_| Ok(())).unwrap_or_else(|sentence| crate::output::refuse(&sentence))
 }
@@ -138,7 +141,7 @@ fn try_run(
     Ok(exit_code(drive(tool, dialer, asks_zookeeper)))
 }
 
-/// The tool that reads files and needs no cluster.
+/// Runs `kafka-dump-log`, which reads files and needs no cluster.
 fn dump_log(arguments: &[String]) -> ExitCode {
     let tool = match DumpLog::start(arguments) {
         Ok(tool) => tool,
@@ -171,7 +174,7 @@ pub fn check(arguments: &[String]) -> ExitCode {
     exit_code(code)
 }
 
-/// What a tool says, printed in pieces that are worth a system call.
+/// A tool's output, buffered to save system calls.
 #[derive(Default)]
 struct Buffered(Output);
 
@@ -189,14 +192,14 @@ impl Buffered {
     }
 }
 
-/// The option that names a file, or is short for one that does.
+/// Returns the file option that `option` is or abbreviates, if any.
 fn file_option(option: &str) -> Option<&'static str> {
     let exact = FILE_OPTIONS.iter().find(|known| **known == option);
     let long = || FILE_OPTIONS.iter().find(|known| option.len() >= PREFIX_MIN && known.starts_with(option));
     exact.or_else(long).copied()
 }
 
-/// The files that the arguments name. The error is a sentence.
+/// Reads the files that the arguments name. The error is a message for the user.
 fn environment(arguments: &[String]) -> Result<Environment, String> {
     let mut files = BTreeMap::new();
     let mut rest = arguments.iter();
@@ -214,8 +217,8 @@ fn environment(arguments: &[String]) -> Result<Environment, String> {
     Ok(Environment { files, current_directory, waiting_max: None, takes_bytes: true })
 }
 
-/// Reads a file that arguments name, and the one that says whose metadata directory it names. Tools
-/// say themselves what they miss.
+/// Reads a file into `files`, and the `meta.properties` of the metadata directory that it names. A
+/// missing file is left for the tool to report.
 fn read_into(files: &mut BTreeMap<String, String>, path: String, is_of_client: bool) -> Result<(), String> {
     let Ok(mut text) = text::read(&path) else { return Ok(()) };
     if is_of_client {
@@ -229,7 +232,7 @@ fn read_into(files: &mut BTreeMap<String, String>, path: String, is_of_client: b
     Ok(())
 }
 
-/// What happens to a tool.
+/// An event for a tool, wrapped so that link events convert into it.
 struct Event(ToolEvent);
 
 impl From<LinkEvent> for Event {
@@ -317,7 +320,7 @@ fn read_lines(events: &Sender<Event>, tokens: &SyncSender<()>) {
     let _ = events.send(Event(ToolEvent::EndOfInput));
 }
 
-/// The lines of what ends at a `\n` or with the input: a `\r` alone ends a line as well.
+/// Splits input that ends at a `\n` or at its end into lines. A lone `\r` also ends a line.
 fn lines(read: &[u8]) -> impl Iterator<Item = &[u8]> {
     let read = read.strip_suffix(b"\n").unwrap_or(read);
     read.strip_suffix(b"\r").unwrap_or(read).split(|byte| *byte == b'\r')

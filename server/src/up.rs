@@ -24,10 +24,11 @@ use crate::serve::{Given, end};
 
 /// The name of the node in `PART.KEY=VALUE`.
 const BROKER: &str = "broker.";
-/// The groups of one machine need not wait for further members, as in Kafka's sample file.
+/// The settings that turn the initial rebalance delay off on a single machine, as in Kafka's sample
+/// file.
 const NO_DELAYS: [(&str, &str); 2] =
     [("group.initial.rebalance.delay.ms", "0"), ("group.streams.initial.rebalance.delay.ms", "0")];
-/// Names another binary for the parts, which need not exist yet.
+/// The environment variable that names another binary for the parts, which need not exist yet.
 const PARTS_BINARY: &str = "OTTLA_PARTS";
 
 #[derive(clap::Parser)]
@@ -47,7 +48,7 @@ struct Arguments {
 struct Wanted {
     part: &'static Part,
     keys: Keys,
-    /// `None` if the node asks for none, or the user has given one.
+    /// The part's generated login, or `None` if the node requires none or the user has given one.
     login: Option<Login>,
 }
 
@@ -77,7 +78,7 @@ fn serve(arguments: &Arguments, started: Instant) -> Result<(), String> {
     node::run_with(given.resolve(false)?.config, started, Box::new(start))
 }
 
-/// The node's settings, and the parts with theirs.
+/// Returns the node's settings, and the parts to run with their settings.
 fn read(
     Arguments { without, overrides, file, join, .. }: &Arguments,
 ) -> Result<(Given, Vec<Wanted>), String> {

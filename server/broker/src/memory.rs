@@ -16,15 +16,16 @@ use crate::system;
 #[doc(hidden)]
 pub use crate::system::keep_few_heaps;
 
-/// Requests and answers up to this size are not counted: a connection has few of them.
+/// The size from which requests and responses count against the budget. A connection has few
+/// smaller ones.
 pub const COUNTED_MIN: usize = 64 << 10;
-/// A request takes about this many times its length while it is decoded and answered. Measured with
-/// a Fetch of 50,000 partitions.
+/// A request takes about this many times its length in memory while it is decoded and handled.
+/// Measured with a Fetch of 50,000 partitions.
 const WORK_FACTOR: usize = 20;
-/// How long a client may keep what others wait for.
+/// How long a client may hold memory that other connections wait for.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The account.
+/// The memory budget for large requests and unsent responses.
 #[derive(Debug)]
 pub struct Memory {
     used: AtomicUsize,
@@ -35,7 +36,7 @@ pub struct Memory {
     worked: Notify,
 }
 
-/// A part of it, until dropped.
+/// Bytes counted against the memory budget, until the charge is dropped.
 #[derive(Debug)]
 pub struct Charge {
     memory: Arc<Memory>,
@@ -44,7 +45,8 @@ pub struct Charge {
 }
 
 impl Memory {
-    /// Room for so many bytes; without a number a quarter of what the machine has, as a JVM's heap.
+    /// Creates a budget of this many bytes. If the number is not positive, it is a quarter of the
+    /// machine's memory, like a JVM's heap.
     pub fn new(queued_max_request_bytes: i64) -> Arc<Self> {
         let asked = usize::try_from(queued_max_request_bytes).ok().filter(|bytes| *bytes > 0);
         Arc::new(Self {
@@ -57,18 +59,18 @@ impl Memory {
         })
     }
 
-    /// Whether there is none left.
+    /// Tells whether the budget is exhausted.
     pub fn is_used_up(&self) -> bool {
         self.used.load(Ordering::Relaxed) >= self.bytes_max
     }
 
-    /// Takes so much, however much there is.
+    /// Charges `bytes` to the budget, even if that exceeds it.
     pub fn take(self: &Arc<Self>, bytes: usize) -> Charge {
         self.used.fetch_add(bytes, Ordering::Relaxed);
         Charge { memory: Arc::clone(self), bytes, since: Instant::now() }
     }
 
-    /// Waits until there is some.
+    /// Waits until the budget is no longer exhausted.
     pub async fn available(&self) {
         let _waiting = Waiting::new(&self.waiting);
         loop {
@@ -112,7 +114,7 @@ impl Memory {
     }
 }
 
-/// Counts who waits, however the waiting ends.
+/// A guard that counts one waiting connection, also if its wait is cancelled.
 struct Waiting<'a>(&'a AtomicUsize);
 
 impl<'a> Waiting<'a> {
@@ -129,12 +131,12 @@ impl Drop for Waiting<'_> {
 }
 
 impl Charge {
-    /// When it was taken.
+    /// Returns the time at which the memory was charged.
     pub fn since(&self) -> Instant {
         self.since
     }
 
-    /// Ties it to a frame: it ends with the last slice of it.
+    /// Attaches the charge to a frame, so that it is released with the frame's last slice.
     pub fn tie(self, frame: Bytes) -> Bytes {
         struct Tied(Bytes, #[expect(dead_code, reason = "it is dropped with the frame")] Charge);
         impl AsRef<[u8]> for Tied {
@@ -155,7 +157,7 @@ impl Drop for Charge {
     }
 }
 
-/// Bytes that this process may have: of the machine, or of its container.
+/// Returns the memory of the machine or of this process's container, in bytes.
 fn available() -> usize {
     usize::try_from(system::memory_bytes()).unwrap_or(usize::MAX)
 }

@@ -11,7 +11,8 @@ use crate::output::refuse;
 use crate::parts::{self, LAKE, PARTS, Part};
 use crate::scripts::KAFKA_START;
 
-/// Beginnings of names that are of a Java machine, of an image, or of Kubernetes' services.
+/// The prefixes of variables that are not settings, but belong to the JVM, an image, or Kubernetes'
+/// services.
 const NO_SETTINGS: [&str; 7] = ["LOG4J", "JMX", "HEAP", "JVM", "GC_", "SERVICE_HOST", "SERVICE_PORT"];
 
 /// The variables of Debezium's image that are Confluent's without `CONNECT_`.
@@ -39,7 +40,8 @@ pub(super) fn rename_debeziums(variables: &mut BTreeMap<String, String>) {
     }
 }
 
-/// The part that the command names; with the image's own command, the one whose brokers are named.
+/// Returns the part that the command names. For the image's default command, returns the part whose
+/// brokers a variable names.
 pub(super) fn meant(script: &str, variables: &BTreeMap<String, String>) -> Option<&'static Part> {
     let has_brokers = |part: &Part| {
         let name = part.bootstrap_key.to_ascii_uppercase().replace('.', "_");
@@ -55,7 +57,8 @@ pub(super) fn meant(script: &str, variables: &BTreeMap<String, String>) -> Optio
     PARTS.into_iter().find(|part| script == part.command || is_unnamed && has_brokers(part))
 }
 
-/// A file that the part's own command names holds beneath the variables.
+/// Runs a part with the settings of the variables, which override those of a file that its command
+/// names.
 pub(super) fn run(
     part: &Part,
     script: &str,

@@ -1,4 +1,4 @@
-//! The variables by which the usual images name stores and users, as settings.
+//! Translates the variables by which Kafka's common images name key stores and users into settings.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,7 +12,7 @@ const SECRETS: &str = "/etc/kafka/secrets";
 const BITNAMI_STORES: [&str; 2] = ["/opt/bitnami/kafka/config/certs", "/bitnami/kafka/config/certs"];
 const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 
-/// Names behind `KAFKA_` that are read here.
+/// The variables that this module reads, without the prefix `KAFKA_`.
 pub const NAMES: [&str; 15] = [
     "SSL_KEYSTORE_FILENAME",
     "SSL_TRUSTSTORE_FILENAME",
@@ -31,7 +31,7 @@ pub const NAMES: [&str; 15] = [
     "CONTROLLER_PASSWORD",
 ];
 
-/// Adds the settings that follow from the variables, and gives warnings.
+/// Adds the settings that follow from the variables, and returns warnings.
 pub fn derive(all: &Map, settings: &mut Map) -> Vec<String> {
     let text = |key: &str| settings.get(key).map_or("", String::as_str).to_ascii_lowercase();
     let (listeners, controllers) = (text("listeners"), text("controller.listener.names"));
@@ -64,7 +64,8 @@ pub fn derive(all: &Map, settings: &mut Map) -> Vec<String> {
     warnings
 }
 
-/// A variable cannot tell the `_` of `SASL_SSL` or the `-` of `SCRAM-SHA-256` from a point.
+/// Restores the spelling of a `listener.name.` key, or returns `None` if it matches no listener's
+/// key. A variable cannot tell the `_` of `SASL_SSL` or the `-` of `SCRAM-SHA-256` from a dot.
 fn respelled(key: &str, listeners: &[&str]) -> Option<String> {
     let dotted = |text: &str| text.replace(['_', '-'], ".");
     let given = dotted(key.strip_prefix("listener.name.")?);
@@ -106,7 +107,8 @@ fn bitnami_stores(all: &Map, folder: &Path, settings: &mut Map) {
     set("client.auth", Some(all.get("KAFKA_TLS_CLIENT_AUTH").map_or("required", String::as_str).to_owned()));
 }
 
-/// The names and passwords of one of Bitnami's roles. Its well-known default users are not made.
+/// Returns the names and passwords of one of Bitnami's roles. Bitnami's well-known default users
+/// are not created.
 fn users<'a>(all: &'a Map, role: &str) -> Vec<(&'a str, &'a str)> {
     let list = |what: &str| {
         let several =
@@ -116,7 +118,7 @@ fn users<'a>(all: &'a Map, role: &str) -> Vec<(&'a str, &'a str)> {
     list("USER").zip(list("PASSWORD")).collect()
 }
 
-/// A line with the users of these roles, by which the node logs in as the first of them.
+/// Returns a JAAS line that accepts the users of these roles, and logs the node in as the first.
 fn jaas(all: &Map, roles: &[&str]) -> String {
     let users: Vec<_> = roles.iter().flat_map(|role| users(all, role)).collect();
     let own = users
@@ -129,7 +131,7 @@ fn jaas(all: &Map, roles: &[&str]) -> String {
     format!("org.apache.kafka.common.security.plain.PlainLoginModule required{options};")
 }
 
-/// The arguments of `kafka-storage format` that make the same users for SCRAM.
+/// Returns the arguments of `kafka-storage format` that create Bitnami's users for SCRAM.
 pub fn first_users(all: &Map) -> Vec<String> {
     let users = ["CLIENT", "INTER_BROKER"].into_iter().flat_map(|role| users(all, role));
     let argument =

@@ -1,4 +1,4 @@
-//! Environment variables as the properties that they stand for.
+//! Translates a container's environment variables into properties.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
@@ -9,8 +9,8 @@ use ottla_node::config::{Scope, key, parse_properties};
 use super::{security, volumes};
 use ottla_link::providers::property_line;
 
-/// Names behind `KAFKA_` that are of a Java machine, of an image, or of what Docker and Kubernetes
-/// tell of neighbours.
+/// The prefixes after `KAFKA_` of variables that are not settings, but belong to the JVM, an image,
+/// or the service links of Docker and Kubernetes.
 const NO_SETTINGS: [&str; 17] = [
     "OPTS",
     "HOME",
@@ -30,7 +30,7 @@ const NO_SETTINGS: [&str; 17] = [
     "TOOLS",
     "VOLUME",
 ];
-/// Replicas of internal topics, where an image begins with the file that Kafka comes with.
+/// The replication of internal topics, for images that start from Kafka's sample file.
 const ONE_BROKER: [(&str, &str); 5] = [
     ("offsets.topic.replication.factor", "1"),
     ("transaction.state.log.replication.factor", "1"),
@@ -41,11 +41,11 @@ const ONE_BROKER: [(&str, &str); 5] = [
 /// Keys of before Kafka 4 that a file may still have.
 const OLD_KEYS: [&str; 6] =
     ["host.name", "port", "advertised.host.name", "advertised.port", "zookeeper.connect", "config.providers"];
-/// The number of a ZooKeeper in its ensemble, and the ensemble.
+/// The variables that hold a ZooKeeper's id in its ensemble.
 const ZOOKEEPER_IDS: [&str; 3] = ["ZOOKEEPER_SERVER_ID", "ZOO_MY_ID", "ZOO_SERVER_ID"];
 const ZOOKEEPER_SERVERS: [&str; 2] = ["ZOOKEEPER_SERVERS", "ZOO_SERVERS"];
 
-/// The variables of a container.
+/// A container's environment variables, and the broker settings that they stand for.
 #[derive(Debug)]
 pub struct Variables {
     all: BTreeMap<String, String>,
@@ -56,12 +56,12 @@ pub struct Variables {
 }
 
 impl Variables {
-    /// All that there are.
+    /// Parses all of a container's environment variables.
     pub fn new(all: impl IntoIterator<Item = (String, String)>) -> Self {
         let all: BTreeMap<String, String> = all.into_iter().collect();
         let mut variables =
             Self { settings: BTreeMap::new(), in_file: BTreeMap::new(), ignored: Vec::new(), all };
-        // What Bitnami's image calls KAFKA_CFG_ counts for more than the same without.
+        // Bitnami's KAFKA_CFG_ variables override those with KAFKA_ alone.
         for prefix in ["KAFKA_", "KAFKA_CFG_"] {
             let given =
                 variables.all.iter().filter_map(|(name, value)| Some((name.strip_prefix(prefix)?, value)));
@@ -80,7 +80,7 @@ impl Variables {
             || security::NAMES.contains(&name)
             || name.ends_with("_OPTS")
             || name.ends_with("_COMMAND")
-            // So Kubernetes and Docker name the address of a neighbour that is called kafka.
+            // Kubernetes and Docker set such values for a linked service that is called kafka.
             || value.starts_with("tcp://");
         if is_of_others {
             return;
@@ -96,7 +96,8 @@ impl Variables {
         }
     }
 
-    /// `_{HOSTNAME_COMMAND}` and its like: what a command of the container's owner says.
+    /// Replaces `_{HOSTNAME_COMMAND}` and similar markers with the output of the command in that
+    /// variable.
     fn with_commands(&self, value: &str) -> String {
         let mut value = value.to_owned();
         for name in ["HOSTNAME_COMMAND", "PORT_COMMAND", "RACK_COMMAND"] {
@@ -110,18 +111,19 @@ impl Variables {
         value
     }
 
+    /// Runs the shell command in the variable `name`, and returns its output.
     fn said(&self, name: &str) -> Option<String> {
         let command = self.first_of(&[name])?;
         let output = Command::new("sh").args(["-c", command]).stderr(Stdio::inherit()).output().ok()?;
         Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
 
-    /// The first of these variables that is not empty.
+    /// Returns the value of the first of these variables that is not empty.
     fn first_of(&self, names: &[&str]) -> Option<&str> {
         names.iter().filter_map(|name| Some(self.all.get(*name)?.trim())).find(|value| !value.is_empty())
     }
 
-    /// What the images conclude.
+    /// Adds the settings that the images derive from other variables.
     fn derive(&mut self) {
         for (name, key) in [
             ("KAFKA_NODE_ID_COMMAND", "node.id"),
@@ -143,7 +145,7 @@ impl Variables {
         for name in self.all.keys().filter(|name| logins.iter().any(|login| name.starts_with(login))) {
             self.ignored.push(format!("WARN {name} has no effect: it does not close ZooKeeper's port"));
         }
-        // Where clients are told to come, it listens.
+        // Without `listeners`, listen on the advertised ports.
         if let Some(advertised) = self.settings.get("advertised.listeners")
             && !self.settings.contains_key("listeners")
         {
@@ -156,7 +158,7 @@ impl Variables {
         }
     }
 
-    /// Takes the file that holds beneath them. The server names its faults.
+    /// Reads the properties file that the variables override. The server reports its errors later.
     pub fn lay_over(&mut self, file: &str) {
         self.in_file.extend(parse_properties(file).into_iter().flatten().map(|it| (it.key, it.value)));
         let are_named =
@@ -170,12 +172,12 @@ impl Variables {
         self.settings.get(key).or(self.in_file.get(key)).map_or("", |value| value.trim())
     }
 
-    /// Sentences about variables that mean nothing here.
+    /// Returns the warnings about variables that have no effect.
     pub fn ignored(&self) -> &[String] {
         &self.ignored
     }
 
-    /// Whether they configure a ZooKeeper, and no broker.
+    /// Tells whether the variables configure a ZooKeeper and no broker.
     pub fn are_of_zookeeper(&self) -> bool {
         self.settings.is_empty() && self.speak_of_zookeeper()
     }
@@ -187,8 +189,8 @@ impl Variables {
         self.first_of(&names).is_some() || !self.of_zookeeper().is_empty()
     }
 
-    /// The properties of a broker, if variables say anything. `has_file` is for one that is
-    /// configured already.
+    /// Returns a broker's properties, or `None` if no variable sets any. With `has_file`, no
+    /// defaults are added.
     pub fn broker_properties(&self, has_file: bool, data: Option<&str>) -> Option<String> {
         if self.settings.is_empty() {
             return None;
@@ -209,14 +211,16 @@ impl Variables {
         Some(settings.iter().map(|(key, value)| property_line(key, value)).collect())
     }
 
-    /// As the images of bitnami and wurstmeister do.
+    /// Tells whether the variables are for Bitnami's or wurstmeister's image, which start from
+    /// Kafka's sample file.
     fn begins_with_kafkas_file(&self) -> bool {
         self.all.keys().any(|name| name.starts_with("KAFKA_CFG_") || name == "ALLOW_PLAINTEXT_LISTENER")
             || self.all.contains_key("KAFKA_CREATE_TOPICS")
             || self.settings.keys().any(|key| matches!(key.as_str(), "advertised.host.name" | "port"))
     }
 
-    /// Whether the broker learns its cluster at `zookeeper.connect`, and so is not formatted.
+    /// Tells whether the broker learns its cluster from `zookeeper.connect`, and so is not
+    /// formatted.
     pub fn has_zookeeper(&self) -> bool {
         !self.in_force("zookeeper.connect").is_empty() && self.in_force("process.roles").is_empty()
     }
@@ -225,7 +229,8 @@ impl Variables {
         self.first_of(&["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID"])
     }
 
-    /// How a node without `controller.quorum.voters` is formatted. The error is a sentence.
+    /// Returns the format option that chooses the first voters, or `None` if
+    /// `controller.quorum.voters` is set. The error is a message for the user.
     pub fn first_voters(&self, is_new: bool, has_others: bool) -> Result<Option<String>, String> {
         if !self.in_force("controller.quorum.voters").is_empty() {
             return Ok(None);
@@ -251,17 +256,17 @@ impl Variables {
         Ok(Some(option))
     }
 
-    /// The arguments of `kafka-storage format` for the users that variables name.
+    /// Returns the arguments of `kafka-storage format` for the users that variables name.
     pub fn first_users(&self) -> Vec<String> {
         security::first_users(&self.all)
     }
 
-    /// Options of `kafka-topics` for each of `KAFKA_CREATE_TOPICS`:
-    /// `name:partitions:replicas:cleanup.policy`.
+    /// Returns the options of `kafka-topics` for each entry of `KAFKA_CREATE_TOPICS`, which has the
+    /// form `name:partitions:replicas:cleanup.policy`.
     pub fn topics(&self) -> Vec<Vec<String>> {
         let separator =
             self.all.get("KAFKA_CREATE_TOPICS_SEPARATOR").map_or(",", |text| match text.as_str() {
-                // So people write a line end in a YAML file.
+                // The ways in which people write a line break in a YAML file.
                 "$'\\n'" | "\\n" => "\n",
                 other => other,
             });
@@ -283,7 +288,7 @@ impl Variables {
         options.collect()
     }
 
-    /// Where the broker's own tools find it.
+    /// Returns the address at which tools in the container reach the broker.
     pub fn own_address(&self) -> String {
         let controllers = self.in_force("controller.listener.names");
         let listeners = self.in_force("listeners").split(',');
@@ -299,8 +304,8 @@ impl Variables {
         addresses.next().unwrap_or_else(|| format!("localhost:{port}"))
     }
 
-    /// `ZOOKEEPER_CLIENT_PORT` as confluentinc has it, `ZOO_PORT_NUMBER` of bitnami and `ZOO_MY_ID`
-    /// of the official image, by ZooKeeper's own names.
+    /// Translates variables into ZooKeeper's keys: Confluent's (`ZOOKEEPER_CLIENT_PORT`), Bitnami's
+    /// (`ZOO_PORT_NUMBER`) and those of the official image.
     fn of_zookeeper(&self) -> BTreeMap<String, String> {
         let mut settings = BTreeMap::new();
         for (name, value) in &self.all {
@@ -338,7 +343,7 @@ impl Variables {
         settings
     }
 
-    /// The properties of a ZooKeeper, if variables say anything.
+    /// Returns a ZooKeeper's properties, or `None` if no variable configures one.
     pub fn zookeeper_properties(&self, data: Option<&str>) -> Option<String> {
         if !self.speak_of_zookeeper() {
             return None;
@@ -359,13 +364,13 @@ impl Variables {
         Some(settings.iter().map(|(key, value)| property_line(key, value)).collect())
     }
 
-    /// Which of the servers it is.
+    /// Returns this ZooKeeper's id, if the variables list an ensemble.
     pub fn zookeeper_id(&self) -> Option<&str> {
         self.first_of(&ZOOKEEPER_IDS).filter(|_| !self.servers().is_empty())
     }
 
-    /// `a:2888:3888;b:2888:3888`, or `server.1=a:2888:3888;2181 server.2=…`, as lines of
-    /// `server.N`.
+    /// Parses the ensemble, `a:2888:3888;b:2888:3888` or `server.1=a:2888:3888;2181 server.2=…`,
+    /// into `server.N` keys and their values.
     fn servers(&self) -> Vec<(String, String)> {
         let list = self.first_of(&ZOOKEEPER_SERVERS).unwrap_or_default();
         let is_named = list.contains("server.");
@@ -375,7 +380,7 @@ impl Variables {
             .zip(1..)
             .map(|(server, number)| match server.split_once('=') {
                 Some((key, address)) => (key.to_owned(), address.to_owned()),
-                // Bitnami's image lets a number stand behind.
+                // Bitnami's image allows the id after `::`.
                 None => match server.split_once("::") {
                     Some((address, number)) => (format!("server.{number}"), address.to_owned()),
                     None => (format!("server.{number}"), server.to_owned()),
@@ -385,7 +390,7 @@ impl Variables {
     }
 }
 
-/// `CLIENT_PORT` as `clientPort`.
+/// Converts a name such as `CLIENT_PORT` to `clientPort`.
 fn camel(name: &str) -> String {
     let mut words = name.split('_').map(str::to_ascii_lowercase);
     let first = words.next().unwrap_or_default();
@@ -401,8 +406,9 @@ fn plain(name: &str) -> String {
     name.to_ascii_lowercase().replace('_', ".")
 }
 
-/// `NUM_PARTITIONS` as `num.partitions`. Two and three underscores are `_` and `-` in Apache
-/// Kafka's image, and the other way round in Confluent's: the one that is a setting is meant.
+/// Converts a name such as `NUM_PARTITIONS` to `num.partitions`, or returns `None` if that is no
+/// known key. Two and three underscores are `_` and `-` in Apache Kafka's image, and the reverse in
+/// Confluent's: the reading that gives a known key wins.
 fn setting(name: &str) -> Option<String> {
     let lower = name.to_ascii_lowercase();
     let with = |two: &str, three: &str| lower.replace("___", three).replace("__", two).replace('_', ".");

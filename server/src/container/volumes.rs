@@ -7,7 +7,8 @@ use ottla_log::meta_properties::META_PROPERTIES;
 
 /// Where the image keeps its data.
 pub const OWN: &str = "/var/lib/ottla";
-/// Where other images do. Ours has them too, as Docker gives a new volume its directory's owner.
+/// The data directories of other images. Ottla's image has them too, since Docker gives a new
+/// volume the owner of its directory.
 const OF_OTHERS: [&str; 6] = [
     "/var/lib/kafka/data",
     "/bitnami/kafka",
@@ -17,14 +18,15 @@ const OF_OTHERS: [&str; 6] = [
     "/kafka",
 ];
 
-/// The directory of another image that has a node's data, or else one that is mounted.
+/// Returns the data directory of another image that holds a node's data, or else one that is
+/// mounted.
 pub fn data_directory() -> Option<&'static str> {
     let device = |path: &str| std::fs::metadata(path).ok().filter(|it| it.is_dir()).map(|it| it.dev());
     choose(&OF_OTHERS, |path| device(path).is_some_and(|it| Some(it) != device("/")))
 }
 
-/// A volume that cannot be written is chosen too: the server then says so, instead of keeping the
-/// data where they end with the container.
+/// Returns the first formatted path, or else the first mounted one. An unwritable volume is chosen
+/// too: the server then reports it, instead of keeping data that is lost with the container.
 fn choose<'a>(paths: &[&'a str], is_mounted: impl Fn(&str) -> bool) -> Option<&'a str> {
     let formatted = paths.iter().find(|path| Path::new(path).join(META_PROPERTIES).exists());
     formatted.or_else(|| paths.iter().find(|path| is_mounted(path))).copied()

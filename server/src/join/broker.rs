@@ -18,13 +18,13 @@ use ottla_protocol::{ErrorCode, Request, Str};
 
 use super::LOOPBACK_ADVICE;
 
-/// The first node may be starting at the same time.
+/// How long to wait for the cluster, whose first node may be starting at the same time.
 const PATIENCE: Duration = Duration::from_secs(15);
 const ATTEMPT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(250);
 
 pub(super) struct Broker {
-    /// The first is asked next.
+    /// The addresses of `--join`. The first one gets the next request.
     targets: Vec<Target>,
     network: Network,
     links: Links<LinkEvent>,
@@ -33,7 +33,7 @@ pub(super) struct Broker {
 }
 
 impl Broker {
-    /// With the TLS and the login that the node has between brokers.
+    /// Creates a client for `addresses`, with the node's inter-broker TLS and login.
     pub(super) fn new(addresses: &str, config: &BrokerConfig) -> Result<Self, String> {
         let targets = Target::parse_list(addresses)
             .ok()
@@ -53,8 +53,8 @@ impl Broker {
         Report::parse(&text).ok_or(ABSENT.into())
     }
 
-    /// Its `ottla.remote.storage`, which a plugin's keys leave empty; `None` without tiered
-    /// storage.
+    /// Returns the broker's `ottla.remote.storage`, which is empty if a plugin's keys name the
+    /// store, or `None` without tiered storage.
     pub(super) fn remote_storage(&mut self, report: &Report) -> Option<Str> {
         const KEYS: [&str; 2] = ["remote.log.storage.system.enable", "ottla.remote.storage"];
         // It describes only itself, and its id is not known here.
@@ -76,7 +76,7 @@ impl Broker {
         (enabled? == "true").then(|| place.unwrap_or_default())
     }
 
-    /// The id that the node has from now on.
+    /// Asks to join as the node `wanted`, or with -1 as any, and returns the assigned id.
     pub(super) fn join(&mut self, wanted: i32) -> Result<i32, String> {
         self.ask(&Order::Join(wanted).request(), true, |it| (it.error_code, it.error_message))?
             .parse()

@@ -3,7 +3,7 @@
 use ottla_lag::{Report, Status, duration_in_english, with_commas};
 use unicode_width::UnicodeWidthStr as _;
 
-/// The columns whose cells end at their right edge.
+/// The right-aligned columns.
 const NUMBERS: [&str; 6] = ["LAG", "BEHIND", "MEMBERS", "PARTITION", "OFFSET", "LOG-END"];
 
 pub(super) fn of_groups(report: &Report) -> String {
@@ -59,7 +59,8 @@ pub(super) fn of_partitions(report: &Report) -> String {
     )
 }
 
-/// A name that a client has chosen must not move the cursor, or turn the line around.
+/// Escapes control and bidirectional characters, so that a name chosen by a client cannot move the
+/// cursor or reverse the line.
 pub(super) fn visible(text: &str) -> String {
     let acts = |letter: char| {
         letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')

@@ -10,7 +10,7 @@ pub(super) fn names() -> impl Iterator<Item = &'static str> {
     tools::TOOLS.iter().map(|(name, _)| *name)
 }
 
-/// Runs a tool to its end, if it is one of these.
+/// Runs a schema tool to its end. Returns `None` if `name` is not one.
 pub(super) fn run(name: &str, arguments: &[String]) -> Option<ExitCode> {
     let &(_, format) = tools::TOOLS.iter().find(|(known, _)| *known == name)?;
     let (plain, help) = match name.ends_with("producer") {

@@ -10,12 +10,13 @@ use ottla_node::security::Keys;
 
 use crate::java_options;
 
-/// Without its dashes: `zookeeper-shell` has one, the other tools have two (KIP-515).
+/// The option that names ZooKeeper's TLS file, without its dashes: `zookeeper-shell` has one, the
+/// other tools have two (KIP-515).
 pub(super) const TLS_OPTION: &str = "zk-tls-config-file";
 /// Kafka's key that turns TLS on, and that of ZooKeeper's own client.
 const SWITCHES: [&str; 2] = ["ssl.client.enable", "client.secure"];
 
-/// Takes [`TLS_OPTION`] out of the arguments: the others, and its file.
+/// Removes [`TLS_OPTION`] from the arguments. Returns the other arguments, and the option's file.
 pub(super) fn take_tls_file(arguments: &[String]) -> Result<(Vec<String>, Option<String>), String> {
     let (mut others, mut file, mut rest) = (Vec::new(), None, arguments.iter());
     while let Some(argument) = rest.next() {
@@ -32,7 +33,8 @@ pub(super) fn take_tls_file(arguments: &[String]) -> Result<(Vec<String>, Option
     Ok((others, file))
 }
 
-/// By `-Dzookeeper.ssl.*` among Java's options, and above those the keys of `tls_file`.
+/// Returns the TLS for ZooKeeper's port, from Java's `-Dzookeeper.ssl.*` options and from
+/// `tls_file`, which overrides them.
 pub(super) fn dialer(tls_file: Option<&str>) -> Result<Dialer, String> {
     let mut keys = Keys::default();
     for (variable, key, value) in java_options::of_zookeeper() {
@@ -48,8 +50,8 @@ pub(super) fn dialer(tls_file: Option<&str>) -> Result<Dialer, String> {
     Ok(Dialer { tls: has_tls.then(|| Connector::new(&keys)).transpose()?, login: None })
 }
 
-/// Kafka 2 ignored `--command-config` beside `--zookeeper`. Here it counts only where the port
-/// keeps the tool out without it.
+/// Chooses the TLS and login for `--zookeeper`. Kafka 2 ignored `--command-config` there, so
+/// `of_brokers` is used only if the port refuses the tool without it.
 pub(super) fn choose(connect: &str, of_zookeeper: Dialer, of_brokers: Dialer) -> Dialer {
     let is_let_in = || {
         let servers: Vec<_> =

@@ -1,4 +1,4 @@
-//! The processes of the parts: started again when they end, and stopped with the node.
+//! The processes of the parts, which are restarted when they exit and stopped with the node.
 
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
@@ -17,7 +17,7 @@ use crate::parts::{HAS_SETTINGS, IS_CHILD, Inherited, STOP_MAX};
 const POLL: Duration = Duration::from_millis(200);
 const RESTART_BACKOFF: Backoff = Backoff::from_ms(1_000, 60_000);
 
-/// Dropping it stops the parts, and waits for them.
+/// The supervisor threads of the parts. Dropping it stops the parts, and waits for them.
 #[derive(Debug)]
 pub(super) struct Children(Vec<(Sender<()>, JoinHandle<()>)>);
 
@@ -44,12 +44,12 @@ struct Supervisor {
     binary: PathBuf,
     node: BrokerConfig,
     wanted: Wanted,
-    /// Its sender is dropped when the node stops.
+    /// A channel whose sender is dropped when the node stops.
     stopped: Receiver<()>,
 }
 
 impl Supervisor {
-    /// Ends only when the node stops.
+    /// Runs the part, and restarts it whenever it exits. Returns only when the node stops.
     fn run(&self) -> Option<()> {
         while !self.binary.exists() {
             self.pause(POLL)?;
@@ -73,7 +73,8 @@ impl Supervisor {
         }
     }
 
-    /// The settings go through its standard input, since any user can list arguments.
+    /// Starts the part's process. The settings go through its standard input, since any user can
+    /// list arguments.
     fn spawn(&self) -> Result<Child, String> {
         logins::register(&self.node, &self.wanted)?;
         let Wanted { part, keys, .. } = &self.wanted;
@@ -85,12 +86,13 @@ impl Supervisor {
         // A Ctrl-C reaches only the node, which stops the parts while it still serves them.
         command.arg(part.command).env(IS_CHILD, HAS_SETTINGS).stdin(Stdio::piped()).process_group(0);
         let mut child = command.spawn().map_err(|error| error.to_string())?;
-        // A child that cannot take them has ended, and its status says why.
+        // A child that cannot read them has exited, and its status says why.
         _ = child.stdin.as_mut().map(|input| writeln!(input, "{}", serde_json::json!(inherited)));
         Ok(child)
     }
 
-    /// The reason why the child has ended by itself.
+    /// Waits for the child to exit, and returns its status. If the node stops first, stops the
+    /// child and returns `None`.
     fn watch(&self, mut child: Child) -> Option<String> {
         while self.pause(POLL).is_some() {
             if let Ok(Some(status)) = child.try_wait() {
@@ -106,7 +108,7 @@ impl Supervisor {
         None
     }
 
-    /// `None` if the node stops meanwhile.
+    /// Sleeps for `duration`. Returns `None` if the node stops meanwhile.
     fn pause(&self, duration: Duration) -> Option<()> {
         (self.stopped.recv_timeout(duration) == Err(RecvTimeoutError::Timeout)).then_some(())
     }

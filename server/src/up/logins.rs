@@ -19,14 +19,14 @@ use crate::tools;
 const SUPER_USERS: &str = "super.users";
 
 pub(super) struct Login {
-    /// With the node's id, since every node of a cluster draws its own passwords.
+    /// The user name. It includes the node's id, since each node generates its own passwords.
     user: String,
     password: String,
     mechanism: Mechanism,
 }
 
-/// Gives a login to each part that needs one. Those that only this node knows take effect at its
-/// start.
+/// Generates a login for each part that needs one. PLAIN users and super users, which only this
+/// node knows, take effect at its start.
 pub(super) fn draw(
     node: &BrokerConfig,
     listener: &str,
@@ -36,7 +36,7 @@ pub(super) fn draw(
     let keys = Keys::of_node(&node.settings).of_listener(listener);
     let enabled =
         keys.list("sasl.enabled.mechanisms").into_iter().filter_map(|name| Mechanism::parse(name).ok());
-    // All brokers know a user of SCRAM.
+    // SCRAM is preferred, since all brokers know its users.
     let mechanism =
         enabled.filter(|it| *it != Mechanism::OAuthBearer).min_by_key(|it| *it == Mechanism::Plain);
     let Some(mechanism) = mechanism.filter(|_| node.security_protocol(listener).has_sasl()) else {
@@ -61,7 +61,8 @@ pub(super) fn draw(
     Ok(())
 }
 
-/// An ACL on all topics would then close them to all other users.
+/// Tells whether resources without an ACL are open to everyone. An ACL on all topics would then
+/// close them to all other users.
 fn allows_everyone(node: &BrokerConfig) -> bool {
     node.settings
         .text("allow.everyone.if.no.acl.found")
@@ -93,7 +94,8 @@ pub(super) fn register(node: &BrokerConfig, wanted: &Wanted) -> Result<(), Strin
     Ok(())
 }
 
-/// Connect and SQL work on any topic for their callers, whose own permissions they check first.
+/// Returns the ACLs that a part needs. Connect and SQL may use any topic for their callers, whose
+/// own permissions they check first.
 fn acls(Wanted { part, keys, .. }: &Wanted, principal: &str) -> Vec<Acl> {
     use Operation::{All, Create, Describe, DescribeConfigs, Read, Write};
     use ResourceType::{Cluster, Group, Topic, TransactionalId};
@@ -140,7 +142,7 @@ impl Login {
         [("sasl.mechanism", mechanism.name().to_owned()), ("sasl.jaas.config", jaas)]
     }
 
-    /// As a registry's client takes it.
+    /// Returns `user:password`, as a registry's client takes it.
     pub(super) fn user_info(&self) -> String {
         format!("{}:{}", self.user, self.password)
     }

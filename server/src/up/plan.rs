@@ -1,4 +1,4 @@
-//! The settings that lead the parts of `ottla up` to their node and to each other.
+//! The settings that connect the parts of `ottla up` to their node and to each other.
 
 use std::net::TcpListener;
 
@@ -11,14 +11,14 @@ use super::Wanted;
 use super::logins::Login;
 use crate::parts::{CONNECT, LAKE, REGISTRY, SQL};
 
-/// 5432 is left to PostgreSQL itself.
+/// The default address of SQL's PostgreSQL listener. Port 5432 is left to PostgreSQL itself.
 const POSTGRES: &str = "127.0.0.1:5433";
-/// The beginnings of their keys.
+/// The prefix of the key store's settings.
 const KEY_STORE: &str = "ssl.key";
 const TRUST_STORE: &str = "ssl.truststore.";
 
-/// The listener that the parts use. With a file it is one with logins, so that they ask for logins
-/// too.
+/// Chooses the listener that the parts use. With a file, one with SASL is preferred, so that the
+/// parts require logins too.
 pub(super) fn listener(node: &BrokerConfig, has_file: bool) -> Option<&Listener> {
     let listeners = node.advertised_listeners.iter().filter(|it| !node.is_controller_listener(&it.name));
     listeners.min_by_key(|it| {
@@ -29,8 +29,8 @@ pub(super) fn listener(node: &BrokerConfig, has_file: bool) -> Option<&Listener>
     })
 }
 
-/// Each advertised address of the node, with the one at which this machine reaches it. A public
-/// address often does not lead back through a cloud's NAT or a container's port.
+/// Returns each advertised address of the node, with the one at which this machine reaches it. A
+/// public address often does not lead back through a cloud's NAT or a container's port.
 pub(super) fn routes(node: &BrokerConfig) -> Vec<[(String, u16); 2]> {
     let route = |told: &Listener| {
         let bound = node.listeners.iter().find(|bound| bound.name == told.name)?;
@@ -43,13 +43,13 @@ pub(super) fn routes(node: &BrokerConfig) -> Vec<[(String, u16); 2]> {
     node.advertised_listeners.iter().filter_map(route).collect()
 }
 
-/// `host:port` of an advertised listener.
+/// Returns the `host:port` of an advertised listener.
 pub(super) fn address(node: &BrokerConfig, listener: &str) -> Option<String> {
     let Listener { host, port, .. } = node.advertised_listeners.iter().find(|it| it.name == listener)?;
     Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }
 
-/// The parts that can start, with all their settings. Those of the user win.
+/// Returns the parts that can start, with all their settings. The user's settings take precedence.
 pub(super) fn complete(
     node: &BrokerConfig,
     listener: &str,
@@ -111,7 +111,8 @@ pub(super) fn complete(
     planned
 }
 
-/// A listener with SASL asks for certificates only by a key of its own (KIP-684).
+/// Tells whether a listener requires client certificates. One with SASL does so only if its own
+/// prefixed key says so (KIP-684).
 fn needs_certificate(node: &BrokerConfig, listener: &str) -> bool {
     let (keys, protocol) = (Keys::of_node(&node.settings), node.security_protocol(listener));
     let keys = if protocol.has_sasl() { keys.without(CLIENT_AUTH) } else { keys };
@@ -126,12 +127,12 @@ impl Wanted {
         })
     }
 
-    /// The part's name for a key of its Kafka client.
+    /// Returns the part's name for a key of its Kafka client.
     pub(super) fn client_key(&self, key: &str) -> String {
         self.part.bootstrap_key.replace("bootstrap.servers", key)
     }
 
-    /// Its first listener, unless another program has that port.
+    /// Returns the URL of the part's first listener, or an error if its port is taken.
     fn free_url(&self) -> Result<String, String> {
         let default = format!("http://127.0.0.1:{}", self.part.port);
         let url = self.keys.list("listeners").first().copied().unwrap_or(&default);
@@ -146,7 +147,8 @@ impl Wanted {
         }
     }
 
-    /// A listener that the user has named keeps the default dialect.
+    /// Enables SQL's PostgreSQL listener. One that the user has configured keeps the default
+    /// dialect.
     fn open_postgres(&mut self) {
         if self.keys.written("ottla.sql.postgres.listener").is_none() {
             for (key, value) in [("listener", POSTGRES), ("dialect", "postgres"), ("optional", "true")] {
@@ -171,7 +173,8 @@ impl Wanted {
         }
     }
 
-    /// A registry that the user has named is not shown the part's login.
+    /// Points the part at the registry. A registry that the user has configured is not sent the
+    /// part's login.
     fn lead_to_registry(&mut self, prefix: &str, url: Option<&str>, of_listener: &Keys) {
         let prefix = format!("{prefix}schema.registry.");
         let Some(url) = url.filter(|_| self.keys.written(&format!("{prefix}url")).is_none()) else { return };
@@ -182,7 +185,8 @@ impl Wanted {
         }
     }
 
-    /// Takes each group of the node's keys of which the part has none.
+    /// Copies each group of the node's settings to the part, unless the part has a key of that
+    /// group.
     fn copy(&mut self, prefix: &str, of_listener: &Keys, groups: &[&str]) {
         for group in groups {
             if self.keys.below(&format!("{prefix}{group}")).iter().next().is_none() {
