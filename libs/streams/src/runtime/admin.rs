@@ -54,7 +54,8 @@ impl Admin {
         self.requests.session_mut()
     }
 
-    /// A response is kept for one tick. A request whose response is not taken is sent again.
+    /// Advances the session and collects responses. A response is kept for one tick; a request
+    /// whose response is not taken is sent again.
     pub fn tick(&mut self, now: Instant, events: &mut Vec<Event>) {
         self.now = now;
         self.requests.discard_replies();
@@ -70,7 +71,8 @@ impl Admin {
         self.obstacle.set(trouble, events);
     }
 
-    /// Asks for metadata. It has come when the session's epoch is above the returned one.
+    /// Requests metadata and returns the current metadata epoch. The new metadata has arrived once
+    /// the session's epoch is higher.
     pub fn refresh(&mut self) -> u64 {
         self.requests.session_mut().refresh_soon(self.now);
         self.requests.session_mut().tick(self.now);
@@ -81,7 +83,7 @@ impl Admin {
         self.requests.session_mut().refresh_after_backoff(self.now);
     }
 
-    /// The count of a topic's partitions; 0 while it is missing.
+    /// Returns a topic's partition count, or 0 while the topic is missing.
     pub fn partitions(&self, topic: &Str) -> Result<i32> {
         match self.session().cluster().topics.get(topic).and_then(|it| it.error) {
             Some(error) if !error.is_retriable() => Err(refused(topic, error)),
@@ -93,9 +95,11 @@ impl Admin {
         self.session().cluster().leader(topic, *partition).map(|(id, _)| Destination::Node(id))
     }
 
-    /// Asks the leader of these partitions; empty until it has answered.
+    /// Polls the partitions' common leader for their high watermarks. Returns an empty list until
+    /// it has responded.
     ///
-    /// Not the last stable offsets: committed records may lie behind a zombie's open transaction.
+    /// Last stable offsets would not do: committed records may lie after a zombie's open
+    /// transaction.
     pub fn high_watermarks(
         &mut self,
         ask: &mut Call,
@@ -128,7 +132,7 @@ impl Admin {
         Ok(ends)
     }
 
-    /// Sends the request if it is due, or takes its response.
+    /// Sends the request if it is due. Returns its response, or `None` while there is none.
     pub fn poll<R: Request + crate::Shared>(
         &mut self,
         call: &mut Call,
@@ -139,7 +143,8 @@ impl Admin {
         response(self.requests.poll(self.now, call, to.as_ref(), versions, request))
     }
 
-    /// The same with the group's coordinator.
+    /// Sends the request to the group's coordinator if it is due. Returns its response, or `None`
+    /// while there is none.
     pub fn poll_group<R: Request + crate::Shared>(
         &mut self,
         call: &mut Call,
@@ -152,7 +157,8 @@ impl Admin {
         response(progress.map_err(|error| self.refusal(error))?)
     }
 
-    /// Judges the coordinator's response: false if the request has to be repeated.
+    /// Checks the error code of a coordinator's response. Returns false if the request must be
+    /// retried.
     pub fn is_accepted(&mut self, error: ErrorCode) -> Result<bool> {
         self.coordinator.accepts(error).map_err(|error| self.refusal(error))
     }

@@ -20,14 +20,16 @@ use crate::task::{Task, tag};
 use crate::topology::Plan;
 use crate::{ErrorKind, Result, StoreBuilder, TaskId};
 
+/// A task that is assigned to this thread, with its phase: standby, restoring or running.
 pub(super) struct Assigned {
     pub task: Task,
     phase: Phase,
-    /// Metadata up to this epoch is older than the assignment.
+    /// The metadata epoch at the assignment, or at the last check of the inputs. The task acts only
+    /// on newer metadata.
     metadata_epoch: u64,
-    /// Since then an input has been empty while another has records.
+    /// The time since which one input has been empty while another has records.
     pub idle_since: Option<Instant>,
-    /// If watermarks apply to it.
+    /// The state of the merge by time, if watermarks apply to the task.
     pub merge: Option<Merge>,
     pub has_reported_partitioner: bool,
 }
@@ -35,8 +37,8 @@ pub(super) struct Assigned {
 #[derive(Clone)]
 enum Phase {
     Standby,
-    /// The group tells its offsets only when the last owner's transaction has ended. The ends of
-    /// the changelogs are asked for after that.
+    /// Fetching the committed offsets. The coordinator returns them only once the last owner's
+    /// transaction has ended, so the ends of the changelogs are requested after that.
     Offsets(Call),
     Restoring(Marks),
     Running,
@@ -55,7 +57,7 @@ impl Assigned {
         Some(Self { task: self.task.fork(forks)?, phase: self.phase.clone(), ..*self })
     }
 
-    /// `None` for a task without changelogs.
+    /// Returns how far the stores have come in their changelogs, or `None` without changelogs.
     pub fn progress(&self, restorer: &Restorer) -> Option<Progress> {
         let task = self.task.id;
         let stores = self.task.stores.iter().filter_map(|(id, store)| {
@@ -67,7 +69,7 @@ impl Assigned {
         Some(Progress { task, offset, end })
     }
 
-    /// Takes the next steps; true if the task can start.
+    /// Advances the fetch of offsets and the restoration. Returns true if the task can start.
     fn prepare(
         &mut self,
         restorer: &mut Restorer,
@@ -106,14 +108,15 @@ impl Assigned {
 }
 
 impl StreamThread {
-    /// Whether the group wants a task back that is running.
+    /// Tells whether the group has revoked a task that is still running.
     pub(super) fn is_revoking(&self) -> bool {
         self.tasks
             .iter()
             .any(|(id, task)| task.is_running() && self.member.target.get(id) != Some(&Role::Active))
     }
 
-    /// Opens and closes tasks. A running task goes only when all is committed.
+    /// Opens and closes tasks to match the assignment. A running task is closed only once all its
+    /// work is committed.
     pub(super) fn follow_assignment(&mut self) -> Result {
         for (id, role) in self.tasks() {
             let wanted = self.member.target.get(&id).copied();
@@ -138,7 +141,7 @@ impl StreamThread {
         Ok(())
     }
 
-    /// Closes a task. With a role it begins anew, from the committed state of its stores.
+    /// Closes a task and, given a role, reopens it from the committed state of its stores.
     pub(super) fn reassign(&mut self, id: TaskId, role: Option<Role>) {
         let Some(old) = self.tasks.remove(&id) else { return };
         old.stop_restoring(&mut self.restorer);
@@ -176,6 +179,7 @@ impl StreamThread {
         );
     }
 
+    /// Restores the tasks that are not running yet, and starts those that have caught up.
     pub(super) fn prepare_tasks(&mut self) -> Result<(), ThreadError> {
         let epoch = self.admin.session().metadata_epoch();
         let may_start = self.globals.are_loaded && self.commit.is_idle() && self.writer.has_room();
@@ -211,7 +215,8 @@ impl StreamThread {
     }
 }
 
-/// The topics that have the task's partition; none while one of them is unknown.
+/// Returns the source topics that have the task's partition, or none while any source topic is
+/// unknown.
 fn inputs(task: &Task, admin: &Admin) -> Result<Vec<Str>> {
     let mut topics = Vec::new();
     for topic in task.plan.subtopologies[&task.id.subtopology].sources.keys() {
@@ -223,7 +228,7 @@ fn inputs(task: &Task, admin: &Admin) -> Result<Vec<Str>> {
     Ok(topics)
 }
 
-/// The place to begin in an input without a valid offset.
+/// Returns where to start in an input without a valid offset: `EARLIEST` or `LATEST`.
 pub(super) fn reset_offset(plan: &Plan, (topic, partition): &(Str, i32)) -> Result<i64> {
     let mut sources = plan.topology.nodes.iter().filter_map(|node| node.source());
     let is_read_from_start =
@@ -237,7 +242,7 @@ pub(super) fn reset_offset(plan: &Plan, (topic, partition): &(Str, i32)) -> Resu
     }
 }
 
-/// `None` while another thread still has the store.
+/// Opens a store. Returns `None` while another thread still has it open.
 pub(super) fn open(declared: &StoreBuilder, storage: &dyn Storage, owner: &str) -> Result<Option<Store>> {
     let backend = match declared.is_persistent {
         true => storage.open(&format!("{owner}.{}", declared.name))?,

@@ -1,6 +1,13 @@
 //! A commit: outputs and changelogs first, then the offsets, then the local stores.
 //!
-//! With exactly once the first two are one transaction. No record is processed meanwhile.
+//! A commit flushes the caches and waits until the brokers have acknowledged every output and
+//! changelog record. It then commits the input offsets to the group, and last the pending writes of
+//! the local stores. No record is processed meanwhile, so all three describe the same point in the
+//! input.
+//!
+//! With exactly-once, the records and the offsets are one transaction. Without it, a crash between
+//! them processes some input again but loses none. A crash before the last step leaves a local
+//! store behind its changelog, and restoration catches it up.
 
 use ottla_base::ids::{TopicPartition, grouped};
 use ottla_client::producer::GroupOffsets;
@@ -22,6 +29,7 @@ use crate::task::{Queue, Task};
 /// A thread commits early when its stores hold this many uncommitted bytes.
 pub(super) const PENDING_BYTES_MAX: usize = 32 << 20;
 
+/// The step that a thread's commit has reached.
 #[derive(Clone)]
 pub(super) enum Commit {
     Idle,
@@ -37,7 +45,7 @@ impl Commit {
 }
 
 impl StreamThread {
-    /// The offset of an input's next record to process.
+    /// Returns the offset of an input's next record to process, if it is known.
     pub(super) fn position(&self, queue: &Queue) -> Option<i64> {
         let fetched = self.consumer.position(&queue.partition);
         match &queue.lanes {
@@ -46,6 +54,7 @@ impl StreamThread {
         }
     }
 
+    /// Tells whether any input's position differs from its committed offset.
     pub(super) fn has_moved(&self, task: &Task) -> bool {
         task.inputs
             .queues
@@ -53,6 +62,7 @@ impl StreamThread {
             .any(|it| self.position(it).is_some_and(|offset| Some(offset) != it.committed))
     }
 
+    /// Tells whether the thread has anything to commit.
     pub(super) fn is_dirty(&self) -> bool {
         let has_written = |task: &Task| {
             !task.output.records().is_empty()
@@ -113,8 +123,8 @@ impl StreamThread {
         }
     }
 
-    /// The offsets of all running tasks, even if they have not moved: with them the group fences
-    /// a transaction that holds only the output of punctuations.
+    /// Returns the offsets of all running tasks, even those that have not moved: they let the group
+    /// fence a transaction that holds only the output of punctuations.
     fn offsets(&self) -> GroupOffsets {
         let (mut offsets, mut metadata, mut leader_epochs) = (Vec::new(), Vec::new(), Vec::new());
         for task in self.running() {
@@ -177,7 +187,7 @@ impl StreamThread {
     }
 }
 
-/// Commits without a transaction; true when the group has the offsets.
+/// Commits offsets without a transaction. Returns true once the coordinator has accepted them.
 fn commit_offsets(
     all: &GroupOffsets,
     member: &Member,

@@ -1,4 +1,4 @@
-//! The news that a thread has for its application.
+//! The events that a thread reports to its application.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use crate::Error;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// Tasks are being assigned or restored. The others go on meanwhile.
+    /// Tasks are being assigned or restored. Tasks that are already running continue meanwhile.
     Rebalancing,
     Running,
     Closing,
@@ -27,7 +27,7 @@ pub enum Event {
     StateChanged(State),
     /// The thread cannot go on yet, for this reason.
     Waiting(String),
-    /// A store has come from `start` to `offset` in its changelog; at `end` it is restored.
+    /// A store's progress in its changelog, from `start` to `offset`. It is restored at `end`.
     Restoring {
         topic: Str,
         partition: i32,
@@ -35,10 +35,10 @@ pub enum Event {
         offset: i64,
         end: i64,
     },
-    /// The thread goes on without a record: a rule has said to continue after this error, the
-    /// record [is late](Error::is_late), or it has left its topic unread.
+    /// A record was skipped: an error handler said to continue, the record [is
+    /// late](Error::is_late), or it was deleted from its topic before it was read.
     Skipped(Error),
-    /// The work since the last commit is done again, for this reason.
+    /// The thread has returned to its last commit for this reason, and repeats the work since.
     RolledBack(String),
 }
 
@@ -56,7 +56,7 @@ impl fmt::Display for Event {
     }
 }
 
-/// A reason to wait, which is told only when it changes.
+/// The reason why a thread waits. It is reported as an event only when it changes.
 #[derive(Clone, Default)]
 pub(super) struct Obstacle(pub Option<String>);
 

@@ -12,9 +12,9 @@ use super::{Event, StreamThread};
 use crate::task::{Lanes, Queue};
 use crate::{ErrorKind, Result};
 
-/// A partition is not fetched while more of its records wait for another partition.
+/// A partition is paused while more than this many of its records wait for another partition.
 const QUEUED_MAX: usize = 1_000;
-/// So many keys in murmur2's partition are taken as a sign that murmur2 has placed them.
+/// The number of keys in murmur2's partition that is taken as proof that murmur2 placed them.
 const HASHED_KEYS_MIN: u64 = 16;
 
 impl StreamThread {
@@ -98,7 +98,8 @@ impl StreamThread {
 }
 
 impl Assigned {
-    /// Inputs that all have one other partitioner meet rightly, so only a mix is reported.
+    /// Returns an error event if only some inputs of a join are partitioned by murmur2. Inputs that
+    /// all share another partitioner join correctly, so they are not reported.
     fn check_partitioner(&mut self) -> Option<Event> {
         let (queues, internal) = (&self.task.inputs.queues, &self.task.plan.repartition_topics);
         let (topic, index) = &queues.iter().find(|it| it.hashed_keys.is_none())?.partition;
@@ -112,7 +113,7 @@ impl Assigned {
     }
 }
 
-/// Tells an input's lanes where the consumer is, and takes that to the records that they lack.
+/// Passes the consumer's position to an input's lanes, and seeks to the records that they lack.
 pub(super) fn follow_lanes(consumer: &mut Consumer, queue: &mut Queue) {
     let wanted = queue.lanes.as_mut().and_then(|it| it.note_position(consumer.position(&queue.partition)?));
     if let Some(offset) = wanted {
@@ -120,7 +121,7 @@ pub(super) fn follow_lanes(consumer: &mut Consumer, queue: &mut Queue) {
     }
 }
 
-/// The end of an input, as of the last fetch.
+/// Returns the end offset of an input, as of the last fetch.
 pub(super) fn end(consumer: &Consumer, queue: &Queue) -> Option<i64> {
     Some(consumer.position(&queue.partition)? + consumer.lag(&queue.partition)?)
 }

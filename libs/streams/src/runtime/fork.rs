@@ -6,8 +6,8 @@ use crate::state::Forks;
 impl StreamThread {
     /// Copies all threads of one instance. Given the same events, the copies do as the originals.
     ///
-    /// `None` if a store is on disk, or a running processor has no
-    /// [`fork`](crate::Processor::fork). The DSL's own have one; its closures stay shared.
+    /// Returns `None` if a store is on disk, or a running processor has no
+    /// [`fork`](crate::Processor::fork). The DSL's processors have one; their closures stay shared.
     pub fn fork(instance: &[Self]) -> Option<Vec<Self>> {
         let forks = &mut Forks::default();
         let storage = instance.first()?.storage.fork(forks)?;

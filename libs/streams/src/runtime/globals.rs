@@ -64,7 +64,8 @@ impl Globals {
     }
 }
 
-/// Stores a record if its types can read it; else returns the error, if its rule skips it.
+/// Stores a record of a global table if it can be deserialized. Returns `Some` with the error if it
+/// cannot and the error handler skips it.
 pub(crate) fn update_global(
     plan: &Plan,
     global: &Global,

@@ -19,20 +19,20 @@ use crate::{ErrorKind, Result, TaskId};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
-/// The statuses that waiting does not mend.
+/// The heartbeat status codes that are fatal, since waiting does not resolve them.
 const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
 const SHUTDOWN_APPLICATION: i8 = 4;
-/// The longest pause of a member that waits for tasks, or warms some up.
+/// The longest heartbeat interval of a member that waits for tasks, or has warm-up tasks.
 const WAITING_INTERVAL_MS: i32 = 500;
-/// An answered heartbeat vouches for so many intervals. Members are not told their session's
-/// timeout; by default it is nine.
+/// The number of heartbeat intervals for which a successful heartbeat proves ownership of the
+/// tasks. Members are not told their session timeout; by default it is nine intervals.
 const LEASE_INTERVALS: i64 = 3;
 /// Asks Ottla's coordinator for warm-up tasks. Apache Kafka's only keeps the tag.
 const ACCEPTABLE_LAG_TAG: &str = "ottla.acceptable.recovery.lag";
 
 type Tasks = BTreeMap<TaskId, Role>;
 
-/// Sums over the changelogs of a task.
+/// A task's restored offsets and end offsets, each summed over its changelogs.
 pub(super) struct Progress {
     pub task: TaskId,
     pub offset: i64,
@@ -45,16 +45,16 @@ pub(super) struct Member {
     process_id: Str,
     pub epoch: i32,
     course: Course,
-    /// The tasks that the thread is to have.
+    /// The tasks that the coordinator has assigned to the thread.
     pub target: Tasks,
-    /// The standbys among them that are to become active.
+    /// The standby tasks in `target` that are to become active.
     warm_ups: BTreeSet<TaskId>,
-    /// The coordinator has asked for offsets. One that has not would refuse them.
+    /// Whether the coordinator has asked for task offsets. One that has not would refuse them.
     reports_offsets: bool,
     /// The tasks in the last heartbeat.
     reported: Tasks,
     ask: Call,
-    /// When the last heartbeat left, and until when its answer vouches for the tasks.
+    /// The time at which the last heartbeat was sent. Its response extends `lease_end` from here.
     asked_at: Instant,
     lease_end: Instant,
     obstacle: Obstacle,
@@ -62,7 +62,7 @@ pub(super) struct Member {
     endpoints_epoch: i32,
 }
 
-/// A member joins and leaves only without active tasks.
+/// The stage of a membership. A member joins and leaves only without active tasks.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Course {
     #[default]
@@ -96,11 +96,13 @@ impl Member {
         self.course == Course::Left
     }
 
-    /// False once the group may have given its tasks away unnoticed.
+    /// Tells whether the member surely still owns its tasks. After the lease, the group may have
+    /// reassigned them unnoticed.
     pub fn has_lease(&self, now: Instant) -> bool {
         now < self.lease_end
     }
 
+    /// Tells whether the member has joined, waits for nothing and owns exactly its assignment.
     pub fn is_content(&self, owned: &Tasks) -> bool {
         self.course == Course::Stay && self.obstacle.0.is_none() && self.target == *owned
     }
@@ -165,16 +167,17 @@ impl Member {
         Ok(())
     }
 
-    /// The stores stay until the new assignment is known.
+    /// Starts joining again. Tasks become standbys, so their stores stay until the new assignment
+    /// is known.
     pub fn rejoin(&mut self) {
         if self.course == Course::Stay {
-            // The answer to a heartbeat on its way is not that to the join.
+            // Drop the heartbeat in flight: its response is not the response to the join.
             (self.course, self.ask) = (Course::Join, Call::default());
             self.target.values_mut().for_each(|role| *role = Role::Standby);
         }
     }
 
-    /// One attempt: without it the session times out.
+    /// Sends the heartbeat that leaves the group, once. If it is lost, the session times out.
     fn say_goodbye(&mut self, admin: &mut Admin) -> Result {
         if std::mem::replace(&mut self.epoch, LEAVE_EPOCH) != LEAVE_EPOCH {
             self.ask = Call::default();
@@ -279,7 +282,8 @@ impl Member {
             self.target = standbys.into_iter().map(|id| (id, Role::Standby)).chain(active).collect();
             self.course = Course::Stay;
         } else if was_lost {
-            // Apache Kafka tells of an assignment once, and that may have been the lost answer.
+            // Apache Kafka sends an assignment only once, and it may have been in the lost
+            // response.
             self.rejoin();
             return Ok(());
         }

@@ -13,18 +13,22 @@ use crate::task::{Lanes, Moment, Task};
 /// A record waits for records that are not written yet only if it leads by more than the grace
 /// divided by this. Sparse inputs would otherwise delay every record.
 const LEAD_DIVISOR: i64 = 10;
-/// No input will reach a timestamp so far ahead of the clock, so that is not waited for.
+/// A timestamp further than this ahead of the wall clock is not waited for, since no input would
+/// reach it.
 const FUTURE_MS: i64 = 3_600_000;
 /// Closing windows without a record flushes the caches, so it is done at most this often.
 const CLOSE_INTERVAL_MS: i64 = 1_000;
-/// The application is told of a task that has stood still for so long.
+/// The time for which a task may be stalled before the application gets an event.
 const PATIENCE_MS: i64 = 30_000;
 
+/// The state of a task that merges its inputs by timestamp under watermarks.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Merge {
-    /// The input that holds the next record up, and since when the task has stood still.
+    /// The index of the input that blocks the next record, and the time since which the task has
+    /// been stalled.
     pub awaited: Option<(usize, Instant)>,
-    /// The time that is to close windows next though no record has it, and the last such time.
+    /// The next watermark time at which to close windows without a record. `closed_time` is the
+    /// last such time.
     closing: Option<Moment>,
     closed_time: i64,
     next_close: Instant,
@@ -33,7 +37,7 @@ pub(super) struct Merge {
 }
 
 impl Merge {
-    /// Processes the oldest record; false if there is none whose turn has come.
+    /// Processes the oldest record. Returns false if no record can be processed yet.
     pub fn process_next(&mut self, task: &mut Task, now: Instant) -> Result<bool> {
         let (before, mut oldest, mut has_silent) = (self.awaited.take(), None, false);
         for (index, queue) in task.inputs.queues.iter().enumerate() {
@@ -66,7 +70,7 @@ impl Merge {
         Ok(is_processed)
     }
 
-    /// Tells of a long wait, once.
+    /// Returns a `Waiting` event for a long stall, once for each stall.
     pub fn report(&mut self, task: &Task, now: Instant) -> Option<Event> {
         let (index, since) = self.awaited.filter(|(_, since)| now.ms_since(*since) >= PATIENCE_MS)?;
         let topic = &task.inputs.queues[index].partition.0;
@@ -74,7 +78,8 @@ impl Merge {
             .then(|| Event::Waiting(format!("task {} may still get older records from {topic}", task.id)))
     }
 
-    /// Lets time pass in a task without records, since the later ones may all have other keys.
+    /// Closes windows by the watermark in a task without queued records, since later records may
+    /// all go to other partitions.
     fn close_windows(&mut self, task: &mut Task, now: Instant) -> Result {
         if now < self.next_close || !emits_on_close(task) {
             return Ok(());
@@ -99,7 +104,8 @@ impl Merge {
     }
 }
 
-/// Whether the task has to follow its watermark while it has no records.
+/// Tells whether the task emits closed windows, and so must follow its watermark even without
+/// records.
 pub(super) fn emits_on_close(task: &Task) -> bool {
     inputs(task).any(|(_, lanes)| lanes.is_shared && lanes.timing.emits_on_close)
 }
@@ -108,8 +114,8 @@ fn inputs(task: &Task) -> impl Iterator<Item = (usize, &Lanes)> {
     task.inputs.queues.iter().filter_map(|queue| queue.lanes.as_ref()).enumerate()
 }
 
-/// The input that the first record of the input `index` has to wait for. If there is none, the
-/// silent lanes are noted as passed.
+/// Returns the input that the first record of input `index` must wait for. If there is none, marks
+/// the empty lanes as passed and returns `None`.
 fn await_or_pass(task: &mut Task, index: usize, head: Moment) -> Option<usize> {
     let queue = &task.inputs.queues[index];
     let timing = queue.lanes.as_ref()?.timing;
@@ -129,7 +135,8 @@ fn is_future(task: &Task, moment: Moment) -> bool {
     moment.time > task.wall_clock.saturating_add(FUTURE_MS)
 }
 
-/// Without `lead_ms` the record closes no window, and waits only for records that are written.
+/// Tells whether `lanes` may still deliver a record older than `head`, which must then wait.
+/// Without `lead_ms`, `head` closes no window and waits only for records already written.
 fn holds_up(task: &Task, lanes: &Lanes, head: Moment, lead_ms: Option<i64>) -> bool {
     let (settings, is_table) = (&task.plan.settings, !lanes.timing.is_of_events());
     let mut behind = lanes.silent().filter(|lane| lane.reached.time - i64::from(is_table) < head.time);

@@ -46,11 +46,11 @@ use crate::{Error, ErrorKind, Result, StreamsConfig, TaskId, TaskMetrics, Topolo
 
 /// The longest pause between two ticks. Heartbeats and retries need no timers of their own.
 const POLL_MS: i64 = 100;
-/// The time in which a thread that closes has to commit and leave.
+/// The time that a closing thread has to commit and leave its group.
 const CLOSE_TIMEOUT_MS: i64 = 30_000;
 /// The bits of a link's id above these say which of the thread's clients it belongs to.
 const LINK_BITS: u32 = 32;
-/// The number of the first producer; those of the other clients are lower.
+/// The client number of the first producer. The thread's other clients have lower numbers.
 const PRODUCER: u64 = 3;
 
 /// Runs the tasks that the group assigns to it.
@@ -78,7 +78,7 @@ pub struct StreamThread {
     close_by: Option<Instant>,
     failure: Option<Error>,
     now: Now,
-    /// The last tick has left work that waits for nothing.
+    /// Whether the last tick left work that can be done at once.
     has_work: bool,
     effects: Vec<LinkEffect>,
     events: Vec<Event>,
@@ -91,7 +91,7 @@ enum ThreadError {
 }
 
 impl StreamThread {
-    /// The `num.stream.threads` threads of one instance.
+    /// Creates the `num.stream.threads` threads of one instance.
     ///
     /// With the `process_id` of its last run, an instance aborts that run's transactions at once.
     pub fn of_instance(
@@ -202,8 +202,9 @@ impl StreamThread {
         }
     }
 
-    /// Without transactions no broker refuses a thread that was replaced while it stood still. Its
-    /// old values would overwrite its successor's in the changelogs, so it waits for the group.
+    /// Tells whether the thread may have been replaced unnoticed, and so must not write. Without
+    /// transactions no broker fences it, and its old values would overwrite its successor's in the
+    /// changelogs.
     fn may_be_zombie(&self) -> bool {
         !self.plan.settings.is_exactly_once
             && !self.member.has_lease(self.now.monotonic)
@@ -229,7 +230,7 @@ impl StreamThread {
         self.has_work = true;
     }
 
-    /// Leaves the group without a commit, and ends with this error.
+    /// Leaves the group without a commit, and closes with this error as the outcome.
     pub fn fail(&mut self, error: Error) {
         if self.failure.is_some() {
             self.close_by = Some(self.now.monotonic);
@@ -310,7 +311,7 @@ impl StreamThread {
         self.tasks.iter().map(|(id, task)| (*id, task.role())).collect()
     }
 
-    /// The figures of the tasks that are running.
+    /// Returns the metrics of the running tasks.
     pub fn metrics(&self) -> BTreeMap<TaskId, TaskMetrics> {
         let of = |task: &Task| {
             let lags = task
@@ -323,7 +324,7 @@ impl StreamThread {
         self.running().map(of).collect()
     }
 
-    /// `None` until it has closed.
+    /// Returns how the thread ended, or `None` until it has closed.
     pub fn outcome(&self) -> Option<Result> {
         (self.state == State::Closed).then(|| self.failure.clone().map_or(Ok(()), Err))
     }
@@ -335,7 +336,7 @@ impl From<Error> for ThreadError {
     }
 }
 
-/// The cluster has refused a request about `subject` for good.
+/// Builds the error for a request about `subject` that the cluster has refused permanently.
 fn refused(subject: impl std::fmt::Display, error: ErrorCode) -> Error {
     ErrorKind::Cluster.because(error.message()).at(error.name()).at(subject)
 }

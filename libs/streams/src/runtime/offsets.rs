@@ -1,4 +1,4 @@
-//! A task's offsets in its group, and the marks that are committed with them.
+//! A task's committed offsets, and the metadata that is committed with them.
 
 use std::collections::BTreeMap;
 
@@ -17,10 +17,11 @@ use crate::{Result, Serde as _};
 
 /// Java's format of an offset's metadata: this byte, the stream time, then numbers by name.
 const VERSION: u8 = 2;
-/// The numbers that fit into the default of `offset.metadata.max.bytes`, before Base64.
+/// The most bytes of named numbers, before Base64, that fit the default
+/// `offset.metadata.max.bytes`.
 const NUMBERS_BYTES_MAX: usize = 3_000;
-/// With watermarks this byte follows, then the cluster id's hash, the topic id, the offset,
-/// and each lane's distance from that offset.
+/// The version byte of the suffix that watermarks add to the metadata. After it come the cluster
+/// id's hash, the topic id, the offset, and each lane's distance from that offset.
 const SUFFIX_VERSION: u8 = 1;
 const DISTANCE_BYTES: usize = 5;
 /// The name of the count of late records. A node of the DSL has no space in its name.
@@ -33,12 +34,14 @@ pub(super) struct Committed {
     pub marks: Marks,
     leader_epoch: i32,
     stream_time: i64,
-    /// Unless the offset was moved, or copied from another cluster.
+    /// The id of the topic at the commit. `None` without watermarks, or if the offset was reset or
+    /// copied from another cluster.
     topic_id: Option<Uuid>,
     lanes: Vec<i64>,
 }
 
-/// The stream times of nodes by their names, and the ends of changelogs by their topic ids.
+/// The named numbers in an offset's metadata: the stream times of nodes by node name, and the ends
+/// of changelogs by topic id.
 #[derive(Clone, Default)]
 pub(super) struct Marks(BTreeMap<String, i64>);
 
@@ -53,7 +56,8 @@ impl Marks {
 }
 
 impl Committed {
-    /// Takes as much as the metadata has.
+    /// Fills in the fields that the metadata has. Returns `None` if it ends early or does not
+    /// match.
     fn read(&mut self, metadata: &str, admin: &Admin) -> Option<()> {
         let bytes = BASE64_STANDARD.decode(metadata).ok()?;
         let (1..=VERSION, mut rest) = bytes.split_first()? else { return None };
@@ -80,6 +84,7 @@ fn changelog_id(store: &Store) -> String {
     Uuid::from_u128(store.checkpoint.topic_id).to_string()
 }
 
+/// Encodes the metadata that is committed with an input's offset.
 pub(super) fn metadata(admin: &Admin, task: &Task, queue: &Queue, offset: i64) -> Str {
     let mut suffix = Vec::new();
     if task.plan.settings.has_watermarks {
@@ -110,7 +115,8 @@ pub(super) fn metadata(admin: &Admin, task: &Task, queue: &Queue, offset: i64) -
         .into()
 }
 
-/// Gives a task its committed offsets and times, once the group has told them.
+/// Loads a task's committed offsets and stream times. Returns the numbers in their metadata, or
+/// `None` until the coordinator has responded.
 pub(super) fn fetch(admin: &mut Admin, ask: &mut Call, task: &mut Task) -> Result<Option<Marks>> {
     let partitions: Vec<_> = task.inputs.queues.iter().map(|queue| queue.partition.clone()).collect();
     let Some(all) = committed(admin, ask, &partitions, true)? else { return Ok(None) };
@@ -124,7 +130,7 @@ pub(super) fn fetch(admin: &mut Admin, ask: &mut Call, task: &mut Task) -> Resul
     for queue in &mut task.inputs.queues {
         let (topic, order, mut lanes) = (&queue.partition.0, &task.plan.order, &[][..]);
         queue.topic_id = admin.session().cluster().topics.get(topic).map(|it| it.id).unwrap_or_default();
-        // A commit may have crossed the deletion of its topic.
+        // A commit may have raced with the deletion of its topic.
         if let Some(it) =
             all.get(&queue.partition).filter(|it| it.topic_id.is_none_or(|id| id == queue.topic_id))
         {
@@ -141,7 +147,8 @@ pub(super) fn fetch(admin: &mut Admin, ask: &mut Call, task: &mut Task) -> Resul
     Ok(Some(marks))
 }
 
-/// The group's offsets, once it has told them. With `require_stable` it waits for transactions.
+/// Polls for the group's committed offsets. Returns `None` until the coordinator has responded.
+/// With `require_stable` it waits for open transactions.
 pub(super) fn committed(
     admin: &mut Admin,
     ask: &mut Call,

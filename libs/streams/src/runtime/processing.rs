@@ -10,19 +10,20 @@ use crate::state::Store;
 use crate::task::{Output, Queue, Task};
 use crate::{PunctuationType, Result};
 
-/// The most records that a task takes, and about the most that it gives, in one tick.
+/// The most records that a task processes, and roughly the most that it outputs, in one tick.
 const TURN_MAX: usize = 2_048;
 const TICK_MS_MAX: i64 = 100;
 /// The pause before an input that could not be read yet is tried again.
 const REREAD_MS: u64 = 1_000;
 
-/// The records for each task in a tick: so few that slow processors do not hold up heartbeats.
+/// The adaptive limit on a task's records per tick, which keeps slow processors from delaying
+/// heartbeats.
 #[derive(Clone, Default)]
 pub(super) struct Pace {
     turn: usize,
-    /// A task has used its whole turn in the last tick.
+    /// Whether a task reached the limit in the last tick.
     is_busy: bool,
-    /// Records are left that could be processed, so no more are fetched.
+    /// Whether processable records are left, so that no more are fetched.
     has_backlog: bool,
 }
 
@@ -106,8 +107,9 @@ impl StreamThread {
         Ok(())
     }
 
-    /// The time that the slowest task with a backlog can reach, among those whose output is merged.
-    /// The others wait there, since their records would only be fetched twice downstream.
+    /// Returns the time that the slowest task with a backlog can reach, among the tasks whose
+    /// output is merged downstream. Faster tasks wait there, or their records would be fetched
+    /// twice downstream.
     fn slowest_time(&self) -> i64 {
         let times = self.running().filter_map(|task| {
             let queue = aligned_input(task)?;
@@ -121,8 +123,9 @@ impl StreamThread {
 }
 
 impl Assigned {
-    /// An empty input holds the others up while the broker has records for it, which may be older
-    /// than theirs, and for `max.task.idle.ms` after that (KIP-695).
+    /// Tells whether the task may process its next record. An empty input blocks the others while
+    /// the broker has records for it, which may be older, and for `max.task.idle.ms` after that
+    /// (KIP-695).
     fn is_processable(&mut self, consumer: &Consumer, now: Instant) -> bool {
         let (inputs, idle_ms_max) = (&self.task.inputs, self.task.plan.settings.task_idle_ms_max);
         let mut empty = inputs.queues.iter().filter(|queue| queue.records.is_empty()).peekable();
@@ -135,7 +138,7 @@ impl Assigned {
     }
 }
 
-/// The one input of a task that only passes a partition on to be merged.
+/// Returns the task's only input, if that is not merged itself but feeds a merge downstream.
 fn aligned_input(task: &Task) -> Option<&Queue> {
     let [queue] = &task.inputs.queues[..] else { return None };
     (task.plan.order.is_feeding[queue.source] && queue.lanes.is_none()).then_some(queue)

@@ -14,7 +14,7 @@ use crate::{ErrorKind, Result, Serde};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyHosts {
     pub partition: i32,
-    /// `None` while the task moves.
+    /// The instance that runs the key's active task, or `None` while the task moves.
     pub active: Option<Target>,
     pub standbys: Vec<Target>,
 }
@@ -24,7 +24,7 @@ pub struct KeyHosts {
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Share {
     pub partitions: Vec<i32>,
-    /// Of the whole store.
+    /// The partition count of the whole store.
     pub count: usize,
 }
 
@@ -33,7 +33,8 @@ impl StreamThread {
         Stores::new(&self.plan, self)
     }
 
-    /// As of the last heartbeat. The key of a window or session store is given without its window.
+    /// Returns the instances that hold a key, as of the last heartbeat. For a window or session
+    /// store, pass the key without its window.
     pub fn hosts_of(&self, store: &str, key: &impl Serde) -> Result<KeyHosts> {
         let (owner, count) = self.owner_of(store)?;
         let sources = &self.plan.subtopologies[&owner].sources;
@@ -64,7 +65,7 @@ impl StreamThread {
         self.member.endpoints.iter().map(target_of).collect()
     }
 
-    /// The subtopology of a store, and the count of its tasks.
+    /// Returns the subtopology of a store, and the number of its tasks.
     fn owner_of(&self, store: &str) -> Result<(u32, i32)> {
         let id = self.plan.store_named(store)?;
         let owner = self.plan.subtopologies.iter().find(|(_, it)| it.stores.contains(&id));

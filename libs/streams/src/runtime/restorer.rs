@@ -1,4 +1,13 @@
 //! Reads changelogs into stores: for tasks that start, for standbys and for global tables.
+//!
+//! A store's checkpoint holds its changelog's topic id and the offset to read next, and is
+//! committed together with the store's contents. Restoration resumes at that offset. If the topic
+//! was created again, or the offset is no longer in the log, the store is cleared and restored from
+//! the start.
+//!
+//! An active task first fetches its committed offsets, which waits for the last owner's transaction
+//! to end. Only then does it ask for each changelog's high watermark, so all committed writes lie
+//! before that end. The task starts once every store has reached it.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +25,7 @@ pub(super) const EARLIEST: i64 = -2;
 pub(super) const LATEST: i64 = -1;
 /// A changelog that stays shorter than its last commit for this long has lost records.
 const SHORT_CHANGELOG_MS: i64 = 120_000;
-/// A store that is behind its changelog gathers writes for at most this long.
+/// The longest time for which a store that is behind its changelog batches writes before a commit.
 const GATHER_MS_MAX: i64 = 1_000;
 
 #[derive(Clone)]
@@ -29,7 +38,8 @@ pub(super) struct Restorer {
 struct Changelog {
     fetched: Vec<ConsumerRecord>,
     is_out_of_range: bool,
-    /// The store's offset when reading began, now, and in the last event.
+    /// The store's offset when reading began. `offset` is the current one, and `told` the last one
+    /// reported in an event.
     start: i64,
     offset: Option<i64>,
     told: Option<i64>,
@@ -44,7 +54,8 @@ impl Restorer {
         Self { consumer: Consumer::assign(config.clone(), Vec::new()), changelogs: BTreeMap::new() }
     }
 
-    /// True if something has come for [`follow`](Self::follow).
+    /// Fetches changelog records. Returns true if [`follow`](Self::follow) has something new to
+    /// apply.
     pub fn tick(&mut self, now: Now, compressors: &Compressors) -> Result<bool> {
         let before = self.progress();
         self.consumer.tick(now, compressors);
@@ -109,7 +120,7 @@ impl Restorer {
         Ok(())
     }
 
-    /// Whether a store has all that its changelog held at the first call.
+    /// Tells whether a store has everything that its changelog held at the first call.
     ///
     /// A leader that is cut off may not know that it was replaced, and would name an old end.
     /// So an end below `committed_end` is asked for again.
@@ -150,7 +161,7 @@ impl Restorer {
         Ok(offset == end || offset > end && self.consumer.lag(partition).is_some())
     }
 
-    /// The end of a changelog that is being read, as of the last fetch.
+    /// Returns the end offset of a changelog that is being read, as of the last fetch.
     pub fn end(&self, partition: &Partition) -> Option<i64> {
         Some(self.consumer.position(partition)? + self.consumer.lag(partition)?)
     }
@@ -161,7 +172,7 @@ impl Restorer {
     }
 }
 
-/// The partitions whose offsets have left their logs. A consumer's other complaints are fatal.
+/// Returns the partitions whose offsets are out of range. The consumer's other errors are fatal.
 pub(super) fn out_of_range(consumer: &mut Consumer) -> Result<Vec<Partition>> {
     let partitions = consumer.take_events().into_iter().filter_map(|event| match event {
         ConsumerEvent::NoOffset(partition) => Some(Ok(partition)),
@@ -174,7 +185,7 @@ pub(super) fn out_of_range(consumer: &mut Consumer) -> Result<Vec<Partition>> {
     partitions.collect()
 }
 
-/// Hands out each run of records of one partition.
+/// Calls `take` with each run of consecutive records of one partition.
 pub(super) fn by_partition(
     records: Vec<ConsumerRecord>,
     mut take: impl FnMut(Partition, &mut dyn Iterator<Item = ConsumerRecord>),

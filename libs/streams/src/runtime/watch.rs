@@ -1,4 +1,4 @@
-//! A look into a thread, for a picture of it. Nothing is recorded for that while records pass.
+//! Read-only views of a thread, for visualizations. They add no work to the processing of records.
 
 use std::ops::Bound::Unbounded;
 
@@ -25,7 +25,7 @@ pub struct Outline {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
     pub key: Bytes,
-    /// Start and end, in ms since 1970.
+    /// The start and end of the entry's window or session, in ms since 1970.
     pub window: Option<(i64, i64)>,
     pub value: Bytes,
     pub timestamp: i64,
@@ -40,18 +40,18 @@ impl StreamThread {
         self.plan.subtopologies.iter().map(|(id, it)| outline(&self.plan, *id, it)).collect()
     }
 
-    /// The next offset to process in each topic of a task; `None` unless the task is running.
+    /// Returns the next offset to process in each topic of a task, or `None` unless it is running.
     pub fn positions(&self, task: TaskId) -> Option<Vec<(Str, i64)>> {
         let queues = &self.running().find(|it| it.id == task)?.inputs.queues;
         Some(queues.iter().filter_map(|it| Some((it.partition.0.clone(), self.position(it)?))).collect())
     }
 
-    /// Whether it has written records, and is asking for the commit of a transaction.
+    /// Tells whether the thread has written records and is committing their transaction.
     pub fn awaits_commit(&self) -> bool {
         matches!(self.commit, Commit::Transaction) && !self.writer.ends.is_empty()
     }
 
-    /// A task's stores by name, the global ones too.
+    /// Returns the name and the entries of each store of a task, including the global stores.
     pub fn rows(&self, task: TaskId) -> impl Iterator<Item = (&str, impl Iterator<Item = Result<Row>>)> {
         self.tasks.get(&task).into_iter().flat_map(|it| &it.task.stores).map(|(id, store)| {
             let declared = &self.plan.topology.stores[*id];

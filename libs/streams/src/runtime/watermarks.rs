@@ -1,8 +1,15 @@
 //! [`Watermarks`]: how far the tasks upstream have come, wherever they run.
 //!
-//! A round asks for the group's offsets, and then for the ends of the topics. A task's output is
-//! written before its commit, so it lies before those ends. No task has to say that it is idle, and
-//! one that is dead or restoring while its input has records is never taken for idle.
+//! A task that merges by time must know when an empty input can no longer deliver an older record.
+//! The thread finds out in rounds. A round first fetches the committed offsets of the upstream
+//! tasks, whose metadata holds their stream times, and then the end offsets of the topics. A task's
+//! output is written before its commit, so all output up to a committed time lies before those
+//! ends. Once a lane has been read up to its end, that time is its watermark.
+//!
+//! An upstream task is complete as of a round once it has committed the end offsets that the round
+//! saw for its inputs, and the tasks upstream of it are complete too. So no task has to announce
+//! that it is idle, and one that is dead or restoring while its input has records is never taken
+//! for idle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,12 +25,13 @@ use crate::task::{Moment, Task, Watermark};
 use crate::topology::Plan;
 use crate::{Result, TaskId};
 
-/// The pause between rounds. It grows with the time for which tasks have stood still.
+/// The bounds of the pause between rounds, which grows with the time that tasks have been stalled.
 const PAUSE_MS_MIN: i64 = 50;
 const PAUSE_MS_MAX: i64 = 1_000;
-/// A thread whose task has stood still for so long commits early, at most this often.
+/// The stall after which a thread commits early, and the least time between such commits.
 const STALL_MS: i64 = 100;
 
+/// A thread's knowledge of the progress of upstream tasks, and the round that updates it.
 #[derive(Clone, Default)]
 pub(super) struct Watermarks {
     round: Option<Round>,
@@ -31,40 +39,44 @@ pub(super) struct Watermarks {
     upstream: BTreeMap<TaskId, Upstream>,
 }
 
+/// One poll of the group's committed offsets, followed by the end offsets of the topics.
 #[derive(Clone, Default)]
 struct Round {
     began_at: Instant,
-    /// The round waits for later metadata than this, since an input may have grown.
+    /// The metadata epoch at the start. The round waits for a later one, since an input may have
+    /// gained partitions.
     metadata_epoch: Option<u64>,
     ask: Call,
     committed: Option<BTreeMap<Partition, Committed>>,
-    /// The questions for ends that are open, one for each leader.
+    /// The pending ListOffsets requests, one for each leader.
     asks: Vec<(Call, Vec<Partition>)>,
     ends: BTreeMap<Partition, i64>,
 }
 
+/// The progress of one upstream task.
 #[derive(Clone, Default)]
 struct Upstream {
-    /// It has passed on all that the application's inputs held at this moment.
+    /// The latest time such that the task has passed on all that the application's inputs held
+    /// then.
     complete_at: Instant,
-    /// The next such moment, and the offsets that it has to commit for it.
+    /// The next value of `complete_at`, and the offsets that the task must commit to reach it.
     goal: Option<(Instant, Vec<i64>)>,
 }
 
 impl StreamThread {
-    /// For each task that a watermark holds up, the time since its last record.
+    /// Returns, for each task that waits for a watermark, how long it has been stalled.
     fn stalls_ms(&self) -> impl Iterator<Item = i64> {
         self.tasks.values().filter_map(|it| Some(self.now.monotonic.ms_since(it.merge?.awaited?.1)))
     }
 
-    /// `None` while a round is under way, or none is needed.
+    /// Returns when the next round is due, or `None` while one is under way or none is needed.
     pub(super) fn next_round(&self) -> Option<Instant> {
         let pause_ms = self.stalls_ms().min().map(|ms| (ms / 4).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX));
         let pause_ms = pause_ms.or_else(|| self.running().any(emits_on_close).then_some(PAUSE_MS_MAX))?;
         self.watermarks.round.is_none().then(|| self.watermarks.ended_at.plus_ms(pause_ms))
     }
 
-    /// Whether a task may be waiting for the commit of another one of this thread.
+    /// Tells whether a stalled task may be waiting for the commit of another task of this thread.
     pub(super) fn owes_watermark(&self) -> bool {
         let mut upstream =
             self.running().filter(|task| self.plan.order.upstream.contains(&task.id.subtopology));
@@ -73,6 +85,7 @@ impl StreamThread {
             && upstream.any(|task| self.has_moved(task))
     }
 
+    /// Starts or advances a round, and gives the tasks their watermarks when it ends.
     pub(super) fn follow_watermarks(&mut self) -> Result {
         let now = self.now.monotonic;
         let mut round = match self.watermarks.round.take() {
@@ -99,7 +112,7 @@ impl StreamThread {
                 round.asks = by_leader.map(|(_, partitions)| (Call::default(), partitions)).collect();
             }
         }
-        // A partition that gives no end holds up only the tasks behind it, until the next round.
+        // A partition without an end offset blocks only the tasks downstream, until the next round.
         for (mut ask, partitions) in std::mem::take(&mut round.asks) {
             round.ends.extend(self.admin.high_watermarks(&mut ask, &partitions)?);
             round.asks.extend(ask.is_under_way().then_some((ask, partitions)));
@@ -117,7 +130,7 @@ impl StreamThread {
 impl Watermarks {
     fn update(&mut self, plan: &Plan, admin: &mut Admin, round: &Round) {
         self.ended_at = admin.now;
-        // By subtopology. Only a cycle has a writer that is not there yet, and is not waited for.
+        // Keyed by subtopology. A writer is missing here only in a cycle, and is not waited for.
         let mut complete = BTreeMap::new();
         for &subtopology in &plan.order.upstream {
             let topics = plan.subtopologies[&subtopology].sources.keys();
@@ -138,6 +151,7 @@ impl Watermarks {
         }
     }
 
+    /// Gives each lane of a task the watermark that the round has found for its writer.
     fn offer(&self, task: &mut Task, admin: &mut Admin, round: &Round) {
         let (plan, since) = (&*task.plan, round.began_at);
         for queue in &mut task.inputs.queues {
@@ -175,8 +189,8 @@ impl Round {
 }
 
 impl Upstream {
-    /// Takes the committed offset and the end of each input. A busy task is never at its ends, but
-    /// reaches those of an earlier round.
+    /// Advances `complete_at`, given the committed offset and the end offset of each input. A busy
+    /// task is never at its current ends, but does reach those of an earlier round.
     fn update(&mut self, at: Instant, spans: &[(i64, i64)]) {
         let newest = (at, spans.iter().map(|(_, end)| *end).collect());
         for goal in self.goal.take().into_iter().chain([newest]) {
@@ -189,7 +203,7 @@ impl Upstream {
     }
 }
 
-/// The count of the tasks that write a repartition topic; 0 for another topic.
+/// Returns the number of tasks that write a repartition topic, or 0 for any other topic.
 pub(super) fn writers(plan: &Plan, admin: &Admin, topic: &Str) -> usize {
     plan.order.writers.get(topic).map_or(0, |it| tasks(plan, admin, it.subtopology).count())
 }

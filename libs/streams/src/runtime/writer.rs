@@ -26,19 +26,20 @@ pub(super) struct Writer {
     transactional_id: Str,
     rng: Rng,
     pub producer: Producer,
-    /// Counts the producers before this one.
+    /// The number of producers that this one has replaced.
     pub generation: u64,
-    /// The producer before this one may have left a transaction open.
+    /// Whether the previous producer may have left a transaction open.
     pub is_aborting: bool,
-    /// Each with the count of its records that the producer has.
+    /// The outputs that wait for the producer, each with the number of its records already handed
+    /// over.
     outbox: VecDeque<(Output, usize)>,
-    /// Since then the first record has waited for its topic's count of partitions.
+    /// The time since which the first record has waited for its topic's partition count.
     blocked_since: Option<Instant>,
     unacknowledged: usize,
     unacknowledged_bytes: usize,
     /// The offset after the last acknowledged record of each partition.
     pub ends: BTreeMap<(Str, i32), i64>,
-    /// A record was sent since the last commit.
+    /// Whether a record was sent since the last commit.
     pub is_dirty: bool,
 }
 
@@ -66,7 +67,7 @@ impl Writer {
         }
     }
 
-    /// Gives up the producer with all of its records.
+    /// Replaces the producer with a new one, and drops all of its records.
     pub fn replace(&mut self) {
         *self = Self {
             generation: self.generation + 1,
@@ -95,7 +96,7 @@ impl Writer {
         }
     }
 
-    /// Sends without lingering; true when all records are acknowledged.
+    /// Sends without lingering. Returns true once all records are acknowledged.
     pub fn flush(&mut self) -> bool {
         self.producer.flush();
         self.unacknowledged == 0 && self.is_ready()
@@ -176,7 +177,7 @@ impl Writer {
         Ok(())
     }
 
-    /// The count of a topic's partitions; `None` while it is asked for.
+    /// Returns a topic's partition count, or `None` while its metadata is being requested.
     fn partitions(&mut self, now: Instant, topic: &Str) -> Result<Option<u32>, ThreadError> {
         let session = self.producer.session();
         if let count @ 1.. = session.cluster().partition_count(topic) {
@@ -198,7 +199,8 @@ impl Writer {
         }
     }
 
-    /// A refused record cannot be skipped in a transaction, a changelog or the dead letter topic.
+    /// Skips a refused record if the production error handler allows it, or else fails. A record of
+    /// a transaction, a changelog or the dead letter topic is never skipped.
     fn apply_rule(
         &mut self,
         topic: &Str,
@@ -221,7 +223,7 @@ impl Writer {
     }
 }
 
-/// A failure is fatal if the same records would meet it again.
+/// Classifies a delivery error: fatal if the same records would fail again, else recoverable.
 fn trouble(subject: &str, error: &DeliveryError) -> ThreadError {
     use ErrorCode as E;
     match *error {

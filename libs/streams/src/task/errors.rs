@@ -8,7 +8,8 @@ use crate::config::Settings;
 use crate::{Error, ErrorKind, Headers, RecordMetadata, Result};
 
 impl Task {
-    /// Skips an error if its rule says to continue.
+    /// Skips an error if its handler says to continue, and writes the dead letter. Returns any
+    /// other error.
     pub(super) fn apply_rule(&mut self, outcome: Result) -> Result {
         match outcome {
             Err(error) if self.plan.settings.skipped.contains(&error.kind()) => {
@@ -22,13 +23,15 @@ impl Task {
         }
     }
 
-    /// Counts and reports the current record, since so many of its windows have closed.
+    /// Reports the current record as late, and counts it once for each of its `windows` that has
+    /// closed.
     pub fn report_late(&mut self, windows: u64) {
         self.counts.late_records += windows;
         self.has_new_count = true;
         self.skipped.push(self.located(Error::late(self.timestamp)));
     }
 
+    /// Adds the topic, partition and offset of the current record to an error.
     pub(super) fn located(&self, error: Error) -> Error {
         match &self.metadata {
             Some(place) => error.at(place),
@@ -36,7 +39,8 @@ impl Task {
         }
     }
 
-    /// A record that is too large fails here, where it can be skipped without an abort.
+    /// Adds a record to the output. One that is too large fails here, where it can be skipped
+    /// without aborting the transaction.
     pub fn send(&mut self, outgoing: Outgoing) -> Result {
         let bytes =
             size(self.output.bytes(&outgoing.key), self.output.bytes(&outgoing.value), &outgoing.headers);

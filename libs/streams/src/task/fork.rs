@@ -5,7 +5,7 @@ use std::any::Any;
 use super::Task;
 use crate::state::Forks;
 
-/// Notes of any type that can be copied.
+/// In-memory state of any cloneable type, which the processors of one store share.
 pub(super) trait Notes: Any + Send {
     fn fork(&self) -> Box<dyn Notes>;
 }

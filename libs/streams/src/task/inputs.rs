@@ -22,15 +22,16 @@ pub(crate) struct Queue {
     pub partition: (Str, i32),
     pub source: NodeId,
     pub records: VecDeque<ConsumerRecord>,
-    /// The group's offset.
+    /// The offset that is committed in the group.
     pub committed: Option<i64>,
     /// The leader epoch that the group's offset had when the task began, or −1.
     pub first_epoch: i32,
-    /// The topic that the offsets are of.
+    /// The id of the topic that the offsets belong to.
     pub topic_id: Uuid,
-    /// With watermarks, records wait here for their turn.
+    /// The queues that hold the records instead of `records` when watermarks apply.
     pub lanes: Option<Lanes>,
-    /// Counts the keys that murmur2 puts into this partition; `None` after one that it does not.
+    /// The number of keys seen that murmur2 maps to this partition, or `None` after one that it
+    /// does not.
     pub hashed_keys: Option<u64>,
 }
 

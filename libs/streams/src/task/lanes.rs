@@ -15,27 +15,31 @@ use ottla_client::ConsumerRecord;
 
 use crate::topology::Timing;
 
-/// The header of a repartitioned record: this version, then the partition of its writer.
+/// The name of the header on a repartitioned record. Its value is `TAG_VERSION`, then the partition
+/// of the task that wrote the record.
 const TAG: &str = "__task";
 const TAG_VERSION: u8 = 1;
-/// The offsets of more lanes would not fit into a commit. Further writers share the first lane.
+/// The most lanes whose offsets fit into a commit. Further writers share the first lane.
 const WRITERS_MAX: usize = 500;
-/// With more ends in memory, every second one is forgotten.
+/// The most end offsets that are remembered. Beyond it, every second one is dropped.
 const ENDS_MAX: usize = 1_024;
-/// The room that all empty lanes keep together.
+/// The capacity, in records, that all empty lanes may keep together.
 const KEPT_RECORDS_MAX: usize = 8_192;
 
+/// The fetched records of one partition, in one queue (a lane) for each task that wrote them.
 #[derive(Clone)]
 pub(crate) struct Lanes {
     pub timing: Timing,
-    /// Its topic is a repartition. Any other partition is a single lane.
+    /// Whether several tasks write the partition, as in a repartition topic. Any other partition
+    /// has a single lane.
     pub is_shared: bool,
     pub bytes_max: usize,
     pub count: usize,
-    /// It has a lane for each partition that the inputs had at this moment.
+    /// The time at which the writers were last counted: each upstream partition of that time has a
+    /// lane.
     pub counted_at: Instant,
     bytes: usize,
-    /// By the partition of their writers.
+    /// The lanes, indexed by the partition of the writing task.
     lanes: Vec<Lane>,
     /// The lanes with records, by the time and the offset of the first.
     heads: BinaryHeap<Reverse<(i64, i64, usize)>>,
@@ -44,7 +48,7 @@ pub(crate) struct Lanes {
     read: i64,
     /// Ends of the partition, each with the moment at which it was first seen.
     ends: VecDeque<(i64, Instant)>,
-    /// The offsets that were last looked up there.
+    /// The offset range last looked up in `ends`, with the time at which it was first seen.
     stretch: (Range<i64>, Instant),
 }
 
@@ -60,34 +64,37 @@ pub(crate) struct Moment {
 pub(crate) struct Watermark {
     pub end: i64,
     pub reached: Moment,
-    /// The writer has passed on all that the application's inputs held at this moment.
+    /// The latest time such that the writer has passed on all that the application's inputs held
+    /// then.
     pub complete_at: Instant,
 }
 
+/// The queued records and the progress of one upstream task.
 #[derive(Clone)]
 pub(crate) struct Lane {
-    /// The highest timestamp of its writer.
+    /// The highest timestamp that the lane's writer is known to have reached.
     pub reached: Moment,
     pub complete_at: Instant,
-    /// The time up to which the task has gone on without it, as it was idle.
+    /// The timestamp up to which the task has continued without this lane, because it was idle.
     pub passed_time: i64,
     records: VecDeque<(Moment, ConsumerRecord)>,
     bytes: usize,
-    /// Its records before this offset are queued or processed.
+    /// The offset before which all of the lane's records are queued or processed.
     next: i64,
-    /// It has missed no record before the consumer's position.
+    /// Whether the lane has missed no record before the consumer's position.
     is_following: bool,
     watermark: Option<Watermark>,
 }
 
-/// The first writer needs none, so a topic of one partition is repartitioned at no further cost.
+/// Returns the header that names the writing task. Partition 0 needs none, so a topic of one
+/// partition is repartitioned at no further cost.
 pub(crate) fn tag(partition: i32) -> Option<(Bytes, Option<Bytes>)> {
     let [high, low] = u16::try_from(partition).ok().filter(|it| *it > 0)?.to_be_bytes();
     Some((TAG.into(), Some(vec![TAG_VERSION, high, low].into())))
 }
 
 impl Lanes {
-    /// `offsets` are those of the last commit.
+    /// Creates a lane for each of the last commit's `offsets`, or a single lane if there are none.
     pub fn new(timing: Timing, is_shared: bool, offsets: &[i64]) -> Self {
         let offsets = if offsets.is_empty() { &[0] } else { offsets };
         Self {
@@ -117,7 +124,8 @@ impl Lanes {
         }
     }
 
-    /// Comes before the records of a fetch.
+    /// Records the partition's end offset and when it was seen. Call it before pushing a fetch's
+    /// records.
     pub fn note_end(&mut self, end: i64, now: Instant) {
         if self.ends.back().is_some_and(|last| last.0 >= end) {
             return;
@@ -130,7 +138,8 @@ impl Lanes {
         self.ends.push_back((end, now));
     }
 
-    /// A record whose time cannot be read waits for nothing, and says nothing of its writer.
+    /// Queues a record in its writer's lane. A record without a readable timestamp waits for
+    /// nothing, and does not advance the lane's time.
     pub fn push(&mut self, mut record: ConsumerRecord, has_time: bool) {
         let tag = record.headers.pop_if(|(name, _)| self.is_shared && *name == TAG);
         let index = match tag.and_then(|(_, value)| value).as_deref() {
@@ -171,7 +180,8 @@ impl Lanes {
         lane.records.push_back((moment, record));
     }
 
-    /// Comes after the records of a fetch. Returns another offset if the consumer has to go there.
+    /// Records the consumer's position, after a fetch's records were pushed. Returns an offset if
+    /// the consumer must seek there.
     pub fn note_position(&mut self, position: i64) -> Option<i64> {
         self.read = position;
         self.lanes.iter_mut().for_each(|lane| lane.apply_watermark(position));
@@ -190,13 +200,14 @@ impl Lanes {
         Some(to)
     }
 
-    /// The offsets so far are of another log.
+    /// Forgets all offsets, because they no longer belong to the partition's log.
     pub fn restart(&mut self) {
         (self.read, self.ends, self.stretch) = Default::default();
         self.lanes.iter_mut().for_each(|it| (it.next, it.is_following, it.watermark) = (0, true, None));
     }
 
-    /// An earlier watermark stays until it is reached, or a reader that lags would never reach one.
+    /// Sets a writer's next watermark. An earlier one stays until it is reached, or a lagging
+    /// reader would never reach any.
     pub fn offer(&mut self, writer: usize, watermark: Watermark) {
         if let Some(lane) = self.lanes.get_mut(writer) {
             lane.watermark = lane.watermark.filter(|it| it.end < watermark.end).or(Some(watermark));
@@ -204,12 +215,12 @@ impl Lanes {
         }
     }
 
-    /// Each lane's next offset to process.
+    /// Returns each lane's next offset to process.
     pub fn offsets(&self) -> impl Iterator<Item = i64> {
         self.lanes.iter().map(|lane| lane.records.front().map_or(lane.next(self.read), |it| it.1.offset))
     }
 
-    /// The lanes that have no record, and may get an older one than the others have.
+    /// Returns the empty lanes, which may still get an older record than the others hold.
     pub fn silent(&self) -> impl Iterator<Item = &Lane> {
         self.empty.iter().map(|index| &self.lanes[*index])
     }
@@ -228,7 +239,8 @@ impl Lanes {
         !self.empty.is_empty()
     }
 
-    /// Whether a partition that was added upstream may have older records than this one.
+    /// Tells whether a partition added upstream, which has no lane yet, may have records older than
+    /// `head`.
     pub fn may_lack_writer(&self, head: Moment) -> bool {
         self.is_shared && self.counted_at < head.since
     }

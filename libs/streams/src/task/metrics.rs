@@ -1,23 +1,24 @@
-//! The figures of a task.
+//! The metrics of a task.
 
 use super::{Queue, Task};
 
-/// The figures of a running task.
+/// The counters and gauges of one running task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TaskMetrics {
-    /// The inputs that it has processed since it started at this instance.
+    /// The input records that the task has processed since it started on this instance.
     pub processed_records: u64,
-    /// The errors that a handler has skipped in that time.
+    /// The errors that a handler has skipped since the task started on this instance.
     pub skipped_records: u64,
     /// The records that came after their window had closed, once for each such window. It is
     /// committed with the offsets, so it covers the task's whole life on all instances.
     pub late_records: u64,
     /// The records that were fetched and wait in memory.
     pub buffered_records: u64,
-    /// The offsets from its oldest unprocessed records to the ends of its inputs, as last fetched.
+    /// The number of offsets between the task's oldest unprocessed records and the ends of its
+    /// inputs, as last fetched.
     pub lag: u64,
-    /// The highest timestamp that it has processed; −1 before the first record.
+    /// The highest timestamp that the task has processed, in ms; −1 before the first record.
     pub stream_time: i64,
 }
 

@@ -46,9 +46,9 @@ impl std::fmt::Display for TaskId {
 pub(crate) struct Task {
     pub id: TaskId,
     pub plan: Arc<Plan>,
-    /// By node. An instance is taken out while it runs.
+    /// The processor of each node. It is taken out while it runs.
     instances: Vec<Option<Instance>>,
-    /// Its own stores, and the global ones.
+    /// The task's own stores, and the global ones.
     pub stores: BTreeMap<StoreId, Store>,
     flush_order: Vec<StoreId>,
     pub inputs: Inputs,
@@ -56,23 +56,23 @@ pub(crate) struct Task {
     /// The highest timestamp that a node has seen. These are committed with the offsets, so that a
     /// closed window stays closed when the task moves.
     pub node_times: BTreeMap<NodeId, i64>,
-    /// Notes that the users of a store share.
+    /// The in-memory state that the processors of each store share.
     notes: BTreeMap<StoreId, Box<dyn Notes>>,
     pub wall_clock: i64,
-    /// The input that is being processed, and the timestamp of the record at the running node.
+    /// The input record that is being processed.
     pub input: Option<ConsumerRecord>,
     pub metadata: Option<RecordMetadata>,
     pub timestamp: i64,
     pub output: Output,
-    /// The key and value of a write to a store. It is kept for its memory.
+    /// A reused buffer for the key and value of a write to a store.
     buffer: Vec<u8>,
     /// The errors that a rule has skipped, and late records.
     pub skipped: Vec<Error>,
     pub counts: TaskMetrics,
-    /// A late record was counted since the last commit.
+    /// Whether a late record was counted since the last commit.
     pub has_new_count: bool,
     pub wants_commit: bool,
-    /// Why the next input could not be read, and the wall clock's time then.
+    /// The error that keeps the next input from being read, and its wall-clock time.
     pub obstacle: Option<(Error, i64)>,
 }
 
@@ -135,7 +135,7 @@ impl Task {
             match source.reader.timestamp(&record) {
                 Ok(..0) => return true,
                 Ok(timestamp) => record.timestamp = timestamp,
-                // The error comes again in the record's turn, and meets its rule then.
+                // The error recurs when the record is processed, and is handled then.
                 Err(_) => has_time = false,
             }
         }

@@ -15,7 +15,7 @@ const BURST_BYTES: usize = 512 << 10;
 pub(crate) struct Output {
     records: Vec<Outgoing>,
     bytes: Vec<u8>,
-    /// The header that names the task to those downstream, if they merge its records.
+    /// The header that names this task to downstream tasks that merge its records.
     pub tag: Option<(Bytes, Option<Bytes>)>,
 }
 
@@ -27,7 +27,8 @@ pub(crate) struct Outgoing {
     pub key: Part,
     pub value: Part,
     pub headers: Headers,
-    /// Its last header is the output's tag. As the only one, that is borrowed.
+    /// Whether the output's tag is the record's last header. If it is the only one, it is borrowed
+    /// instead of stored in `headers`.
     pub is_tagged: bool,
 }
 
@@ -49,7 +50,7 @@ impl Output {
         &self.records
     }
 
-    /// The bytes of all keys and values.
+    /// Returns the size of all keys and values, in bytes.
     pub fn size(&self) -> usize {
         self.bytes.len()
     }
@@ -60,7 +61,7 @@ impl Output {
         Part(bytes.map(|_| start..self.bytes.len()))
     }
 
-    /// `append` returns false for a null.
+    /// Appends a key or value through `append`, which returns false for a null.
     pub fn write(&mut self, append: impl FnOnce(&mut Vec<u8>) -> Result<bool>) -> Result<Part> {
         let start = self.bytes.len();
         Ok(Part(append(&mut self.bytes)?.then_some(start..self.bytes.len())))
@@ -77,7 +78,7 @@ impl Output {
         self.records.push(record);
     }
 
-    /// A record that is spread has no partition yet.
+    /// Returns the record as the producer takes it. With `Route::Spread` it has no partition yet.
     pub fn borrowed<'a>(&'a self, record: &'a Outgoing) -> BorrowedRecord<'a> {
         BorrowedRecord {
             topic: &record.topic,
@@ -93,7 +94,7 @@ impl Output {
         }
     }
 
-    /// Leaves an empty output behind, with room for as much unless that was a burst.
+    /// Takes the records. The output keeps capacity for as many, unless they were a burst.
     pub fn take(&mut self) -> Self {
         let (records, bytes) =
             if self.size() > BURST_BYTES { (0, 0) } else { (self.records.len(), self.size()) };

@@ -31,7 +31,7 @@ struct Entry {
     node: NodeId,
     clock: PunctuationType,
     interval_ms: i64,
-    /// Wider than a timestamp, so that it can lie after the greatest one.
+    /// The next due time. It is wider than a timestamp, so that it can lie after the greatest one.
     due: i128,
 }
 

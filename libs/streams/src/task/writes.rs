@@ -7,7 +7,7 @@ use crate::{Error, Headers, Record, Result, Serde};
 
 /// The longest key that every backend holds. A longer one must not reach the changelog.
 const KEY_BYTES_MAX: usize = 65_000;
-/// A flush gives its records in pieces of about so many, which stay in the processor's cache.
+/// A flush hands over its output in pieces of about this many records, which fit the CPU's cache.
 const FLUSHED_RECORDS_MAX: usize = 1_024;
 const HAS_STORE: &str = "a task has the stores of its nodes";
 

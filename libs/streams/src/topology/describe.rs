@@ -14,7 +14,7 @@ struct Description<'a> {
 }
 
 impl Topology {
-    /// The text of Java's `Topology.describe()`.
+    /// Returns the topology as text, in the format of Java's `Topology.describe()`.
     pub fn describe(&self) -> String {
         let sets = vec![TreeSet::default(); self.nodes.len()];
         let mut description =

@@ -2,12 +2,12 @@
 
 use std::cmp::Ordering;
 
-/// `String.hashCode`
+/// Computes Java's `String.hashCode`.
 pub fn hash(text: &str) -> u32 {
     text.encode_utf16().fold(0, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()))
 }
 
-/// The order of a `HashSet` that was given these elements one by one.
+/// Returns the elements in the order of a Java `HashSet` to which they were added one by one.
 pub fn hashed<T>(elements: impl IntoIterator<Item = T>, hash: impl Fn(&T) -> u32) -> Vec<T> {
     let mut elements: Vec<T> = elements.into_iter().collect();
     let buckets = (elements.len() * 4).div_ceil(3).next_power_of_two().max(16);

@@ -27,10 +27,11 @@ pub(crate) type Supplier = Arc<dyn Fn() -> Instance + Send + Sync>;
 /// A graph of processors. A mistake in it is reported when an application or a test starts.
 #[derive(Clone, Default)]
 pub struct Topology {
-    /// Parents come before their children.
+    /// All nodes, with parents before their children.
     pub(crate) nodes: Vec<NodeSpec>,
     pub(crate) stores: Vec<StoreBuilder>,
-    /// Names without the application's id, and the number of partitions if it is fixed.
+    /// The repartition topics: each name without the application id, and its partition count if
+    /// fixed.
     pub(crate) repartition_topics: Vec<(String, Option<i32>)>,
     /// Sets of sources whose topics need equally many partitions.
     pub(crate) copartitioned: Vec<Vec<NodeId>>,
@@ -47,9 +48,9 @@ pub(crate) struct NodeSpec {
     pub parents: Vec<NodeId>,
     pub children: Vec<NodeId>,
     pub stores: Vec<StoreId>,
-    /// The changes of this table carry the values that they replace.
+    /// Whether the changes of this table carry the values that they replace.
     pub sends_old_values: bool,
-    /// A left or outer join lies downstream, so a repartition must not drop null keys.
+    /// Whether a left or outer join lies downstream, so that a repartition must keep null keys.
     pub keeps_null_keys: bool,
     pub timing: Timing,
 }
@@ -58,7 +59,7 @@ pub(crate) struct NodeSpec {
 pub(crate) enum NodeKind {
     Source(Source),
     Processor(Supplier),
-    /// With its topic, unless each record has its own.
+    /// A sink with its topic, or `None` if the topic is chosen for each record.
     Sink(Supplier, Option<String>),
     /// Fills a global store from its parent's topic.
     Global(StoreId),
@@ -104,7 +105,8 @@ impl Topology {
         self.add(name, to.into().into_sink(), &ids(parents));
     }
 
-    /// Sizes the repartition topics that meet no other topic, so that the inputs may grow.
+    /// Sets the partition count of repartition topics that share their subtopology with no other
+    /// topic, so that the inputs may gain partitions.
     #[doc(hidden)]
     pub fn fix_partitions(&mut self, count: i32) {
         for nodes in self.groups() {
@@ -156,7 +158,7 @@ impl Topology {
         }
     }
 
-    /// A store exists only once a node is connected to it.
+    /// Registers a store and returns its id. Tasks open it only once a node is connected to it.
     pub(crate) fn declare(&mut self, store: StoreBuilder) -> StoreId {
         if self.store_named(&store.name).is_some() {
             self.refuse(format!("A different store has already been added with the name {}.", store.name));
@@ -186,11 +188,12 @@ impl Topology {
         self.stores.iter().position(|store| store.name == name)
     }
 
+    /// Records a mistake in the topology, which is reported when the application starts.
     pub(crate) fn refuse(&mut self, mistake: impl Into<String>) {
         self.mistakes.push(mistake.into());
     }
 
-    /// The nodes of each subtopology: those that edges or stores connect.
+    /// Returns the nodes of each subtopology: those that edges or shared stores connect.
     fn groups(&self) -> Vec<Vec<NodeId>> {
         let mut first: Vec<NodeId> = (0..self.nodes.len()).collect();
         for (id, node) in self.nodes.iter().enumerate() {
@@ -205,7 +208,7 @@ impl Topology {
 }
 
 impl NodeSpec {
-    /// The topics of a source.
+    /// Returns the topics of a source, or none for any other node.
     pub fn topics(&self) -> &[String] {
         self.source().map_or(&[], |source| &source.topics)
     }

@@ -1,4 +1,13 @@
 //! [`Order`]: the tasks that watermarks apply to, and the tasks that those wait for.
+//!
+//! The DSL marks each node whose results depend on the order of records with a [`Timing`]. A source
+//! inherits the timings of all nodes that its records reach, also across repartition topics. A
+//! subtopology merges its sources by time if one of them has such a need and its records can arrive
+//! out of order: it reads a repartition topic, or several of its sources feed windows.
+//!
+//! A merging task waits for the subtopologies upstream of it. A subtopology in a cycle never
+//! merges, since it would wait for itself. The sinks that feed a merge tag each record with the
+//! task that wrote it, and their sources commit their stream times, which become the watermarks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,37 +18,41 @@ use super::{NodeId, Plan};
 /// How the results of a node depend on the order of its records.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Timing {
-    /// It has windows, which take records for so long after their end.
+    /// The grace period of the node's windows, or `None` if it has no windows.
     pub grace_ms: Option<i64>,
-    /// It looks records up in a table, which has to be as of their times.
+    /// Whether the node looks records up in a table, which must be as of each record's timestamp.
     pub looks_up: bool,
-    /// It emits when a window closes, and is punctuated if only the watermark has moved.
+    /// Whether the node emits when a window closes. It is then punctuated when only the watermark
+    /// has moved.
     pub emits_on_close: bool,
-    /// It passes records on to readers that may have windows.
+    /// Whether the node passes records on to readers that may have windows.
     pub keeps_order: bool,
 }
 
-/// Empty without `ottla.watermarks`.
+/// The parts of a topology that take part in merging by time. Empty without `ottla.watermarks`.
 #[derive(Default)]
 pub(crate) struct Order {
     /// The sources that are merged by time, each with the needs of the nodes downstream.
     pub sources: BTreeMap<NodeId, Timing>,
-    /// By repartition topic.
+    /// The writer of each repartition topic.
     pub writers: BTreeMap<Str, Writer>,
-    /// By node: a sink whose topic is merged, or a source whose records reach that sink.
+    /// For each node, whether it is a sink whose topic is merged, or a source that feeds such a
+    /// sink.
     pub is_feeding: Vec<bool>,
     /// The subtopologies upstream of merged sources, each after those upstream of itself.
     pub upstream: Vec<u32>,
 }
 
+/// The subtopology that writes a repartition topic.
 pub(crate) struct Writer {
     pub subtopology: u32,
-    /// Those whose records reach the topic.
+    /// The sources whose records reach the topic.
     pub sources: Vec<NodeId>,
 }
 
 impl Timing {
-    /// False for the source of a table that is only looked up.
+    /// Tells whether the records are events whose order matters. False for the source of a table
+    /// that is only looked up.
     pub fn is_of_events(self) -> bool {
         self.looks_up || self.keeps_order || self.grace_ms.is_some()
     }
@@ -92,7 +105,8 @@ impl Writer {
     }
 }
 
-/// The needs of all nodes that a source's records reach, also behind repartitions.
+/// Returns the combined timing of all nodes that a source's records reach, also across
+/// repartitions.
 fn needs(plan: &Plan, source: NodeId) -> Timing {
     let nodes = reachable(source, |node| {
         let readers = plan.subtopologies.values().filter_map(|it| it.sources.get(&plan.sink_topics[node]));
@@ -107,7 +121,7 @@ fn needs(plan: &Plan, source: NodeId) -> Timing {
     }
 }
 
-/// It has `start` only if a cycle leads back to that.
+/// Returns everything reachable from `start`, which is included only if a cycle leads back to it.
 fn reachable<T: Copy + Ord>(start: T, next: impl Fn(T) -> Vec<T>) -> BTreeSet<T> {
     let (mut found, mut open) = (BTreeSet::new(), vec![start]);
     while let Some(it) = open.pop() {

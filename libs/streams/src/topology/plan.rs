@@ -16,14 +16,14 @@ use crate::{ErrorKind, Result, StreamsConfig};
 pub(crate) struct Plan {
     pub topology: Topology,
     pub settings: Settings,
-    /// By Java's numbers, which skip those of global tables.
+    /// The subtopologies by Java's numbers, which skip the numbers of global tables.
     pub subtopologies: BTreeMap<u32, Subtopology>,
     pub globals: Vec<Global>,
-    /// By node; empty for a node that is no sink of a fixed topic.
+    /// The topic of each node; empty unless the node is a sink with a fixed topic.
     pub sink_topics: Vec<Str>,
-    /// By store.
+    /// The changelog topic of each store, if it is logged.
     pub changelogs: Vec<Option<Str>>,
-    /// The number of partitions, if it is fixed.
+    /// The repartition topics, each with its partition count if that is fixed.
     pub repartition_topics: BTreeMap<Str, Option<i32>>,
     pub order: Order,
 }
@@ -32,7 +32,7 @@ pub(crate) struct Plan {
 #[derive(Default)]
 pub(crate) struct Subtopology {
     pub nodes: Vec<NodeId>,
-    /// Upstream stores come first, so that one pass flushes all caches.
+    /// The stores, upstream ones first, so that one pass flushes all caches.
     pub stores: Vec<StoreId>,
     pub sources: BTreeMap<Str, NodeId>,
 }
@@ -89,7 +89,8 @@ impl Plan {
         Ok(Arc::new(plan))
     }
 
-    /// A topic's name in the cluster.
+    /// Returns a topic's name in the cluster: a repartition topic gets the application id as
+    /// prefix.
     fn topic(&self, name: &str) -> Str {
         let own = format!("{}-{name}", self.settings.application_id);
         if self.repartition_topics.contains_key(&*own) { own.into() } else { name.into() }
@@ -105,7 +106,8 @@ impl Plan {
         it
     }
 
-    /// The topology of the group. A Java member brings the same one, so either may join the other.
+    /// Returns the topology for the group's coordinator. A Java member sends the same one, so both
+    /// can be in one group.
     pub fn for_coordinator(&self) -> wire::Topology {
         let groups = self.copartition_groups();
         let mut subtopologies: Vec<_> =
@@ -140,7 +142,7 @@ impl Plan {
         }
     }
 
-    /// Sets that share a topic become one.
+    /// Returns the sets of topics that must be copartitioned. Sets that share a topic are merged.
     fn copartition_groups(&self) -> Vec<Vec<Str>> {
         let mut groups: Vec<Vec<Str>> = Vec::new();
         for sources in &self.topology.copartitioned {

@@ -13,7 +13,7 @@ use crate::{Context, ErrorKind, Record, Result, Serde, Shared};
 pub struct Produced<K, V> {
     topic: Topic<K, V>,
     pub(crate) partitioner: Option<Box<dyn Fn(&K, &V) -> Option<u32> + Send + Sync>>,
-    /// Bytes at the end of a key that do not count for its partition.
+    /// The number of bytes at the end of a key that are ignored when its partition is chosen.
     pub(crate) window_bytes: usize,
     encoder: Option<Box<dyn Encoder<K, V>>>,
     keeps_partition: bool,
@@ -22,13 +22,14 @@ pub struct Produced<K, V> {
 /// Writes records by a schema that is known only at run time.
 #[doc(hidden)]
 pub trait Encoder<K, V>: Shared {
-    /// As [`Serde::WINDOW_BYTES`].
+    /// Returns the number of bytes at the end of a key that hold its window, like
+    /// [`Serde::WINDOW_BYTES`].
     fn window_bytes(&self) -> usize;
 
-    /// Appends a key; false for a null.
+    /// Appends a serialized key. Returns false for a null.
     fn key(&self, key: &K, bytes: &mut Vec<u8>) -> Result<bool>;
 
-    /// Appends a value; false for a null.
+    /// Appends a serialized value. Returns false for a null.
     fn value(&self, value: &V, bytes: &mut Vec<u8>) -> Result<bool>;
 }
 
@@ -60,7 +61,7 @@ impl<K: Serde, V: Serde> Produced<K, V> {
         Self { window_bytes: encoder.window_bytes(), encoder: Some(Box::new(encoder)), ..self }
     }
 
-    /// Whether a record without a key goes to the partition of its task, and so keeps its order.
+    /// Sets whether a record without a key goes to its task's partition, and so keeps its order.
     #[doc(hidden)]
     #[must_use]
     pub fn keeps_partition(self, keeps_partition: bool) -> Self {

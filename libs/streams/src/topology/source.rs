@@ -23,18 +23,19 @@ pub struct Consumed<K, V> {
 /// Reads records by a schema that is known only at run time.
 #[doc(hidden)]
 pub trait Decoder<K, V>: Shared {
-    /// Whether a record's time is in its contents, so that [`Self::timestamp`] is asked.
+    /// Tells whether timestamps come from the records' contents, through [`Self::timestamp`].
     fn has_timestamps(&self) -> bool;
 
-    /// Orders the record among those of other partitions. After an error it keeps its own time.
+    /// Returns the timestamp that orders the record among those of other partitions. After an error
+    /// the record keeps its own.
     fn timestamp(&self, raw: &ConsumerRecord) -> Result<i64>;
 
-    /// `None` skips the record.
+    /// Decodes a record. Returns `None` to skip it.
     fn decode(&self, raw: &ConsumerRecord) -> Result<Option<Record<K, V>>>;
 }
 
 impl<K: Serde, V: Serde> Consumed<K, V> {
-    /// Several topics as one source. An empty list is a mistake of the topology.
+    /// Reads several topics as one source. An empty list makes the topology invalid.
     pub fn topics(topics: &[&str]) -> Self {
         let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
         Self {
@@ -54,13 +55,13 @@ impl<K: Serde, V: Serde> Consumed<K, V> {
         Self { decoder: Some(Box::new(decoder)), ..self }
     }
 
-    /// Without a committed offset, reads from the start whatever `auto.offset.reset` says.
+    /// Reads from the start if there is no committed offset, whatever `auto.offset.reset` says.
     #[must_use]
     pub fn earliest(self) -> Self {
         Self { is_read_from_start: true, ..self }
     }
 
-    /// Has a task report keys that another partitioner has placed than those of its other inputs.
+    /// Makes a task report an error if this input is partitioned differently from its other inputs.
     #[doc(hidden)]
     #[must_use]
     pub fn joined_in_place(self) -> Self {
@@ -73,7 +74,7 @@ impl<K: Serde, V: Serde> Consumed<K, V> {
         Self { timestamps: Some(Box::new(extractor)), ..self }
     }
 
-    /// The size of the windows in [`Windowed`](crate::Windowed) keys.
+    /// Sets the size of the windows in [`Windowed`](crate::Windowed) keys.
     #[must_use]
     pub fn window_size(self, size: Duration) -> Self {
         Self { window_size_ms: millis(size), ..self }
@@ -114,11 +115,11 @@ impl<K: Serde, V: Serde> From<&str> for Consumed<K, V> {
 pub(crate) struct Source {
     pub topics: Vec<String>,
     pub has_extractor: bool,
-    /// The source of a table, which has no row for a null key.
+    /// Whether records with a null key are dropped, as in the source of a table.
     pub skips_null_keys: bool,
     pub is_read_from_start: bool,
     pub is_joined_in_place: bool,
-    /// Unless a decoder reads it.
+    /// The type of the key and value, or `None` if a decoder reads the records.
     pub types: Option<TypeId>,
     pub reader: Arc<dyn Reader>,
 }
