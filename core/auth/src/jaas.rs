@@ -1,5 +1,5 @@
 //! JAAS: the syntax of `sasl.jaas.config`, and of the file that `java.security.auth.login.config`
-//! names. Complaints never quote the text, which holds passwords.
+//! names. Error messages never quote the text, which holds passwords.
 
 use ottla_base::tree::BTreeMap;
 
@@ -8,8 +8,8 @@ use super::{Keys, Mechanism};
 /// The key of a JAAS line.
 pub const KEY: &str = "sasl.jaas.config";
 
-/// The keys of a listener beside its section of the JAAS file. Kafka's brokers ignore a JAAS line
-/// that names no mechanism, so it counts only where the file has no section.
+/// Returns a listener's keys, without `sasl.jaas.config` if the JAAS file has a section for it.
+/// Kafka's brokers ignore a JAAS line that names no mechanism, so it counts only without a section.
 pub fn of_server(keys: &Keys, section: &[Module]) -> Keys {
     if section.is_empty() { keys.clone() } else { keys.without(KEY) }
 }
@@ -26,7 +26,8 @@ pub struct Module {
 pub struct File(BTreeMap<String, Vec<Module>>);
 
 impl Module {
-    /// The module of a mechanism: from the JAAS line if there is one, else from a file's section.
+    /// Returns the module of a mechanism: from the JAAS line if there is one, else from a file's
+    /// section.
     pub fn find(keys: &Keys, section: &[Self], mechanism: Mechanism) -> Result<Option<Self>, String> {
         let modules = match keys.get(KEY) {
             Some(line) => Reader(line).modules().map_err(|sentence| keys.blame(KEY, sentence))?,
@@ -45,12 +46,12 @@ impl Module {
         Ok(Some(found))
     }
 
-    /// The value of an option.
+    /// Returns the value of an option.
     pub fn option(&self, name: &str) -> Option<&str> {
         self.options.get(name).map(String::as_str)
     }
 
-    /// The options that begin with `prefix`, without it.
+    /// Returns the options that begin with `prefix`, without it.
     pub fn prefixed<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.options.iter().filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, &**value)))
     }
@@ -78,12 +79,12 @@ impl File {
         Ok(self)
     }
 
-    /// The modules of a section, such as `KafkaClient`.
+    /// Returns the modules of a section, such as `KafkaClient`.
     pub fn section(&self, name: &str) -> &[Module] {
         self.0.get(name).map_or(&[], Vec::as_slice)
     }
 
-    /// The modules of `{listener}.KafkaServer`, or else of `KafkaServer`.
+    /// Returns the modules of `{listener}.KafkaServer`, or else of `KafkaServer`.
     pub fn of_listener(&self, listener: &str) -> &[Module] {
         match self.section(&format!("{}.KafkaServer", listener.to_ascii_lowercase())) {
             [] => self.section("KafkaServer"),
@@ -92,7 +93,8 @@ impl File {
     }
 }
 
-/// `None` if a property is missing, or if nothing is left of the value. `${{…}}` is text.
+/// Replaces each `${name}` in a value; `${{…}}` stays text. Returns `None` if a property is
+/// missing, or if nothing is left of the value.
 fn expand(value: &str, property: &impl Fn(&str) -> Option<String>) -> Option<String> {
     let (mut expanded, mut rest) = (String::new(), value);
     while let Some((before, after)) = rest.split_once("${") {
@@ -110,7 +112,7 @@ fn expand(value: &str, property: &impl Fn(&str) -> Option<String>) -> Option<Str
     (value.is_empty() || !expanded.is_empty()).then_some(expanded)
 }
 
-/// The text that is not read yet.
+/// A parser of JAAS, which holds the text that is not read yet.
 struct Reader<'a>(&'a str);
 
 impl Reader<'_> {
@@ -146,7 +148,7 @@ impl Reader<'_> {
         Ok(modules)
     }
 
-    /// The next letter after blanks and comments.
+    /// Skips blanks and comments, and returns the next character.
     fn peek(&mut self) -> Option<char> {
         loop {
             self.0 = self.0.trim_start();
@@ -198,7 +200,7 @@ impl Reader<'_> {
     }
 }
 
-/// An escape of up to three octal digits, and at most 377.
+/// Reads an escape of up to three octal digits, and at most 377.
 fn octal(first: char, letters: &mut std::str::Chars<'_>) -> Option<char> {
     let mut code = first.to_digit(8)?;
     for _ in 0..2 {

@@ -6,20 +6,20 @@ use ottla_base::tree::BTreeMap;
 
 use crate::properties::parse_properties;
 
-/// Values by key, each with the place where it was written, for complaints.
+/// Settings by key, each with the place where it was set, for error messages.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Keys(BTreeMap<String, Given>);
 
 #[derive(Clone, PartialEq, Eq)]
 struct Given {
     value: String,
-    /// `server.properties:7: listener.name.x.ssl.key.password`
+    /// The origin and the key, such as `server.properties:7: listener.name.x.ssl.key.password`.
     place: String,
 }
 
 /// A node's settings, whose type this crate cannot name.
 pub trait NodeSettings {
-    /// The keys of security among them.
+    /// Returns the node's security settings.
     fn security_keys(&self) -> Keys;
 }
 
@@ -30,7 +30,7 @@ impl<Pointer: Deref<Target: NodeSettings>> NodeSettings for Pointer {
 }
 
 impl Keys {
-    /// A node's settings of security.
+    /// Returns the security settings of a node.
     pub fn of_node(settings: &impl NodeSettings) -> Self {
         settings.security_keys()
     }
@@ -48,13 +48,13 @@ impl Keys {
         self.0.insert(key.to_owned(), given);
     }
 
-    /// The keys as a listener sees them: `listener.name.x.key` takes the place of `key`.
+    /// Returns the keys as a listener sees them: `listener.name.x.key` takes the place of `key`.
     #[must_use]
     pub fn of_listener(&self, listener: &str) -> Self {
         self.within(&format!("listener.name.{listener}"))
     }
 
-    /// The same keys, where `scope.key` takes the place of `key`.
+    /// Returns a copy in which each `scope.key` overrides `key`.
     #[must_use]
     pub fn within(&self, scope: &str) -> Self {
         let prefix = format!("{}.", scope.to_ascii_lowercase());
@@ -67,7 +67,7 @@ impl Keys {
         keys
     }
 
-    /// Only the keys that begin with `prefix`, without it.
+    /// Returns only the keys that begin with `prefix`, without it.
     #[doc(hidden)]
     #[must_use]
     pub fn below(&self, prefix: &str) -> Self {
@@ -88,20 +88,20 @@ impl Keys {
         }
     }
 
-    /// The file and line, or the option, that has set a key.
+    /// Returns the file and line, or the option, that has set a key.
     #[doc(hidden)]
     pub fn origin(&self, key: &str) -> Option<&str> {
         Some(self.0.get(key)?.place.rsplit_once(": ")?.0)
     }
 
-    /// `true` or `false` in any case, or the default.
+    /// Parses a value as `true` or `false` in any case, or returns the default if it is unset.
     #[doc(hidden)]
     pub fn flag(&self, key: &str, default: bool) -> Result<bool, String> {
         let parse = |text: &str| text.to_ascii_lowercase().parse();
         self.get(key).map_or(Ok(default), parse).map_err(|_| self.blame(key, "it is true or false"))
     }
 
-    /// The same keys but one.
+    /// Returns a copy without this key.
     #[must_use]
     pub fn without(&self, key: &str) -> Self {
         let mut keys = self.clone();
@@ -109,33 +109,33 @@ impl Keys {
         keys
     }
 
-    /// A value, which may be empty.
+    /// Returns a key's value, even if it is empty.
     pub fn written(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(|given| given.value.as_str())
     }
 
-    /// A value that is not empty.
+    /// Returns a key's value, or `None` if it is unset or empty.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.written(key).filter(|value| !value.is_empty())
     }
 
-    /// The elements of a list between commas.
+    /// Returns the non-empty elements of a comma-separated value.
     pub fn list(&self, key: &str) -> Vec<&str> {
         let elements = self.get(key).unwrap_or_default().split(',').map(str::trim);
         elements.filter(|element| !element.is_empty()).collect()
     }
 
-    /// A number, or its default.
+    /// Parses a value as a number, or returns the default if it is unset.
     pub fn number(&self, key: &str, default: i64) -> Result<i64, String> {
         self.get(key).map_or(Ok(default), |text| text.parse().map_err(|_| self.blame(key, "it is no number")))
     }
 
-    /// All keys with their values.
+    /// Iterates over all keys with their values.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(key, given)| (key.as_str(), given.value.as_str()))
     }
 
-    /// A complaint that names file, line and key.
+    /// Returns an error message that names the file, line and key.
     pub fn blame(&self, key: &str, sentence: impl std::fmt::Display) -> String {
         format!("{}: {sentence}", self.0.get(key).map_or(key, |given| &given.place))
     }
@@ -149,7 +149,7 @@ impl Keys {
     }
 }
 
-/// The values are secrets.
+/// Prints only the keys, since the values may be secrets.
 impl std::fmt::Debug for Keys {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_list().entries(self.0.keys()).finish()

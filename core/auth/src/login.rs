@@ -12,12 +12,12 @@ use ottla_protocol::{Decoder, Encoder, ErrorCode, Request, Response, encode_requ
 use super::Mechanism;
 use super::scram::Hello;
 
-/// Of all requests of a login. `ottla_client::Network` uses no negative one.
+/// The correlation id of all requests of a login. `ottla_client::Network` uses no negative one.
 const CORRELATION_ID: i32 = -0x5a51;
-/// Of SaslHandshake and SaslAuthenticate: brokers have both since Kafka 2.2.
+/// The version of SaslHandshake and SaslAuthenticate. Brokers have it since Kafka 2.2.
 const VERSION: i16 = 1;
 
-/// What a client logs in with.
+/// The mechanism, name and secret that a client logs in with.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
     pub mechanism: Mechanism,
@@ -25,11 +25,12 @@ pub struct Credentials {
     pub name: String,
     /// A password, or a bearer token.
     pub secret: String,
-    /// The name and the secret are those of a delegation token.
+    /// Whether the name and the secret belong to a delegation token.
     pub is_token: bool,
 }
 
-/// One login.
+/// The client's state in one SASL exchange. Call `begin`, send its frame, and pass each response to
+/// `answered` until that returns `Progress::Done`.
 #[derive(Clone, Debug)]
 pub struct Login {
     credentials: Credentials,
@@ -41,33 +42,35 @@ pub struct Login {
 enum Awaited {
     Handshake,
     Challenge,
-    /// The server's last message, which has to be this.
+    /// The server's final message, which must equal this text.
     Last(String),
 }
 
-/// What follows an answer.
+/// The next step of a login.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
     /// Send this frame, which has its length in front.
     Send(Bytes),
-    /// The login holds for so many ms; 0 is for ever.
+    /// The login has succeeded, with the session's lifetime in ms; 0 means unlimited.
     Done(i64),
 }
 
 impl Login {
-    /// A login and its first step. `nonce` is printable, without commas, and not to be guessed.
+    /// Starts a login, and returns it with its first step. `nonce` must be printable, without
+    /// commas, and unguessable.
     pub fn begin(credentials: Credentials, nonce: &str) -> (Self, Progress) {
         let first = send(&SaslHandshakeRequest { mechanism: credentials.mechanism.name().into() });
         let hello = Hello::new(&credentials.name, credentials.is_token, nonce);
         (Self { credentials, hello, awaited: Awaited::Handshake }, first)
     }
 
-    /// Whether a frame, without its length, answers a login.
+    /// Tells whether a frame, without its length, is a response to a login request.
     pub fn is_answer(frame: &[u8]) -> bool {
         frame.starts_with(&CORRELATION_ID.to_be_bytes())
     }
 
-    /// Takes an answer. The error is the server's sentence, or one about the server.
+    /// Handles a response, and returns the next step. The error is the server's message, or
+    /// describes what is wrong with its response.
     pub fn answered(&mut self, frame: Bytes) -> Result<Progress, String> {
         let Credentials { mechanism, name, secret, .. } = &self.credentials;
         let (message, awaited) = match (&self.awaited, *mechanism) {
@@ -112,7 +115,7 @@ fn check_handshake(mechanism: Mechanism, answer: &SaslHandshakeResponse) -> Resu
     }
 }
 
-/// The server's message, and the lifetime of the session.
+/// Decodes a SaslAuthenticate response into the server's message and the session's lifetime in ms.
 fn said(frame: Bytes) -> Result<(String, i64), String> {
     let answer: SaslAuthenticateResponse = decode(frame)?;
     match answer.error_code {

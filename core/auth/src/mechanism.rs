@@ -5,11 +5,11 @@ use crate::scram::Scram;
 /// A SASL mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {
-    /// RFC 4616.
+    /// PLAIN (RFC 4616): a name and a password in clear text.
     Plain,
-    /// RFC 5802.
+    /// SCRAM (RFC 5802), with its hash function.
     Scram(Scram),
-    /// RFC 7628.
+    /// OAUTHBEARER (RFC 7628): a bearer token.
     OAuthBearer,
 }
 
@@ -17,7 +17,7 @@ impl Mechanism {
     const ALL: [Self; 4] =
         [Self::Plain, Self::Scram(Scram::Sha256), Self::Scram(Scram::Sha512), Self::OAuthBearer];
 
-    /// Reads a name from a configuration. The error is a sentence.
+    /// Parses a mechanism's name from a configuration. The error is a message for the user.
     pub fn parse(name: &str) -> Result<Self, String> {
         let found = Self::ALL.into_iter().find(|mechanism| mechanism.name().eq_ignore_ascii_case(name));
         found.ok_or_else(|| {
@@ -26,7 +26,7 @@ impl Mechanism {
         })
     }
 
-    /// As SaslHandshake writes it.
+    /// Returns the mechanism's name, as SaslHandshake writes it.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
@@ -36,7 +36,7 @@ impl Mechanism {
         }
     }
 
-    /// The last part of the name of its JAAS login module.
+    /// Returns the last part of the name of its JAAS login module.
     pub(crate) const fn login_module(self) -> &'static str {
         match self {
             Self::Plain => "PlainLoginModule",

@@ -8,16 +8,17 @@ use ottla_base::time::Timestamp;
 
 use super::jaas::Module;
 
-/// Where the identity provider's public keys are.
+/// The setting that holds the URL of the identity provider's public keys.
 pub const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 
 /// The identity provider's public keys, which the shell fetches and applies.
 pub trait Signers: Debug + Send + Sync {
-    /// Whether one of the keys has signed `text`; `algorithm` and `key_id` are the token's word.
+    /// Tells whether one of the keys has signed `text`. `algorithm` and `key_id` come from the
+    /// token, unverified.
     fn have_signed(&self, algorithm: &str, key_id: Option<&str>, text: &[u8], signature: &[u8]) -> bool;
 }
 
-/// The unsigned token that a module's `unsecuredLogin…` options describe, if it has any.
+/// Returns the unsigned token that a module's `unsecuredLogin…` options describe, if it has any.
 pub fn unsigned_token(module: &Module, now: Timestamp) -> Option<String> {
     let claim = |(name, value)| format!("{}:{},", quoted(name), quoted(value));
     let claims: String = module.prefixed("unsecuredLoginStringClaim_").map(claim).collect();
@@ -28,29 +29,29 @@ pub fn unsigned_token(module: &Module, now: Timestamp) -> Option<String> {
     (!claims.is_empty()).then(|| format!("{}.{}.", BASE64.encode(r#"{"alg":"none"}"#), BASE64.encode(all)))
 }
 
-/// When a token says that it ends. Nothing of it is checked.
+/// Returns the expiry time that a token claims, without verifying the token.
 pub fn expiry(token: &str) -> Option<Timestamp> {
     time(&json(token.split('.').nth(1)?)?, "exp")
 }
 
-/// The user that a token names. Nothing of it is checked.
+/// Returns the user that a token names, without verifying the token.
 #[doc(hidden)]
 pub fn subject(token: &str) -> Option<String> {
     json(token.split('.').nth(1)?)?.text("sub").map(str::to_owned)
 }
 
-/// Base64url, with or without padding.
+/// Decodes base64url, with or without padding.
 pub fn decode(text: &str) -> Option<Vec<u8>> {
     BASE64.decode(text.trim_end_matches('=')).ok()
 }
 
-/// A part of a token.
+/// Decodes a token's header or payload into JSON.
 #[doc(hidden)]
 pub fn json(part: &str) -> Option<Json> {
     Json::parse(std::str::from_utf8(&decode(part)?).ok()?)
 }
 
-/// A claim that is a time.
+/// Returns a claim that is a time, converted from seconds to ms.
 #[doc(hidden)]
 pub fn time(claims: &Json, name: &str) -> Option<Timestamp> {
     let Json::Word(seconds) = claims.get(name)? else { return None };

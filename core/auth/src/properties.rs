@@ -7,14 +7,14 @@ use std::fmt;
 pub struct Property {
     pub key: String,
     pub value: String,
-    /// Where its first line stands, from 1.
+    /// The number of the property's first line, from 1.
     pub line: u32,
 }
 
 /// Text that is not in properties syntax.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PropertiesError {
-    /// From 1.
+    /// The line of the error, from 1.
     pub line: u32,
     pub reason: &'static str,
 }
@@ -27,7 +27,7 @@ impl fmt::Display for PropertiesError {
 
 impl std::error::Error for PropertiesError {}
 
-/// Reads a whole file, in order. A key that comes twice comes twice: the later one is meant.
+/// Parses a whole file, in order. A repeated key is returned each time; the last one should win.
 pub fn parse_properties(text: &str) -> Result<Vec<Property>, PropertiesError> {
     let mut properties = Vec::new();
     let mut lines = natural_lines(text).zip(1u32..);
@@ -60,7 +60,7 @@ pub fn parse_properties(text: &str) -> Result<Vec<Property>, PropertiesError> {
 
 const BLANK: [char; 3] = [' ', '\t', '\x0c'];
 
-/// Lines end in `\n`, `\r` or `\r\n`.
+/// Splits a text into lines, which end in `\n`, `\r` or `\r\n`.
 fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     let mut rest = Some(text);
     std::iter::from_fn(move || {
@@ -79,13 +79,13 @@ fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// An odd number of backslashes at the end.
+/// Tells whether a line ends in an odd number of backslashes.
 fn ends_in_continuation(line: &str) -> bool {
     line.bytes().rev().take_while(|b| *b == b'\\').count() % 2 == 1
 }
 
-/// The key ends at the first `=`, `:` or blank that is not escaped; blanks around the separator are
-/// dropped.
+/// Splits a line into key and value. The key ends at the first unescaped `=`, `:` or blank; blanks
+/// around the separator are dropped.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let end = line.find(|c| {

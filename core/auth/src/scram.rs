@@ -37,17 +37,17 @@ pub enum Scram {
 }
 
 impl Scram {
-    /// By its number, which the caller has checked.
+    /// Returns the hash function of a number, which the caller has checked.
     pub fn numbered(number: i8) -> Self {
         if number == Self::Sha256 as i8 { Self::Sha256 } else { Self::Sha512 }
     }
 
-    /// `SaltedPassword`: PBKDF2 with one block.
+    /// Computes `SaltedPassword`: PBKDF2 with one block.
     pub fn salted(self, password: &[u8], salt: &[u8], iterations: i32) -> Vec<u8> {
         self.iterate(password, &[salt, &[0, 0, 0, 1]].concat(), iterations)
     }
 
-    /// `StoredKey` and `ServerKey`.
+    /// Derives `StoredKey` and `ServerKey` from the salted password.
     pub fn keys(self, salted: &[u8]) -> (Bytes, Bytes) {
         (self.hash(&self.hmac(salted, b"Client Key")).into(), self.hmac(salted, b"Server Key").into())
     }
@@ -58,13 +58,13 @@ impl Scram {
         ScramCredential { salt: Bytes::copy_from_slice(salt), stored_key, server_key, iterations }
     }
 
-    /// Whether a credential was made of this password.
+    /// Tells whether a credential was derived from this password.
     pub fn is_password(self, known: &ScramCredential, password: &str) -> bool {
         let made = self.credential(password.as_bytes(), &known.salt, known.iterations);
         made.stored_key.ct_eq(&known.stored_key).into()
     }
 
-    /// HMAC with this hash function.
+    /// Computes an HMAC with this hash function.
     pub fn hmac(self, key: &[u8], text: &[u8]) -> Vec<u8> {
         self.iterate(key, text, 1)
     }
@@ -100,7 +100,7 @@ fn xor(into: &mut [u8], other: &[u8]) {
     into.iter_mut().zip(other).for_each(|(byte, other)| *byte ^= other);
 }
 
-/// The value of `name=` in a message.
+/// Returns the value of `name=` in a message.
 fn attribute<'a>(message: &'a str, name: &str) -> Option<&'a str> {
     message.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
 }
@@ -110,9 +110,9 @@ fn attribute<'a>(message: &'a str, name: &str) -> Option<&'a str> {
 #[doc(hidden)]
 pub struct Hello {
     pub name: String,
-    /// The user that the client wants to act as, or nothing.
+    /// The user that the client wants to act as, or empty.
     pub acts_as: String,
-    /// The name is the id of a delegation token.
+    /// Whether the name is the id of a delegation token.
     pub is_token: bool,
     nonce: String,
     /// The message without its header.
@@ -142,12 +142,13 @@ impl Hello {
         format!("n,,{}", self.bare)
     }
 
-    /// The server's first message.
+    /// Returns the server's first message.
     pub fn challenge(&self, known: &ScramCredential, nonce: &str) -> String {
         format!("r={}{nonce},s={},i={}", self.nonce, BASE64.encode(&known.salt), known.iterations)
     }
 
-    /// The client's last message, and the answer by which the server proves itself.
+    /// Returns the client's final message and the final message to expect from the server, or
+    /// `None` if the challenge is invalid.
     pub fn prove(&self, scram: Scram, password: &str, challenge: &str) -> Option<(String, String)> {
         let nonce = attribute(challenge, "r").filter(|nonce| nonce.starts_with(&self.nonce))?;
         let salt = BASE64.decode(attribute(challenge, "s")?).ok()?;
@@ -161,7 +162,7 @@ impl Hello {
         Some((format!("c=biws,r={nonce},p={}", BASE64.encode(proof)), format!("v={signature}")))
     }
 
-    /// The server's last message, if the client's last one proves the password.
+    /// Returns the server's final message, or `None` if the client's does not prove the password.
     pub fn verify(
         &self,
         scram: Scram,

@@ -5,8 +5,8 @@ use std::ops::Range;
 /// The text that is shown in place of a secret.
 pub const HIDDEN: &str = "[hidden]";
 
-/// Plugins often define a secret as a plain string, so the end of its key counts too. Keys are
-/// compared without separators, since they come as `secret.key`, `secret_key` and `secretKey`.
+/// The endings that make a key secret, since plugins often define a secret as a plain string. Keys
+/// are compared without separators, since they come as `secret.key`, `secret_key` and `secretKey`.
 const KEY_ENDS: &[&str] = &[
     "password",
     "passwd",
@@ -47,18 +47,18 @@ const KEY_ENDS: &[&str] = &[
     "redisauth",
     "confluentlicense",
 ];
-/// These count only as a key's last word: `bypass` is none of them.
+/// The words that make a key secret only as its whole last word: `bypass` does not match `pass`.
 const LAST_WORDS: &[&str] = &["pass", "pw", "pwd", "sig", "signature", "sas", "jwt"];
-/// Words may follow a secret's name, as in `private.key.base64`. These say that the key is only
-/// about it.
+/// The last words that show that a key only describes a secret, as in `password.file`. Other words
+/// may follow a secret's name, as in `private.key.base64`.
 const WORDS_ABOUT: &str = "algorithm backoff buffer class column columns count enable enabled endpoint expiry \
     field fields file format handler id interval kind length location max mechanism method min mode ms name \
     names path pattern prefix provider regex replacement retries seconds size source spec timeout topic ttl \
     type uri url user username";
-/// In a statement these count wherever they stand.
+/// The words that make a statement secret wherever they appear.
 const WORDS: &[&str] = &["password", "secret", "jaas"];
 
-/// Whether the whole value of a key is secret.
+/// Tells whether the whole value of a key is secret.
 pub fn is_secret_key(key: &str) -> bool {
     let words = words_of(key);
     let last = words.last().map_or("", String::as_str);
@@ -73,7 +73,7 @@ pub fn is_secret_key(key: &str) -> bool {
     LAST_WORDS.contains(&last) || (words.len().saturating_sub(following_max)..=words.len()).any(has_end)
 }
 
-/// In lower case. Any other character than a letter ends a word, and so does a capital.
+/// Splits a key into lower-case words, at non-letters and at camel-case boundaries.
 fn words_of(key: &str) -> Vec<String> {
     let (mut words, mut before) = (Vec::<String>::new(), ' ');
     for letter in key.chars() {
@@ -89,7 +89,8 @@ fn words_of(key: &str) -> Vec<String> {
     words
 }
 
-/// Whether a statement may hold a secret. It is not parsed, since a mistyped one holds it too.
+/// Tells whether a statement may hold a secret. It is not parsed, since a mistyped one holds it
+/// too.
 pub fn is_secret_statement(text: &str) -> bool {
     let lower = text.to_lowercase();
     let is_padding = |letter: char| letter.is_whitespace() || "'\"`".contains(letter);
@@ -99,14 +100,15 @@ pub fn is_secret_statement(text: &str) -> bool {
         || may_hold_password(text)
 }
 
-/// Also true for an address whose password has `?`, `;` or a space, and so no certain end.
+/// Tells whether a value may hold a password. This includes a URL whose password has `?`, `;` or a
+/// space, and so no certain end.
 pub fn may_hold_password(value: &str) -> bool {
     let mut logins = value.split("://").skip(1).filter_map(|rest| rest.split('/').next()?.rsplit_once('@'));
     logins.any(|(login, _)| login.contains(':')) || !passwords_in(value).is_empty()
 }
 
-/// The secrets inside the value of a key that is not secret itself, in order and apart: those of
-/// URLs, connection strings, HTTP headers, JSON and PEM.
+/// Returns the byte ranges of the secrets in a value whose key is not secret: in URLs, connection
+/// strings, HTTP headers, JSON and PEM. The ranges are ordered and do not overlap.
 pub fn passwords_in(value: &str) -> Vec<Range<usize>> {
     let lower = value.to_ascii_lowercase();
     if lower.contains("private key-----") {
@@ -141,21 +143,23 @@ pub fn passwords_in(value: &str) -> Vec<Range<usize>> {
     ranges
 }
 
-/// Before a colon, another name is a host, a provider's file or a column.
+/// Tells whether a name before a colon is an HTTP header, not a host, a provider's file or a
+/// column.
 fn is_header(before: &str, name: &str) -> bool {
     (name.contains('-')
         || ["authorization", "apikey", "api_key", "cookie"].iter().any(|it| name.eq_ignore_ascii_case(it)))
         && !before.trim_end_matches(name).ends_with(['/', '@', ':'])
 }
 
-/// The name with which a text ends.
+/// Returns the name with which a text ends.
 fn name_before(text: &str) -> &str {
     text.rsplit(|letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter))
         .next()
         .unwrap_or_default()
 }
 
-/// The value at the start of `rest`. In quotes or braces it may hold its `ends`.
+/// Returns the range of the value at the start of `rest`, up to one of `ends` outside quotes or
+/// braces.
 fn assigned(rest: &str, ends: &[char]) -> Range<usize> {
     let text = rest.trim_start();
     let closing =
@@ -166,7 +170,8 @@ fn assigned(rest: &str, ends: &[char]) -> Range<usize> {
     start..text[quoted..].find(ends).map_or(rest.len(), |length| start + quoted + length)
 }
 
-/// In `//user:PASSWORD@host`. People leave `/`, `?` and `#` in a password unescaped.
+/// Returns the range of the password in `//user:PASSWORD@host`, which may hold an unescaped `/`,
+/// `?` or `#`.
 fn password_of_url(rest: &str) -> Option<Range<usize>> {
     let url = rest.split("://").next()?;
     let end_of_host =

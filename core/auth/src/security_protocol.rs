@@ -10,7 +10,7 @@ pub enum SecurityProtocol {
 }
 
 impl SecurityProtocol {
-    /// By its name, in any case.
+    /// Parses a protocol's name, in any case.
     pub fn parse(name: &str) -> Option<Self> {
         Some(match name.to_ascii_uppercase().as_str() {
             "PLAINTEXT" => SecurityProtocol::Plaintext,
@@ -21,7 +21,7 @@ impl SecurityProtocol {
         })
     }
 
-    /// As configurations write it.
+    /// Returns the protocol's name, as configurations write it.
     pub const fn name(self) -> &'static str {
         match self {
             SecurityProtocol::Plaintext => "PLAINTEXT",
@@ -31,17 +31,17 @@ impl SecurityProtocol {
         }
     }
 
-    /// Whether connections are encrypted.
+    /// Tells whether connections are encrypted.
     pub const fn has_tls(self) -> bool {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
-    /// Whether clients log in with SASL.
+    /// Tells whether clients log in with SASL.
     pub const fn has_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
 
-    /// The number in registrations and in the Metadata image.
+    /// Returns the number in registrations and in the Metadata image.
     pub const fn id(self) -> i16 {
         match self {
             SecurityProtocol::Plaintext => 0,

@@ -2,7 +2,8 @@
 
 use core::net::IpAddr;
 
-/// Whether `subnet`, such as `10.0.0.0/8`, contains an address. `None` if it is no subnet.
+/// Tells whether `subnet`, such as `10.0.0.0/8`, contains an address. Returns `None` if it is not a
+/// valid subnet.
 pub fn contains(subnet: &str, address: IpAddr) -> Option<bool> {
     let (network, length) = subnet.split_once('/')?;
     let length: u32 = length.parse().ok()?;

@@ -6,12 +6,12 @@
 
 use std::borrow::Cow;
 
-/// The letter that stands for byte 0.
+/// The code point that stands in for byte 0.
 const FIRST: u32 = 0x10_ff00;
-/// How the UTF-8 of these letters begins.
+/// The first two UTF-8 bytes of every stand-in character.
 const PREFIX: [u8; 2] = [0xf4, 0x8f];
 
-/// The text of a file: UTF-8, with or without a byte order mark, or UTF-16 with one.
+/// Decodes the text of a file: UTF-8, with or without a byte order mark, or UTF-16 with one.
 pub fn of_file(bytes: &[u8]) -> String {
     match bytes {
         [0xef, 0xbb, 0xbf, rest @ ..] => of_bytes(rest),
@@ -26,7 +26,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
     char::decode_utf16(units).map(|letter| letter.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
 }
 
-/// Bytes as text, from which [`bytes`] makes the same bytes again.
+/// Converts bytes to text, from which [`bytes`] restores the same bytes.
 pub fn of_bytes(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     push(&mut text, bytes);
@@ -49,12 +49,12 @@ fn stand_in(byte: u8) -> char {
     char::from_u32(FIRST + u32::from(byte)).unwrap_or(char::REPLACEMENT_CHARACTER)
 }
 
-/// The byte that a letter stands for.
+/// Returns the byte that a character stands in for, if it is a stand-in.
 fn byte(letter: char) -> Option<u8> {
     u8::try_from(u32::from(letter).checked_sub(FIRST)?).ok()
 }
 
-/// The bytes of a text, those that are not UTF-8 too.
+/// Returns the original bytes of a text, including those that are not UTF-8.
 pub fn bytes(text: &str) -> Cow<'_, [u8]> {
     if !has_stand_ins(text) {
         return Cow::Borrowed(text.as_bytes());
@@ -69,13 +69,13 @@ pub fn bytes(text: &str) -> Cow<'_, [u8]> {
     Cow::Owned(bytes)
 }
 
-/// Whether a text holds bytes that are not UTF-8.
+/// Tells whether a text holds bytes that are not UTF-8.
 pub fn has_stand_ins(text: &str) -> bool {
     let may_have = text.as_bytes().windows(PREFIX.len()).any(|pair| pair == PREFIX);
     may_have && text.chars().any(|letter| byte(letter).is_some())
 }
 
-/// The text for display, with invalid UTF-8 replaced by U+FFFD.
+/// Returns the text for display, with invalid UTF-8 replaced by U+FFFD.
 pub fn shown(text: &str) -> Cow<'_, str> {
     match has_stand_ins(text) {
         true => Cow::Owned(String::from_utf8_lossy(&bytes(text)).into_owned()),

@@ -3,19 +3,19 @@
 use ottla_base::time::Timestamp;
 use ottla_protocol::Str;
 
-/// A client that has proved its name.
+/// An authenticated client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
-    /// `User:alice`.
+    /// The principal, such as `User:alice`.
     pub principal: Str,
-    /// The proof was a delegation token of this principal.
+    /// Whether the client logged in with a delegation token of this principal.
     pub has_token: bool,
-    /// When the proof ends, if it does.
+    /// The time at which the credential expires, if it does.
     pub expires: Option<Timestamp>,
 }
 
 impl User {
-    /// The user of this name, with a proof that does not end.
+    /// Creates the user of this name, whose credential never expires.
     pub fn named(name: &str) -> Self {
         Self { principal: format!("User:{name}").into(), has_token: false, expires: None }
     }

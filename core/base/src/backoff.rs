@@ -6,7 +6,7 @@ use std::time::Duration;
 
 const DOUBLINGS_MAX: u32 = 20;
 
-/// The first pause and the longest.
+/// An exponential backoff, given by its first pause and its longest.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
     first_ms: i64,
@@ -23,7 +23,7 @@ impl Backoff {
         Self::from_ms(ms(first), ms(max))
     }
 
-    /// The pause after a failure that follows so many others.
+    /// Returns the pause after a failure, given the number of failures before it.
     pub fn pause_ms(self, earlier_failures: u32) -> i64 {
         self.first_ms.saturating_mul(1 << earlier_failures.min(DOUBLINGS_MAX)).min(self.max_ms)
     }
@@ -32,12 +32,13 @@ impl Backoff {
         Duration::from_millis(self.pause_ms(earlier_failures).try_into().unwrap_or(0))
     }
 
-    /// The pause after a failure, which is added to the count.
+    /// Increments `failures`, and returns the pause after this failure.
     pub fn count_failure(self, failures: &mut u32) -> Duration {
         self.pause(std::mem::replace(failures, failures.saturating_add(1)))
     }
 
-    /// Whether work has run for as long as the longest pause. Its failures are then counted anew.
+    /// Tells whether work has run for as long as the longest pause, so that its failure count can
+    /// be reset.
     pub fn has_recovered(self, ran: Duration) -> bool {
         ran >= self.pause(u32::MAX)
     }

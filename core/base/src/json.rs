@@ -5,7 +5,7 @@ use std::fmt;
 /// How deep values may be nested.
 const DEPTH_MAX: usize = 64;
 
-/// A value. Numbers stay as they were written.
+/// A JSON value. Numbers keep the text in which they were written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Json {
     /// `null`, `true`, `false`, or a number.
@@ -19,12 +19,13 @@ pub enum Json {
 }
 
 impl Json {
-    /// Reads a text that is one value and nothing else.
+    /// Parses a text that is exactly one JSON value, or returns `None`.
     pub fn parse(text: &str) -> Option<Self> {
         Self::read(text).ok()
     }
 
-    /// The same, with the place from which on the text is no JSON.
+    /// Parses a text that is exactly one JSON value. The error says where the text stops being
+    /// JSON.
     pub fn read(text: &str) -> Result<Self, Unread> {
         let mut rest = text;
         let value = value(&mut rest, DEPTH_MAX);
@@ -38,31 +39,31 @@ impl Json {
         value(&mut rest, DEPTH_MAX).ok_or_else(|| Unread::at(text, rest))
     }
 
-    /// A member of an object.
+    /// Returns the member of this name, if this is an object that has it.
     pub fn get(&self, name: &str) -> Option<&Self> {
         let Self::Object(members) = self else { return None };
         members.iter().rev().find(|(key, _)| key == name).map(|(_, value)| value)
     }
 
-    /// A member of an object that is a string.
+    /// Returns the member of this name, if it is a string.
     pub fn text(&self, name: &str) -> Option<&str> {
         if let Self::Text(text) = self.get(name)? { Some(text) } else { None }
     }
 }
 
-/// Where a text is no JSON.
+/// The position of a syntax error in a JSON text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unread {
-    /// From 1.
+    /// The line, from 1.
     pub line: usize,
-    /// From 1, in letters.
+    /// The column, in characters from 1.
     pub column: usize,
-    /// What stands there; nothing at the end.
+    /// The unexpected character, or `None` at the end of the text.
     pub letter: Option<char>,
 }
 
 impl Unread {
-    /// Before `rest`, the end of `text`.
+    /// Returns the position at which `rest`, a suffix of `text`, begins.
     fn at(text: &str, rest: &str) -> Self {
         let read = text.get(..text.len() - rest.len()).unwrap_or_default();
         let line = read.rsplit('\n').next().unwrap_or_default();
@@ -106,7 +107,7 @@ impl fmt::Display for Json {
     }
 }
 
-/// A string with its quotes.
+/// Returns a text as a JSON string, quoted and escaped.
 pub fn quoted(text: &str) -> String {
     let mut quoted = String::from("\"");
     for letter in text.chars() {
@@ -152,7 +153,7 @@ fn value(rest: &mut &str, depth: usize) -> Option<Json> {
     }
 }
 
-/// What stands between brackets, with commas between.
+/// Reads the comma-separated items of an array or object, up to the closing bracket `end`.
 fn sequence(rest: &mut &str, end: char, mut item: impl FnMut(&mut &str) -> Option<()>) -> Option<()> {
     *rest = rest.get(1..)?.trim_start();
     if let Some(after) = rest.strip_prefix(end) {
@@ -209,7 +210,7 @@ fn text(rest: &mut &str) -> Option<String> {
     Some(text)
 }
 
-/// Four hexadecimal digits, or twice four of a surrogate pair.
+/// Reads four hexadecimal digits, or twice four of a surrogate pair.
 fn escaped(letters: &mut std::str::Chars<'_>) -> Option<char> {
     let mut unit = || {
         let digits = letters.as_str().get(..4)?;

@@ -1,5 +1,5 @@
-//! Planted bugs: what the checkers must catch. They exist only with the feature `mutations`;
-//! without it every question is answered with a constant "no".
+//! Planted bugs, which the simulator's checkers must catch. They exist only with the feature
+//! `mutations`; without it every check for one is a constant false.
 
 /// A planted bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,29 +44,29 @@ pub enum Mutation {
     SnapshotIgnored,
     /// A new segment begins with no producers.
     ProducersForgottenOnRoll,
-    /// After the largest sequence none is right.
+    /// No sequence is accepted after the largest one, instead of wrapping to 0.
     SequenceNeverWraps,
     /// A repeated sequence is refused.
     DuplicateRefused,
     /// Loading a coordinator overlooks what was deleted.
     TombstonesIgnored,
-    /// A group is written down without its generation.
+    /// A group is persisted without its generation.
     GenerationNotPersisted,
     /// A commit is acknowledged and kept in memory only.
     CommitNotAppended,
-    /// A start leads with the epoch of the last one.
+    /// A restarted leader reuses the leader epoch of its last run.
     LeaderEpochNotRaised,
     /// A metadata snapshot leaves a topic out.
     MetadataSnapshotIncomplete,
     /// A block of producer ids is handed out again after a start.
     ProducerIdsNotPersisted,
-    /// A topic is deleted in words only.
+    /// A topic's deletion is acknowledged but not written.
     TopicDeletionNotWritten,
     /// Recovery leaves the indexes as it has found them.
     IndexNotRebuilt,
     /// Recovery does not rebuild the time index.
     TimeIndexNotRebuilt,
-    /// What the cleaner has not finished is taken for whole.
+    /// The cleaner's unfinished output is treated as complete.
     CleanedTakenForWhole,
     /// A swap that was begun is not completed.
     SwapNotCompleted,
@@ -92,11 +92,11 @@ pub enum Mutation {
     VoteNotSynced,
     /// A leader counts its own records towards a commit before they are on its disk.
     OwnAppendNotSynced,
-    /// A follower fetches on before what it has is on its disk.
+    /// A follower fetches again before its records are on disk.
     FetchBeforeSync,
     /// Records of an older epoch are committed by being on a majority.
     OldEpochCommitted,
-    /// A follower keeps what its leader does not have.
+    /// A follower keeps records that its leader does not have.
     TruncationForgotten,
     /// A vote goes to a candidate whose log is shorter.
     VoteForShorterLog,
@@ -104,7 +104,7 @@ pub enum Mutation {
     PreVoteIgnoresLeader,
     /// The voters are changed again before the last change is committed.
     VoterChangesOverlap,
-    /// A leader commits what it has, whatever its followers have.
+    /// A leader advances the high watermark without waiting for its followers.
     HighWatermarkTooEarly,
     /// A follower omits the epoch of its last record.
     DivergenceNotAsked,
@@ -114,23 +114,23 @@ pub enum Mutation {
     IsrShrunkAlone,
     /// A replica joins the ISR before it has all committed records.
     JoinedTooEarly,
-    /// An append is acknowledged by all before all have it.
+    /// An `acks=all` append is acknowledged before all in-sync replicas have it.
     AcknowledgedTooEarly,
     /// Something is committed though fewer than `min.insync.replicas` have it.
     CommittedUnderMinIsr,
-    /// A leader forgets what it has proposed when the controller says again what it knows.
+    /// A leader forgets its proposed ISR when the controller repeats the state that it knows.
     ProposalForgotten,
     /// The controller elects any live replica, in sync or not.
     UncleanElection,
-    /// It believes that every broker comes back with all that it had.
+    /// The controller assumes that every restarted broker still has all its records.
     StaleCleanShutdownTrusted,
     /// The only voter takes its partitions back at a start, though other brokers are in sync.
     LeadsAgainBesideOthers,
-    /// The controller takes every connection that fails for a broker that is gone.
+    /// The controller treats every failed connection as proof that the broker is gone.
     FailureTakenForRefusal,
     /// A follower refuses the batch in which its leader's log starts.
     BatchAcrossStartRefused,
-    /// A broker takes up what the one before it was trusted with.
+    /// A restarted broker serves its previous run's partitions before it has registered.
     ServedBeforeRegistered,
     /// A follower remembers no sequences of producers.
     FollowerForgetsProducers,
@@ -140,7 +140,7 @@ pub enum Mutation {
     WatchForgotten,
     /// A server does not tell the leader which of its clients are alive.
     ClientNotHeardOf,
-    /// It answers a write before it can show what was written.
+    /// A ZooKeeper server responds to a write before its reads show that write.
     AnsweredBeforeSeen,
     /// An EndTxn from a connection that its producer has left ends the next transaction.
     LateEndTxnAccepted,
@@ -211,7 +211,7 @@ impl Mutation {
         Self::VotersNotAdded,
     ];
 
-    /// Those that the worlds of a broker show.
+    /// The bugs that simulations of a single broker expose.
     pub const BROKER: [Self; 37] = [
         Self::HighWatermarkTooHigh,
         Self::RecoveryIgnoresChecksum,
@@ -252,7 +252,7 @@ impl Mutation {
         Self::MissingDirectoryReplaced,
     ];
 
-    /// Those that a single log shows.
+    /// The bugs that simulations of a single log expose.
     pub const LOG: [Self; 6] = [
         Self::EpochsPastEndKept,
         Self::NewerSnapshotBelieved,
@@ -262,7 +262,7 @@ impl Mutation {
         Self::GapOverlooked,
     ];
 
-    /// Those that a quorum of replicas can have.
+    /// The bugs of the Raft quorum.
     pub const QUORUM: [Self; 8] = [
         Self::VoteNotSynced,
         Self::OwnAppendNotSynced,
@@ -274,7 +274,7 @@ impl Mutation {
         Self::VoterChangesOverlap,
     ];
 
-    /// Those that clusters show.
+    /// The bugs that simulations of clusters expose.
     pub const CLUSTER: [Self; 17] = [
         Self::HighWatermarkTooEarly,
         Self::DivergenceNotAsked,
@@ -295,10 +295,10 @@ impl Mutation {
         Self::DeletedTakenForCommitted,
     ];
 
-    /// Those that share groups show.
+    /// The bugs of share groups.
     pub const SHARES: [Self; 2] = [Self::AcknowledgedBeforeSaved, Self::LockNeverEnds];
 
-    /// Those that transactions show.
+    /// The bugs of transactions.
     pub const TRANSACTIONS: [Self; 4] = [
         Self::LateEndTxnAccepted,
         Self::MarkerNotRepeated,
@@ -306,16 +306,16 @@ impl Mutation {
         Self::FencedBrokerAwaited,
     ];
 
-    /// Those that clusters with consumer groups show.
+    /// The bugs that clusters with consumer groups expose.
     pub const GROUPS: [Self; 1] = [Self::AssignedBeforeRevoked];
 
-    /// Those that ensembles show.
+    /// The bugs of ZooKeeper ensembles.
     pub const ENSEMBLE: [Self; 3] = [Self::WatchForgotten, Self::ClientNotHeardOf, Self::AnsweredBeforeSeen];
 
-    /// Those of them that the replicas of a partition show without a controller.
+    /// The bugs in `CLUSTER` that a partition's replicas expose without a controller.
     pub const REPLICAS: &'static [Self] = Self::CLUSTER.split_at(6).0;
 
-    /// Whether this build has them.
+    /// Whether this build has planted bugs.
     pub const AVAILABLE: bool = cfg!(feature = "mutations");
 }
 
@@ -327,7 +327,7 @@ pub struct Planted {
 }
 
 impl Planted {
-    /// None, or the one given where the build has them.
+    /// Plants a bug, or none. Without the feature `mutations` the argument is ignored.
     #[allow(unused_variables)]
     pub fn new(mutation: Option<Mutation>) -> Self {
         Self {
@@ -336,7 +336,7 @@ impl Planted {
         }
     }
 
-    /// Whether it is this one.
+    /// Tells whether this bug is the planted one.
     #[inline]
     #[allow(unused_variables)]
     pub fn is(self, mutation: Mutation) -> bool {

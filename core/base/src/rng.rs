@@ -16,34 +16,34 @@ impl Clone for Rng {
 }
 
 impl Rng {
-    /// A generator that a seed determines.
+    /// Creates a generator that a seed determines.
     pub fn from_seed(seed: u64) -> Self {
         Self(rand::rngs::ChaCha8Rng::seed_from_u64(seed))
     }
 
-    /// An independent generator, for a part with a life of its own.
+    /// Returns an independent generator, seeded from this one.
     pub fn fork(&mut self) -> Self {
         Self::from_seed(self.next_u64())
     }
 
-    /// Any 64 bits.
+    /// Returns 64 random bits.
     pub fn next_u64(&mut self) -> u64 {
         self.0.next_u64()
     }
 
-    /// A number in `0..bound`; 0 when `bound` is 0.
+    /// Returns a number in `0..bound`; 0 when `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         // Multiply-shift keeps the bias under 2⁻⁶⁴ · bound without a loop.
         u64::try_from((u128::from(self.next_u64()) * u128::from(bound)) >> 64).unwrap_or(0)
     }
 
-    /// True in `numerator` of `denominator` draws.
+    /// Returns true with the probability `numerator / denominator`.
     pub fn chance(&mut self, numerator: u64, denominator: u64) -> bool {
         self.below(denominator) < numerator
     }
 
-    /// A random (version 4) UUID that is none of Kafka's reserved ones and whose text does not
-    /// begin with a dash.
+    /// Returns a random (version 4) UUID that is none of Kafka's reserved ones and whose text does
+    /// not begin with a dash.
     pub fn uuid(&mut self) -> ottla_protocol::Uuid {
         loop {
             let [high, low] = [self.next_u64(), self.next_u64()];

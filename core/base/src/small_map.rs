@@ -20,77 +20,77 @@ impl<K, V> Default for SmallMap<K, V> {
 }
 
 impl<K, V> SmallMap<K, V> {
-    /// An empty one.
+    /// Creates an empty map.
     pub const fn new() -> Self {
         Self { entries: Vec::new() }
     }
 
-    /// How many entries it has.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether it has none.
+    /// Tells whether the map has no entries.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Forgets all.
+    /// Removes all entries.
     pub fn clear(&mut self) {
         self.entries.clear();
     }
 
-    /// In order of keys.
+    /// Iterates over the entries in key order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> + ExactSizeIterator + Clone {
         self.entries.iter().map(|(key, value)| (key, value))
     }
 
-    /// In order of keys.
+    /// Iterates over the entries in key order, with mutable values.
     pub fn iter_mut(&mut self) -> impl DoubleEndedIterator<Item = (&K, &mut V)> + ExactSizeIterator {
         self.entries.iter_mut().map(|(key, value)| (&*key, value))
     }
 
-    /// In order.
+    /// Iterates over the keys in ascending order.
     pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + ExactSizeIterator + Clone {
         self.entries.iter().map(|(key, _)| key)
     }
 
-    /// In order of keys.
+    /// Iterates over the values in key order.
     pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> + ExactSizeIterator + Clone {
         self.entries.iter().map(|(_, value)| value)
     }
 
-    /// In order of keys.
+    /// Iterates mutably over the values in key order.
     pub fn values_mut(&mut self) -> impl DoubleEndedIterator<Item = &mut V> + ExactSizeIterator {
         self.entries.iter_mut().map(|(_, value)| value)
     }
 
-    /// In order.
+    /// Consumes the map, and returns its keys in ascending order.
     pub fn into_keys(self) -> impl DoubleEndedIterator<Item = K> + ExactSizeIterator {
         self.entries.into_iter().map(|(key, _)| key)
     }
 
-    /// In order of keys.
+    /// Consumes the map, and returns its values in key order.
     pub fn into_values(self) -> impl DoubleEndedIterator<Item = V> + ExactSizeIterator {
         self.entries.into_iter().map(|(_, value)| value)
     }
 
-    /// Keeps what this is true of.
+    /// Keeps only the entries for which `keeps` is true.
     pub fn retain(&mut self, mut keeps: impl FnMut(&K, &mut V) -> bool) {
         self.entries.retain_mut(|(key, value)| keeps(key, value));
     }
 
-    /// The entry of the least key.
+    /// Returns the entry of the least key.
     pub fn first_key_value(&self) -> Option<(&K, &V)> {
         self.entries.first().map(|(key, value)| (key, value))
     }
 
-    /// The entry of the greatest key.
+    /// Returns the entry of the greatest key.
     pub fn last_key_value(&self) -> Option<(&K, &V)> {
         self.entries.last().map(|(key, value)| (key, value))
     }
 
-    /// Takes the entry of the least key.
+    /// Removes and returns the entry of the least key.
     pub fn pop_first(&mut self) -> Option<(K, V)> {
         (!self.entries.is_empty()).then(|| self.entries.remove(0))
     }
@@ -113,7 +113,7 @@ impl<K: Ord, V> SmallMap<K, V> {
         self.entries.binary_search_by(|(own, _)| own.borrow().cmp(key))
     }
 
-    /// The value of a key.
+    /// Returns the value of a key.
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -122,7 +122,7 @@ impl<K: Ord, V> SmallMap<K, V> {
         self.entries.get(at).map(|(_, value)| value)
     }
 
-    /// The value of a key.
+    /// Returns the value of a key, mutably.
     pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -131,7 +131,7 @@ impl<K: Ord, V> SmallMap<K, V> {
         self.entries.get_mut(at).map(|(_, value)| value)
     }
 
-    /// Whether a key is there.
+    /// Tells whether the map has a key.
     pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -139,7 +139,7 @@ impl<K: Ord, V> SmallMap<K, V> {
         self.find(key).is_ok()
     }
 
-    /// Sets a value; the one before it.
+    /// Sets a key's value, and returns the value that it replaces.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         match self.find(&key) {
             Ok(at) => self.entries.get_mut(at).map(|(_, own)| replace(own, value)),
@@ -150,24 +150,24 @@ impl<K: Ord, V> SmallMap<K, V> {
         }
     }
 
-    /// Takes what this is true of.
+    /// Removes and returns the entries for which `is_wanted` is true.
     pub fn take_if(&mut self, mut is_wanted: impl FnMut(&K, &V) -> bool) -> Vec<(K, V)> {
         self.entries.extract_if(.., |(key, value)| is_wanted(key, value)).collect()
     }
 
-    /// The last entry before a key.
+    /// Returns the last entry before a key.
     pub fn last_before(&self, key: &K) -> Option<(&K, &V)> {
         let at = self.entries.partition_point(|(own, _)| own < key).checked_sub(1)?;
         self.entries.get(at).map(|(key, value)| (key, value))
     }
 
-    /// Takes the entries from a key on.
+    /// Removes and returns the entries whose keys are at least `from`.
     pub fn split_off(&mut self, from: &K) -> Self {
         let at = self.entries.partition_point(|(own, _)| own < from);
         Self { entries: self.entries.split_off(at) }
     }
 
-    /// Takes a value.
+    /// Removes a key, and returns its value.
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -176,7 +176,7 @@ impl<K: Ord, V> SmallMap<K, V> {
         Some(self.entries.remove(at).1)
     }
 
-    /// The value of a key, made if it is not there.
+    /// Returns the value of a key, after inserting `value()` if the key is missing.
     pub fn or_insert_with(&mut self, key: K, value: impl FnOnce() -> V) -> &mut V {
         let at = match self.find(&key) {
             Ok(at) => at,
@@ -190,7 +190,7 @@ impl<K: Ord, V> SmallMap<K, V> {
         &mut self.entries[at].1
     }
 
-    /// The value of a key, the default one if it is not there.
+    /// Returns the value of a key, after inserting the default if the key is missing.
     pub fn or_default(&mut self, key: K) -> &mut V
     where
         V: Default,
@@ -253,52 +253,52 @@ impl<T> Default for SmallSet<T> {
 }
 
 impl<T> SmallSet<T> {
-    /// An empty one.
+    /// Creates an empty set.
     pub const fn new() -> Self {
         Self { members: Vec::new() }
     }
 
-    /// How many members it has.
+    /// Returns the number of members.
     pub fn len(&self) -> usize {
         self.members.len()
     }
 
-    /// Whether it has none.
+    /// Tells whether the set has no members.
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
-    /// Forgets all.
+    /// Removes all members.
     pub fn clear(&mut self) {
         self.members.clear();
     }
 
-    /// In order.
+    /// Iterates over the members in ascending order.
     pub fn iter(&self) -> std::slice::Iter<'_, T> {
         self.members.iter()
     }
 
-    /// The least.
+    /// Returns the least member.
     pub fn first(&self) -> Option<&T> {
         self.members.first()
     }
 
-    /// The greatest.
+    /// Returns the greatest member.
     pub fn last(&self) -> Option<&T> {
         self.members.last()
     }
 
-    /// Takes the least.
+    /// Removes and returns the least member.
     pub fn pop_first(&mut self) -> Option<T> {
         (!self.members.is_empty()).then(|| self.members.remove(0))
     }
 
-    /// Keeps what this is true of.
+    /// Keeps only the members for which `keeps` is true.
     pub fn retain(&mut self, keeps: impl FnMut(&T) -> bool) {
         self.members.retain(keeps);
     }
 
-    /// All of them; none are left.
+    /// Removes and returns all members, in ascending order.
     pub fn take(&mut self) -> Vec<T> {
         take(&mut self.members)
     }
@@ -312,7 +312,7 @@ impl<T: Ord> SmallSet<T> {
         self.members.binary_search_by(|own| own.borrow().cmp(member))
     }
 
-    /// Whether this is a member.
+    /// Tells whether the set has a member.
     pub fn contains<Q: Ord + ?Sized>(&self, member: &Q) -> bool
     where
         T: Borrow<Q>,
@@ -320,7 +320,7 @@ impl<T: Ord> SmallSet<T> {
         self.find(member).is_ok()
     }
 
-    /// Takes in a member; false if it was one.
+    /// Adds a member. Returns false if the set already had it.
     pub fn insert(&mut self, member: T) -> bool {
         let found = self.find(&member);
         if let Err(at) = found {
@@ -329,7 +329,7 @@ impl<T: Ord> SmallSet<T> {
         found.is_err()
     }
 
-    /// Takes out a member; false if it was none.
+    /// Removes a member. Returns false if the set did not have it.
     pub fn remove<Q: Ord + ?Sized>(&mut self, member: &Q) -> bool
     where
         T: Borrow<Q>,

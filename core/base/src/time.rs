@@ -14,19 +14,20 @@ pub type Timestamp = i64;
 /// The two clocks, read once by the driver for each event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
-    /// For timeouts and ordering.
+    /// The monotonic time, for timeouts and ordering.
     pub monotonic: Instant,
-    /// For timestamps in records and files.
+    /// The wall-clock time, for timestamps in records and files.
     pub wall: Timestamp,
 }
 
 impl Instant {
-    /// The instant `ms` milliseconds later; a negative or overlong wait saturates.
+    /// Returns the instant `ms` milliseconds later. A negative `ms` counts as 0, and an overflow
+    /// saturates.
     pub fn plus_ms(self, ms: i64) -> Self {
         Self(self.0.saturating_add(u64::try_from(ms).unwrap_or(0).saturating_mul(1_000)))
     }
 
-    /// Whole milliseconds from `earlier` to here; 0 when `earlier` is later.
+    /// Returns the whole milliseconds since `earlier`, or 0 if that is later.
     pub fn ms_since(self, earlier: Self) -> i64 {
         i64::try_from(self.0.saturating_sub(earlier.0) / 1_000).unwrap_or(i64::MAX)
     }
@@ -48,7 +49,7 @@ impl Sub for Instant {
     }
 }
 
-/// A duration such as `P1DT2H3M4.5S`, as Java reads it.
+/// Parses a duration such as `P1DT2H3M4.5S` into ms, as Java does. Returns `None` if it is invalid.
 pub fn iso_duration_ms(text: &str) -> Option<i64> {
     let text = &*text.to_ascii_uppercase();
     let (sign, text) = match text.strip_prefix('-') {

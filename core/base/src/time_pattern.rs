@@ -50,7 +50,8 @@ pub enum Fault {
     TooMany(char),
 }
 
-/// `count_max` says how often a letter may be repeated, and is 0 for an unknown one.
+/// Parses a pattern. `has_sections` allows optional sections in brackets. `count_max` says how
+/// often a letter may be repeated, and is 0 for an unknown one.
 pub fn read(
     pattern: &str,
     has_sections: bool,
@@ -95,7 +96,7 @@ fn items(
     Ok(found)
 }
 
-/// Whether a field is written in digits.
+/// Tells whether a field is written in digits.
 pub fn is_number(letter: char, count: usize) -> bool {
     "yuYDdFWwHhKkmsSAnN".contains(letter) || ("MLecQq".contains(letter) && count < 3)
 }

@@ -4,9 +4,9 @@ pub use std::collections::{BTreeMap, BTreeSet, btree_map};
 
 pub use rpds::RedBlackTreeMapSync;
 
-/// Maps and sets from iterators, by name; of two entries with the same key the last counts.
+/// Collects iterators into ordered maps and sets. Of two entries with the same key the last wins.
 pub trait IntoTree: Iterator + Sized {
-    /// Pairs as a map.
+    /// Collects pairs into a map.
     fn into_map<K: Ord, V>(self) -> BTreeMap<K, V>
     where
         Self: Iterator<Item = (K, V)>,
@@ -14,7 +14,7 @@ pub trait IntoTree: Iterator + Sized {
         self.collect()
     }
 
-    /// Keys as a set.
+    /// Collects the items into a set.
     fn into_set(self) -> BTreeSet<Self::Item>
     where
         Self::Item: Ord,

@@ -11,12 +11,12 @@ use ottla_protocol::Str;
 use crate::{ErrorKind, Result};
 
 const INT_MAX: i64 = i32::MAX as i64;
-/// For each partition. Small records take ten times their bytes once they are read.
+/// The default fetch size for each partition. Small records take ten times their bytes once read.
 const FETCH_BYTES: i64 = 128 << 10;
-/// A store takes restored records so fast that it would mostly wait for small fetches.
+/// The default fetch size for restoration, which would mostly wait if fetches were small.
 const RESTORE_FETCH_BYTES: i64 = 512 << 10;
 
-/// Keys whose effect in Java is missing here: the one value that is taken, and advice.
+/// The keys of Java's Streams that are not supported, each with its only accepted value and advice.
 pub(crate) const UNSUPPORTED: [(&str, &str, &str); 5] = [
     ("group.protocol", "streams", "only streams groups are spoken"),
     ("group.instance.id", "", "streams groups have no static members"),
@@ -25,7 +25,7 @@ pub(crate) const UNSUPPORTED: [(&str, &str, &str); 5] = [
     ("default.timestamp.extractor", "", "use Consumed::timestamps"),
 ];
 
-/// Keys and values. They are checked when the application starts.
+/// An application's settings, by the keys of Kafka Streams. They are checked when it starts.
 #[derive(Clone, Default)]
 pub struct StreamsConfig(pub(crate) Keys);
 
@@ -48,7 +48,7 @@ impl StreamsConfig {
     }
 }
 
-/// The same, checked.
+/// The validated and typed form of a `StreamsConfig`.
 pub(crate) struct Settings {
     pub application_id: Str,
     pub is_exactly_once: bool,
@@ -79,7 +79,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// The error is a sentence.
+    /// Validates the keys. The error is a message for the user.
     pub fn read(keys: &Keys) -> Result<Self, String> {
         for (key, taken, advice) in UNSUPPORTED {
             if keys.get(key).is_some_and(|value| !value.eq_ignore_ascii_case(taken)) {
@@ -140,7 +140,7 @@ impl Settings {
 
 pub(crate) const LEGAL_NAME: &str = "a name has 1 to 200 ASCII letters, digits, '.', '_' and '-'";
 
-/// Whether a name can be part of the names of topics and directories.
+/// Tells whether a name can be part of the names of topics and directories.
 pub(crate) fn is_legal_name(name: &str) -> bool {
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
     is_plain && name.len() <= 200 && !matches!(name, "" | "." | "..")
@@ -222,7 +222,7 @@ pub(crate) fn number(
     number.ok_or_else(|| keys.blame(key, format!("it has to be from {} to {}", bounds.start(), bounds.end())))
 }
 
-/// The first choice is the default.
+/// Returns the choice that a key's value names. The first choice is the default.
 fn choice<T: Copy>(keys: &Keys, key: &str, choices: &[(&str, T)]) -> Result<T, String> {
     let chosen = choices.iter().find(|(name, _)| keys.get(key).is_none_or(|value| value == *name));
     chosen.map(|(_, value)| *value).ok_or_else(|| {

@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 
 pub type Result<T = (), E = Error> = std::result::Result<T, E>;
 
-/// A kind and a sentence.
+/// An error of a Streams application: a kind, which decides how it is handled, and a message.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Error {
     kind: ErrorKind,
@@ -34,14 +34,14 @@ pub enum ErrorKind {
 }
 
 impl ErrorKind {
-    /// An error of this kind.
+    /// Creates an error of this kind, with `cause` as its message.
     pub fn because(self, cause: impl Display) -> Error {
         Error { kind: self, message: cause.to_string(), is_late: false }
     }
 }
 
 impl Error {
-    /// The error of a processor: `text.parse().map_err(Error::processing)?`.
+    /// Creates the error of a processor: `text.parse().map_err(Error::processing)?`.
     pub fn processing(cause: impl Display) -> Self {
         ErrorKind::Processing.because(cause)
     }
@@ -59,7 +59,8 @@ impl Error {
         }
     }
 
-    /// Whether it reports a record that came after its window had closed. No handler applies.
+    /// Tells whether the error reports a record that came after its window had closed. No handler
+    /// applies to it.
     pub fn is_late(&self) -> bool {
         self.is_late
     }
@@ -68,6 +69,7 @@ impl Error {
         self.kind
     }
 
+    /// Prefixes the message with the place of the error.
     pub(crate) fn at(self, place: impl Display) -> Self {
         Self { message: format!("{place}: {self}"), ..self }
     }

@@ -33,8 +33,8 @@ pub trait Processor<K, V, KOut = K, VOut = V>: Send + 'static {
         Ok(())
     }
 
-    /// An independent copy with the same fields. Only a simulation that rewinds asks for one, in
-    /// [`StreamThread::fork`](crate::runtime::StreamThread::fork).
+    /// Returns an independent copy, or `None` if that is not supported. Only a simulation that
+    /// rewinds asks for one, in [`StreamThread::fork`](crate::runtime::StreamThread::fork).
     fn fork(&self) -> Option<Self>
     where
         Self: Sized,
@@ -85,7 +85,8 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         &self.task.plan.topology.nodes[self.node].children
     }
 
-    /// A store that was connected to this processor. Fails if there is none of this name and kind.
+    /// Returns a key-value store that is connected to this processor. Fails if there is none of
+    /// this name and kind.
     pub fn key_value_store<SK: Serde, SV: Serde>(
         &mut self,
         name: &str,
@@ -93,7 +94,8 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         KeyValueStore::new(Writable::named(self.task, self.node, name)?)
     }
 
-    /// As [`Self::key_value_store`], for a store of windows.
+    /// Returns a window store that is connected to this processor. Fails if there is none of this
+    /// name and kind.
     pub fn window_store<SK: Serde, SV: Serde>(
         &mut self,
         name: &str,
@@ -101,7 +103,8 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         WindowStore::new(Writable::named(self.task, self.node, name)?)
     }
 
-    /// As [`Self::key_value_store`], for a store of sessions.
+    /// Returns a session store that is connected to this processor. Fails if there is none of this
+    /// name and kind.
     pub fn session_store<SK: Serde, SV: Serde>(
         &mut self,
         name: &str,
@@ -109,7 +112,7 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         SessionStore::new(Writable::named(self.task, self.node, name)?)
     }
 
-    /// Has [`Processor::punctuate`] called at this interval. Missed intervals are skipped.
+    /// Schedules calls of [`Processor::punctuate`] at this interval. Missed intervals are skipped.
     pub fn schedule(&mut self, interval: Duration, clock: PunctuationType) -> Punctuation {
         self.task.schedule.add(self.node, millis(interval), clock, self.task.wall_clock)
     }
@@ -124,22 +127,23 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         self.task.wants_commit = true;
     }
 
-    /// `None` in a punctuation.
+    /// Returns the topic, partition and offset of the current input record, or `None` in a
+    /// punctuation.
     pub fn record_metadata(&self) -> Option<&RecordMetadata> {
         self.task.metadata.as_ref()
     }
 
-    /// The task that runs this instance of the processor.
+    /// Returns the task that runs this instance of the processor.
     pub fn task_id(&self) -> TaskId {
         self.task.id
     }
 
-    /// The highest timestamp that the task has seen; −1 before its first record.
+    /// Returns the highest timestamp that the task has seen; −1 before its first record.
     pub fn stream_time(&self) -> i64 {
         self.task.inputs.stream_time()
     }
 
-    /// ms since 1970.
+    /// Returns the wall-clock time, in ms since 1970.
     pub fn wall_clock_time(&self) -> i64 {
         self.task.wall_clock
     }

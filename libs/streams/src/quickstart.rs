@@ -19,12 +19,13 @@ const PROGRAMS: [(&[&str], &str, fn(&StreamsBuilder)); 6] = [
     (&["PageViewUntypedDemo"], "streams-pageview-untyped", |builder| page_views(builder, false)),
 ];
 
-/// The classes of all programs, without their packages.
+/// Returns the classes of all programs, without their packages.
 pub fn classes() -> impl Iterator<Item = &'static str> {
     PROGRAMS.iter().map(|(names, ..)| names[0])
 }
 
-/// The program of a Java class, such as `WordCountDemo` in any package.
+/// Returns the topology and settings of a Java class, such as `WordCountDemo` in any package, or
+/// `None` for an unknown class.
 pub fn program(class: &str) -> Option<(Topology, StreamsConfig)> {
     let name = class.rsplit('.').next()?;
     let (_, id, build) = PROGRAMS.iter().find(|(names, ..)| names.contains(&name))?;

@@ -3,14 +3,14 @@
 use bytes::Bytes;
 use ottla_protocol::Str;
 
-/// Names and values, in their order.
+/// A record's headers: names and nullable values, in their order.
 pub type Headers = Vec<(Bytes, Option<Bytes>)>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record<K, V> {
     pub key: K,
     pub value: V,
-    /// ms since 1970.
+    /// The record's timestamp, in ms since 1970.
     pub timestamp: i64,
     pub headers: Headers,
 }
@@ -20,7 +20,7 @@ impl<K, V> Record<K, V> {
         Self { key, value, timestamp, headers: Headers::new() }
     }
 
-    /// Another record with this one's timestamp and headers.
+    /// Returns another record with this one's timestamp and headers.
     pub fn with<K2, V2>(&self, key: K2, value: V2) -> Record<K2, V2> {
         Record { key, value, timestamp: self.timestamp, headers: self.headers.clone() }
     }
@@ -45,7 +45,7 @@ impl<K, V> Record<K, V> {
         self
     }
 
-    /// The value of the last header of this name.
+    /// Returns the value of the last header of this name.
     pub fn header(&self, name: &str) -> Option<&[u8]> {
         self.headers.iter().rfind(|(its, _)| its == name)?.1.as_deref()
     }

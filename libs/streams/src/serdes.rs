@@ -22,17 +22,18 @@ pub trait Serde: Data {
         Ok(self.serialize()?.map(|own| bytes.extend_from_slice(&own)).is_some())
     }
 
-    /// An [`ErrorKind::Unavailable`] makes the task wait and read the record again, as for a schema
-    /// whose registry is away.
+    /// Reads a value; `None` is a null. An [`ErrorKind::Unavailable`] makes the task wait and read
+    /// the record again, as when a schema registry is unavailable.
     fn deserialize(bytes: Option<&[u8]>) -> Result<Self>;
 
-    /// Whether it is written as null. Joins and aggregations skip null keys and values.
+    /// Tells whether the value is serialized as null. Joins and aggregations skip null keys and
+    /// values.
     fn is_null(&self) -> bool {
         false
     }
 
-    /// The number that chooses this key's partition, modulo their count, in place of the hash of
-    /// its bytes. A key in one format can so meet the same key of a topic in another.
+    /// Returns a number that chooses this key's partition, modulo the partition count, or `None` to
+    /// hash its bytes. This lets a key in one format meet the same key of a topic in another.
     fn partition_number(&self) -> Option<u32> {
         None
     }
@@ -53,12 +54,12 @@ pub(crate) fn unreadable(cause: impl std::fmt::Display) -> crate::Error {
     ErrorKind::Deserialization.because(cause)
 }
 
-/// The bytes of a part of a key or value, where a null has no form of its own.
+/// Serializes a part of a key or value. A null becomes empty bytes.
 pub(crate) fn bytes_of(part: &impl Serde) -> Result<Bytes> {
     Ok(part.serialize()?.unwrap_or_default())
 }
 
-/// For a type that implements [`Serde::serialize_into`].
+/// Implements `serialize` for a type that implements [`Serde::serialize_into`].
 fn serialized(value: &impl Serde) -> Result<Option<Bytes>> {
     let mut bytes = Vec::new();
     Ok(value.serialize_into(&mut bytes)?.then(|| bytes.into()))
@@ -230,7 +231,8 @@ impl<T> std::ops::Deref for Json<T> {
 pub struct Windowed<K> {
     pub key: K,
     pub start: i64,
-    /// Is not written: a topic's reader sets it by [`Consumed::window_size`](crate::Consumed).
+    /// The window's end. It is not serialized: a topic's reader sets it by
+    /// [`Consumed::window_size`](crate::Consumed).
     pub end: i64,
 }
 

@@ -26,7 +26,7 @@ pub struct TopologyTest {
 }
 
 impl TopologyTest {
-    /// With the `application.id` "test".
+    /// Starts a topology with default settings and the `application.id` "test".
     pub fn new(topology: Topology) -> Result<Self> {
         Self::with_config(topology, &StreamsConfig::new("test", "unused:9092"))
     }
@@ -75,13 +75,13 @@ impl TopologyTest {
         self.settle().map(|()| is_read)
     }
 
-    /// The unread records of all topics.
+    /// Takes the unread records of all topics.
     #[doc(hidden)]
     pub fn take_unread(&mut self) -> BTreeMap<Str, Vec<ProducerRecord>> {
         std::mem::take(&mut self.unread)
     }
 
-    /// The bytes of all keys and values in the stores. It reads them all.
+    /// Returns the size of all keys and values in the stores, in bytes. It reads them all.
     #[doc(hidden)]
     pub fn stored_bytes(&self) -> usize {
         let stores = self.task.stores.values();
@@ -89,18 +89,18 @@ impl TopologyTest {
         entries.flatten().map(|(key, value)| key.len() + value.0.len()).sum()
     }
 
-    /// The late records and the skipped errors since the last call.
+    /// Takes the late records and the skipped errors since the last call.
     #[doc(hidden)]
     pub fn take_skipped(&mut self) -> Vec<Error> {
         std::mem::take(&mut self.task.skipped)
     }
 
-    /// The figures of the whole topology, as one task.
+    /// Returns the metrics of the whole topology, as one task.
     pub fn metrics(&self) -> TaskMetrics {
         self.task.metrics(0)
     }
 
-    /// The highest timestamp so far; −1 before the first record.
+    /// Returns the highest timestamp so far; −1 before the first record.
     pub fn stream_time(&self) -> i64 {
         self.task.inputs.stream_time()
     }
@@ -112,12 +112,12 @@ impl TopologyTest {
         self.settle()
     }
 
-    /// The keys and values written to a topic since it was last read.
+    /// Returns the keys and values written to a topic since it was last read.
     pub fn read<K: Serde, V: Serde>(&mut self, topic: &str) -> Result<Vec<(K, V)>> {
         Ok(self.read_records(topic)?.into_iter().map(|record| (record.key, record.value)).collect())
     }
 
-    /// The same with timestamps and headers.
+    /// Returns the records written to a topic since it was last read, with timestamps and headers.
     pub fn read_records<K: Serde, V: Serde>(&mut self, topic: &str) -> Result<Vec<Record<K, V>>> {
         let records = self.unread.remove(topic).unwrap_or_default().into_iter().map(|record| {
             let (key, value) =
@@ -127,7 +127,7 @@ impl TopologyTest {
         records.collect()
     }
 
-    /// The topics with unread records, internal ones too.
+    /// Returns the topics with unread records, internal ones too.
     pub fn unread_topics(&self) -> Vec<String> {
         self.unread.keys().map(Str::to_string).collect()
     }
@@ -136,7 +136,8 @@ impl TopologyTest {
         Stores::new(&self.task.plan, &self.task)
     }
 
-    /// False if the topology does not read the record's topic.
+    /// Queues a record, or stores it in its global table. Returns false if the topology does not
+    /// read its topic.
     fn append(
         &mut self,
         ProducerRecord { topic, timestamp, key, value, headers, .. }: ProducerRecord,

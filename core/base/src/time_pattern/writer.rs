@@ -4,16 +4,16 @@ use std::fmt::Write as _;
 
 use super::{DAY_MS, Item, MONTHS, WEEKDAYS, is_number};
 
-/// A zone as it is at the time to be written, and the rules to write by.
+/// A formatter of times: the zone as it is at the time to be written, and the rules to follow.
 #[expect(missing_debug_implementations, reason = "it holds a closure")]
 pub struct Writer<'a> {
     pub offset_seconds: i32,
     pub zone_id: &'a str,
     /// Gives the full name for `true`, and else the abbreviation.
     pub zone_name: &'a dyn Fn(bool) -> String,
-    /// The letters for which the value has fields, unless it has all.
+    /// The pattern letters for which the value has fields, or `None` if it has all.
     pub only: Option<&'a str>,
-    /// The rules are those of `SimpleDateFormat`, not of `DateTimeFormatter`.
+    /// Whether the rules are those of `SimpleDateFormat`, not of `DateTimeFormatter`.
     pub is_old: bool,
 }
 
@@ -21,17 +21,17 @@ pub struct Writer<'a> {
 struct Time {
     epoch_days: i64,
     year: i64,
-    /// From 1.
+    /// The month, from 1.
     month: i64,
     day: i64,
     day_of_year: i64,
-    /// From Monday, 0.
+    /// The day of the week, where Monday is 0.
     weekday: i64,
     day_ms: i64,
 }
 
 impl Writer<'_> {
-    /// Fails with a letter for which the value has no field.
+    /// Formats a time by a pattern. The error is a pattern letter for which the value has no field.
     pub fn write(&self, items: &[Item], epoch_ms: i64) -> Result<String, char> {
         let local_ms = epoch_ms.saturating_add(i64::from(self.offset_seconds) * 1000);
         let time = Time::new(local_ms.div_euclid(DAY_MS), local_ms.rem_euclid(DAY_MS));
@@ -122,7 +122,8 @@ impl Writer<'_> {
 }
 
 impl Time {
-    /// By the Gregorian calendar; years begin in March, so that a leap day is the last.
+    /// Computes the Gregorian date. The calculation begins years in March, so that a leap day is
+    /// the last.
     fn new(epoch_days: i64, day_ms: i64) -> Self {
         let shifted = epoch_days + 719_468;
         let (era, of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
@@ -139,7 +140,8 @@ impl Time {
     }
 }
 
-/// `+09`, `+0900` or `+09:00`. Minutes that are not zero are always written.
+/// Formats a zone offset as `+09`, `+0900` or `+09:00`. Minutes that are not zero are always
+/// written.
 pub fn offset_text(seconds: i32, separator: &str, with_minutes: bool) -> String {
     let (sign, minutes) = (if seconds < 0 { '-' } else { '+' }, seconds.abs() / 60);
     match with_minutes || minutes % 60 != 0 {

@@ -11,13 +11,13 @@ use crate::{Context, Record, Result, Serde, Session, Shared, Windowed};
 #[derive(Clone)]
 pub struct Aggregate<K, A> {
     pub store: StoreId,
-    /// `reduce` has no initial value.
+    /// The supplier of the initial value. It returns `None` for `reduce`.
     pub initial: Initial<A>,
     pub merge: Merge<K, A>,
 }
 
 pub type Initial<A> = Arc<dyn Fn() -> Option<A> + Send + Sync>;
-/// Only sessions merge.
+/// The function that merges two aggregates. Only sessions need one.
 pub type Merge<K, A> = Option<Arc<dyn Fn(&K, A, A) -> A + Send + Sync>>;
 pub type Add<K, V, A> = Arc<dyn Fn(&K, &V, Option<A>) -> Option<A> + Send + Sync>;
 
@@ -32,11 +32,11 @@ pub struct Fold<'a, K, V, A> {
 #[derive(Debug)]
 pub struct Times {
     pub is_valid: bool,
-    /// Sessions have none.
+    /// The size of a window, or `None` for sessions.
     pub size: Option<i64>,
-    /// From a window's end to its last change.
+    /// The time from a window's end to its last possible change.
     pub grace: i64,
-    /// The part of that which the user has allowed for late records.
+    /// The part of `grace` that the user has allowed for late records.
     pub lateness: i64,
     pub retention: i64,
 }

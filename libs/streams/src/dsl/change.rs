@@ -10,14 +10,14 @@ use crate::{Context, Record, Result, Serde};
 
 #[derive(Clone, Debug)]
 pub struct Change<V> {
-    /// `None` deletes the key.
+    /// The new value, or `None` if the key is deleted.
     pub new: Option<V>,
-    /// Is only there if a node downstream has asked for it.
+    /// The replaced value. It is present only if a node downstream has asked for it.
     pub old: Option<V>,
 }
 
 impl<V: Serde> Change<V> {
-    /// A table has no null values.
+    /// Creates a change. Null values become `None`, since a table has none.
     pub fn new(new: Option<V>, old: Option<V>) -> Self {
         Self { new: new.filter(|it| !it.is_null()), old: old.filter(|it| !it.is_null()) }
     }
@@ -36,7 +36,8 @@ impl<K: Serde, V: Serde> Context<'_, K, Change<V>> {
         self.task.plan.topology.stores[store].is_cached
     }
 
-    /// Whether [`Self::update`] passes an old value on. A cache finds its own.
+    /// Tells whether [`Self::update`] needs the old value from its caller. A cache finds it by
+    /// itself.
     pub(super) fn needs_old_value(&self, store: StoreId) -> bool {
         self.sends_old_values() && !self.is_cached(store)
     }

@@ -22,8 +22,8 @@ use crate::topology::{NodeKind, StoreId};
 use crate::{Produced, Record, Result, Serde, Shared, StoreBuilder};
 
 impl<K: Serde, V: Serde> KTable<K, V> {
-    /// A row for each row of this table whose foreign key the other table has. It takes two
-    /// internal topics, and the tables' numbers of partitions may differ.
+    /// Returns a table with a row for each row of this table whose foreign key the other table has.
+    /// It takes two internal topics, and the tables' partition counts may differ.
     pub fn join_by_foreign_key<F: Serde, V2: Serde, R: Serde>(
         &self,
         other: &KTable<F, V2>,
@@ -37,7 +37,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         )
     }
 
-    /// As [`Self::join_by_foreign_key`], with a row for each row of this table.
+    /// Joins like [`Self::join_by_foreign_key`], but has a row for every row of this table.
     pub fn left_join_by_foreign_key<F: Serde, V2: Serde, R: Serde>(
         &self,
         other: &KTable<F, V2>,
@@ -138,7 +138,8 @@ fn subscriber<K: Serde, V: Serde, F: Serde>(
     })
 }
 
-/// The subscriptions of a foreign key are stored under this prefix and their primary keys.
+/// Returns the key prefix of a foreign key's subscriptions in the store. The primary key follows
+/// it.
 fn prefix(foreign_key: &impl Serde) -> Result<Vec<u8>> {
     let mut prefix = Vec::new();
     put_sized(&mut prefix, foreign_key.serialize()?.as_deref());

@@ -32,13 +32,15 @@ pub(super) enum OldValues {
     Parents,
 }
 
+/// The position of a stream or table in the topology under construction: its node, and the settings
+/// for the next operation.
 #[derive(Clone, Default)]
 pub(super) struct Place {
     pub graph: Shared,
     pub node: NodeId,
     /// The sources whose partitions its records come from.
     pub sources: Vec<NodeId>,
-    /// The keys may have changed since those sources.
+    /// Whether the keys may have changed since the sources.
     pub needs_repartition: bool,
     pub window_size_ms: i64,
     /// The time from the end of a window to its last change.
@@ -77,12 +79,13 @@ impl Place {
         format!("{prefix}-{:010}", graph.next_number - 1)
     }
 
-    /// The name of the next operation. It takes a number even if the user has named it.
+    /// Returns the name of the next operation. It uses up a number even if the user has named it.
     pub fn name(&self, prefix: &str) -> String {
         self.part("", prefix)
     }
 
-    /// The name of one of its nodes.
+    /// Returns the name of one of the next operation's nodes: the user's name with `suffix`, or
+    /// else `prefix` with a number.
     pub fn part(&self, suffix: &str, prefix: &str) -> String {
         self.suffixed(suffix).unwrap_or(self.numbered(prefix))
     }
@@ -91,7 +94,7 @@ impl Place {
         self.name.as_ref().map(|name| format!("{name}{suffix}"))
     }
 
-    /// The store of the next operation.
+    /// Returns the store of the next operation.
     pub fn store(&self, prefix: &str) -> StoreBuilder {
         let unnamed = || Materialized::from(&*self.numbered(&format!("{prefix}-STATE-STORE")));
         let store = self.materialized.clone().unwrap_or_else(unnamed).store;
@@ -144,7 +147,7 @@ impl Place {
         self
     }
 
-    /// The same place, with records of another one too.
+    /// Returns this place, extended by the sources of another one whose records it also gets.
     pub fn beside(&self, other: &Self) -> Self {
         assert!(Rc::ptr_eq(&self.graph.0, &other.graph.0), "both sides need the same StreamsBuilder");
         let mut both = self.clone();
@@ -154,7 +157,7 @@ impl Place {
         both
     }
 
-    /// The same, where equal keys of both have to meet in one task.
+    /// Combines two places as `beside` does, and requires their sources to be copartitioned.
     pub fn copartitioned(&self, other: &Self) -> Self {
         let both = self.beside(other);
         self.topology().copartitioned.push(both.sources.clone());
@@ -171,7 +174,8 @@ impl Place {
         self
     }
 
-    /// Has a table's changes carry old values; false if that takes a store and `may_store` is not.
+    /// Makes a table's changes carry old values. Returns false if that needs a new store and
+    /// `may_store` is false.
     pub fn send_old_values(&self, may_store: bool) -> bool {
         let (from, node) = (self.graph().old_values.get(&self.node).cloned(), self.node);
         let parents = self.topology().nodes[node].parents.clone();
@@ -221,7 +225,7 @@ impl Place {
         })
     }
 
-    /// Operations that send the same records through the same topic share it.
+    /// Returns the place after a repartition, which is added only once for each node and topic.
     pub fn once(&self, topic: &str, repartition: impl FnOnce() -> Self) -> Self {
         let key = (self.node, topic.to_owned());
         let known = self.graph().repartitions.get(&key).copied();
@@ -251,12 +255,13 @@ impl Place {
         self.at_source(source)
     }
 
-    /// The place where records are partitioned by their keys: this one, or behind a repartition.
+    /// Returns a place whose records are partitioned by key: this one, or one after a repartition.
     pub fn by_key<K: Serde, V: Serde>(&self, prefix: &str) -> Self {
         if self.needs_repartition { self.repartition::<K, V>(prefix, None) } else { self.at(self.node) }
     }
 
-    /// The same for a join. One without a name shares the topic of the join before it.
+    /// Partitions the records by key for a join. An unnamed join shares the topic of the join
+    /// before it.
     pub fn for_join<K: Serde, V: Serde>(&self, prefix: Option<String>) -> Self {
         let prefix = prefix.or_else(|| self.graph().join_prefixes.get(&self.node).cloned());
         let prefix = prefix.unwrap_or_else(|| self.topology().nodes[self.node].name.clone());

@@ -32,8 +32,9 @@ impl<K: Serde, V: Serde> KGroupedStream<K, V> {
         Self { place, topic, windows: Unwindowed, types: PhantomData }
     }
 
-    /// Takes [`TimeWindows`](super::TimeWindows) or [`SlidingWindows`](super::SlidingWindows), for
-    /// [`Windowed`](crate::Windowed) keys, or [`SessionWindows`], for [`Session`] keys.
+    /// Groups the records by windows too. Takes [`TimeWindows`](super::TimeWindows) or
+    /// [`SlidingWindows`](super::SlidingWindows), for [`Windowed`](crate::Windowed) keys, or
+    /// [`SessionWindows`], for [`Session`] keys.
     pub fn windowed_by<W: Windows>(&self, windows: W) -> KGroupedStream<K, V, W> {
         KGroupedStream { place: self.place.clone(), topic: self.topic.clone(), windows, types: PhantomData }
     }
@@ -52,7 +53,7 @@ impl<K: Serde, V: Serde, W: Windows> KGroupedStream<K, V, W> {
         Self { place: self.place.materialized(store.into()), ..self.clone() }
     }
 
-    /// The number of records of each key and window.
+    /// Counts the records of each key and window.
     pub fn count(&self) -> KTable<W::Key<K>, i64> {
         self.table(
             AGGREGATE,
@@ -185,14 +186,14 @@ impl<K: Serde, A: Serde, W: Windows> CogroupedKStream<K, A, W> {
 }
 
 impl<K: Serde, A: Serde, W: Fixed> CogroupedKStream<K, A, W> {
-    /// The aggregate of each key and window, which begins with `initial()`.
+    /// Computes the aggregate of each key and window, which begins with `initial()`.
     pub fn aggregate(&self, initial: impl Fn() -> A + Shared) -> KTable<W::Key<K>, A> {
         self.table(Arc::new(move || Some(initial())), None)
     }
 }
 
 impl<K: Serde, A: Serde> CogroupedKStream<K, A, SessionWindows> {
-    /// The aggregate of each session, which begins with `initial()`. `merge` combines the
+    /// Computes the aggregate of each session, which begins with `initial()`. `merge` combines the
     /// aggregates of sessions that a record connects.
     pub fn aggregate(
         &self,

@@ -64,7 +64,8 @@ impl<K: Serde, V: Serde> KGroupedTable<K, V> {
         Self { place: self.place.materialized(store.into()), ..self.clone() }
     }
 
-    /// The number of rows under each key. It falls when a row leaves, and stays at 0.
+    /// Counts the rows under each key. The count falls when a row leaves, and a key whose count is
+    /// 0 stays in the table.
     pub fn count(&self) -> KTable<K, i64> {
         self.aggregate(|| 0, |_, _, count| count + 1, |_, _, count| count - 1)
     }

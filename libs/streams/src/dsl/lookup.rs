@@ -21,7 +21,7 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         self.with_table(table, JoinKind::Inner, move |value, row| Some(joiner(value, row?)))
     }
 
-    /// As [`Self::join_table`], with a result for records without a row too.
+    /// Joins like [`Self::join_table`], but also emits a result for a record without a row.
     pub fn left_join_table<T: Serde, R: Data>(
         &self,
         table: &KTable<K, T>,
@@ -41,7 +41,7 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         self.with_global(table, JoinKind::Inner, key, move |value, row| Some(joiner(value, row?)))
     }
 
-    /// As [`Self::join_global`], with a result for records without a row too.
+    /// Joins like [`Self::join_global`], but also emits a result for a record without a row.
     pub fn left_join_global<G: Serde, T: Serde, R: Data>(
         &self,
         table: &GlobalKTable<G, T>,

@@ -47,7 +47,7 @@ pub struct StreamsBuilder(Place);
 pub struct GlobalKTable<K, V>(StoreId, PhantomData<fn(K) -> V>);
 
 impl StreamsBuilder {
-    /// A builder of an empty topology.
+    /// Creates a builder of an empty topology.
     pub fn new() -> Self {
         Self::default()
     }
@@ -64,7 +64,7 @@ impl StreamsBuilder {
         Self(self.0.materialized(store.into()))
     }
 
-    /// The records of one or more topics.
+    /// Returns a stream of the records of one or more topics.
     ///
     /// A key or value that `K` or `V` cannot read is an error for
     /// `deserialization.exception.handler`. A topic can be read by one source only, unless the
@@ -83,15 +83,15 @@ impl StreamsBuilder {
         KStream::at(Place { window_size_ms, ..self.0.at_source(node) })
     }
 
-    /// The latest value of each key; a null value deletes its key, and a null key is skipped. Fails
-    /// on a record as [`Self::stream`] does.
+    /// Returns a table of the latest value of each key in a topic. A null value deletes its key,
+    /// and a null key is skipped. Fails on a record as [`Self::stream`] does.
     pub fn table<K: Serde, V: Serde>(&self, from: impl Into<Consumed<K, Option<V>>>) -> KTable<K, V> {
         let (source, name, store) = self.table_source(from.into());
         KTable::of_updates(&source, &name, store, self.0.materialized.is_some(), |value: Option<V>| value)
     }
 
-    /// A table that every instance reads whole, before it processes anything else. The topic serves
-    /// as its changelog.
+    /// Returns a table that every instance reads whole, before it processes anything else. The
+    /// topic serves as its changelog.
     pub fn global_table<K: Serde, V: Serde>(&self, topic: &str) -> GlobalKTable<K, V> {
         let (source, name, store) = self.table_source(Consumed::<K, Option<V>>::from(topic));
         let store = self.0.topology().declare(StoreBuilder { is_global: true, ..store.without_logging() });
@@ -112,7 +112,7 @@ impl StreamsBuilder {
         self.0.topology().add_store(store);
     }
 
-    /// The topology so far. Its mistakes are reported when it is run.
+    /// Returns the topology built so far. Its mistakes are reported when it is run.
     pub fn build(&self) -> Topology {
         self.0.topology().clone()
     }
@@ -151,7 +151,7 @@ impl Materialized {
         Self { store: self.store.without_logging(), ..self }
     }
 
-    /// A setting of the changelog topic.
+    /// Sets a configuration of the changelog topic.
     #[must_use]
     pub fn topic_config(self, key: &str, value: &str) -> Self {
         Self { store: self.store.topic_config(key, value), ..self }
@@ -172,7 +172,7 @@ enum JoinKind {
     Outer,
 }
 
-/// Gives no result where a side that the join needs is missing.
+/// The function that joins two values. It returns `None` if a side that the join needs is missing.
 type Joiner<L, R, V> = std::sync::Arc<dyn Fn(Option<&L>, Option<&R>) -> Option<V> + Send + Sync>;
 
 fn mirrored<L: 'static, R: 'static, V: 'static>(joiner: &Joiner<L, R, V>) -> Joiner<R, L, V> {

@@ -73,7 +73,7 @@ impl Windows for SlidingWindows {
     }
 }
 
-/// The writes for a record, in Java's order. `known` is sorted.
+/// Returns the writes for a record, in Java's order. `known` is sorted.
 fn writes(known: &[Known], time: i64, size: i64) -> Vec<Write> {
     let own_start = time - size;
     let holding = known.partition_point(|it| it.0 < own_start)..known.partition_point(|it| it.0 <= time);
@@ -95,7 +95,8 @@ fn writes(known: &[Known], time: i64, size: i64) -> Vec<Write> {
     writes
 }
 
-/// No window begins before 0, so the records of the first moments share the one that begins there.
+/// Returns the writes for a record whose timestamp is below the window size. No window begins
+/// before 0, so such records share the one that begins there.
 fn early_writes(known: &[Known], time: i64) -> Vec<Write> {
     let holding = known.iter().enumerate().filter(|(_, it)| (1..=time).contains(&it.0));
     let mut writes: Vec<_> = holding.map(|(index, it)| Write::Add(it.0, Some(index))).collect();
@@ -107,7 +108,8 @@ fn early_writes(known: &[Known], time: i64) -> Vec<Write> {
     writes
 }
 
-/// A record that comes out of order may have later ones in the window after it.
+/// Returns the write that creates the window after an out-of-order record, if later records lie in
+/// it.
 fn window_after(known: &[Known], time: i64) -> Option<Write> {
     let last = known.iter().rposition(|it| it.0 <= time)?;
     (known[last].1 > time && !has(known, time + 1)).then_some(Write::Copy(last))

@@ -7,7 +7,7 @@ use super::{KGroupedStream, KTable, Materialized, Place};
 use crate::topology::{NodeKind, Timing};
 use crate::{Context, Data, Error, Processor, Produced, Record, Result, Serde, Shared};
 
-/// Records that each stand for themselves.
+/// A stream of records that are independent events, unlike the updates of a table.
 ///
 /// After an operation that may change keys, the next join or aggregation repartitions.
 #[derive(Clone)]
@@ -33,7 +33,7 @@ impl<K: Data, V: Data> KStream<K, V> {
         Self::at(self.place.materialized(store.into()))
     }
 
-    /// The records for which `keeps` is true.
+    /// Keeps the records for which `keeps` is true.
     pub fn filter(&self, keeps: impl Fn(&K, &V) -> bool + Shared) -> Self {
         self.step(
             "KSTREAM-FILTER",
@@ -41,12 +41,12 @@ impl<K: Data, V: Data> KStream<K, V> {
         )
     }
 
-    /// The records for which `drops` is false.
+    /// Keeps the records for which `drops` is false.
     pub fn filter_not(&self, drops: impl Fn(&K, &V) -> bool + Shared) -> Self {
         self.filter(move |key, value| !drops(key, value))
     }
 
-    /// A new key and value for each record.
+    /// Maps each record to a new key and value.
     ///
     /// The key may have changed, so the next join or aggregation repartitions. [`Self::map_values`]
     /// avoids that.
@@ -54,14 +54,14 @@ impl<K: Data, V: Data> KStream<K, V> {
         self.step("KSTREAM-MAP", move |cx, record| cx.forward(record.map(&mapper))).with_new_keys()
     }
 
-    /// A new value for each record; nothing is repartitioned. For a mapper that can fail there is
+    /// Maps each record to a new value; nothing is repartitioned. For a mapper that can fail, use
     /// [`Self::try_map_values`].
     pub fn map_values<V2: Data>(&self, mapper: impl Fn(&K, V) -> V2 + Shared) -> KStream<K, V2> {
         self.try_map_values(move |key, value| Ok::<_, Error>(mapper(key, value)))
     }
 
-    /// A new value for each record. An error goes to `processing.exception.handler`, which ends the
-    /// instance or skips the record.
+    /// Maps each record to a new value. An error goes to `processing.exception.handler`, which
+    /// stops the instance or skips the record.
     pub fn try_map_values<V2: Data, E: std::fmt::Display>(
         &self,
         mapper: impl Fn(&K, V) -> Result<V2, E> + Shared,
@@ -72,13 +72,13 @@ impl<K: Data, V: Data> KStream<K, V> {
         })
     }
 
-    /// A new key for each record. The next join or aggregation repartitions.
+    /// Gives each record a new key. The next join or aggregation repartitions.
     pub fn select_key<K2: Data>(&self, selector: impl Fn(&K, &V) -> K2 + Shared) -> KStream<K2, V> {
         let selected = move |key, value| (selector(&key, &value), value);
         self.step("KSTREAM-KEY-SELECT", move |cx, record| cx.forward(record.map(&selected))).with_new_keys()
     }
 
-    /// Any number of records for each record, with its timestamp and headers.
+    /// Maps each record to any number of records, which keep its timestamp and headers.
     ///
     /// The key may have changed, so the next join or aggregation repartitions.
     pub fn flat_map<K2: Data, V2: Data, I: IntoIterator<Item = (K2, V2)>>(
@@ -93,7 +93,7 @@ impl<K: Data, V: Data> KStream<K, V> {
         mapped.with_new_keys()
     }
 
-    /// Any number of values for each record, under its key; nothing is repartitioned.
+    /// Maps each record to any number of values under its key; nothing is repartitioned.
     pub fn flat_map_values<I: IntoIterator<Item: Data>>(
         &self,
         mapper: impl Fn(&K, V) -> I + Shared,
@@ -123,7 +123,8 @@ impl<K: Data, V: Data> KStream<K, V> {
         });
     }
 
-    /// The records of both streams. Each keeps its own order; there is none between them.
+    /// Merges the records of both streams. Each stream keeps its own order; there is none between
+    /// them.
     pub fn merge(&self, other: &Self) -> Self {
         let (both, parents) = (self.place.beside(&other.place), [self.place.node, other.place.node]);
         both.refuse_store("merge");
@@ -149,7 +150,8 @@ impl<K: Data, V: Data> KStream<K, V> {
         self.processor("KSTREAM-PROCESSOR", NodeKind::processor(supplier), stores).with_new_keys()
     }
 
-    /// The same for a processor that promises to keep keys as they are: no repartition follows.
+    /// Runs a processor, one for each task, with the named stores. The processor must keep the keys
+    /// as they are, since no repartition follows.
     pub fn process_values<V2: Data, P: Processor<K, V, K, V2>>(
         &self,
         supplier: impl Fn() -> P + Shared,
@@ -253,13 +255,13 @@ impl<K: Data, V: Data> BranchedKStream<K, V> {
         self
     }
 
-    /// The records that match, and that no earlier branch has taken.
+    /// Returns a stream of the records that match, and that no earlier branch has taken.
     pub fn branch(&mut self, takes: impl Fn(&K, &V) -> bool + Shared) -> KStream<K, V> {
         self.predicates.push(Arc::new(takes));
         self.child(self.predicates.len())
     }
 
-    /// The records that no branch has taken.
+    /// Returns a stream of the records that no branch has taken.
     pub fn default_branch(mut self) -> KStream<K, V> {
         self.predicates.push(Arc::new(|_, _| true));
         self.child(0)

@@ -14,8 +14,8 @@ use crate::{
 };
 
 impl<K: Serde, V: Serde> KStream<K, V> {
-    /// A result for each pair of records with one key within the window. A side whose key may have
-    /// changed is repartitioned.
+    /// Emits a result for each pair of records with one key within the window. A side whose key may
+    /// have changed is repartitioned.
     ///
     /// Both sides need topics with equally many partitions; the group refuses the topology
     /// otherwise.
@@ -28,8 +28,8 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         self.joined(other, windows, JoinKind::Inner, Arc::new(move |left, right| Some(joiner(left?, right?))))
     }
 
-    /// As [`Self::join`], and a result for each record of this stream whose window closes without a
-    /// partner. Windows close by stream time, so that takes a later record.
+    /// Joins like [`Self::join`], and also emits a result for each record of this stream whose
+    /// window closes without a partner. Windows close by stream time, so that takes a later record.
     pub fn left_join<V2: Serde, R: Data>(
         &self,
         other: &KStream<K, V2>,
@@ -39,7 +39,7 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         self.joined(other, windows, JoinKind::Left, Arc::new(move |left, right| Some(joiner(left?, right))))
     }
 
-    /// As [`Self::left_join`], for the records of both streams.
+    /// Joins like [`Self::left_join`], but emits the records of both streams that find no partner.
     pub fn outer_join<V2: Serde, R: Data>(
         &self,
         other: &KStream<K, V2>,
@@ -82,7 +82,8 @@ impl<K: Serde, V: Serde> KStream<K, V> {
     }
 }
 
-/// The name and the store of each side, and the store of the records without a partner.
+/// Declares a join's stores. Returns each side's node name and store, and the store of the records
+/// without a partner, if one is needed.
 fn declare(
     naming: &Place,
     windows: JoinWindows,
@@ -146,7 +147,7 @@ struct Join {
 #[derive(Clone)]
 struct Side<V, V2, R> {
     join: Join,
-    /// That of the windows in its keys.
+    /// The size of the windows in this side's keys.
     window_size_ms: i64,
     is_left: bool,
     partners: StoreId,

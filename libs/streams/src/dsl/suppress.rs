@@ -21,7 +21,7 @@ use crate::{
     millis,
 };
 
-/// The moment at which a change is let go. Time is stream time: it passes only with records.
+/// The rule for when `suppress` emits a change. Time is stream time: it passes only with records.
 #[derive(Clone, Debug)]
 pub struct Suppressed<K> {
     window_end: Option<fn(&K) -> i64>,
@@ -47,7 +47,7 @@ impl<K> HasWindow for Session<K> {
 }
 
 impl<K> Suppressed<K> {
-    /// Only the final result of each window, once its grace is over.
+    /// Emits only the final result of each window, once its grace is over.
     pub fn until_window_closes() -> Self
     where
         K: HasWindow,
@@ -55,18 +55,19 @@ impl<K> Suppressed<K> {
         Self { window_end: Some(K::end), wait_ms: 0, records_max: usize::MAX }
     }
 
-    /// At most one change of each key in this time.
+    /// Emits at most one change of each key in this time.
     pub fn until_time_limit(limit: Duration) -> Self {
         Self { window_end: None, wait_ms: millis(limit), records_max: usize::MAX }
     }
 
-    /// Lets each change go this much later.
+    /// Delays each change by this much more.
     #[must_use]
     pub fn later_by(self, delay: Duration) -> Self {
         Self { wait_ms: self.wait_ms.saturating_add(millis(delay)), ..self }
     }
 
-    /// With more keys in a task, the oldest leaves early. A final result cannot: the task fails.
+    /// Limits the keys that a task holds back. Beyond the limit the oldest is emitted early; with
+    /// `until_window_closes` the task fails instead.
     #[must_use]
     pub fn max_records(self, records_max: usize) -> Self {
         Self { records_max, ..self }

@@ -35,7 +35,7 @@ impl<K: Serde, V: Serde> View<K, V> {
         Self::new(vec![store], move |task, key| task.reader(store).get(key))
     }
 
-    /// The timestamp of a missing value is −1.
+    /// Returns a key's value and timestamp. The timestamp of a missing value is −1.
     pub fn get(&self, task: &Task, key: &K) -> Result<(Option<V>, i64)> {
         let (value, timestamp) = (self.get)(task, key)?.filter(|(value, _)| !value.is_null()).unzip();
         Ok((value, timestamp.unwrap_or(-1)))
@@ -43,13 +43,14 @@ impl<K: Serde, V: Serde> View<K, V> {
 }
 
 impl<K: Serde, V: Serde> KTable<K, V> {
-    /// The table that a node keeps in a store.
+    /// Returns the table that a node keeps in a store.
     pub(super) fn stored(place: Place, store: StoreId) -> Self {
         place.topology().stores[store].table = Some((place.node, forward_stored::<K, V>));
         Self { place, view: View::of(store) }
     }
 
-    /// The table of a stream of updates. It has its store if `is_queried`, or once a join needs it.
+    /// Returns the table of a stream of updates. It has its store if `is_queried`, or once a join
+    /// needs it.
     pub(super) fn of_updates<U: Data>(
         parent: &Place,
         name: &str,
@@ -82,7 +83,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         Self { place: self.place.materialized(store.into()), view: self.view.clone() }
     }
 
-    /// The table's changes; `None` is a deletion.
+    /// Returns a stream of the table's changes, in which `None` is a deletion.
     pub fn to_stream(&self) -> KStream<K, Option<V>> {
         let step = NodeKind::step(|cx, it: Record<K, Change<V>>| {
             cx.forward(it.map(|key, change| (key, change.new)))
@@ -90,7 +91,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         KStream::at(self.place.stateless("KTABLE-TOSTREAM", step))
     }
 
-    /// The rows for which `keeps` is true. A row that no longer matches is deleted.
+    /// Keeps the rows for which `keeps` is true. A row that no longer matches is deleted.
     pub fn filter(&self, keeps: impl Fn(&K, &V) -> bool + Shared) -> Self {
         let table = self.derive(
             "KTABLE-FILTER",
@@ -103,18 +104,18 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         table
     }
 
-    /// The rows for which `drops` is false. A row that comes to match is deleted.
+    /// Keeps the rows for which `drops` is false. A row that comes to match is deleted.
     pub fn filter_not(&self, drops: impl Fn(&K, &V) -> bool + Shared) -> Self {
         self.filter(move |key, value| !drops(key, value))
     }
 
-    /// A new value for each row. Without a store of its own the mapper runs again at each look-up,
-    /// so it should have no side effects.
+    /// Maps each row to a new value. Without a store of its own the mapper runs again at each
+    /// look-up, so it should have no side effects.
     pub fn map_values<V2: Serde>(&self, mapper: impl Fn(&K, V) -> V2 + Shared) -> KTable<K, V2> {
         self.derive("KTABLE-MAPVALUES", false, Arc::new(move |key, value| Some(mapper(key, value))))
     }
 
-    /// The store that the user has chosen for the next operation.
+    /// Declares the store that the user has chosen for the next operation, if any.
     pub(super) fn chosen_store(&self) -> Option<StoreId> {
         let chosen = self.place.materialized.clone()?.store;
         Some(
@@ -124,7 +125,8 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         )
     }
 
-    /// With `is_quiet`, a row that is known to be missing is not deleted again.
+    /// Adds a table whose rows are computed from this one's. With `is_quiet`, a row that is known
+    /// to be missing is not deleted again.
     fn derive<V2: Serde>(
         &self,
         prefix: &str,

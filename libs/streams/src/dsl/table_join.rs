@@ -10,7 +10,8 @@ use crate::topology::{NodeId, NodeKind};
 use crate::{Context, Record, Serde, Shared};
 
 impl<K: Serde, V: Serde> KTable<K, V> {
-    /// A row for each key that both tables have. A change on either side updates it.
+    /// Returns a table with a row for each key that both tables have. A change on either side
+    /// updates it.
     ///
     /// Both sides need topics with equally many partitions; the group refuses the topology
     /// otherwise.
@@ -22,7 +23,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         self.joined(other, JoinKind::Inner, Arc::new(move |left, right| Some(joiner(left?, right?))))
     }
 
-    /// As [`Self::join`], with a row for each key of this table.
+    /// Joins like [`Self::join`], but has a row for every key of this table.
     pub fn left_join<V2: Serde, R: Serde>(
         &self,
         other: &KTable<K, V2>,
@@ -31,7 +32,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         self.joined(other, JoinKind::Left, Arc::new(move |left, right| Some(joiner(left?, right))))
     }
 
-    /// As [`Self::join`], with a row for each key of either table.
+    /// Joins like [`Self::join`], but has a row for every key of either table.
     pub fn outer_join<V2: Serde, R: Serde>(
         &self,
         other: &KTable<K, V2>,
@@ -78,7 +79,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         KTable { place, view }
     }
 
-    /// The node that joins this table's changes with the other's rows.
+    /// Adds the node that joins this table's changes with the other's rows.
     fn side<V2: Serde, R: Serde>(
         &self,
         name: &str,

@@ -13,12 +13,13 @@ pub struct TimeWindows {
 }
 
 impl TimeWindows {
-    /// Each record is in one window. A size below 1 ms is a mistake of the topology.
+    /// Creates windows that do not overlap. A size below 1 ms is a mistake of the topology.
     pub fn tumbling(size: Duration) -> Self {
         Self::hopping(size, size)
     }
 
-    /// Windows that overlap. An advance below 1 ms or above the size is a mistake of the topology.
+    /// Creates windows that overlap. An advance below 1 ms or above the size is a mistake of the
+    /// topology.
     pub fn hopping(size: Duration, advance: Duration) -> Self {
         Self { size_ms: millis(size), advance_ms: millis(advance), grace_ms: 0 }
     }
@@ -38,7 +39,7 @@ pub struct SlidingWindows {
 }
 
 impl SlidingWindows {
-    /// Windows whose records are at most this far apart, both ends included.
+    /// Creates windows whose records are at most this far apart, both ends included.
     pub fn of_time_difference(difference: Duration) -> Self {
         Self { size_ms: millis(difference), grace_ms: 0 }
     }
@@ -50,7 +51,7 @@ impl SlidingWindows {
     }
 }
 
-/// A key's records belong together until a pause is longer than the gap.
+/// Session windows: a key's records belong together until a pause is longer than the gap.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionWindows {
     pub(super) gap_ms: i64,
@@ -58,7 +59,7 @@ pub struct SessionWindows {
 }
 
 impl SessionWindows {
-    /// Sessions that end after this long without a record of their key.
+    /// Creates sessions that end after this long without a record of their key.
     pub fn of_inactivity_gap(gap: Duration) -> Self {
         Self { gap_ms: millis(gap), grace_ms: 0 }
     }
@@ -80,18 +81,18 @@ pub struct JoinWindows {
 }
 
 impl JoinWindows {
-    /// Partners are at most this much earlier or later.
+    /// Joins records whose timestamps differ by at most this much.
     pub fn of_time_difference(difference: Duration) -> Self {
         Self { before_ms: millis(difference), after_ms: millis(difference), grace_ms: 0, is_eager: false }
     }
 
-    /// Partners are at most this much earlier than the left record.
+    /// Sets how much earlier than the left record its partners may be.
     #[must_use]
     pub fn before(self, before: Duration) -> Self {
         Self { before_ms: millis(before), ..self }
     }
 
-    /// Partners are at most this much later than the left record.
+    /// Sets how much later than the left record its partners may be.
     #[must_use]
     pub fn after(self, after: Duration) -> Self {
         Self { after_ms: millis(after), ..self }
@@ -103,14 +104,14 @@ impl JoinWindows {
         Self { grace_ms: millis(grace), ..self }
     }
 
-    /// A left or outer join gives a record without a partner its result at once, and another one
-    /// if a partner follows: Java's deprecated `JoinWindows.of`.
+    /// Makes a left or outer join emit a record without a partner at once, and again if a partner
+    /// follows, as Java's deprecated `JoinWindows.of` does.
     #[must_use]
     pub fn eager(self) -> Self {
         Self { is_eager: true, ..self }
     }
 
-    /// The time after a record of one side in which partners may follow.
+    /// Returns the time after a record of one side in which partners may follow.
     pub(super) fn reach_ms(self, is_left: bool) -> i64 {
         if is_left { self.after_ms } else { self.before_ms }
     }

@@ -14,13 +14,13 @@ use crate::config::{Settings, number};
 use crate::state::{Backend, Storage};
 use crate::{Error, ErrorKind, Result, StreamsConfig};
 
-/// The least that the database allows. A start replays the journal.
+/// The journal's size limit: the least that the database allows, since a start replays the journal.
 const JOURNAL_BYTES: u64 = 64 << 20;
 
 pub(super) struct Disk {
     database: Database,
     row_budget: Arc<Budget>,
-    /// By the names of the stores that are open.
+    /// A lease for each store by name, which is alive while the store is open.
     leases: Mutex<BTreeMap<String, Weak<()>>>,
 }
 

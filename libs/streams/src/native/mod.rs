@@ -73,8 +73,8 @@ impl KafkaStreams {
         })
     }
 
-    /// The same on the threads of a runtime, which many applications may share. Closing blocks, so
-    /// it is not for those threads.
+    /// Starts the instance on the threads of a Tokio runtime, which many applications may share.
+    /// Closing blocks, so do not close it from those threads.
     #[doc(hidden)]
     pub fn start_on(
         pool: &tokio::runtime::Handle,
@@ -110,7 +110,7 @@ impl KafkaStreams {
             let work = async move {
                 let ended = contain_future(worker.run(inbox, dialer, |event| listener(event))).await;
                 let failed = |panic| Error::processing(format!("a stream thread has panicked: {panic}"));
-                // The others end too, and the stores are let go before anybody hears of the end.
+                // Close the other workers and release the stores before the outcome is published.
                 drop((closer, worker));
                 outcome.0.get_or_init(|| ended.map_err(failed).flatten());
                 drop(outcome);
@@ -136,22 +136,23 @@ impl KafkaStreams {
         self.workers.iter().flat_map(|worker| worker.lock().tasks()).collect()
     }
 
-    /// The figures of the tasks that are running here.
+    /// Returns the metrics of the tasks that are running on this instance.
     pub fn metrics(&self) -> BTreeMap<TaskId, TaskMetrics> {
         self.workers.iter().flat_map(|worker| worker.lock().metrics()).collect()
     }
 
-    /// This instance's shares of the stores. A processor must not call it: it has its context.
+    /// Returns this instance's partitions of the stores, for queries. A processor must use its
+    /// context instead.
     pub fn stores(&self) -> Stores<'_> {
         Stores::new(&self.plan, self)
     }
 
-    /// The instances that hold a key of a store; a window is not part of the key.
+    /// Returns the instances that hold a key of a store; a window is not part of the key.
     pub fn hosts_of(&self, store: &str, key: &impl Serde) -> Result<KeyHosts> {
         self.workers[0].lock().hosts_of(store, key)
     }
 
-    /// The partitions of a store that this instance runs.
+    /// Returns the partitions of a store that this instance runs.
     #[doc(hidden)]
     pub fn share_of(&self, store: &str) -> Result<Share> {
         let mut share = self.workers[0].lock().share_of(store)?;
@@ -161,7 +162,7 @@ impl KafkaStreams {
         Ok(share)
     }
 
-    /// The `application.server` of every instance, as of the last heartbeat.
+    /// Returns the `application.server` of every instance, as of the last heartbeat.
     #[doc(hidden)]
     pub fn hosts(&self) -> Vec<ottla_client::Target> {
         self.workers[0].lock().hosts()
@@ -174,7 +175,7 @@ impl KafkaStreams {
         self.wait()
     }
 
-    /// Blocks until the instance has ended, which by itself it does only with an error.
+    /// Blocks until the instance has closed, which by itself it does only after an error.
     pub fn wait(self) -> Result {
         self.join()
     }

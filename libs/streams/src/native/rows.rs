@@ -10,15 +10,15 @@ use crate::state::ByteMap;
 /// The memory of an entry besides its bytes.
 const ENTRY_BYTES: usize = 64;
 
-/// `None` is a key without a value.
+/// A cache of a store's recently used values. `None` records that a key has no value.
 pub(super) struct Rows {
-    /// Each with the number of its last use.
+    /// The cached values, each with the sequence number of its last use.
     values: ByteMap<Cell<u64>>,
     uses: u64,
     budget: Arc<Budget>,
 }
 
-/// The bytes of all stores together. Each open store has an equal share.
+/// The memory for the row caches of all stores. Each open store has an equal share.
 pub(super) struct Budget {
     bytes: usize,
     stores: AtomicUsize,
@@ -56,7 +56,8 @@ impl Rows {
         self.budget.bytes / self.budget.stores.load(Relaxed)
     }
 
-    /// A store that is only restored keeps nothing, and a deletion brings no key in.
+    /// Applies a write to the cache. A store that was never read caches nothing, and a deletion
+    /// adds no key.
     pub fn update(&mut self, key: &[u8], value: Option<&[u8]>) {
         if self.uses > 0 && (value.is_some() || self.values.find(key).is_some()) {
             self.insert(key, value);

@@ -19,17 +19,19 @@ const TAKES_TABLES: &[u8] = &[0, 0];
 /// The first byte of every entry's key, since the database takes no empty key.
 pub(super) const ENTRY: &[u8] = &[1];
 const MEMTABLE_BYTES: u64 = 4 << 20;
-/// So many writes cost less as a table of their own than in the journal and the memtable.
+/// The number of writes from which a table of their own costs less than the journal and memtable.
 pub(super) const TABLE_WRITES_MIN: usize = 4_096;
-/// So many new tables are compacted together.
+/// The number of new tables that are compacted together.
 const NEW_TABLES: u8 = 8;
-/// While more wait for that, writes go through the journal, which can hold a writer up.
+/// The number of uncompacted tables from which writes go through the journal, which can stall a
+/// writer.
 const NEW_TABLES_MAX: usize = 20;
 
 pub(super) struct Space {
     database: Database,
     contents: Mutex<Contents>,
-    /// Is let go after the last table is written, so that the next user finds it.
+    /// The store's lease. It is released after the last table is written, so that the next user
+    /// finds that table.
     _lease: Arc<()>,
 }
 
@@ -38,7 +40,7 @@ struct Contents {
     rows: Rows,
     /// The last write, while the keyspace may lack it.
     table: Option<Table>,
-    /// After a write is lost, no later checkpoint would be true.
+    /// The error of a lost write, if any. No later checkpoint would be true, so it persists.
     health: Result,
 }
 
@@ -53,7 +55,7 @@ impl Space {
         self.contents.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Once the keyspace has all writes.
+    /// Locks the contents, after waiting until the keyspace has all writes.
     fn settled(&self) -> Result<MutexGuard<'_, Contents>> {
         let mut contents = self.contents();
         contents.settle().map(|()| contents)

@@ -12,7 +12,7 @@ use super::space::{CHECKPOINT, ENTRY};
 use crate::state::Batch;
 use crate::{Error, Result};
 
-/// So many writes are fetched from memory at once.
+/// The number of writes that are prefetched from memory at once.
 const READ_AHEAD: usize = 32;
 
 /// A table on its way to the disk. A thread of its own sorts and writes it, with several syncs.
@@ -37,7 +37,8 @@ impl Table {
         Ok(Self { contents, writer })
     }
 
-    /// By a key of the keyspace. `None` if the table lacks it, and `Some(None)` if it deletes it.
+    /// Looks up a key of the keyspace. Returns `None` if the table lacks it, and `Some(None)` if
+    /// the table deletes it.
     pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
         let Contents { batch, checkpoint, .. } = &*self.contents;
         if key == CHECKPOINT {

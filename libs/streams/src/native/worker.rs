@@ -18,13 +18,13 @@ use crate::{Error, ErrorKind, Event, Result};
 
 pub(super) struct Worker {
     thread: Mutex<StreamThread>,
-    /// Is held while waiting for `thread`, so that a busy worker cannot starve a query.
+    /// A lock that is held while waiting for `thread`, so that a busy worker cannot starve a query.
     turnstile: Mutex<()>,
     messages: Sender<Message>,
 }
 
 pub(super) enum Message {
-    /// With the reason if a handshake or login has failed for good.
+    /// An event of a link, with the reason if a handshake or login has failed permanently.
     Link(LinkEvent, Option<String>),
     Close,
 }

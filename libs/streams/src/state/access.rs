@@ -1,4 +1,5 @@
-//! The two ways to a store: a processor's own share, and a query over all shares of an instance.
+//! The two ways to access a store: a processor's own partition, and a query over all partitions on
+//! an instance.
 
 use super::{Depth, KeyValueStore, SessionStore, Stamped, Store, StoreBuilder, WindowStore};
 use crate::task::Task;
@@ -9,9 +10,10 @@ const KEY_BYTES_USUAL: usize = 64;
 
 type Visitor<'a> = &'a mut dyn FnMut(&Store, Depth) -> Result;
 
-/// A holder of tasks.
+/// An owner of tasks whose stores can be queried: a task, a thread or an instance.
 pub(crate) trait Visit {
-    /// Shows each local share of a store. Fails if one is being restored, unless `takes_stale`.
+    /// Calls `visitor` with each local partition of a store. Fails if one is being restored, unless
+    /// `takes_stale`.
     fn visit(&self, store: StoreId, takes_stale: bool, visitor: Visitor<'_>) -> Result;
 }
 
@@ -28,7 +30,7 @@ impl<'a> Stores<'a> {
         Self { plan, tasks, takes_stale: false }
     }
 
-    /// Also answers from standbys and from stores that are being restored, which may be behind.
+    /// Lets queries also read standbys and stores that are being restored, which may be behind.
     #[must_use]
     pub fn stale(self) -> Self {
         Self { takes_stale: true, ..self }
@@ -61,7 +63,7 @@ pub struct ReadOnly<'a>(Stores<'a>, StoreId);
 /// A processor's access to a store.
 pub struct Writable<'a>(&'a mut Task, StoreId);
 
-/// Every access can read.
+/// Read access to a store, which both queries and processors have.
 pub trait Access {
     fn reader(&self) -> ReadOnly<'_>;
 }
@@ -106,7 +108,7 @@ impl<'a> ReadOnly<'a> {
         outcome.map_err(|error| error.at(format_args!("store {}", self.declared().name)))
     }
 
-    /// A value and its timestamp.
+    /// Returns the value of a key and its timestamp, if the store has it.
     pub(crate) fn get<V: Serde>(self, key: &impl Serde) -> Result<Option<(V, i64)>> {
         let (mut local, mut found) = (Vec::with_capacity(KEY_BYTES_USUAL), None);
         if !self.declared().layout.local_of(key, 0, &mut local)? {
@@ -123,7 +125,8 @@ impl<'a> ReadOnly<'a> {
         Ok(found)
     }
 
-    /// The entries that `select` finds in all shares, ordered by time and then by key.
+    /// Returns the entries that `select` finds in all local partitions, ordered by time and then by
+    /// key.
     pub(crate) fn entries<K: Serde, V: Serde>(
         self,
         select: impl Fn(&Store, Depth) -> Result<Vec<(bytes::Bytes, Stamped)>>,
@@ -133,7 +136,7 @@ impl<'a> ReadOnly<'a> {
         self.typed(entries)
     }
 
-    /// The next `count` windows or sessions of all keys. `after` is where the last call has ended.
+    /// Returns the next `count` windows or sessions of all keys, and advances the cursor `after`.
     pub(crate) fn scan<W: Serde, V: Serde>(
         self,
         times: (i64, i64),
@@ -166,7 +169,7 @@ impl<'a> ReadOnly<'a> {
         typed.collect()
     }
 
-    /// The windows of a key that start, or its sessions that end, from one time to another.
+    /// Returns the windows of a key that start, or its sessions that end, in `from..=to`.
     pub(crate) fn windows<W: Serde, V: Serde>(
         self,
         key: &impl Serde,
@@ -197,7 +200,8 @@ impl<'a> Writable<'a> {
     }
 }
 
-/// Reads bytes of a store. No rule skips this error: the state would be wrong from then on.
+/// Deserializes bytes from a store. No handler skips this error: the state would be wrong from then
+/// on.
 pub(crate) fn read<T: Serde>(bytes: &[u8]) -> Result<T> {
     T::deserialize(Some(bytes)).map_err(Error::state)
 }

@@ -15,10 +15,10 @@ pub type Entries<'a, K = Bytes, V = Bytes> = Box<dyn Iterator<Item = Result<(K, 
 
 /// The place of an instance's persistent stores.
 pub trait Storage: Send + Sync {
-    /// Opens or creates a map; `None` while another thread still holds it.
+    /// Opens or creates a map. Returns `None` while another thread still holds it.
     fn open(&self, name: &str) -> Result<Option<Arc<dyn Backend>>>;
 
-    /// An independent copy, whose maps come from `forks`. Files have none.
+    /// Returns an independent copy whose maps come from `forks`, or `None` for a storage on disk.
     fn fork(&self, _forks: &mut Forks) -> Option<Arc<dyn Storage>> {
         None
     }
@@ -33,7 +33,7 @@ pub trait Backend: Send + Sync {
     /// Applies all writes with their checkpoint, or none. A crash may lose the latest calls.
     fn write(&self, batch: Batch, checkpoint: Bytes) -> Result;
 
-    /// The bytes of memory in which its user may keep entries, so as not to ask for them.
+    /// Returns how many bytes of memory the store may use to keep committed entries, to save reads.
     fn room(&self) -> usize {
         0
     }
@@ -43,13 +43,13 @@ pub trait Backend: Send + Sync {
         Ok(())
     }
 
-    /// The checkpoint of the last write.
+    /// Returns the checkpoint of the last write, if there was one.
     fn checkpoint(&self) -> Result<Option<Bytes>>;
 
     /// Forgets all entries and the checkpoint.
     fn clear(&self) -> Result;
 
-    /// An independent copy. Files have none.
+    /// Returns an independent copy, or `None` for a backend on disk.
     fn fork(&self) -> Option<Arc<dyn Backend>> {
         None
     }
@@ -73,7 +73,7 @@ impl Storage for InMemory {
     }
 }
 
-/// Forks share their contents until one of them writes.
+/// A backend in memory. Its forks share their contents until one of them writes.
 #[derive(Default)]
 pub(crate) struct Memory(Mutex<Arc<Contents>>);
 

@@ -5,14 +5,14 @@ use std::ops::Range;
 /// A key and its value. `None` deletes the key.
 pub type Write<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// Writes in the order in which they were made. Of those to one key the last counts.
+/// Writes in the order in which they were made. The last write to a key wins.
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
     bytes: Vec<u8>,
     places: Vec<Place>,
 }
 
-/// The value follows the key.
+/// The position of a write in the buffer, where its value follows its key.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     start: usize,
@@ -35,7 +35,7 @@ impl Batch {
         self.places.is_empty()
     }
 
-    /// The bytes of all keys and values.
+    /// Returns the size of all keys and values, in bytes.
     pub fn size(&self) -> usize {
         self.bytes.len()
     }
@@ -61,7 +61,7 @@ impl Batch {
         self.places.retain(|place| keeps(&self.bytes[place.key()]));
     }
 
-    /// The indices of the writes that count, in the order of their keys.
+    /// Returns the index of the last write to each key, in key order.
     pub fn order(&self) -> Vec<usize> {
         // The bytes after the prefix that all keys share decide most comparisons, as numbers.
         let shared = self.iter().map(|(key, _)| key).reduce(shared_prefix).map_or(0, <[u8]>::len);

@@ -12,13 +12,14 @@ use hashbrown::HashTable;
 
 use super::KeyRange;
 
-/// Keys come from records, so a process that can draw a secret seed does.
+/// The hasher's seed. Keys come from untrusted records, so it is random where the process has
+/// randomness.
 #[cfg(feature = "native")]
 type Seed = std::hash::RandomState;
 #[cfg(not(feature = "native"))]
 type Seed = std::hash::BuildHasherDefault<std::hash::DefaultHasher>;
 
-/// A key has a value or `None`, and a note.
+/// A hash map from byte keys to an optional value and a `Note`, the owner's data about the entry.
 #[derive(Clone)]
 pub(crate) struct ByteMap<Note = ()> {
     seed: Seed,
@@ -28,7 +29,7 @@ pub(crate) struct ByteMap<Note = ()> {
     /// The bytes of the keys and values that are in the map. The buffer also has replaced ones.
     used_bytes: usize,
     len: usize,
-    /// Most stores are never asked for a range, so the first such question builds it.
+    /// The keys in order. It is built by the first range query, since most stores never get one.
     order: OnceCell<BTreeMap<Bytes, Slot>>,
 }
 
@@ -38,10 +39,11 @@ pub(crate) struct Slot(u32);
 
 #[derive(Clone, Copy)]
 struct Bucket {
-    /// With it the index grows without a look at the keys.
+    /// The key's hash, which lets the index grow without reading the keys.
     hash: Hash,
     slot: Slot,
-    /// Where the key was when it was last written. A read there overlaps with that of the entry.
+    /// The key's position in the buffer at its last write. Reading there prefetches the key while
+    /// the entry is loaded.
     hint: u32,
 }
 
@@ -50,14 +52,14 @@ struct Hash(u32);
 
 #[derive(Clone)]
 struct Entry<Note> {
-    /// The value follows the key.
+    /// The key's position in the buffer. The value follows the key.
     start: usize,
     key_len: u32,
     value_len: u32,
     has_value: bool,
-    /// `hide_from_ranges` has taken the key out of `order`.
+    /// Whether `hide_from_ranges` has taken the key out of `order`.
     is_hidden: bool,
-    /// `None` once the entry is removed.
+    /// The owner's data, or `None` once the entry is removed.
     note: Option<Note>,
 }
 
@@ -78,7 +80,7 @@ impl<Note> ByteMap<Note> {
         self.len == 0
     }
 
-    /// The bytes of all keys and values, and `entry_bytes` for each entry.
+    /// Returns the bytes of all keys and values, and `entry_bytes` for each entry.
     pub fn size(&self, entry_bytes: usize) -> usize {
         self.used_bytes + self.len * entry_bytes
     }
@@ -106,7 +108,7 @@ impl<Note> ByteMap<Note> {
         self.entry(slot).note.as_ref()
     }
 
-    /// In the order in which the keys first came.
+    /// Returns the slots and their notes, in the order in which the keys were first inserted.
     pub fn slots(&self) -> impl Iterator<Item = (Slot, &Note)> {
         self.entries.iter().zip(0..).filter_map(|(entry, index)| Some((Slot(index), entry.note.as_ref()?)))
     }
@@ -115,7 +117,7 @@ impl<Note> ByteMap<Note> {
         self.entries.iter_mut().filter_map(|entry| entry.note.as_mut())
     }
 
-    /// Returns the note and the length of the value that are replaced.
+    /// Inserts or replaces an entry. Returns the note and the value's length of a replaced one.
     pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>, note: Note) -> Option<(Note, usize)> {
         let Self { seed, index, entries, bytes, .. } = self;
         let hash = Hash::of(key, seed);
@@ -154,7 +156,8 @@ impl<Note> ByteMap<Note> {
         old
     }
 
-    /// The slot still shows its key and value until the next change.
+    /// Removes an entry and returns its note. The slot still shows its key and value until the next
+    /// change.
     pub fn remove(&mut self, slot: Slot) -> Option<Note> {
         let entry = &mut self.entries[slot.0 as usize];
         let note = entry.note.take()?;
@@ -173,7 +176,7 @@ impl<Note> ByteMap<Note> {
         }
     }
 
-    /// The entries that stay get new slots.
+    /// Keeps only the entries for which `keeps` is true. They get new slots.
     pub fn retain(&mut self, keeps: impl Fn(&[u8], &Note) -> bool) {
         let (mut slots, mut numbers) = (Vec::with_capacity(self.entries.len()), (0..).map(Slot));
         self.entries.retain(|entry| {
@@ -190,7 +193,7 @@ impl<Note> ByteMap<Note> {
         self.maybe_compact();
     }
 
-    /// Keeps the memory for about as many entries as there were.
+    /// Removes all entries, but keeps the memory for about as many.
     pub fn clear(&mut self) {
         self.index.clear();
         self.index.shrink_to(2 * self.entries.len(), |it| it.hash.wide());
@@ -201,7 +204,7 @@ impl<Note> ByteMap<Note> {
         (self.used_bytes, self.len, self.order) = (0, 0, OnceCell::new());
     }
 
-    /// The range must not be inverted.
+    /// Returns the entries of a range in key order. The range must not be inverted.
     pub fn range(&self, range: KeyRange) -> impl Iterator<Item = (&Bytes, Option<&[u8]>)> {
         let order = self.order.get_or_init(|| {
             self.slots().map(|(slot, _)| (Bytes::copy_from_slice(self.key(slot)), slot)).collect()
@@ -209,7 +212,7 @@ impl<Note> ByteMap<Note> {
         order.range(range).map(|(key, slot)| (key, self.value(*slot)))
     }
 
-    /// Whether a range was asked for.
+    /// Tells whether a range query has built the index of ordered keys.
     pub fn is_ordered(&self) -> bool {
         self.order.get().is_some()
     }
@@ -260,7 +263,7 @@ impl<Note> Entry<Note> {
         self.key_len as usize + self.value_len as usize
     }
 
-    /// A longer value moves the entry to the end of the buffer.
+    /// Overwrites the value. A longer value moves the entry to the end of the buffer.
     fn set_value(&mut self, value: Option<&[u8]>, bytes: &mut Vec<u8>) {
         let new = value.unwrap_or_default();
         if new.len() <= self.value_len as usize {
@@ -286,7 +289,8 @@ impl Hash {
         Self(hasher.finish() as u32)
     }
 
-    /// The index uses the lowest bits and the highest.
+    /// Repeats the hash in both halves of a `u64`, since the index uses the lowest and the highest
+    /// bits.
     fn wide(self) -> u64 {
         u64::from(self.0) << 32 | u64::from(self.0)
     }

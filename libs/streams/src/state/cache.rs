@@ -11,18 +11,18 @@ use crate::{Headers, RecordMetadata};
 
 /// The memory that an entry takes besides its bytes.
 const ENTRY_BYTES: usize = 48;
-/// The input of a write that a punctuation has made.
+/// The input index of a write that a punctuation has made.
 const NO_INPUT: u32 = u32::MAX;
 
 #[derive(Clone)]
 pub(super) struct Cache {
-    /// Each with the number of its last write. The context follows the value as bytes: those take
-    /// less memory, and keep no fetch alive.
+    /// The cached writes, each with its sequence number. The context follows the value as bytes,
+    /// which take less memory and keep no fetch response alive.
     entries: ByteMap<NonZeroU32>,
     next_number: NonZeroU32,
     /// The partitions that contexts name by their index.
     inputs: Vec<(Str, i32)>,
-    /// A value with its context. It is kept for its memory.
+    /// A reused buffer for a value with its context.
     buffer: Vec<u8>,
 }
 
@@ -43,7 +43,7 @@ impl Cache {
         self.entries.size(ENTRY_BYTES)
     }
 
-    /// `Some(None)` is a deletion.
+    /// Returns the cached write of a key, if any. `Some(None)` is a deletion.
     pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
         self.entries.find(key).map(|slot| sized(&mut self.entries.value(slot)?))
     }
@@ -82,7 +82,7 @@ impl Cache {
         }) as u32
     }
 
-    /// In the order of their last writes.
+    /// Returns the slots of all keys, in the order of their last writes.
     pub fn slots(&self) -> Vec<Slot> {
         let mut slots: Vec<_> = self.entries.slots().map(|(slot, number)| (*number, slot)).collect();
         slots.sort_unstable_by_key(|(number, _)| *number);

@@ -11,7 +11,7 @@ use crate::topology::StoreId;
 pub struct Forks(Vec<[Arc<dyn Backend>; 2]>);
 
 impl Forks {
-    /// `None` if the backend cannot be copied.
+    /// Returns the copy of a backend, or `None` if it cannot be copied.
     pub fn of(&mut self, backend: &Arc<dyn Backend>) -> Option<Arc<dyn Backend>> {
         if let Some([_, copy]) = self.0.iter().find(|[original, _]| Arc::ptr_eq(original, backend)) {
             return Some(copy.clone());

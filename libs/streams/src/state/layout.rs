@@ -40,7 +40,8 @@ impl Layout {
         }
     }
 
-    /// The bytes after the user's key. The first eight are the time by which the entry expires.
+    /// Returns the number of bytes after the user's key. The first eight are the time by which the
+    /// entry expires.
     fn suffix_bytes(self) -> usize {
         match self {
             Self::KeyValue | Self::Buffer => 0,
@@ -49,7 +50,8 @@ impl Layout {
         }
     }
 
-    /// The time in a key of the changelog or of the backend.
+    /// Returns the window's start or the session's end in a changelog or backend key; `None` for
+    /// other layouts.
     pub fn time(self, key: &[u8]) -> Option<i64> {
         let suffix = &key[key.len().checked_sub(self.suffix_bytes())?..];
         suffix.first_chunk().copied().map(i64::from_be_bytes)
@@ -66,7 +68,8 @@ impl Layout {
         self.complete_key(local)
     }
 
-    /// The same for a key, [`Windowed`](crate::Windowed) or session; false if that is null.
+    /// Fills `local` with the backend's key for a typed key, [`Windowed`](crate::Windowed) or
+    /// session. Returns false if the key is null.
     pub fn local_of(self, key: &impl Serde, sequence: u32, local: &mut Vec<u8>) -> Result<bool> {
         self.begin_key(local);
         if !key.serialize_into(local)? {
@@ -97,10 +100,12 @@ impl Layout {
         Ok(())
     }
 
+    /// Returns the changelog's key for a key of the backend.
     pub fn logged(self, local: &[u8]) -> &[u8] {
         &local[self.prefix_bytes()..]
     }
 
+    /// Returns the key as its `Serde` writes it, for a key of the backend.
     pub fn serialized(self, local: &[u8]) -> &[u8] {
         match self {
             Self::KeyValue | Self::Buffer => local,
@@ -109,7 +114,8 @@ impl Layout {
         }
     }
 
-    /// The entries of a segment: those of one key between two times, or all.
+    /// Returns the backend's key range in a segment: one key's entries between two times, or all
+    /// entries.
     pub fn range(segment: i64, key: Option<&[u8]>, from: i64, to: i64) -> KeyRange {
         let (from, to) = match key {
             Some(key) => (

@@ -52,13 +52,13 @@ impl StoreBuilder {
         Self::new(name, Layout::KeyValue)
     }
 
-    /// A window is forgotten once another one begins `retention` after it.
+    /// Declares a window store. A window expires once another one begins `retention` after it.
     pub fn window(name: &str, size: Duration, retention: Duration) -> Self {
         let layout = Layout::Window { retention_ms: millis(retention.max(size)), has_duplicates: false };
         Self { window_size_ms: millis(size), ..Self::new(name, layout) }
     }
 
-    /// A session is forgotten once another one ends `retention` after it.
+    /// Declares a session store. A session expires once another one ends `retention` after it.
     pub fn session(name: &str, retention: Duration) -> Self {
         Self::new(name, Layout::Session { retention_ms: millis(retention) })
     }
@@ -82,7 +82,7 @@ impl StoreBuilder {
         Self { is_persistent: false, ..self }
     }
 
-    /// Without a changelog, the contents stay behind when the task moves.
+    /// Turns the changelog off. The contents then stay behind when the task moves.
     #[must_use]
     pub fn without_logging(self) -> Self {
         Self { is_logged: false, ..self }
@@ -94,7 +94,7 @@ impl StoreBuilder {
         Self { is_cached: true, ..self }
     }
 
-    /// A setting of the changelog topic.
+    /// Sets a configuration of the changelog topic.
     #[must_use]
     pub fn topic_config(mut self, key: &str, value: &str) -> Self {
         self.topic_configs.push((key.to_owned(), value.to_owned()));

@@ -1,4 +1,5 @@
-//! [`Pending`]: the writes whose commit is still to come, and recent windows after theirs.
+//! [`Pending`]: the uncommitted writes of a store, and recent windows that stay in memory after
+//! their commit.
 
 use bytes::Bytes;
 
@@ -13,7 +14,8 @@ pub(super) struct Pending {
     /// The count of the new entries, and the bytes of their keys and values.
     new_len: usize,
     new_bytes: usize,
-    /// Expired windows are dropped beyond this size, so that each pays for that about once.
+    /// The size above which expired windows are dropped: twice what the last sweep left, so that
+    /// each entry is scanned about once.
     sweep_at: usize,
 }
 
@@ -28,12 +30,12 @@ impl Pending {
         Self { entries: ByteMap::new(), new_len: 0, new_bytes: 0, sweep_at: 0 }
     }
 
-    /// Of the writes since the last commit.
+    /// Returns the memory of the writes since the last commit, in bytes.
     pub fn size(&self) -> usize {
         self.new_bytes + self.new_len * ENTRY_BYTES
     }
 
-    /// `Some(None)` is a deletion.
+    /// Returns the write of a key, if any. `Some(None)` is a deletion.
     pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
         self.entries.find(key).map(|slot| self.entries.value(slot))
     }
@@ -57,7 +59,8 @@ impl Pending {
         batch.extend(new.map(|(slot, _)| (self.entries.key(slot), self.entries.value(slot))));
     }
 
-    /// Keeps all live entries past their commit, if they fit into `room`. If not, a clear follows.
+    /// Keeps all live entries after their commit, if they fit into `room` bytes. Returns false if
+    /// it does not, and the caller must then clear.
     ///
     /// A store that is read by ranges gains nothing by that, since those go to the backend anyway.
     pub fn keep(&mut self, room: usize, is_live: impl Fn(&[u8]) -> bool) -> bool {

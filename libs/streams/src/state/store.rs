@@ -19,8 +19,8 @@ use super::{Backend, Batch, Cached, Entries, Forks, KeyRange, Layout, Slot};
 use crate::serdes::take;
 use crate::{Error, Headers, RecordMetadata, Result, Serde};
 
-/// A commit of so many writes leaves expired windows out. No read finds those, but a picture of a
-/// small store shows them.
+/// A commit of at least this many writes omits expired windows. No read finds those, but the
+/// visualization of a small store shows them.
 const LARGE_COMMIT_WRITES: usize = 4_096;
 /// Expired entries are deleted in batches of about this many bytes.
 const EXPIRED_BYTES_MAX: usize = 4 << 20;
@@ -36,10 +36,10 @@ pub(crate) struct Store {
     cache: Cache,
     /// The segments that have cached entries.
     cached_segments: BTreeSet<i64>,
-    /// As of the pending writes.
+    /// The checkpoint that includes the pending writes.
     pub checkpoint: Checkpoint,
     committed: Checkpoint,
-    /// The key and value of a restored record. It is kept for its memory.
+    /// A reused buffer for the key and value of a restored record.
     buffer: Vec<u8>,
     /// The segments before this one are deleted.
     first_segment: i64,
@@ -57,9 +57,10 @@ pub(crate) enum Depth {
     Cache,
 }
 
+/// A store's position in its changelog, which is written atomically with its contents.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Checkpoint {
-    /// A changelog that was deleted and created again has another id.
+    /// The changelog's topic id, which changes if the topic is deleted and created again.
     pub topic_id: u128,
     /// The next offset of each partition of the changelog.
     pub offsets: BTreeMap<i32, i64>,
@@ -91,7 +92,7 @@ impl Store {
         }
     }
 
-    /// The same backend without the writes since the last commit.
+    /// Returns a store on the same backend, without the writes since the last commit.
     pub fn committed(&self) -> Self {
         Self::at(self.layout, self.backend.clone(), self.committed.clone())
     }
@@ -175,7 +176,8 @@ impl Store {
         Box::new(entries.map(|entry| entry.map(|(key, value)| (key, Stamped(value)))))
     }
 
-    /// The live windows that start, or sessions that end, from one time to another.
+    /// Returns the live windows that start, or sessions that end, in `from..=to`, of one key or of
+    /// all.
     pub fn windows(
         &self,
         key: Option<&[u8]>,
@@ -198,7 +200,8 @@ impl Store {
         entries.filter(|entry| !entry.as_ref().is_ok_and(|(key, _)| is_outside(key))).collect()
     }
 
-    /// The same for all keys, in the order of the backend's keys and behind one of them.
+    /// Returns the live windows or sessions of all keys in a time range, in the order of the
+    /// backend's keys and after the key `after`.
     pub fn windows_after(
         &self,
         after: Option<&Bytes>,
@@ -213,6 +216,7 @@ impl Store {
         Box::new(entries.filter(move |entry| !entry.as_ref().is_ok_and(|(key, _)| is_outside(key))))
     }
 
+    /// Returns the earliest window time that has not expired.
     fn live_from(&self) -> i64 {
         self.layout
             .retention_ms()
@@ -242,7 +246,7 @@ impl Store {
         }
     }
 
-    /// The cached keys, in the order of their last writes.
+    /// Returns the cached keys, in the order of their last writes.
     pub fn cached_slots(&self) -> Vec<Slot> {
         self.cache.slots()
     }
@@ -260,7 +264,7 @@ impl Store {
         Some((key, value.map(Stamped), context))
     }
 
-    /// A write that is on its way to the changelog.
+    /// Adds a pending write, whose record is on its way to the changelog.
     pub fn put(&mut self, key: &[u8], value: Option<Stamped<&[u8]>>) {
         if self.observe(key, value.is_some()) {
             self.pending.insert(key, value.map(|value| value.0));
@@ -281,7 +285,8 @@ impl Store {
         time >= self.live_from()
     }
 
-    /// A write from the changelog. Reads see it after the next commit, which precedes any put.
+    /// Applies a record of the changelog. Reads see it after the next commit, which must precede
+    /// any put.
     pub fn restore(&mut self, record: &ConsumerRecord) -> Result {
         let Some(key) = &record.key else { return Ok(()) };
         let value = record.value.as_deref();
@@ -298,10 +303,11 @@ impl Store {
         Ok(())
     }
 
-    /// The pending writes are in the changelog for good.
+    /// Writes the pending writes and the checkpoint to the backend. Call it only once they are
+    /// committed in the changelog.
     pub fn commit(&mut self) -> Result {
         if self.pending_bytes() == 0 && self.checkpoint == self.committed {
-            // A store that rests gives its buffers back.
+            // An idle store frees its buffers.
             self.restored = Batch::default();
             self.pending.shrink();
             return Ok(());

@@ -22,22 +22,22 @@ impl<K: Serde, V: Serde, A: Access> KeyValueStore<K, V, A> {
         Ok(self.get_timestamped(key)?.map(|(value, _)| value))
     }
 
-    /// With the timestamp of the value's record.
+    /// Returns the value of a key with the timestamp of its record, if the store has it.
     pub fn get_timestamped(&self, key: &K) -> Result<Option<(V, i64)>> {
         self.0.reader().get(key)
     }
 
-    /// Keys are ordered by their bytes; `..` is the whole store.
+    /// Returns the entries of a range, ordered by the keys' bytes. `..` is the whole store.
     pub fn range(&self, keys: impl RangeBounds<K>) -> Result<Vec<(K, V)>> {
         self.page(keys, usize::MAX)
     }
 
-    /// The first `count` entries of a range, for stores that do not fit into memory.
+    /// Returns the first `count` entries of a range, for stores that do not fit into memory.
     pub fn page(&self, keys: impl RangeBounds<K>, count: usize) -> Result<Vec<(K, V)>> {
         self.page_timestamped(keys, count).map(pairs)
     }
 
-    /// The same with the timestamps of the values' records.
+    /// Returns the first `count` entries of a range, with the timestamps of their records.
     #[doc(hidden)]
     pub fn page_timestamped(&self, keys: impl RangeBounds<K>, count: usize) -> Result<Vec<(K, V, i64)>> {
         let serialized = |bound: Bound<&K>| match bound {
@@ -77,18 +77,18 @@ impl<K: Serde, V: Serde, A: Access> WindowStore<K, V, A> {
         Ok(self.0.reader().get(&window(key, start))?.map(|(value, _)| value))
     }
 
-    /// The windows of a key that start within these times, oldest first.
+    /// Returns the windows of a key that start within these times, oldest first.
     pub fn fetch(&self, key: &K, starts: impl RangeBounds<i64>) -> Result<Vec<(Windowed<K>, V)>> {
         self.fetch_timestamped(key, starts).map(pairs)
     }
 
-    /// The same for all keys.
+    /// Returns the windows of all keys that start within these times, oldest first.
     pub fn fetch_all(&self, starts: impl RangeBounds<i64>) -> Result<Vec<(Windowed<K>, V)>> {
         let (from, to) = inclusive(&starts);
         self.0.reader().entries(|store, depth| store.windows(None, from, to, depth)).map(pairs)
     }
 
-    /// [`Self::fetch`] with the timestamps of the values' records.
+    /// Returns the windows of [`Self::fetch`] with the timestamps of their records.
     #[doc(hidden)]
     pub fn fetch_timestamped(
         &self,
@@ -99,7 +99,8 @@ impl<K: Serde, V: Serde, A: Access> WindowStore<K, V, A> {
         self.0.reader().windows(key, from, to)
     }
 
-    /// The same for all keys, `count` windows at a time. `after` is where the last call has ended.
+    /// Returns the next `count` windows of all keys that start within these times, with their
+    /// records' timestamps. `after` is the cursor: `None` at first, and advanced by each call.
     #[doc(hidden)]
     pub fn scan(
         &self,
@@ -129,7 +130,7 @@ impl<K: Serde, V: Serde, A: Access> SessionStore<K, V, A> {
         Ok(Self(of_kind(access, "session", |it| matches!(it, Layout::Session { .. }))?, PhantomData))
     }
 
-    /// The sessions of a key that overlap these times, by their ends.
+    /// Returns the sessions of a key that overlap these times, ordered by their ends.
     pub fn fetch(&self, key: &K, times: impl RangeBounds<i64>) -> Result<Vec<(Session<K>, V)>> {
         let (from, to) = inclusive(&times);
         let mut sessions = self.0.reader().windows::<Session<K>, V>(key, from, i64::MAX)?;
@@ -137,7 +138,8 @@ impl<K: Serde, V: Serde, A: Access> SessionStore<K, V, A> {
         Ok(pairs(sessions))
     }
 
-    /// The sessions of a key that end within these times, with the timestamps of their records.
+    /// Returns the sessions of a key that end within these times, with the timestamps of their
+    /// records.
     #[doc(hidden)]
     pub fn fetch_timestamped(
         &self,
@@ -148,7 +150,8 @@ impl<K: Serde, V: Serde, A: Access> SessionStore<K, V, A> {
         self.0.reader().windows(key, from, to)
     }
 
-    /// The same for all keys, `count` sessions at a time. `after` is where the last call has ended.
+    /// Returns the next `count` sessions of all keys that end within these times, with their
+    /// records' timestamps. `after` is the cursor: `None` at first, and advanced by each call.
     #[doc(hidden)]
     pub fn scan(
         &self,

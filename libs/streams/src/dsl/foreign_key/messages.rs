@@ -9,7 +9,7 @@ use crate::{Result, Serde};
 /// This bit of the first byte is set if no hash follows. The others are the version.
 const NO_HASH: u8 = 0x80;
 
-/// Of a left value; `None` for a deleted row.
+/// The hash of a left row's value, or `None` for a deleted row.
 pub type Hash = Option<[u8; 16]>;
 
 pub fn hash(value: &impl Serde) -> Result<Hash> {
@@ -37,7 +37,7 @@ pub struct Subscription {
 pub struct Response<V> {
     pub hash: Hash,
     pub row: Option<V>,
-    /// The partition that it goes to; not part of its bytes.
+    /// The partition that the response goes to. It is not serialized.
     pub partition: Option<u32>,
 }
 

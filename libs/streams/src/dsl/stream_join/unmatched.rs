@@ -31,7 +31,8 @@ pub struct Slot {
 #[derive(Clone, Default)]
 struct List(Vec<Bytes>);
 
-/// Nothing is known at first, since a restored store may hold any time.
+/// The bounds that save scans of the store. They begin unknown, since a restored store may hold any
+/// time.
 #[derive(Clone, Default)]
 struct Scans {
     /// The next scan waits for the window of this time to close.
@@ -66,7 +67,8 @@ impl Unmatched {
         }
     }
 
-    /// Java's next scan may wait for a later window than the first one that is open.
+    /// Forces the next scan. As in Java, it might otherwise wait for a later window than the first
+    /// open one.
     pub fn scan_again(self, task: &mut Task) {
         task.notes::<Scans>(self.store).awaited = None;
     }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::serdes::{not_null, put_sized, take, take_sized};
 use crate::{Headers, RecordMetadata, Result, Serde};
 
-/// In the place of the old value's length: it equals the prior value.
+/// The marker that replaces the old value's length when the old value equals the prior one.
 const SAME_AS_PRIOR: [u8; 4] = (-2_i32).to_be_bytes();
 
 #[derive(Clone)]
@@ -17,12 +17,13 @@ pub struct Held {
     pub prior: Option<Bytes>,
     pub old: Option<Bytes>,
     pub new: Option<Bytes>,
-    /// The time from which it waits.
+    /// The time from which the change waits: its window's end, or the timestamp of the first held
+    /// change.
     pub since: i64,
 }
 
 impl Held {
-    /// The header of its record in the changelog.
+    /// Returns the version header of the changelog record.
     pub fn version() -> Headers {
         vec![("v".into(), Some(Bytes::from_static(&[3])))]
     }
