@@ -16,7 +16,7 @@ pub enum Mutation {
     RecoveryPointTooEarly,
     /// Looking up an offset finds the batch of the next one.
     LookupOffByOne,
-    /// Appending assigns an offset twice.
+    /// An append skips an offset.
     OffsetSkipped,
     /// A repeated sequence is appended again.
     DuplicateSequenceAccepted,
