@@ -1,8 +1,8 @@
 //! The messages of a server's `/events`, and their framing: bincode behind a hash of their schema.
 //!
-//! A subscriber first receives [`Feed::Begins`], then the current state as the trace events that
-//! would have led to it, then live events. A view is a fold over these. A subscriber that cannot
-//! keep up receives `Begins` again, and must discard its state.
+//! Who listens hears [`Feed::Begins`] first, then how everything stands, as the traces that would
+//! have led there, then what happens. A view is a fold over that. Who cannot keep up hears `Begins`
+//! again and forgets what it knew.
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -13,9 +13,9 @@ use crate::trace::TraceEvent;
 /// One message of a server.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 pub enum Feed {
-    /// A snapshot of this node follows, and replaces all earlier state.
+    /// A survey of this node follows; what was known before counts no more.
     Begins { node: NodeId },
-    /// A live event, or a part of the snapshot.
+    /// Something happened, or stands like this.
     Happened { at_ms: Timestamp, event: TraceEvent },
 }
 
@@ -32,7 +32,7 @@ pub enum FrameError {
     Malformed,
 }
 
-/// Hashes the source files that define the messages, with 64-bit FNV-1a.
+/// FNV-1a, 64 bits, over the source files that define the messages.
 pub const fn schema(sources: &[&[u8]]) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     let mut source = 0;
@@ -47,7 +47,7 @@ pub const fn schema(sources: &[&[u8]]) -> u64 {
     hash
 }
 
-/// Encodes a frame: the schema's hash in eight little-endian bytes, then the message in bincode.
+/// A message behind its schema: eight bytes, little endian, then bincode.
 pub fn encode<T: Serialize>(schema: u64, message: &T) -> Vec<u8> {
     let mut frame = schema.to_le_bytes().to_vec();
     // Plain data into memory: there is nothing in it that serde could refuse.
@@ -57,7 +57,7 @@ pub fn encode<T: Serialize>(schema: u64, message: &T) -> Vec<u8> {
     frame
 }
 
-/// Decodes a frame. One of another schema is refused before anything is decoded.
+/// The message in a frame; one of another schema is recognised before anything is decoded.
 pub fn decode<T: DeserializeOwned>(schema: u64, frame: &[u8]) -> Result<T, FrameError> {
     let (hash, body) = frame.split_first_chunk::<8>().ok_or(FrameError::Malformed)?;
     if u64::from_le_bytes(*hash) != schema {

@@ -12,19 +12,19 @@ pub struct NodeId(pub i32);
 pub struct ConnectionId(pub u64);
 
 impl ConnectionId {
-    /// The id of the requests that the broker itself makes, which have no connection.
+    /// What the broker itself asks under, where others ask by their connections.
     pub const BROKER: Self = Self(u64::MAX);
-    /// The id of the requests that the node's ZooKeeper server makes.
+    /// The same for what serves the clients of ZooKeeper.
     pub const ZOOKEEPER: Self = Self(u64::MAX - 1);
-    /// The first of the ids that shards use for their requests.
+    /// The first of the ids under which shards ask.
     const SHARDS: u64 = 1 << 63;
 
-    /// Returns the id of a shard's requests to other machines.
+    /// The id under which a shard asks other machines.
     pub fn of_shard(shard: ShardId) -> Self {
         Self(Self::SHARDS | u64::from(shard.0))
     }
 
-    /// Returns the shard whose requests have this id, if it is a shard's.
+    /// The shard that asks under this id, if it is a shard's.
     pub fn shard(self) -> Option<ShardId> {
         u16::try_from(self.0.checked_sub(Self::SHARDS)?).ok().map(ShardId)
     }
@@ -50,14 +50,14 @@ pub struct TopicPartition {
 /// A partition by the id of its topic, which a deleted and recreated topic does not keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicIdPartition {
+    /// The topic's id.
     pub topic_id: Uuid,
     /// The partition's index, from 0.
     pub partition: i32,
 }
 
 impl TopicIdPartition {
-    /// Returns the shard that owns this partition among `shards` of them (FNV-1a over id and
-    /// index).
+    /// The shard that owns this partition among `shards` of them (FNV-1a over id and index).
     pub fn shard(&self, shards: u16) -> ShardId {
         let bytes = self.topic_id.0.iter().copied().chain(self.partition.to_le_bytes());
         let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
@@ -68,27 +68,26 @@ impl TopicIdPartition {
 }
 
 impl TopicPartition {
-    /// Names a partition by its topic and index.
+    /// A partition of a topic.
     pub fn new(topic: impl Into<Str>, partition: i32) -> Self {
         Self { topic: topic.into(), partition }
     }
 
-    /// Returns the given partitions of a topic. They share a copy of the name, and keep no frame
-    /// alive.
+    /// Some partitions of a topic. They share a copy of the name, and keep no frame alive.
     pub fn each<'a>(topic: &Str, partitions: &'a [i32]) -> impl Iterator<Item = Self> + use<'a> {
         let topic = topic.detached();
         partitions.iter().map(move |&partition| Self { topic: topic.clone(), partition })
     }
 }
 
-/// Groups partitions as messages list them: each topic once, with its indexes.
+/// Partitions as messages list them: each topic once, with its indexes.
 pub fn by_topic<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
 ) -> impl Iterator<Item = (Str, Vec<i32>)> {
     grouped(partitions.into_iter().map(|it| (it.topic.clone(), it.partition)))
 }
 
-/// Groups the values by key, in key order.
+/// Each key once, in order, with its values.
 pub fn grouped<K: Ord, V>(pairs: impl IntoIterator<Item = (K, V)>) -> impl Iterator<Item = (K, Vec<V>)> {
     let mut groups = std::collections::BTreeMap::<K, Vec<V>>::new();
     pairs.into_iter().for_each(|(key, value)| groups.entry(key).or_default().push(value));

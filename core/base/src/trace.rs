@@ -14,11 +14,12 @@ use crate::planted::Planted;
 pub enum TraceEvent {
     /// A request was read whole.
     RequestReceived { connection: ConnectionId, api: ApiKey, version: i16, bytes: usize },
-    /// A response was handed to the network.
+    /// Its response was handed to the network.
     ResponseSent { connection: ConnectionId, api: ApiKey, bytes: usize },
     /// A connection was closed by this side.
     ConnectionClosed { connection: ConnectionId, reason: String },
-    /// The current state of a local replica: it was opened, leads in a new epoch, or was asked for.
+    /// A replica is here and stands like this: it was opened, leads in a new epoch, or was asked
+    /// for.
     PartitionServed {
         partition: TopicPartition,
         leader_epoch: i32,
@@ -27,7 +28,7 @@ pub enum TraceEvent {
         high_watermark: i64,
         log_end_offset: i64,
     },
-    /// A replica was removed because its topic was deleted.
+    /// A replica left with its topic.
     PartitionRemoved { partition: TopicPartition },
     /// Records entered a log.
     RecordsAppended { partition: TopicPartition, base_offset: i64, last_offset: i64, bytes: usize },
@@ -37,7 +38,8 @@ pub enum TraceEvent {
     LogStartOffsetAdvanced { partition: TopicPartition, log_start_offset: i64 },
     /// A segment was begun.
     SegmentRolled { partition: TopicPartition, base_offset: i64 },
-    /// A log was compacted, with its bytes and records before and after.
+    /// A log was compacted: segments of so many bytes became others of so many, and of their
+    /// records so many stayed.
     LogCleaned {
         partition: TopicPartition,
         first_dirty_offset: i64,
@@ -49,11 +51,11 @@ pub enum TraceEvent {
     },
     /// A log could not be compacted, and is left as it is until the node starts again.
     PartitionUncleanable { partition: TopicPartition, reason: String },
-    /// A log was recovered after an unclean shutdown, and `truncated_bytes` were cut from it.
+    /// A log was opened after an unclean stop, and this was cut from it.
     LogRecovered { partition: TopicPartition, log_end_offset: i64, truncated_bytes: u64, reason: String },
     /// A directory held a replica that the metadata does not know, and was renamed.
     ReplicaSetAside { partition: TopicPartition, path: String },
-    /// A log directory is full and its partitions serve only reads, or it has room again.
+    /// A log directory has no room, and its partitions answer reads only; or it has room again.
     DiskFull { path: String, is_full: bool },
     /// A log directory or partition stopped serving.
     StorageFailed { path: String, reason: String },
@@ -84,23 +86,23 @@ pub struct Traces {
 }
 
 impl Traces {
-    /// Creates a sink that keeps everything.
+    /// A sink that keeps everything.
     pub fn listening() -> Self {
         Self { listening: true, ..Self::default() }
     }
 
-    /// Sets whether the sink keeps all events from now on, or only faults.
+    /// Keeps everything from now on, or only faults.
     pub fn listen(&mut self, listening: bool) {
         self.listening = listening;
     }
 
-    /// Returns this sink with a planted bug for its node.
+    /// The same sink for a node with a planted bug.
     #[must_use]
     pub fn with(self, planted: Planted) -> Self {
         Self { planted, ..self }
     }
 
-    /// Returns the bug that is planted in this node: none, except in simulations that look for it.
+    /// The bug that is planted in this node: none, outside of simulations that look for it.
     pub fn planted(&self) -> Planted {
         self.planted
     }
@@ -112,12 +114,12 @@ impl Traces {
         }
     }
 
-    /// Records a fault that an operator must see, even without a listener.
+    /// Records what an operator has to hear of, listening or not.
     pub fn fault(&mut self, event: TraceEvent) {
         self.events.push(event);
     }
 
-    /// Takes the events recorded since the last call.
+    /// What was recorded since the last call.
     pub fn take(&mut self) -> Vec<TraceEvent> {
         std::mem::take(&mut self.events)
     }
