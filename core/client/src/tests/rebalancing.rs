@@ -60,7 +60,8 @@ impl Group {
                     Some(commit_response(asked, self.commit_errors.pop().unwrap_or(ErrorCode::None)))
                 }
                 ApiKey::Fetch => Some(match fetch_offset(asked) {
-                    30 => {
+                    // These records name their topic, which later versions cannot.
+                    30 if asked.version < 13 => {
                         let options = BatchOptions { base_offset: 30, ..Default::default() };
                         fetched(asked, batch(options, &["a", "b"]), &[])
                     }
