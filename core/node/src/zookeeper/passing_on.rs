@@ -160,6 +160,7 @@ struct Open {
 impl Batches {
     /// Registers a batch of `count` requests, and returns the number of the first.
     pub fn begin(&mut self, token: Token, count: usize) -> u64 {
+        debug_assert!(count > 0, "only an outcome removes a batch, and an empty one would get none");
         let first = self.next.saturating_add(1);
         self.next = self.next.saturating_add(1).saturating_add(count as u64);
         self.open.insert(first, Open { token, outcomes: vec![None; count] });

@@ -141,6 +141,7 @@ impl<S: LogStore> Replica<S> {
                 batch.heard.iter().for_each(|session| self.heard(cx.now.monotonic, *session));
                 if batch.asks.is_empty() {
                     reply(cx, token, Some(wire::encode_outcomes(&[])));
+                    return Ok(());
                 }
                 let first = self.batches.begin(token, batch.asks.len());
                 for (number, ask) in (first..).zip(batch.asks) {
