@@ -158,6 +158,9 @@ impl<S: LogStore> Log<S> {
                 if self.config.planted.is(Mutation::SnapshotIgnored) {
                     state = ProducerState::starting_at(offset);
                 }
+                if self.config.compact {
+                    self.end_emptied_transactions(store, &mut state)?;
+                }
                 return Ok(state);
             }
             self.remove_snapshots(store, |snapshot| snapshot == offset)?;

@@ -14,6 +14,7 @@
 //! it asks for, and serves appends and reads in between. It may be dropped at any time.
 
 mod choice;
+mod emptied;
 mod filter;
 mod index;
 mod offset_map;
