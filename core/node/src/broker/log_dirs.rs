@@ -448,6 +448,8 @@ impl<S: LogStore> LogDirs<S> {
             let (topic, index) = (&partition.topic, partition.partition);
             let directory = self.directories.get_mut(usize::from(offsets.log_dir.0));
             if **topic == *METADATA_TOPIC || is_ours(&partition, topic_id) {
+                // A later topic of this name must not take the folder for its own.
+                let topic_id = topic_id.or(image.topic(topic).map(|topic| topic.id));
                 checkpoints.partitions.insert(partition, (topic_id, offsets));
             } else if let Some(directory) = directory {
                 let from = format!("{}/{}", directory.path, file_names::partition_dir(topic, index));

@@ -106,7 +106,13 @@ impl<S: LogStore> Opening<S> {
         let (mut log, report) = recovered.map_err(|error| refused(cx, log_dir, &name, &error))?;
         log.set_cleaned_up_to(cleaned_up_to);
         log.doubt_saved_start(durable_start);
-        let found = partition_metadata::read(cx.store, log.dir()).and_then(|found| match found {
+        let found = partition_metadata::read(cx.store, log.dir());
+        // A power loss has taken the topic id of a log that was never synced. Its records may be a
+        // deleted topic's, with the same leader epochs as the leader's.
+        let is_unidentified = matches!(found, Ok(None)) && log.recovery_point() == 0;
+        let doubtful_from =
+            if is_unidentified && log.log_end_offset() > 0 { Some(0) } else { report.doubtful_from };
+        let found = found.and_then(|found| match found {
             None => partition_metadata::write(cx.store, log.dir(), id.topic_id).map(|()| id.topic_id),
             Some(found) => Ok(found),
         });
@@ -130,7 +136,7 @@ impl<S: LogStore> Opening<S> {
             leader_epoch: -1,
             partition_epoch: -1,
             role: Role::Idle,
-            doubtful_from: report.doubtful_from,
+            doubtful_from,
             hint: None,
             has_room: true,
             syncs_first,

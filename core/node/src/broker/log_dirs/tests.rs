@@ -223,6 +223,9 @@ fn a_replica_of_a_deleted_topic_is_set_aside() {
     let [metadata, aside, kept] = names.as_slice() else { panic!("{names:?}") };
     assert_eq!((metadata.as_str(), kept.as_str()), ("__cluster_metadata-0", "t-1"));
     assert!(aside.starts_with("t-0.") && aside.ends_with("-stray"), "{aside}");
+    // The folder has no topic id, and belongs to the present topic alone.
+    let name = TopicPartition { topic: "t".into(), partition: 1 };
+    assert_eq!([Uuid::ONE, Uuid::from_u128(2)].map(|topic_id| found.has(&name, topic_id)), [true, false]);
     assert!(found.found().all(|(partition, _)| partition.partition != 0 || *partition.topic != *"t"));
 }
 
