@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use ottla_base::time::Instant;
 use ottla_log::record::BatchBuilder;
+use ottla_protocol::Uuid;
 
 use super::RecordId;
 use crate::network::RequestId;
@@ -74,12 +75,35 @@ pub(super) struct PartitionQueue {
     pub leader: i32,
     /// The producer id and epoch of the last response, and its time, if it was a success.
     pub confirmed: Option<((i64, i16), Instant)>,
+    /// The topic id and leader epoch at the last attempt.
+    last_target: Option<(Uuid, i32)>,
 }
 
 impl PartitionQueue {
     pub fn new(next_sequence: i32, batch_bytes_max: usize) -> Self {
         let batches = VecDeque::new();
-        Self { batches, next_sequence, batch_bytes_max, in_flight: 0, leader: -1, confirmed: None }
+        Self {
+            batches,
+            next_sequence,
+            batch_bytes_max,
+            in_flight: 0,
+            leader: -1,
+            confirmed: None,
+            last_target: None,
+        }
+    }
+
+    /// Notes the metadata by which an attempt is made.
+    ///
+    /// Around the recreation of a topic, attempts may reach either topic of its name. One of them
+    /// may then refuse the sequence of a batch that the other has appended.
+    pub fn note_target(&mut self, topic_id: Uuid, leader_epoch: i32) {
+        let last = self.last_target.replace((topic_id, leader_epoch));
+        if last.is_some_and(|(last_id, last_epoch)| last_id != topic_id || last_epoch > leader_epoch) {
+            self.confirmed = None;
+            let sent = self.batches.iter_mut().filter(|batch| batch.sequence.is_some());
+            sent.for_each(|batch| batch.is_refusal_ambiguous = true);
+        }
     }
 
     /// Tells whether the next batch may be sent while earlier ones are in flight.

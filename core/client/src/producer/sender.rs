@@ -187,6 +187,9 @@ impl Producer {
     /// Encodes a partition's next batch, and assigns its sequence if it has none.
     fn build_next_batch(&mut self, place: &TopicPartition, compressors: &Compressors) -> Option<Records> {
         let queue = self.queues.get_mut(place)?;
+        let cluster = self.session.cluster();
+        let topic_id = cluster.topics.get(&place.0).map(|topic| topic.id).unwrap_or_default();
+        queue.note_target(topic_id, cluster.leader_epoch(&place.0, place.1));
         let batch = queue.batches.get_mut(queue.in_flight)?;
         let sequence = *batch.sequence.get_or_insert_with(|| {
             let first = queue.next_sequence;
