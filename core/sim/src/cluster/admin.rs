@@ -124,7 +124,9 @@ impl Scenario {
         if error.is_none() {
             self.note_success(attempt);
         } else if operation.may_be_refused_with(error) {
-            self.admin.ledger.note_refusal();
+            if !operation.may_be_refused_after_its_effect(error) {
+                self.admin.ledger.note_refusal();
+            }
         } else {
             self.promises.check(Promise::FailsForAReason, error.is_retriable(), || {
                 format!("{operation:?} was refused with {error:?}")

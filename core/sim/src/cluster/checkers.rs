@@ -8,7 +8,7 @@ use ottla_node::metadata::{PartitionRegistration, Published};
 use ottla_node::partition::Partition;
 use ottla_node::quorum::raft::RoleName;
 
-use super::model::{Entry, Fate, History, Kind, entries, read_batches};
+use super::model::Fate;
 use super::promises::Promise;
 use super::protocols::check_owners;
 use super::scenario::Scenario;
@@ -98,6 +98,7 @@ impl Scenario {
             if self.model.learn_commits(replica, &host.store, &mut self.promises) {
                 grown.push(replica.id());
             }
+            self.model.learn_verdicts(replica, &host.store);
             self.model.check_start(node, replica, &host.store, &mut self.promises);
         }
         grown.into_iter().for_each(|id| self.check_in_sync(id));
@@ -199,10 +200,8 @@ impl Scenario {
         let stable = replica.log().last_stable_offset();
         let end = replica.log_end_offset();
         let open = history.between(0..stable).iter().find(|entry| {
-            let is_open = entry.fate == Fate::Open || entry.marker >= Some(end);
-            is_open
-                && !history.may_lack(entry, self.model.latest_time)
-                && self.uncommitted_verdict(history, entry).is_none()
+            let is_open = history.decided_fate(entry) == Fate::Open || entry.marker >= Some(end);
+            is_open && !history.may_lack(entry, self.model.latest_time)
         });
         self.promises.check(Promise::AbortedUnseen, open.is_none(), || {
             format!("{name} ends at {end} on {node}, and is stable up to {stable}, past {open:?}")
@@ -211,26 +210,11 @@ impl Scenario {
 
     fn check_stable_offset(&mut self, id: TopicIdPartition) {
         let history = &self.model.histories[&id];
-        let Some((leader, open)) = self.leader(id).zip(history.first_open()) else { return };
+        let Some((leader, open)) = self.leader(id).zip(history.first_undecided()) else { return };
         let stable = leader.log().last_stable_offset();
-        let is_kept =
-            stable <= open || self.uncommitted_verdict(history, self.model.entry((id, open))).is_some();
-        self.promises.check(Promise::AbortedUnseen, is_kept, || {
+        self.promises.check(Promise::AbortedUnseen, stable <= open, || {
             format!("{} is stable up to {stable}, and a transaction is open at {open}", history.name)
         });
-    }
-
-    /// Finds a marker of an open transaction that is appended and not committed yet, and tells
-    /// whether it commits. As in Apache Kafka, a log that is opened acts on such a marker at once.
-    /// That is safe, since the coordinator has stored its decision before.
-    pub(super) fn uncommitted_verdict(&self, history: &History, open: &Entry) -> Option<bool> {
-        self.world.hosts().filter(|_| open.fate == Fate::Open).find_map(|(node, host)| {
-            let tail = read_batches(self.replica(node, history.id)?, &host.store, history.end());
-            tail.iter().flat_map(entries).find_map(|entry| match entry.kind {
-                Kind::Marker { is_commit } if entry.producer_id == open.producer_id => Some(is_commit),
-                _ => None,
-            })
-        })
     }
 
     fn check_leaders_offsets(&mut self, id: TopicIdPartition) {

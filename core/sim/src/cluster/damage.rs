@@ -54,6 +54,10 @@ impl Flip {
 impl Scenario {
     /// Flips a bit in the records of a committed batch, often in the leader's active segment.
     pub(super) fn damage_segment(&mut self, rng: &mut Rng) -> Option<()> {
+        // The node that is switched off for good may have the only sound copy.
+        if self.growth.will_lose_replicas() {
+            return None;
+        }
         let histories: Vec<_> = self.model.partitions().collect();
         let history = *pick(rng, &histories)?;
         let id = history.id;

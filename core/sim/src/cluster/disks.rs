@@ -143,6 +143,9 @@ impl Scenario {
                 }
                 if !self.is_up(id) {
                     self.down.insert(id, now_us);
+                } else if self.has_half_done_write(id) {
+                    self.note(format_args!("{id} needs a restart, since a write is half done"));
+                    self.begin_stop(id, 0);
                 }
                 continue;
             }
@@ -154,6 +157,14 @@ impl Scenario {
             self.weaken(id);
             self.down.insert(id, now_us + rng.below(DOWN_MAX_US));
         }
+    }
+
+    /// Tells whether a full disk has failed a replica between two writes that belong together.
+    fn has_half_done_write(&self, id: i32) -> bool {
+        let shards = self.node(id).into_iter().flat_map(|node| &node.shards);
+        let mut failures =
+            shards.flat_map(|shard| shard.partitions()).filter_map(|replica| replica.failure());
+        failures.any(|reason| reason.starts_with("half done"))
     }
 
     pub(super) fn mend_all_disks(&mut self) {

@@ -67,6 +67,14 @@ pub(super) struct Growth {
     copies: usize,
 }
 
+impl Growth {
+    /// Tells whether a node is going to be switched off before it is removed.
+    pub fn will_lose_replicas(&self) -> bool {
+        let mut from_switch = self.stages.iter().skip_while(|stage| !matches!(stage, Stage::SwitchOff(_)));
+        from_switch.any(|stage| matches!(stage, Stage::Remove(_)))
+    }
+}
+
 impl Scenario {
     /// Starts the first node, and draws the stages.
     pub(super) fn begin_growth(&mut self) {

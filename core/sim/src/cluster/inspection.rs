@@ -8,7 +8,7 @@ use ottla_log::record::{Batch, Compressors, batches};
 use ottla_node::partition::Partition;
 
 use super::checkers::partitions;
-use super::model::{Entry, History, Kind, Model, Place, entries, read_batches};
+use super::model::{Entry, History, Model, Place, entries, read_batches};
 use super::promises::{Promise, Promises};
 use super::scenario::Scenario;
 use crate::SimDisk;
@@ -89,12 +89,6 @@ impl Inspection<'_> {
         let committed = start..log.high_watermark().min(self.history.end());
         for record in records.iter().filter(|record| committed.contains(&record.offset)) {
             self.check_record(record, |offset| committed.contains(&offset) && !held.contains(&offset));
-        }
-        // A log that was opened may compact by an abort marker that is not committed yet.
-        for marker in records.iter().filter(|record| record.offset >= self.history.end()) {
-            if marker.kind == (Kind::Marker { is_commit: false }) {
-                held.extend(self.history.open_offsets(marker.producer_id));
-            }
         }
         self.check_gaps(committed, &held);
     }

@@ -164,6 +164,16 @@ impl Model {
         true
     }
 
+    /// Looks for the markers by which a replica's last stable offset has passed open transactions.
+    pub fn learn_verdicts(&mut self, replica: &Partition<SimDisk>, disk: &SimDisk) {
+        let Some(history) = self.histories.get_mut(&replica.id()) else { return };
+        if let Some(first) =
+            history.first_undecided().filter(|first| *first < replica.log().last_stable_offset())
+        {
+            history.learn_verdicts(read_batches(replica, disk, first).iter().flat_map(entries));
+        }
+    }
+
     fn commit(&mut self, id: TopicIdPartition, entry: Entry, promises: &mut Promises) {
         let is_of_workload = TOPICS.contains(&&*self.histories[&id].name.topic);
         if let Some(number) = entry.number.filter(|_| is_of_workload) {

@@ -151,6 +151,19 @@ impl Operation {
         };
         expected.contains(&error)
     }
+
+    /// Tells whether an error may be caused by the operation's own effect. As in Apache Kafka, a
+    /// broker forwards a request again if its connection to the controller closes.
+    pub fn may_be_refused_after_its_effect(&self, error: ErrorCode) -> bool {
+        use ErrorCode::*;
+        matches!(
+            (self, error),
+            (Self::CreateTopic { .. }, TopicAlreadyExists)
+                | (Self::DeleteTopic(..), UnknownTopicId)
+                | (Self::AddPartitions(..), InvalidPartitions)
+                | (Self::DeleteUser(_), ResourceNotFound)
+        )
+    }
 }
 
 fn create_topic(name: Str, partitions: i32, replicas: i16, settings: &[Setting]) -> CreateTopicsRequest {

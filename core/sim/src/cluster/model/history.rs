@@ -28,6 +28,8 @@ pub struct History {
     newest: BTreeMap<u64, i64>,
     /// By producer id: the offsets of its open transaction.
     open: BTreeMap<i64, Vec<i64>>,
+    /// By producer id: whether its open transaction commits, by a marker that a replica has had.
+    verdicts: BTreeMap<i64, bool>,
 }
 
 /// A record of a log.
@@ -103,6 +105,7 @@ impl History {
             damaged: BTreeSet::new(),
             newest: BTreeMap::new(),
             open: BTreeMap::new(),
+            verdicts: BTreeMap::new(),
         }
     }
 
@@ -124,8 +127,37 @@ impl History {
         self.open.values().flatten().copied().filter(|offset| *offset >= self.removable_below).min()
     }
 
-    pub fn open_offsets(&self, producer_id: i64) -> &[i64] {
-        self.open.get(&producer_id).map_or(&[], Vec::as_slice)
+    /// Finds the first record of an open transaction without a known verdict.
+    pub fn first_undecided(&self) -> Option<i64> {
+        let undecided = self.open.iter().filter(|(producer_id, _)| !self.verdicts.contains_key(producer_id));
+        undecided
+            .flat_map(|(_, offsets)| offsets)
+            .copied()
+            .filter(|offset| *offset >= self.removable_below)
+            .min()
+    }
+
+    /// Notes the markers of open transactions among a replica's records. As in Apache Kafka, a log
+    /// that is opened acts on them before they are committed. That is safe even if they are
+    /// truncated later, since the coordinator has stored its decision before.
+    pub fn learn_verdicts(&mut self, records: impl Iterator<Item = Entry>) {
+        for entry in records {
+            let first = self.open.get(&entry.producer_id).and_then(|offsets| offsets.first());
+            if let Kind::Marker { is_commit } = entry.kind
+                && first.is_some_and(|first| *first < entry.offset)
+            {
+                self.verdicts.entry(entry.producer_id).or_insert(is_commit);
+            }
+        }
+    }
+
+    /// Returns a record's fate, or the one that a replica may act on before its marker is committed.
+    pub fn decided_fate(&self, entry: &Entry) -> Fate {
+        match (entry.fate, self.verdicts.get(&entry.producer_id)) {
+            (Fate::Open, Some(true)) => Fate::Committed,
+            (Fate::Open, Some(false)) => Fate::Aborted,
+            (fate, _) => fate,
+        }
     }
 
     pub fn push(&mut self, entry: Entry) {
@@ -138,6 +170,7 @@ impl History {
     }
 
     fn end_transaction(&mut self, marker: &Entry, is_commit: bool) {
+        self.verdicts.remove(&marker.producer_id);
         for offset in self.open.remove(&marker.producer_id).unwrap_or_default() {
             let entry = &mut self.entries[offset as usize];
             entry.marker = Some(marker.offset);
@@ -160,7 +193,7 @@ impl History {
     pub fn may_lack(&self, entry: &Entry, now: Timestamp) -> bool {
         let is_replaced = || self.newest.get(&entry.key).is_some_and(|newest| *newest > entry.offset);
         let has_expired = entry.kind != Kind::Value && entry.is_older(self.policy.delete_retention_ms, now);
-        let is_obsolete = || match entry.fate {
+        let is_obsolete = || match self.decided_fate(entry) {
             Fate::Open => false,
             Fate::Aborted => true,
             Fate::Committed => has_expired || is_replaced(),
@@ -170,8 +203,9 @@ impl History {
 
     /// Lists the records that every consumer of these offsets must get.
     pub fn owed(&self, offsets: Range<i64>, now: Timestamp) -> impl Iterator<Item = &Entry> {
-        let is_data =
-            |entry: &Entry| entry.fate != Fate::Aborted && !matches!(entry.kind, Kind::Marker { .. });
+        let is_data = |entry: &Entry| {
+            self.decided_fate(entry) != Fate::Aborted && !matches!(entry.kind, Kind::Marker { .. })
+        };
         self.between(offsets).iter().filter(move |entry| is_data(entry) && !self.may_lack(entry, now))
     }
 

@@ -44,10 +44,15 @@ impl Group {
             (false, true) => Protocols::Consumer,
             (true, true) => Protocols::Mixed,
         };
+        // As in Apache Kafka, a classic static member that takes over from one of the consumer
+        // protocol is not told that it leads. Nobody would then watch for new partitions.
+        let gains_partitions =
+            run.plan.may_meet(Fault::AddPartitions) || run.plan.may_meet(Fault::RecreateTopic);
+        let keeps_protocol = |id| id == STATIC_GROUP && protocols == Protocols::Mixed && gains_partitions;
         let group = |(id, size)| Self {
             id,
             size,
-            protocols,
+            protocols: if keeps_protocol(id) { Protocols::Consumer } else { protocols },
             members: Vec::new(),
             members_started: 0,
             read: BTreeSet::new(),
@@ -183,8 +188,16 @@ impl Group {
         run.model.partitions().find_map(|history| {
             let unread = self.first_unread(run, history, history.end());
             let is_at_end = self.members.iter().any(|member| member.reader.has_reached_end(run, history));
-            (unread.is_some() || !is_at_end)
-                .then(|| format!("{} has not read all of {}: {unread:?}", self.id, history.name))
+            (unread.is_some() || !is_at_end).then(|| {
+                let members =
+                    Vec::from_iter(self.members.iter().map(|member| {
+                        (self.protocols.of(member.number), member.reader.position(run, history))
+                    }));
+                format!(
+                    "{} has not read all of {}: {unread:?}; members at {members:?}",
+                    self.id, history.name
+                )
+            })
         })
     }
 

@@ -73,10 +73,13 @@ impl Reader {
         records.into_iter().filter_map(|record| Some((self.check(run, &record)?, record))).collect()
     }
 
+    pub fn position(&self, run: &Scenario, history: &History) -> Option<i64> {
+        let Some(Client::Consumer(consumer)) = run.world.program(self.process) else { return None };
+        consumer.position(&client_name(history))
+    }
+
     pub fn has_reached_end(&self, run: &Scenario, history: &History) -> bool {
-        let Some(Client::Consumer(consumer)) = run.world.program(self.process) else { return false };
-        let position = consumer.position(&client_name(history));
-        position.is_some_and(|position| {
+        self.position(run, history).is_some_and(|position| {
             history.owed(position..history.end(), run.model.latest_time).next().is_none()
         })
     }
@@ -90,8 +93,7 @@ impl Reader {
         let name = &history.name;
         let entry = run.model.entry((id, offset));
         if self.reads_committed {
-            let is_committed =
-                entry.fate == Fate::Committed || run.uncommitted_verdict(history, entry) == Some(true);
+            let is_committed = history.decided_fate(entry) == Fate::Committed;
             run.promises
                 .check(Promise::AbortedUnseen, is_committed, || format!("{name}: {entry:?} was read"));
         }

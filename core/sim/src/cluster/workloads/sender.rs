@@ -1,5 +1,7 @@
 //! [`Sender`]: a producer whose records the model knows, and whose deliveries are checked.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use ottla_base::ids::{TopicIdPartition, TopicPartition};
 use ottla_base::tree::BTreeMap;
@@ -10,7 +12,7 @@ use crate::ProcessId;
 use crate::checkers::Checker;
 use crate::cluster::model::{Sent, numbered};
 use crate::cluster::plan::{Feature, pick};
-use crate::cluster::{Promise, Scenario};
+use crate::cluster::{Fault, Promise, Scenario};
 use crate::delivery::client::Client;
 
 /// The keys in use at a time. They drift, so that a deleted key is often never written again.
@@ -25,6 +27,8 @@ pub struct Sender {
     pub under_way: BTreeMap<RecordId, usize>,
     /// The number and offset of the record that each partition has acknowledged last.
     last: BTreeMap<TopicIdPartition, (usize, i64)>,
+    /// The acknowledged records that have yet to be checked, by their numbers.
+    acknowledged: VecDeque<(usize, RecordMetadata)>,
     has_failed: bool,
 }
 
@@ -42,7 +46,13 @@ impl Sender {
 
     pub fn start(run: &mut Scenario, producer: Producer) -> Self {
         let process = run.world.spawn(Client::Producer(producer));
-        Self { process, under_way: BTreeMap::new(), last: BTreeMap::new(), has_failed: false }
+        Self {
+            process,
+            under_way: BTreeMap::new(),
+            last: BTreeMap::new(),
+            acknowledged: VecDeque::new(),
+            has_failed: false,
+        }
     }
 
     /// Sends a record with a drawn key, and returns its number.
@@ -76,7 +86,7 @@ impl Sender {
         for delivery in producer.take_deliveries() {
             let number = self.under_way.remove(&delivery.id).expect("one delivery of each record");
             match &delivery.outcome {
-                Ok(metadata) if awaits_replicas => self.check_acknowledgement(run, number, *metadata),
+                Ok(metadata) if awaits_replicas => self.acknowledged.push_back((number, *metadata)),
                 // A transaction fails as a whole, which its own checks cover.
                 Err(error) if !is_transactional => {
                     let has_reason = self.has_reason(run, &delivery.topic, error);
@@ -88,13 +98,28 @@ impl Sender {
                 _ => {}
             }
         }
+        // A leader's disk may fail in the event that commits a record. The model then learns of the
+        // record from the next leader.
+        let may_learn_later = |run: &Scenario, number: usize| {
+            run.model.records[number].places.is_empty()
+                && run.faults.contains_key(&Fault::DirectoryFailed)
+                && run.trouble().is_some()
+        };
+        while let Some((number, metadata)) =
+            self.acknowledged.pop_front_if(|(number, _)| !may_learn_later(run, *number))
+        {
+            self.check_acknowledgement(run, number, metadata);
+        }
     }
 
     fn has_reason(&self, run: &Scenario, topic: &str, error: &DeliveryError) -> bool {
         match error {
             DeliveryError::Refused(ErrorCode::MessageTooLarge) => run.plan.has(Feature::Pipelining),
             DeliveryError::Refused(ErrorCode::OutOfOrderSequenceNumber) => {
-                self.has_failed || run.model.was_deleted(topic)
+                // A broker that has a batch does not recognise the parts into which a retry is split.
+                let may_be_split =
+                    run.plan.has(Feature::Pipelining) && run.faults.contains_key(&Fault::ChangeSetting);
+                self.has_failed || may_be_split || run.model.was_deleted(topic)
             }
             DeliveryError::Refused(error) => error.is_retriable(),
             DeliveryError::TimedOut | DeliveryError::Network(_) => !run.faults.is_empty(),
