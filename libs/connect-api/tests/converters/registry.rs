@@ -69,6 +69,7 @@ fn without_null_lists(schema: &Schema, value: &Value) -> Value {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn python_reads_random_records_and_writes_them_back() {
     let (server, client, _peer) = start();
     let settings = [("schema.registry.url", &*server.url), ("optional.for.nullables", "true")];
@@ -114,6 +115,7 @@ fn python_reads_random_records_and_writes_them_back() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn pythons_records_become_the_values_of_connect() {
     let (server, _, _peer) = start();
     let settings = [("schema.registry.url", &*server.url)];
