@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::catalog::{self, Source};
 use crate::expression::{Column, Compiler, Context, Expression, Scope};
 use crate::functions::{self, Aggregate};
-use crate::syntax::{Expr, ExprKind, MAX_COLUMNS, Name, SelectItem};
+use crate::syntax::{Expr, ExprKind, Literal, MAX_COLUMNS, Name, SelectItem};
 use crate::{Error, ErrorKind, Result, Type, Value};
 
 const GENERATED: &str = "KSQL_COL";
@@ -89,12 +89,20 @@ pub(crate) fn expand_with_sources<'a>(
                 columns.extend(star(source.as_ref()).map_err(|error| error.at(*span))?);
             }
             SelectItem::Fields(base) => {
-                let names = field_names(base, scope, || sampled_keys(base, scope, &origin))?;
-                copied_nodes += names.len() * base.walk().count();
+                let members = members(base, scope, || sampled_keys(base, scope, &origin))?;
+                copied_nodes += members.len() * base.walk().count();
                 check_copies(copied_nodes, base)?;
-                for name in names {
-                    let kind = ExprKind::Field { base: Box::new(base.clone()), name: Name::new(&name) };
-                    columns.push((name, Expr { kind, span: base.span }));
+                let expr = |kind| Expr { kind, span: base.span };
+                for (name, key) in members {
+                    let base = Box::new(base.clone());
+                    let kind = match key {
+                        Some(key) => ExprKind::Subscript {
+                            base,
+                            index: Box::new(expr(ExprKind::Literal(Literal::String(key)))),
+                        },
+                        None => ExprKind::Field { base, name: Name::new(&name) },
+                    };
+                    columns.push((name, expr(kind)));
                 }
             }
         }
@@ -121,22 +129,28 @@ pub(crate) fn check_copies(nodes: usize, place: &Expr) -> Result<()> {
     }
 }
 
-fn field_names(
+/// Lists the column names of `base->*`, each with its exact key if `base` is a map.
+fn members(
     base: &Expr,
     scope: &Scope,
-    map_keys: impl FnOnce() -> Option<Vec<String>>,
-) -> Result<Vec<String>> {
+    map_keys: impl FnOnce() -> Option<Vec<(String, String)>>,
+) -> Result<Vec<(String, Option<String>)>> {
     let mut scope = Explosion::new(scope, [base])?.map_or_else(|| scope.clone(), |explosion| explosion.scope);
     for call in calls(&scope, [base], functions::is_aggregate)? {
         let ty = Aggregate::new(&scope, &call)?.ty().clone();
         scope.push(Column::new(None, "", ty).computed(call));
     }
-    let names = match scope.compile(base)?.ty() {
-        Some(Type::Map(..)) => map_keys(),
-        ty => ty.and_then(Type::fields).map(|fields| fields.iter().map(|(name, _)| name.clone()).collect()),
-    };
-    names
-        .ok_or_else(|| Error::invalid(format!("Only a STRUCT has fields, but {base} is none.")).at(base.span))
+    let refuse = |sentence: String| Error::invalid(sentence).at(base.span);
+    let compiled = scope.compile(base)?;
+    if let Some(Type::Map(..)) = compiled.ty() {
+        let keys = map_keys().ok_or_else(|| {
+            refuse(format!("The keys of the MAP {base} are not known here. Name each one: {base}['key']."))
+        })?;
+        return Ok(keys.into_iter().map(|(name, key)| (name, Some(key))).collect());
+    }
+    let fields = compiled.ty().and_then(Type::fields);
+    let fields = fields.ok_or_else(|| refuse(format!("Only a STRUCT has fields, but {base} is none.")))?;
+    Ok(fields.iter().map(|(name, _)| (name.clone(), None)).collect())
 }
 
 /// The keys that the sample of an undeclared topic has in the map at `path`.
@@ -144,7 +158,7 @@ fn sampled_keys<'a>(
     path: &Expr,
     scope: &Scope,
     origin: impl Fn(usize) -> Option<(&'a Source, &'a catalog::Column)>,
-) -> Option<Vec<String>> {
+) -> Option<Vec<(String, String)>> {
     let mut root = path;
     while let ExprKind::Field { base, .. } | ExprKind::Subscript { base, .. } = &root.kind {
         root = &**base;

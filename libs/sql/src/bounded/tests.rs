@@ -65,6 +65,23 @@ fn a_map_in_an_envelope_expands_to_the_keys_of_the_sample() {
 }
 
 #[test]
+fn keys_of_a_map_that_differ_in_case_keep_their_own_values() {
+    let map = r#"{"field":"m","type":"map","keys":{"type":"string"},"values":{"type":"int32"}}"#;
+    let records = [r#"{"a":1,"A":2}"#, r#"{"a":3}"#, r#"{"A":4}"#].map(|entries| {
+        format!(r#"{{"schema":{{"type":"struct","fields":[{map}]}},"payload":{{"m":{entries}}}}}"#)
+    });
+    let source = inferred(&records.each_ref().map(String::as_str));
+    for (text, expected) in [
+        ("SELECT m->* FROM t", "a A | 1 2 | 3 null | null 4"),
+        ("SELECT m->`a` x FROM t", "X | 1 | 3 | null"),
+    ] {
+        let mut plan = Plan::new(&query(text), vec![Input::topic(source.clone(), None)], OPTIONS).unwrap();
+        feed(&mut plan, &records).unwrap();
+        assert_eq!(result(&mut plan), expected, "{text}");
+    }
+}
+
+#[test]
 fn queries_give_their_rows_under_distinct_names() {
     for (query, expected) in [
         (

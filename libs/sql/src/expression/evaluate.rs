@@ -232,15 +232,13 @@ fn field<'a>(base: &'a Node, index: usize, frame: &Frame<'a>, context: &mut Cont
     }))
 }
 
-/// Finds a key as the field of a struct is found: by its exact name, or else in any case.
+/// Finds a key by its exact name. A name in upper case, as an unquoted one is, also finds a key in
+/// another case.
 fn entry<'a>(map: &'a Node, name: &str, frame: &Frame<'a>, context: &mut Context) -> Evaluated<'a> {
     Ok(part(map.evaluate(frame, context)?, |map| {
         let Value::Map(entries) = map else { return None };
         let named = || entries.iter().filter_map(|(key, value)| Some((key.as_str()?, value)));
-        let in_any_case = || {
-            let folded = name.to_uppercase();
-            named().find(|(key, _)| key.to_uppercase() == folded)
-        };
+        let in_any_case = || named().find(|(key, _)| key.to_uppercase() == name);
         named().find(|(key, _)| *key == name).or_else(in_any_case).map(|(_, value)| value)
     }))
 }

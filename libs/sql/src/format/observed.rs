@@ -121,9 +121,15 @@ impl Observed {
         if is_key { &self.key } else { &self.value }.written.as_ref()
     }
 
-    /// Returns the keys that a map in Connect's envelope has had. `path` is this column, or fields
-    /// and elements of it. With `folds` they are spelt as the fields of a guessed struct are.
-    pub(crate) fn map_keys(&self, column: &Column, path: &Expr, folds: bool) -> Option<Vec<String>> {
+    /// Returns a column name for each key that a map in Connect's envelope has had, and the key.
+    /// `path` is this column, or fields and elements of it. With `folds` the names are spelt as the
+    /// fields of a guessed struct are.
+    pub(crate) fn map_keys(
+        &self,
+        column: &Column,
+        path: &Expr,
+        folds: bool,
+    ) -> Option<Vec<(String, String)>> {
         let payloads = &self.value.payloads;
         let root = match column.role {
             Role::Value if column.name == ENVELOPE[1] => payloads,
@@ -132,8 +138,9 @@ impl Observed {
             _ => return None,
         };
         let ty = root.at(path)?.ty();
-        let ty = if folds { folded(ty) } else { ty };
-        Some(ty.fields()?.iter().map(|(name, _)| name.clone()).collect())
+        let named = if folds { folded(ty.clone()) } else { ty.clone() };
+        let pairs = named.fields()?.iter().zip(ty.fields()?);
+        Some(pairs.map(|((name, _), (key, _))| (name.clone(), key.clone())).collect())
     }
 
     pub(crate) fn into_source(mut self) -> Source {
