@@ -51,12 +51,13 @@ impl Bucket<'_> {
     /// Checks the settings, and calls no address.
     pub fn builder(&self) -> Result<AmazonS3Builder, Fault> {
         let variable = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
+        let timeout = variable("AWS_TIMEOUT").unwrap_or_else(|| REQUEST_TIMEOUT.to_owned());
         let builder = with_credentials((self.key_id, self.secret), variable)?
             .with_http_connector(service::Connector)
             .with_bucket_name(name(self.name, Setting::Name)?)
             .with_region(name(self.region, Setting::Region)?)
             .with_virtual_hosted_style_request(!self.is_path_style)
-            .with_config(Key::Client(ClientConfigKey::Timeout), REQUEST_TIMEOUT);
+            .with_config(Key::Client(ClientConfigKey::Timeout), timeout);
         let Some(endpoint) = self.endpoint else { return Ok(builder) };
         let is_sound = |url: &url::Url| ["http", "https"].contains(&url.scheme()) && url.password().is_none();
         let url = url::Url::parse(endpoint)

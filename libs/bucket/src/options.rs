@@ -17,6 +17,8 @@ use rustls::{ClientConfig, RootCertStore};
 /// The bounds of RFC 9113, section 4.2. The library `h2` panics outside of them.
 const FRAME_BYTES_MIN: u32 = 1 << 14;
 const FRAME_BYTES_MAX: u32 = (1 << 24) - 1;
+/// Ten years. The pool's timer panics at a deadline that the clock cannot represent.
+const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
 pub(crate) type InvalidOption = Box<dyn Error + Send + Sync>;
 
@@ -76,7 +78,7 @@ impl Options<'_> {
     }
 
     pub(crate) fn duration(&self, key: Key) -> Result<Option<Duration>, InvalidOption> {
-        Ok(self.parse(key)?.map(jiff::SignedDuration::unsigned_abs))
+        Ok(self.parse::<humantime::Duration>(key)?.map(|duration| DURATION_MAX.min(*duration)))
     }
 
     pub(crate) fn parse<T: FromStr<Err: Display>>(&self, key: Key) -> Result<Option<T>, InvalidOption> {
