@@ -76,8 +76,8 @@ impl Acceptor {
         let builder =
             builder.with_protocol_versions(&versions(keys)?).map_err(|error| keys.blame(SUITES, error))?;
         // Confluent's servers write this key as a flag.
-        let client_auth =
-            keys.get(CLIENT_AUTH).filter(|wish| *wish != "none" && !wish.eq_ignore_ascii_case("false"));
+        let is_off = |wish: &str| ["none", "false"].iter().any(|off| wish.eq_ignore_ascii_case(off));
+        let client_auth = keys.get(CLIENT_AUTH).filter(|wish| !is_off(wish));
         let needs_certificate = client_auth.is_some_and(|wish| wish != "requested");
         let builder = match client_auth {
             None => builder.with_no_client_auth(),
