@@ -306,6 +306,7 @@ impl<S: LogStore> Partition<S> {
     pub fn low_watermark(&self, counts: impl Fn(i32) -> bool) -> i64 {
         let followers = self.leadership().map(Leadership::followers).unwrap_or_default();
         let starts = followers.iter().filter(|it| counts(it.broker)).map(|it| it.log_start_offset);
-        starts.fold(self.acknowledged_start(), i64::min)
+        // A follower that has yet to fetch has no records below 0 either.
+        starts.fold(self.acknowledged_start(), i64::min).max(0)
     }
 }

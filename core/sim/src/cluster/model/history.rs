@@ -151,7 +151,7 @@ impl History {
         }
     }
 
-    /// Returns a record's fate, or the one that a replica may act on before its marker is committed.
+    /// Returns a record's fate, counting a marker that is known but not committed yet.
     pub fn decided_fate(&self, entry: &Entry) -> Fate {
         match (entry.fate, self.verdicts.get(&entry.producer_id)) {
             (Fate::Open, Some(true)) => Fate::Committed,

@@ -116,7 +116,7 @@ impl Sender {
         match error {
             DeliveryError::Refused(ErrorCode::MessageTooLarge) => run.plan.has(Feature::Pipelining),
             DeliveryError::Refused(ErrorCode::OutOfOrderSequenceNumber) => {
-                // A broker that has a batch does not recognise the parts into which a retry is split.
+                // A broker that has a batch does not recognise the parts of a split retry.
                 let may_be_split =
                     run.plan.has(Feature::Pipelining) && run.faults.contains_key(&Fault::ChangeSetting);
                 self.has_failed || may_be_split || run.model.was_deleted(topic)
