@@ -236,7 +236,7 @@ impl<S: LogStore> Shard<S> {
                 self.dead_letters_written(cx, &key, number, error);
             }
             (InternalRequest::DeadLetters(key), answer) => {
-                self.dead_letter_topic_created(cx, &key, number, answer)
+                self.dead_letter_topic_created(cx, &key, number, answer);
             }
             (InternalRequest::RemoteMetadata(id), answer) => self.remote_metadata_answered(cx, id, answer),
             (InternalRequest::RemoteJob(job), Answer::Produced(error)) => self.job_written(cx, job, error),
@@ -250,7 +250,7 @@ impl<S: LogStore> Shard<S> {
                 }
             }
             (internal_request, answer) => {
-                debug_assert!(false, "{internal_request:?} was answered with {answer:?}")
+                debug_assert!(false, "{internal_request:?} was answered with {answer:?}");
             }
         }
     }
