@@ -317,7 +317,10 @@ impl<S: LogStore> Partition<S> {
             Ok(false) => {}
             Err(error) => return Err(self.log_error(cx, &error)),
         }
-        self.save_log_start(cx)?;
+        if self.save_log_start(cx).is_err() {
+            // On a full disk the response waits until the deletion has made room for the file.
+            self.serving()?;
+        }
         Ok(self.log.log_start_offset())
     }
 

@@ -307,6 +307,6 @@ impl<S: LogStore> Partition<S> {
         let followers = self.leadership().map(Leadership::followers).unwrap_or_default();
         let starts = followers.iter().filter(|it| counts(it.broker)).map(|it| it.log_start_offset);
         // A follower that has yet to fetch has no records below 0 either.
-        starts.fold(self.acknowledged_start(), i64::min).max(0)
+        starts.fold(self.acknowledged_start().min(self.log.saved_start()), i64::min).max(0)
     }
 }
