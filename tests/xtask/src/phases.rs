@@ -133,6 +133,14 @@ pub const GATE: &[Phase] = &[
         },
     },
     Phase {
+        name: "lesson-answers",
+        budget_s: 120,
+        about: "the right and wrong answers of every lesson, without a browser",
+        advice: "run `OTTLA_TEST_LESSON=N cargo test --test playground -- --include-ignored`",
+        needs: &[],
+        run: |given| suites(&["playground"]).only(&["answers::", "lessons::"]).run(given),
+    },
+    Phase {
         name: "server",
         budget_s: 300,
         about: "real servers with ottla-kafka, kcat, the Java client and kafka-python; key stores, logins and disks; `kill -9` in the middle of a load, a restart, `ottla check`",
