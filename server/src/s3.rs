@@ -24,6 +24,7 @@ use tokio::runtime::Handle;
 /// The default limit of a request that keeps making progress.
 const REQUEST_TIMEOUT_MS: i64 = 15 * 60_000;
 const REQUEST_TIMEOUT_KEY: &str = "storage.s3.api.call.attempt.timeout";
+const TOKEN_KEY: &str = "storage.aws.session.token";
 const SILENCE_MAX: &str = "30s";
 /// The errors by which stores other than Amazon's refuse the headers of checksums.
 const CHECKSUM_REFUSALS: &[&str] = &["InvalidArgument", "InvalidRequest", "NotImplemented"];
@@ -60,8 +61,12 @@ pub(crate) fn open(keys: &Keys, runtime: Handle) -> Result<Box<dyn Objects>, Str
         secret: get(Setting::Secret),
     };
     let timeout_ms = keys.number(REQUEST_TIMEOUT_KEY, REQUEST_TIMEOUT_MS)?.max(1);
+    let token = keys.get(TOKEN_KEY);
+    if token.is_some_and(|token| !token.chars().all(|letter| letter.is_ascii_graphic())) {
+        return Err(keys.blame(TOKEN_KEY, "a token has only letters, digits and signs of ASCII"));
+    }
     let mut builder = bucket
-        .builder()
+        .builder_with_token(token)
         .map_err(|fault| keys.blame(key_of(fault.setting), fault.sentence))?
         .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), format!("{timeout_ms}ms"))
         .with_retry(RetryConfig {
@@ -70,13 +75,6 @@ pub(crate) fn open(keys: &Keys, runtime: Handle) -> Result<Box<dyn Objects>, Str
             ..Default::default()
         })
         .with_disable_bulk_delete(true);
-    if let Some(token) = keys.get("storage.aws.session.token") {
-        if !token.chars().all(|it| it.is_ascii_graphic()) {
-            return Err(keys
-                .blame("storage.aws.session.token", "a token has only letters, digits and signs of ASCII"));
-        }
-        builder = builder.with_token(token);
-    }
     let silence = AmazonS3ConfigKey::Client(ClientConfigKey::ReadTimeout);
     if keys.get(REQUEST_TIMEOUT_KEY).is_none() && builder.get_config_value(&silence).is_none() {
         builder = builder.with_config(silence, SILENCE_MAX);

@@ -53,14 +53,22 @@ pub struct Fault {
 impl Bucket<'_> {
     /// Checks the settings, and calls no address.
     pub fn builder(&self) -> Result<AmazonS3Builder, Fault> {
+        self.builder_with_token(None)
+    }
+
+    /// Uses this session token with the access key, wherever that comes from.
+    pub fn builder_with_token(&self, token: Option<&str>) -> Result<AmazonS3Builder, Fault> {
         let variable = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
         let timeout = variable("AWS_TIMEOUT").unwrap_or_else(|| REQUEST_TIMEOUT.to_owned());
-        let builder = with_credentials((self.key_id, self.secret), variable)?
+        let mut builder = with_credentials((self.key_id, self.secret), token, variable)?
             .with_http_connector(service::Connector)
             .with_bucket_name(name(self.name, Setting::Name)?)
             .with_region(name(self.region, Setting::Region)?)
             .with_virtual_hosted_style_request(!self.is_path_style)
             .with_config(Key::Client(ClientConfigKey::Timeout), timeout);
+        if let Some(token) = token {
+            builder = builder.with_token(token);
+        }
         let Some(endpoint) = self.endpoint else { return Ok(builder) };
         let is_sound = |url: &url::Url| ["http", "https"].contains(&url.scheme()) && url.password().is_none();
         let url = url::Url::parse(endpoint)
@@ -115,6 +123,7 @@ fn name(name: &str, setting: Setting) -> Result<&str, Fault> {
 /// the container's role and the instance's.
 fn with_credentials(
     given: (Option<&str>, Option<&str>),
+    token: Option<&str>,
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<AmazonS3Builder, Fault> {
     match given {
@@ -133,7 +142,7 @@ fn with_credentials(
     if has(&["ACCESS_KEY_ID"]) || has(&["WEB_IDENTITY_TOKEN_FILE", "ROLE_ARN"]) {
         return Ok(builder);
     }
-    if let Some(profile) = profile::Profile::find(&variable) {
+    if let Some(profile) = profile::Profile::find(token, &variable) {
         return Ok(builder.with_credentials(Arc::new(profile)));
     }
     let is_container = has(&["CONTAINER_CREDENTIALS_RELATIVE_URI"])
@@ -157,7 +166,7 @@ mod tests {
 
     /// No client is built, so no address is called.
     fn credentials(variables: &[(&str, &str)]) -> Result<AmazonS3Builder, Fault> {
-        with_credentials((None, None), |name| {
+        with_credentials((None, None), None, |name| {
             variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
         })
     }

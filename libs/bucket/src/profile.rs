@@ -11,29 +11,31 @@ use object_store::aws::{AmazonS3ConfigKey as Key, AwsCredential};
 pub(crate) struct Profile {
     file: PathBuf,
     name: String,
+    /// A session token of the settings, which takes the place of the file's.
+    token: Option<String>,
     /// The keys to use while the file is being rewritten.
     last_read: Mutex<Arc<AwsCredential>>,
 }
 
 impl Profile {
     /// Returns the profile that the variables name, if it has keys.
-    pub(crate) fn find(variable: impl Fn(&str) -> Option<String>) -> Option<Self> {
+    pub(crate) fn find(token: Option<&str>, variable: impl Fn(&str) -> Option<String>) -> Option<Self> {
         let usual = || Some(Path::new(&variable("HOME")?).join(".aws/credentials"));
         let file = variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from).or_else(usual)?;
         let name = variable("AWS_PROFILE").unwrap_or_else(|| "default".to_owned());
-        let Some(keys) = read(&file, &name) else {
+        let Some(keys) = read(&file, &name, token) else {
             if variable("AWS_PROFILE").is_some() {
                 let file = file.display();
                 tracing::warn!("AWS_PROFILE is ignored: {file} has no access key and secret in [{name}]");
             }
             return None;
         };
-        Some(Self { file, name, last_read: Mutex::new(Arc::new(keys)) })
+        Some(Self { file, name, token: token.map(str::to_owned), last_read: Mutex::new(Arc::new(keys)) })
     }
 
     fn keys(&self) -> Arc<AwsCredential> {
         let mut last_read = self.last_read.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(keys) = read(&self.file, &self.name) {
+        if let Some(keys) = read(&self.file, &self.name, self.token.as_deref()) {
             *last_read = Arc::new(keys);
         }
         Arc::clone(&last_read)
@@ -49,7 +51,7 @@ impl CredentialProvider for Profile {
     }
 }
 
-fn read(file: &Path, profile: &str) -> Option<AwsCredential> {
+fn read(file: &Path, profile: &str, token: Option<&str>) -> Option<AwsCredential> {
     let text = ottla_link::text::read(file).ok()?;
     let heading = format!("[{profile}]");
     let from_heading = text.lines().map(str::trim).skip_while(|line| *line != heading);
@@ -63,7 +65,7 @@ fn read(file: &Path, profile: &str) -> Option<AwsCredential> {
     Some(AwsCredential {
         key_id: value_of(Key::AccessKeyId)?,
         secret_key: value_of(Key::SecretAccessKey)?,
-        token: value_of(Key::Token),
+        token: token.map(str::to_owned).or_else(|| value_of(Key::Token)),
     })
 }
 
@@ -81,11 +83,12 @@ mod tests {
             "AWS_PROFILE" => Some("work".to_owned()),
             _ => Some(file.path().display().to_string()),
         };
-        let profile = Profile::find(variable).unwrap();
+        let profile = Profile::find(None, variable).unwrap();
         assert_eq!(
             *profile.keys(),
             AwsCredential { key_id: "b".into(), secret_key: "c=".into(), token: None }
         );
+        assert_eq!(Profile::find(Some("set"), variable).unwrap().keys().token.as_deref(), Some("set"));
         for renewed in [&*format!("{text}aws_session_token=new"), ""] {
             std::fs::write(&file, renewed).unwrap();
             assert_eq!(profile.keys().token.as_deref(), Some("new"));
