@@ -318,8 +318,8 @@ impl Membership {
             return true;
         }
         let Some(shared) = &mut self.shared else { return false };
-        if shared.is_inherited
-            && shared.counts.iter().map(|(_, count)| *count as usize).sum::<usize>() > self.owned.len()
+        let owned_of = |topic: &Str| self.owned.iter().filter(|(owned, _)| owned == topic).count();
+        if shared.is_inherited && shared.counts.iter().any(|(topic, count)| *count as usize > owned_of(topic))
         {
             return true;
         }
