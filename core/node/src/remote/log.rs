@@ -170,18 +170,14 @@ impl RemoteLog {
     /// Returns the offset below which all segments, copied or not, are past retention.
     pub fn retained_from<S: LogStore>(&self, log: &Log<S>, retention: Retention, now_ms: i64) -> i64 {
         let local_start = log.local_log_start_offset();
-        let remote = || {
-            let stretches =
-                self.stretches(log, log.log_start_offset()).take_while(|(its, _)| its.start < local_start);
-            stretches.map(|(its, it)| {
-                let end = its.end.min(local_start);
-                (end, share(it, its.start..end), it.max_timestamp)
-            })
-        };
-        let local = log.closed_segments().map(|(its, it)| (its.end, it.size(), it.largest_timestamp()));
-        let mut is_expired = retention.expiry(log.size() + remote().map(|(_, size, _)| size).sum::<u64>());
-        let expired = remote().chain(local).take_while(|(end, size, timestamp)| {
-            *end <= log.high_watermark() && is_expired(*size, now_ms.saturating_sub(*timestamp))
+        let stretches = self.stretches(log, log.log_start_offset());
+        let remote = Vec::from_iter(stretches.take_while(|(its, _)| its.start < local_start));
+        let sizes = LeastSizes::of(log, &remote);
+        let remote = remote.iter().map(|(its, copy)| (its.end.min(local_start), copy.max_timestamp));
+        let local = log.closed_segments().map(|(its, segment)| (its.end, segment.largest_timestamp()));
+        let expired = remote.chain(local).take_while(|(end, timestamp)| {
+            let mut is_expired = retention.expiry(sizes.bytes_from(*end));
+            *end <= log.high_watermark() && is_expired(0, now_ms.saturating_sub(*timestamp))
         });
         expired.last().map_or(0, |(end, ..)| end)
     }
@@ -191,6 +187,30 @@ impl RemoteLog {
     pub fn obsolete<S: LogStore>(&self, log: &Log<S>) -> impl Iterator<Item = &RemoteSegment> {
         let start = log.log_start_offset();
         self.segments.values().filter(move |it| it.offsets.end <= start || it.state >= State::DeleteStarted)
+    }
+}
+
+/// The bytes that a log is certain to have from an offset on. Only the sizes of whole segments are
+/// known, so of two that overlap only one counts.
+struct LeastSizes(BTreeMap<i64, u64>);
+
+impl LeastSizes {
+    fn of<S: LogStore>(log: &Log<S>, stretches: &[(Range<i64>, &RemoteSegment)]) -> Self {
+        let mut sizes = Self(BTreeMap::new());
+        for segment in log.segments().iter().rev() {
+            let later = sizes.bytes_from(segment.base_offset);
+            sizes.0.insert(segment.base_offset, segment.size() + later);
+        }
+        for (_, copy) in stretches.iter().rev().filter(|(its, copy)| its.end == copy.offsets.end) {
+            let Range { start, end } = copy.offsets;
+            let bytes = sizes.bytes_from(start).max(copy.size + sizes.bytes_from(end));
+            sizes.0.insert(start, bytes);
+        }
+        sizes
+    }
+
+    fn bytes_from(&self, offset: i64) -> u64 {
+        self.0.range(offset..).next().map_or(0, |(_, bytes)| *bytes)
     }
 }
 

@@ -257,10 +257,20 @@ fn overlapping_unfinished_and_diverged_copies_count_each_offset_once() {
     let stretches = remote.stretches(&log, 0).map(|(offsets, it)| (offsets, it.id.as_u128()));
     assert_eq!(Vec::from_iter(stretches), [(0..40, 1), (40..60, 2), (60..100, 5)]);
     assert_eq!(remote.size(&log), 1_000);
-    let retained = [(-1, 601), (-1, 600), (40, -1), (20, -1)]
+    let retained = [(-1, 451), (-1, 450), (40, -1), (20, -1)]
         .map(|(ms, bytes)| remote.retained_from(&log, Retention { ms, bytes }, 100));
     assert_eq!(retained, [0, 40, 40, 60]);
     assert_eq!(remote.obsolete(&log).count(), 0);
+}
+
+#[test]
+fn retention_by_size_counts_no_bytes_that_may_lie_in_the_deleted_segment() {
+    // Nearly all bytes of the second copy may lie below 57.
+    let copies =
+        [segment(1, 0..57, &[(0, 0)]), segment(2, 42..80, &[(0, 42)]), segment(3, 80..100, &[(0, 80)])];
+    let Scene { log, remote, .. } = Scene::with(&[(0, 0)], copies);
+    let retained = [300, 200].map(|bytes| remote.retained_from(&log, Retention { ms: -1, bytes }, 100));
+    assert_eq!(retained, [0, 80]);
 }
 
 #[test]

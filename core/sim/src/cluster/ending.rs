@@ -114,7 +114,12 @@ impl Scenario {
         let log = replica.log();
         let limit = |key| self.setting(&replica.name().topic, key)?.parse::<u64>().ok();
         let bytes = match log.is_tiered() {
-            true => self.model.histories[&replica.id()].bytes_from(log.log_start_offset()),
+            true => {
+                let start = log.log_start_offset();
+                // Retention may leave a copy uncounted that overlaps another or a local segment.
+                let uncounted = (1 + self.world.remote.overlaps(replica.id(), start)) * SEGMENT_BYTES_MAX;
+                self.model.histories[&replica.id()].bytes_from(start).saturating_sub(uncounted)
+            }
             false => log.size(),
         };
         let exceeds = |bytes, key| limit(key).is_some_and(|limit| bytes > limit + 2 * SEGMENT_BYTES_MAX);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_base::ids::ShardId;
+use ottla_base::ids::{ShardId, TopicIdPartition};
 use ottla_log::SegmentFiles;
 use ottla_node::broker::{Message, ShardEvent};
 use ottla_node::remote::{Content, Load, Piece, RemoteSegment, StoreFailure, StoreRequest, StoreResponse};
@@ -17,6 +17,8 @@ use crate::Disk;
 pub(crate) struct RemoteStore {
     /// `None` for a copy that has only begun.
     pub segments: BTreeMap<Uuid, Option<SegmentFiles<Bytes>>>,
+    /// The partition and the offsets of every copy that has begun.
+    begun: Vec<(TopicIdPartition, Range<i64>)>,
     /// Half of the failed requests have their effect all the same.
     pub failures_in_100: u64,
     pub delay_max_ms: u64,
@@ -25,6 +27,14 @@ pub(crate) struct RemoteStore {
 }
 
 impl RemoteStore {
+    /// Counts the offsets from `start` on at which one copy of a partition ends inside another.
+    pub(crate) fn overlaps(&self, partition: TopicIdPartition, start: i64) -> u64 {
+        let copies = || self.begun.iter().filter(|(of, _)| *of == partition).map(|(_, offsets)| offsets);
+        let ends = BTreeSet::from_iter(copies().map(|copy| copy.end));
+        ends.range(start..).filter(|end| copies().any(|copy| copy.start < **end && **end < copy.end)).count()
+            as u64
+    }
+
     fn files(&self, segment: &RemoteSegment) -> Result<&SegmentFiles<Bytes>, StoreFailure> {
         let files = self.segments.get(&segment.id).and_then(Option::as_ref);
         files.ok_or_else(|| StoreFailure::Refused(format!("{} is missing", name(segment))))
@@ -66,6 +76,7 @@ impl<S: Disk, P: Program> World<S, P> {
         let request = match request {
             StoreRequest::Copy { job, segment, files: SegmentFiles { records, indexes } } => {
                 self.remote.segments.insert(segment.id, None);
+                self.remote.begun.push((segment.partition, segment.offsets.clone()));
                 let records =
                     host.store.read_slice(&records).expect("disks do not fail beside a remote store");
                 StoreRequest::Copy { job, segment, files: SegmentFiles { records, indexes } }
