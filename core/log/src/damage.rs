@@ -11,6 +11,7 @@
 //! wrong.
 
 pub(crate) mod abort_checksums;
+pub(crate) mod base_offsets;
 mod check;
 mod gap;
 mod repair;
@@ -25,7 +26,9 @@ use bytes::Bytes;
 
 pub use self::check::BatchCheck;
 pub use self::repair::{Repair, RepairStep};
-use crate::file_names::{self, DAMAGED_FILE, LOG_SUFFIX, TXN_INDEX_SUFFIX};
+use crate::file_names::{
+    self, ABORT_CHECKSUMS_FILE, DAMAGED_FILE, LOG_SUFFIX, OFFSET_CHECKSUMS_FILE, TXN_INDEX_SUFFIX,
+};
 use crate::{FetchDataInfo, Log, LogError, LogStore, ProducerState, Segment, StoreError, checkpoint};
 
 /// The bytes of a local file that a check reads at once.
@@ -118,6 +121,26 @@ impl<S: LogStore> Log<S> {
                 |found: &Damage| segment.damage_at(found.positions.end.saturating_sub(1)).is_some();
             if let Some(found) = check.finish().iter().find(|found| !is_known(found)) {
                 return Err(segment.damage_error(found).in_dir(&self.dir));
+            }
+        }
+        self.check_base_offsets(store, offset, read)
+    }
+
+    /// Stores the checksums that Kafka's formats lack, if a segment was completed or replaced since
+    /// the last call, or if the log `is_idle`, so that a start may trust its active segment too.
+    pub fn save_checksums(&mut self, store: &mut S, is_idle: bool) -> Result<(), StoreError> {
+        let segments_key = (self.layout, self.active().map_or(0, |active| active.base_offset));
+        if self.checksums_key.replace(segments_key) == Some(segments_key) && !is_idle {
+            return Ok(());
+        }
+        let files = [
+            (ABORT_CHECKSUMS_FILE, self.abort_checksum_lines()),
+            (OFFSET_CHECKSUMS_FILE, self.offset_checksum_lines()),
+        ];
+        for (name, lines) in files.into_iter().filter(|(_, lines)| !lines.is_empty()) {
+            match store.write_replacing(&self.path(name), checkpoint::format(lines.into_iter()).as_bytes()) {
+                Err(StoreError::NoSpace) => {}
+                written => written?,
             }
         }
         Ok(())
@@ -221,4 +244,13 @@ impl<F: Clone> Segment<F> {
         store.read_at(&self.log, range.start, &mut bytes)?;
         Ok(bytes.into())
     }
+}
+
+/// Lists the copies of `bytes` that differ from them in one bit.
+pub(crate) fn one_bit_flips(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    (0..bytes.len().saturating_mul(8)).filter_map(|bit| {
+        let mut flipped = bytes.to_vec();
+        *flipped.get_mut(bit / 8)? ^= 1 << (bit % 8);
+        Some(flipped)
+    })
 }

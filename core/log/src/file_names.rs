@@ -35,6 +35,8 @@ pub(crate) const DIRTY_FILE: &str = ".ottla_dirty";
 pub(crate) const COMPACTED_FILE: &str = ".ottla_compacted";
 /// Holds the checksums of the indexes of aborted transactions.
 pub(crate) const ABORT_CHECKSUMS_FILE: &str = ".ottla_abort_checksums";
+/// Holds the checksums of the base offsets in compacted segments.
+pub(crate) const OFFSET_CHECKSUMS_FILE: &str = ".ottla_offset_checksums";
 /// Ends the name of a partition directory that is being deleted.
 pub const DELETE_DIR_SUFFIX: &str = "-delete";
 /// Ends the name of a replica that is being copied from another log directory.

@@ -46,8 +46,8 @@ pub struct Log<S: LogStore> {
     pub(super) compacted_below: i64,
     /// True if `compacted_below` was saved since the last flush.
     pub(super) compacted_changed: bool,
-    /// The layout and the active segment's base offset when the abort checksums were last saved.
-    pub(super) abort_checksums_key: Option<(u32, i64)>,
+    /// The layout and the active segment's base offset when the checksums were last saved.
+    pub(super) checksums_key: Option<(u32, i64)>,
     pub(super) log_end_offset: i64,
     pub(super) high_watermark: i64,
     /// The position of the high watermark, looked up on first use.

@@ -9,30 +9,88 @@
 //! All of them trim the leader epochs as soon as the start moves. A start above the first epoch is
 //! therefore not this log's, and is lowered to that epoch.
 
+use super::crc::{CrcAlgorithm, checksum};
+use super::damage::one_bit_flips;
 use super::file_names::{self, DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT, LOG_START_FILE, LOG_SUFFIX};
 use super::{LeaderEpochs, Log, LogError, LogStore, StoreError, checkpoint};
 
+/// No file that [`SavedStart::text`] has written is longer.
+const FILE_BYTES_MAX: usize = 64;
+
+/// The content of the file: the start, and the leader epoch there or −1.
+#[derive(Clone, Copy)]
+struct SavedStart {
+    offset: i64,
+    epoch: i32,
+}
+
+impl SavedStart {
+    fn text(self) -> String {
+        let fields = format!("{} {}", self.offset, self.epoch);
+        let crc = checksum(CrcAlgorithm::Crc32Iscsi, fields.as_bytes());
+        checkpoint::format(std::iter::once(format!("{fields} {crc}")))
+    }
+
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let entries = checkpoint::parse(bytes, |fields| match fields {
+            [offset] => Some(Self { offset: offset.parse().ok()?, epoch: -1 }),
+            [offset, epoch, _] => Some(Self { offset: offset.parse().ok()?, epoch: epoch.parse().ok()? })
+                .filter(|saved| saved.text().as_bytes() == bytes),
+            _ => None,
+        });
+        entries.ok()?.pop()
+    }
+
+    /// Reads the file, and corrects one flipped bit by its checksum.
+    fn read<S: LogStore>(store: &mut S, dir: &str) -> Result<Option<Self>, StoreError> {
+        let mut bytes = read_if_present(store, &format!("{dir}/{LOG_START_FILE}"))?;
+        bytes.truncate(FILE_BYTES_MAX);
+        let if_exact = |text: Vec<u8>| Self::parse(&text).filter(|saved| saved.text().as_bytes() == text);
+        Ok(Self::parse(&bytes).or_else(|| one_bit_flips(&bytes).find_map(if_exact)))
+    }
+}
+
 /// Returns the offset at which the log in `dir` starts, given its line in the checkpoint.
 pub fn read<S: LogStore>(store: &mut S, dir: &str, checkpointed: i64) -> Result<i64, LogError> {
-    let saved = checkpoint::read_offset(store, &format!("{dir}/{LOG_START_FILE}"))?;
-    let claimed = checkpointed.max(saved.unwrap_or(0));
+    let saved = SavedStart::read(store, dir)?;
+    let claimed = checkpointed.max(saved.map_or(0, |saved| saved.offset));
     if claimed == 0 {
         return Ok(0);
     }
     let Some(lower) = highest_possible_start(store, dir)?.filter(|highest| *highest < claimed) else {
         return Ok(claimed);
     };
-    // The epochs have no checksum, so two files that agree outvote them, unless the log was emptied
-    // and restarted at that epoch.
-    let path = format!("{dir}/{}", file_names::with_offset(lower, LOG_SUFFIX));
-    let is_outvoted = saved == Some(checkpointed) && store.modified_ms(&path).is_none();
-    Ok(if is_outvoted { claimed } else { lower })
+    // The epochs have no checksum. If they name the saved epoch at the saved start, the records
+    // below it are those that were deleted.
+    let epochs = read_epochs(store, dir)?;
+    let confirmed = saved.filter(|saved| match saved.epoch {
+        // The log was empty, so the checkpoint must agree, and it must not have restarted lower.
+        -1 => saved.offset == checkpointed && store.modified_ms(&segment_path(dir, lower)).is_none(),
+        epoch => epochs.epoch_for_offset(saved.offset) == Some(epoch),
+    });
+    Ok(confirmed.map_or(lower, |saved| saved.offset.max(lower)))
+}
+
+fn segment_path(dir: &str, base_offset: i64) -> String {
+    format!("{dir}/{}", file_names::with_offset(base_offset, LOG_SUFFIX))
+}
+
+fn read_epochs<S: LogStore>(store: &mut S, dir: &str) -> Result<LeaderEpochs, StoreError> {
+    let bytes = read_if_present(store, &format!("{dir}/{LEADER_EPOCH_CHECKPOINT}"))?;
+    Ok(LeaderEpochs::parse(&bytes).unwrap_or_default())
+}
+
+fn read_if_present<S: LogStore>(store: &mut S, path: &str) -> Result<Vec<u8>, StoreError> {
+    match store.read(path) {
+        Err(StoreError::NotFound) => Ok(Vec::new()),
+        read => read,
+    }
 }
 
 /// Creates an empty first segment if the file with the log's start is missing. A repair fills it.
 /// Otherwise the start would move up, and the followers would delete their copies of those records.
 pub fn keep<S: LogStore>(store: &mut S, dir: &str, start: i64) -> Result<(), LogError> {
-    let path = format!("{dir}/{}", file_names::with_offset(start, LOG_SUFFIX));
+    let path = segment_path(dir, start);
     if store.modified_ms(&path).is_some() {
         return Ok(());
     }
@@ -47,12 +105,7 @@ pub fn keep<S: LogStore>(store: &mut S, dir: &str, start: i64) -> Result<(), Log
 
 /// Returns the bound that the other files set on the log's start, if they set one.
 fn highest_possible_start<S: LogStore>(store: &mut S, dir: &str) -> Result<Option<i64>, StoreError> {
-    let epochs = match store.read(&format!("{dir}/{LEADER_EPOCH_CHECKPOINT}")) {
-        Ok(bytes) => LeaderEpochs::parse(&bytes).unwrap_or_default(),
-        Err(StoreError::NotFound) => LeaderEpochs::default(),
-        Err(error) => return Err(error),
-    };
-    if let Some(first) = epochs.earliest() {
+    if let Some(first) = read_epochs(store, dir)?.earliest() {
         return Ok(Some(first.start_offset));
     }
     let mut segments = store.list(dir)?;
@@ -89,7 +142,8 @@ impl<S: LogStore> Log<S> {
         if self.epochs_unwritten.is_some() {
             return Err(StoreError::NoSpace.into());
         }
-        checkpoint::write_offset(store, &self.path(LOG_START_FILE), start)?;
+        let saved = SavedStart { offset: start, epoch: self.epochs.epoch_for_offset(start).unwrap_or(-1) };
+        store.write_replacing(&self.path(LOG_START_FILE), saved.text().as_bytes())?;
         self.saved_start = start;
         self.start_changed = true;
         self.directory_changed = true;
@@ -125,13 +179,18 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_digit_in_the_epochs_brings_no_deleted_record_back() {
+    fn no_flipped_bit_in_the_epochs_or_the_saved_start_moves_the_start() {
         let (mut store, mut log) = fresh(small());
         append(&mut log, &mut store, &batch(10, 1, 0), 0);
         log.set_high_watermark(10);
-        log.increment_log_start_offset(&mut store, 7).unwrap();
+        log.increment_log_start_offset(&mut store, 8).unwrap();
         log.save_start(&mut store).unwrap();
-        store.write_replacing(&format!("{DIR}/{LEADER_EPOCH_CHECKPOINT}"), b"0\n1\n0 3\n").unwrap();
-        assert_eq!(read(&mut store, DIR, 7), Ok(7));
+        for path in [LEADER_EPOCH_CHECKPOINT, LOG_START_FILE].map(|name| log.path(name)) {
+            for flipped in one_bit_flips(&store.read(&path).unwrap()) {
+                let mut store = store.clone();
+                store.write_replacing(&path, &flipped).unwrap();
+                assert_eq!([0, 8].map(|line| read(&mut store, DIR, line)), [Ok(8), Ok(8)], "{flipped:?}");
+            }
+        }
     }
 }

@@ -24,7 +24,7 @@ use super::damage::abort_checksums;
 use super::error::LogError;
 use super::file_names::{
     self, ABORT_CHECKSUMS_FILE, COMPACTED_FILE, DAMAGED_FILE, DIRTY_FILE, LEADER_EPOCH_CHECKPOINT,
-    LOG_SUFFIX, SNAPSHOT_SUFFIX,
+    LOG_SUFFIX, OFFSET_CHECKSUMS_FILE, SNAPSHOT_SUFFIX,
 };
 use super::log::Log;
 use super::producer_state::ProducerState;
@@ -263,7 +263,7 @@ impl<S: LogStore> Recovery<S> {
             },
             saved_start: 0,
             start_changed: false,
-            abort_checksums_key: None,
+            checksums_key: None,
             compacted_below,
             compacted_changed: is_unknown && !is_believed && compacted_below > 0,
             is_tiered,
@@ -292,6 +292,9 @@ impl<S: LogStore> Recovery<S> {
             unsettled: (is_unknown && !is_believed) || !report.rebuilt_indexes.is_empty(),
             unsettled_below: is_unsettled.then_some(options.recovery_point),
         };
+        if has_file(OFFSET_CHECKSUMS_FILE) {
+            log.load_offset_checksums(store)?;
+        }
         if !report.rebuilt_indexes.is_empty() {
             log.unsettle(store, options.recovery_point)?;
         }
@@ -342,6 +345,13 @@ impl<S: LogStore> Recovery<S> {
         self.keeps.missing_tail = true;
     }
 
+    /// Takes the cleaner's checkpoint. In a directory of Apache Kafka or an earlier release, it
+    /// alone explains the gaps of a log that is no longer compacted.
+    #[doc(hidden)]
+    pub fn set_cleaned_up_to(&mut self, offset: Option<i64>) {
+        self.log.set_cleaned_up_to(offset);
+    }
+
     /// Checks about `budget` bytes of batches. Returns true when only [`Recovery::finish`] is left
     /// to call.
     ///
@@ -371,7 +381,9 @@ impl<S: LogStore> Recovery<S> {
     /// Starts over, and checks the segments for damage from the one that holds `offset` on.
     fn begin_again(&mut self, store: &mut S, offset: i64) -> Result<bool, LogError> {
         self.log.mark_damaged(store, offset)?;
-        let restarted = Self::start_tiered(store, self.started, self.options.clone(), self.log.is_tiered)?;
+        let mut restarted =
+            Self::start_tiered(store, self.started, self.options.clone(), self.log.is_tiered)?;
+        restarted.set_cleaned_up_to(self.log.cleaned_up_to);
         let Self { synced_end, was_stopped, keeps, .. } = *self;
         let outcomes = std::mem::take(&mut self.outcomes);
         *self = Self { outcomes, synced_end, was_stopped, keeps, ..restarted };
@@ -714,6 +726,7 @@ impl<S: LogStore> Recovery<S> {
             store.truncate(&segment.log, position)?;
         }
         segment.size = position;
+        segment.blocks.retain(|block| block.positions.end <= position);
         segment.damage.retain(|damage| damage.positions.end <= position);
         // Until this file is synced, a power loss can bring the truncated bytes back.
         self.log.recovery_point = self.log.recovery_point.min(segment.base_offset);

@@ -7,6 +7,7 @@ use ottla_base::time::Timestamp;
 
 use super::LogConfig;
 use super::damage::Damage;
+use super::damage::base_offsets::Block;
 use super::error::LogError;
 use super::file_names::{
     self, CLEANED_SUFFIX, INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX,
@@ -33,6 +34,8 @@ pub struct Segment<F> {
     pub(super) txn_index: Option<F>,
     /// The checksum that the entries of `txn_index` must have.
     pub(super) abort_checksum: u32,
+    /// The checksums of the batches' base offsets, in the order of the file.
+    pub(super) blocks: Vec<Block>,
     /// The newest timestamp and the last offset of the first batch that has it; −1 before there is
     /// one.
     pub(super) newest: TimestampOffset,
@@ -184,6 +187,7 @@ impl<F: Clone> Segment<F> {
             time_index,
             txn_index,
             abort_checksum: 0,
+            blocks: Vec::new(),
             bytes_since_last_index_entry: 0,
             created_ms: now_ms,
             last_modified_ms: now_ms,
@@ -271,8 +275,10 @@ impl<F: Clone> Segment<F> {
         store.append(&self.log, parts)?;
         let mut position = self.size;
         for header in headers {
-            self.index_batch(&BatchAt { position, header: *header }, index_interval_bytes);
-            position = position.saturating_add(header.size_in_bytes() as u64);
+            let batch = BatchAt { position, header: *header };
+            self.index_batch(&batch, index_interval_bytes);
+            self.note_base_offset(&batch);
+            position = batch.end();
         }
         self.size = position;
         self.last_modified_ms = now_ms;
@@ -536,6 +542,7 @@ impl<F: Clone> Segment<F> {
         if cut < self.size {
             store.truncate(&self.log, cut)?;
             self.size = cut;
+            self.blocks.retain(|block| block.positions.end <= cut);
         }
         if self.size == 0 {
             self.created_ms = now_ms;

@@ -70,6 +70,7 @@ impl BatchReader {
                 reason: format!("the batch cannot have the offset {}", batch.base_offset),
             });
         }
+        segment.check_blocks(store, self.position..self.position.saturating_add(1))?;
         self.offsets.start = batch.next_offset();
         self.buffer = self.buffer.slice(size..);
         self.position = self.position.saturating_add(size as u64);

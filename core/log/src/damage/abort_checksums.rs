@@ -20,25 +20,10 @@ pub(crate) fn read<S: LogStore>(store: &mut S, dir: &str) -> Result<BTreeMap<(i6
 }
 
 impl<S: LogStore> Log<S> {
-    /// Stores the checksums if a segment was completed or replaced since the last call, or if the
-    /// log `is_idle`, so that a start may trust its active segment too.
-    #[doc(hidden)]
-    pub fn save_abort_checksums(&mut self, store: &mut S, is_idle: bool) -> Result<(), StoreError> {
-        let segments_key = (self.layout, self.active().map_or(0, |active| active.base_offset));
-        if self.abort_checksums_key.replace(segments_key) == Some(segments_key) && !is_idle {
-            return Ok(());
-        }
+    pub(super) fn abort_checksum_lines(&self) -> Vec<String> {
         let indexed = self.segments.iter().filter(|segment| segment.txn_index.is_some());
-        let lines: Vec<_> = indexed
+        indexed
             .map(|segment| format!("{} {} {}", segment.base_offset, segment.size, segment.abort_checksum))
-            .collect();
-        if lines.is_empty() {
-            return Ok(());
-        }
-        let text = checkpoint::format(lines.into_iter());
-        match store.write_replacing(&self.path(ABORT_CHECKSUMS_FILE), text.as_bytes()) {
-            Err(StoreError::NoSpace) => Ok(()),
-            written => written,
-        }
+            .collect()
     }
 }

@@ -12,6 +12,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use ottla_base::time::Now;
 
+use super::base_offsets::Correction;
 use super::{BatchCheck, Damage};
 use crate::file_names::{DAMAGED_FILE, DIRTY_FILE};
 use crate::record::{Batch, batches};
@@ -33,6 +34,8 @@ pub struct Repair<S: LogStore> {
     /// One for each damaged range, in the order of the file, and one for a gap behind the segment.
     patches: VecDeque<Patch>,
     patch_bytes: usize,
+    /// The wrong base offsets that need no other replica.
+    corrections: Vec<Correction>,
     stage: Stage<S::File>,
 }
 
@@ -81,6 +84,7 @@ impl<S: LogStore> Repair<S> {
             generation: log.generation,
             patches: empty_patches(log, index),
             patch_bytes: 0,
+            corrections: Vec::new(),
             stage: if segment.is_suspect {
                 Stage::Checking(log.begin_check(index))
             } else {
@@ -115,9 +119,16 @@ impl<S: LogStore> Repair<S> {
         };
         match &mut self.stage {
             Stage::Checking(check) => {
-                let until = check.position().saturating_add(STEP_BYTES);
-                if check.advance(until, &mut |range| segment.read_range(store, range))? {
-                    log.set_damage(index, check.clone().finish());
+                let from = check.position();
+                let until = from.saturating_add(STEP_BYTES);
+                let is_done = check.advance(until, &mut |range| segment.read_range(store, range))?;
+                self.corrections.extend(segment.corrections(store, from..check.position()));
+                if is_done {
+                    let found = check.clone().finish();
+                    self.corrections.retain(|wrong| {
+                        !found.iter().any(|damage| damage.positions.contains(&wrong.position))
+                    });
+                    log.set_damage(index, found);
                     self.patches = empty_patches(log, index);
                     self.patches.extend(gap_patch(store, log, index)?);
                     self.stage = Stage::Gathering(0);
@@ -150,7 +161,7 @@ impl<S: LogStore> Repair<S> {
                 *position =
                     match self.patches.front_mut().filter(|patch| patch.rest.positions.contains(position)) {
                         Some(patch) => patch.write(store, segment, *position, new, interval)?,
-                        None => copy_batches(store, segment, *position, new, interval)?,
+                        None => copy_batches(store, segment, *position, &self.corrections, new, interval)?,
                     };
             }
             Stage::Writing(new, _) => {
@@ -283,6 +294,7 @@ impl<S: LogStore> Repair<S> {
         // it.
         let has_bad_index = !segment.needs_repair() && !segment.is_rewritten;
         has_bad_index
+            || !self.corrections.is_empty()
             || self.patches.iter().any(|patch| !patch.batches.is_empty() || patch.rest.offsets.is_empty())
     }
 }
@@ -360,6 +372,7 @@ fn copy_batches<S: LogStore>(
     store: &mut S,
     old: &Segment<S::File>,
     position: u64,
+    corrections: &[Correction],
     new: &mut Segment<S::File>,
     index_interval_bytes: u64,
 ) -> Result<u64, LogError> {
@@ -369,9 +382,19 @@ fn copy_batches<S: LogStore>(
         let Some(scanned) = scan.next(store, old, true).map_err(|error| error.at(old, scan.position))? else {
             break;
         };
-        headers.push(scanned.batch.header);
+        let mut header = scanned.batch.header;
+        if let Some(correction) = corrections.iter().find(|wrong| wrong.position == scanned.batch.position) {
+            header.base_offset = correction.base_offset;
+        }
+        headers.push(header);
     }
-    let bytes = old.read_range(store, position..scan.position)?;
+    let mut bytes = Vec::from(old.read_range(store, position..scan.position)?);
+    for correction in corrections {
+        let index = correction.position.checked_sub(position).and_then(|index| usize::try_from(index).ok());
+        if let Some(field) = index.and_then(|index| bytes.get_mut(index..)?.first_chunk_mut()) {
+            *field = correction.base_offset.to_be_bytes();
+        }
+    }
     new.append(store, &[IoSlice::new(&bytes)], &headers, index_interval_bytes, 0)?;
     Ok(scan.position)
 }

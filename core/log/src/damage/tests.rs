@@ -90,7 +90,7 @@ impl Replica {
     }
 
     fn closed(mut self) -> Self {
-        self.log.save_abort_checksums(&mut self.store, true).unwrap();
+        self.log.save_checksums(&mut self.store, true).unwrap();
         self.log.close(&mut self.store, now(0)).unwrap();
         self
     }
@@ -400,4 +400,53 @@ fn an_emptied_segment_of_a_compacted_log_is_copied_again() {
     assert_eq!(replica.damaged_offsets(), [(0, 10)]);
     replica.repair(Some(&mut sound));
     assert!(replica.bytes() == sound.bytes());
+}
+
+/// A copy of a compacted log, with the batches at 2 and 6 in its first segment.
+fn with_gaps() -> Replica {
+    let mut replica = Replica::of(&[]);
+    let Replica { store, log } = &mut replica;
+    for kept in plain().bytes().chunks(batch_bytes()).skip(1).step_by(2) {
+        log.append_as_follower(store, now(0), i32::MAX, &Bytes::copy_from_slice(kept)).unwrap();
+    }
+    log.roll(store, now(0), 10).unwrap();
+    append(log, store, &batch(2, 30, 0), 0);
+    replica
+}
+
+#[test]
+fn a_base_offset_that_has_flipped_into_a_gap_is_corrected_without_another_replica() {
+    let mut sound = with_gaps().closed();
+    for (index, offset, mask) in [(0, 2, 1), (0, 2, 2), (1, 6, 2)] {
+        let running = sound.flipped(index * batch_bytes() + 7, mask);
+        for mut replica in [running.clone().restarted(), running] {
+            let error = replica.read(offset).unwrap_err();
+            assert!(replica.log.suspect(&error));
+            replica.repair(None);
+            assert_eq!(replica.read(2), sound.read(2));
+            assert!(replica.bytes() == sound.bytes());
+        }
+    }
+}
+
+#[test]
+fn a_flipped_bit_in_the_checksums_of_base_offsets_changes_no_read() {
+    let mut sound = with_gaps().closed();
+    let path = sound.log.path(OFFSET_CHECKSUMS_FILE);
+    for flipped in one_bit_flips(&sound.store.read(&path).unwrap()) {
+        let mut replica = sound.clone();
+        replica.store.write_replacing(&path, &flipped).unwrap();
+        assert_eq!(replica.restarted().read(2), sound.read(2));
+    }
+}
+
+#[test]
+fn the_cleaners_checkpoint_explains_the_gaps_that_an_earlier_release_has_left() {
+    let Replica { mut store, log } = with_gaps();
+    store.remove(&log.path(file_names::COMPACTED_FILE)).unwrap();
+    let mut shorter = Replica { store, log }.cut_to(batch_bytes());
+    let mut recovery = Recovery::start(&mut shorter.store, now(0), options(small())).unwrap();
+    recovery.set_cleaned_up_to(Some(10));
+    while !recovery.step(&mut shorter.store, u64::MAX).unwrap() {}
+    assert_eq!(recovery.finish(&mut shorter.store, now(0)).unwrap().1.truncation, None);
 }

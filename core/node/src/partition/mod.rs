@@ -340,8 +340,8 @@ impl<S: LogStore> Partition<S> {
         self.log.save_start(cx.store).map_err(|error| self.log_error(cx, &error))
     }
 
-    fn save_abort_checksums(&mut self, cx: &mut Cx<'_, S, impl Told>, is_idle: bool) {
-        if let Err(error) = self.log.save_abort_checksums(cx.store, is_idle) {
+    fn save_checksums(&mut self, cx: &mut Cx<'_, S, impl Told>, is_idle: bool) {
+        if let Err(error) = self.log.save_checksums(cx.store, is_idle) {
             self.failed(cx, &error.into());
         }
     }
@@ -419,7 +419,7 @@ impl<S: LogStore> Partition<S> {
         if self.writable().is_ok() {
             // This covers a start that a truncation has moved, or that a full disk could not take.
             _ = self.save_log_start(cx);
-            self.save_abort_checksums(cx, false);
+            self.save_checksums(cx, false);
         }
         let scope = self.log.flush_due(cx.now.monotonic).filter(|_| self.failure.is_none())?;
         let plan = self.log.plan_flush(cx.store, cx.now, scope);
@@ -507,7 +507,7 @@ impl<S: LogStore> Partition<S> {
         if self.failure.is_some() || !self.has_room || !self.is_unflushed() {
             return None;
         }
-        self.save_abort_checksums(cx, true);
+        self.save_checksums(cx, true);
         let plan = self.log.rest(cx.store, cx.now);
         self.planned(cx, plan)
     }
@@ -523,7 +523,7 @@ impl<S: LogStore> Partition<S> {
         if self.failure.is_some() {
             return None;
         }
-        self.save_abort_checksums(cx, true);
+        self.save_checksums(cx, true);
         let plan = self.log.close(cx.store, cx.now);
         if let Err(error) = &plan {
             self.fail(error.to_string());

@@ -25,7 +25,6 @@ pub struct Opening<S: LogStore> {
     name: TopicPartition,
     log_dir: LogDirId,
     config: Arc<TopicConfig>,
-    cleaned_up_to: Option<i64>,
     /// After a kill, only the checkpoint's log start offset is known to be on the disk.
     durable_start: i64,
     syncs_first: bool,
@@ -72,8 +71,9 @@ impl<S: LogStore> Opening<S> {
         let recovery = Recovery::start_tiered(cx.store, cx.now, options, config.remote_storage_enable);
         let mut recovery = recovery.map_err(|error| refused(cx, log_dir, &name, &error))?;
         recovery.keep_unsynced_damage();
+        recovery.set_cleaned_up_to(cleaned_up_to);
         let durable_start = if syncs_first && !clean_shutdown { place.log_start_offset } else { i64::MAX };
-        Ok(Self { id, name, log_dir, config, cleaned_up_to, durable_start, syncs_first, recovery })
+        Ok(Self { id, name, log_dir, config, durable_start, syncs_first, recovery })
     }
 
     /// Notes that the replica may be elected before it has fetched from a leader.
@@ -101,10 +101,9 @@ impl<S: LogStore> Opening<S> {
     /// Returns the open partition, once [`Opening::step`] has returned true. Fails if the directory
     /// belongs to another topic id.
     pub fn finish(self, cx: &mut Cx<'_, S, impl Told>) -> Result<Partition<S>, String> {
-        let Self { id, name, log_dir, config, cleaned_up_to, durable_start, syncs_first, recovery } = self;
+        let Self { id, name, log_dir, config, durable_start, syncs_first, recovery } = self;
         let recovered = recovery.finish(cx.store, cx.now);
         let (mut log, report) = recovered.map_err(|error| refused(cx, log_dir, &name, &error))?;
-        log.set_cleaned_up_to(cleaned_up_to);
         log.doubt_saved_start(durable_start);
         let found = partition_metadata::read(cx.store, log.dir());
         // A power loss has taken the topic id of a log that was never synced. Its records may be a

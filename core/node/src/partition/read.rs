@@ -133,10 +133,11 @@ impl<S: LogStore> Partition<S> {
         if has_passed_gap && !reader.is_peer {
             self.check_gap(cx, part.fetch_offset)?;
         }
-        if self.needs_check(reader, part.fetch_offset, read.size) {
-            let checked = self.log.check_read(cx.store, part.fetch_offset, &read);
-            checked.map_err(|error| self.log_error(cx, &error))?;
-        }
+        let checked = match self.needs_check(reader, part.fetch_offset, read.size) {
+            true => self.log.check_read(cx.store, part.fetch_offset, &read),
+            false => self.log.check_base_offsets(cx.store, part.fetch_offset, &read),
+        };
+        checked.map_err(|error| self.log_error(cx, &error))?;
         if reader.is_peer {
             let aborted = self.log.aborted_among(cx.store, &read);
             read.aborted_transactions = aborted.map_err(|error| self.log_error(cx, &error))?;
