@@ -4,23 +4,25 @@
 //! keeps two sums for each block of batches: one of the base offsets, and one in which each has its
 //! batch's weight. The first tells by how much an offset has changed, and the second which one.
 //!
-//! A file carries the sums to the next start. It is never synced: sums that are stale or damaged
-//! point at no batch, and are ignored.
+//! A file carries the sums to the next start. It is never synced, and other programs ignore it. So
+//! a line counts only if its segment has the same bounds and size, and its block the same batches.
 
 use std::ops::Range;
 
 use crate::file_names::{self, LOG_SUFFIX, OFFSET_CHECKSUMS_FILE};
-use crate::scan::Scan;
+use crate::scan::{Scan, ScanError};
 use crate::segment::BatchAt;
 use crate::{FetchDataInfo, Log, LogError, LogStore, Segment, StoreError, checkpoint};
 
-/// A read checks whole blocks, and each block takes 32 bytes of memory.
+/// A read checks whole blocks, and each block takes 40 bytes of memory.
 const BLOCK_BYTES: u64 = 256 << 10;
 
 /// The checksums of the batches at some positions of a segment.
 #[derive(Clone, Debug)]
 pub(crate) struct Block {
     pub positions: Range<u64>,
+    /// The sum of the weights, which identifies the batches whatever their offsets.
+    weights: i64,
     sum: i64,
     weighted_sum: i64,
 }
@@ -34,39 +36,50 @@ pub(crate) struct Correction {
 
 impl Block {
     fn starting_at(position: u64) -> Self {
-        Self { positions: position..position, sum: 0, weighted_sum: 0 }
+        Self { positions: position..position, weights: 0, sum: 0, weighted_sum: 0 }
     }
 
     fn add(&mut self, batch: &BatchAt) {
         let offset = batch.header.base_offset;
         self.positions.end = batch.end();
+        self.weights = self.weights.wrapping_add(weight(batch));
         self.sum = self.sum.wrapping_add(offset);
         self.weighted_sum = self.weighted_sum.wrapping_add(offset.wrapping_mul(weight(batch)));
     }
 
-    /// Finds the batch whose base offset has changed. Other checks report unreadable batches.
-    fn correction<S: LogStore>(&self, store: &mut S, segment: &Segment<S::File>) -> Option<Correction> {
+    /// Finds the one among the block's batches whose base offset has changed.
+    fn correction(&self, batches: &[BatchAt]) -> Option<Correction> {
         let mut found = Self::starting_at(self.positions.start);
-        self.batches(store, segment).for_each(|batch| found.add(&batch));
+        batches.iter().for_each(|batch| found.add(batch));
         let change = found.sum.wrapping_sub(self.sum);
         // A larger change leaves the segment's range of offsets, which is ordinary damage.
-        if change == 0 || i32::try_from(change).is_err() || found.positions != self.positions {
+        if change == 0 || i32::try_from(change).is_err() || found.weights != self.weights {
             return None;
         }
         let weighted_change = found.weighted_sum.wrapping_sub(self.weighted_sum);
-        let is_changed = |batch: &BatchAt| change.wrapping_mul(weight(batch)) == weighted_change;
-        let BatchAt { position, header } = self.batches(store, segment).find(is_changed)?;
-        Some(Correction { position, base_offset: header.base_offset.wrapping_sub(change) })
+        let batch = batches.iter().find(|batch| change.wrapping_mul(weight(batch)) == weighted_change)?;
+        Some(Correction {
+            position: batch.position,
+            base_offset: batch.header.base_offset.wrapping_sub(change),
+        })
     }
 
+    /// Reads the headers up to the first bad one, which other checks report.
     fn batches<S: LogStore>(
         &self,
         store: &mut S,
         segment: &Segment<S::File>,
-    ) -> impl Iterator<Item = BatchAt> {
+    ) -> Result<Vec<BatchAt>, StoreError> {
         let mut scan = Scan::starting_at(self.positions.start);
-        std::iter::from_fn(move || Some(scan.next(store, segment, false).ok()??.batch))
-            .take_while(|batch| batch.position < self.positions.end)
+        let mut batches = Vec::new();
+        while scan.position < self.positions.end {
+            match scan.next(store, segment, false) {
+                Ok(Some(scanned)) => batches.push(scanned.batch),
+                Err(ScanError::Store(error)) => return Err(error),
+                Ok(None) | Err(_) => break,
+            }
+        }
+        Ok(batches)
     }
 }
 
@@ -91,11 +104,13 @@ impl<F: Clone> Segment<F> {
         &self,
         store: &mut S,
         starts: Range<u64>,
-    ) -> impl Iterator<Item = Correction> {
+    ) -> Result<Vec<Correction>, StoreError> {
         let first = self.blocks.partition_point(|block| block.positions.start < starts.start);
-        let blocks =
-            self.blocks.iter().skip(first).take_while(move |block| block.positions.start < starts.end);
-        blocks.filter_map(move |block| block.correction(store, self))
+        let mut corrections = Vec::new();
+        for block in self.blocks.iter().skip(first).take_while(|block| block.positions.start < starts.end) {
+            corrections.extend(block.correction(&block.batches(store, self)?));
+        }
+        Ok(corrections)
     }
 
     /// Fails if [`Segment::corrections`] finds one.
@@ -104,7 +119,7 @@ impl<F: Clone> Segment<F> {
         store: &mut S,
         starts: Range<u64>,
     ) -> Result<(), LogError> {
-        let Some(Correction { position, base_offset }) = self.corrections(store, starts).next() else {
+        let Some(Correction { position, base_offset }) = self.corrections(store, starts)?.pop() else {
             return Ok(());
         };
         let path = file_names::with_offset(self.base_offset, LOG_SUFFIX);
@@ -151,30 +166,42 @@ impl<S: LogStore> Log<S> {
             .skip(1)
             .for_each(|segment| segment.blocks = Vec::new());
         let mut lines = Vec::new();
-        for Segment { base_offset, blocks, .. } in self.segments.iter().take(compacted) {
-            lines.extend(blocks.iter().map(|Block { positions, sum, weighted_sum }| {
-                format!("{base_offset} {} {} {sum} {weighted_sum}", positions.start, positions.end)
+        for (index, segment) in self.segments.iter().enumerate().take(compacted) {
+            let identity = self.segment_identity(index, segment);
+            lines.extend(segment.blocks.iter().map(|Block { positions, weights, sum, weighted_sum }| {
+                format!("{identity} {} {} {weights} {sum} {weighted_sum}", positions.start, positions.end)
             }));
         }
         lines
     }
 
+    /// Returns a text that changes when a compaction removes batches or merges segments.
+    fn segment_identity(&self, index: usize, segment: &Segment<S::File>) -> String {
+        let end = self.segments.get(index.saturating_add(1)).map_or(-1, |next| next.base_offset);
+        format!("{}:{end}:{}", segment.base_offset, segment.size)
+    }
+
     pub(crate) fn load_offset_checksums(&mut self, store: &mut S) -> Result<(), StoreError> {
         let lines = checkpoint::parse(&store.read(&self.path(OFFSET_CHECKSUMS_FILE))?, |fields| {
-            let [base_offset, start, end, sum, weighted_sum] = fields else { return None };
-            let positions = start.parse().ok()?..end.parse().ok()?;
-            let block = Block { positions, sum: sum.parse().ok()?, weighted_sum: weighted_sum.parse().ok()? };
-            Some((base_offset.parse().ok()?, block))
+            let [identity, start, end, weights, sum, weighted_sum] = fields else { return None };
+            let block = Block {
+                positions: start.parse().ok()?..end.parse().ok()?,
+                weights: weights.parse().ok()?,
+                sum: sum.parse().ok()?,
+                weighted_sum: weighted_sum.parse().ok()?,
+            };
+            Some((self.segment_with_identity(identity), block))
         });
-        for (base_offset, block) in lines.unwrap_or_default() {
-            if let Some(segment) =
-                self.segment_index(base_offset).and_then(|index| self.segments.get_mut(index))
-                && segment.base_offset == base_offset
-                && block.positions.end <= segment.size
-            {
+        for (index, block) in lines.unwrap_or_default() {
+            if let Some(segment) = index.and_then(|index| self.segments.get_mut(index)) {
                 segment.blocks.push(block);
             }
         }
         Ok(())
+    }
+
+    fn segment_with_identity(&self, identity: &str) -> Option<usize> {
+        let index = self.segment_index(identity.split_once(':')?.0.parse().ok()?)?;
+        (self.segment_identity(index, self.segments.get(index)?) == identity).then_some(index)
     }
 }

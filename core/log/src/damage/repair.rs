@@ -122,7 +122,7 @@ impl<S: LogStore> Repair<S> {
                 let from = check.position();
                 let until = from.saturating_add(STEP_BYTES);
                 let is_done = check.advance(until, &mut |range| segment.read_range(store, range))?;
-                self.corrections.extend(segment.corrections(store, from..check.position()));
+                self.corrections.extend(segment.corrections(store, from..check.position())?);
                 if is_done {
                     let found = check.clone().finish();
                     self.corrections.retain(|wrong| {

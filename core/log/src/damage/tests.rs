@@ -441,6 +441,22 @@ fn a_flipped_bit_in_the_checksums_of_base_offsets_changes_no_read() {
 }
 
 #[test]
+fn stale_checksums_do_not_move_an_equal_batch_that_has_superseded_theirs() {
+    let compacted = |kept: usize| {
+        let mut replica = Replica::of(&[]);
+        let Replica { store, log } = &mut replica;
+        let records = Bytes::from(plain().bytes()).slice(kept * batch_bytes()..).slice(..batch_bytes());
+        log.append_as_follower(store, now(0), i32::MAX, &records).unwrap();
+        log.roll(store, now(0), log.log_end_offset()).unwrap();
+        replica.closed()
+    };
+    let mut replica = compacted(3);
+    let path = replica.log.path(OFFSET_CHECKSUMS_FILE);
+    replica.store.write_replacing(&path, &compacted(1).store.read(&path).unwrap()).unwrap();
+    assert_eq!(replica.restarted().read(6).unwrap(), compacted(3).bytes());
+}
+
+#[test]
 fn the_cleaners_checkpoint_explains_the_gaps_that_an_earlier_release_has_left() {
     let Replica { mut store, log } = with_gaps();
     store.remove(&log.path(file_names::COMPACTED_FILE)).unwrap();

@@ -139,7 +139,8 @@ impl Plan {
             features.remove(&Feature::ExhaustedEpochs);
         }
         // The balancer's economy can be judged only without faults.
-        let is_calm = preset == Preset::Growth && rng.chance(1, 3);
+        let is_calm = features.contains(&Feature::Growth)
+            && rng.chance(1, if preset == Preset::Growth { 3 } else { 10 });
         let density = one_of(rng, &[1, 2, 3]);
         let mut is_drawn = |fault: &Fault| match preset.favoured_faults().contains(fault) {
             true => rng.chance(2, 3),
