@@ -40,6 +40,14 @@ impl StreamsConfig {
         self
     }
 
+    /// Sets a key unless it has a value.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn set_default(mut self, key: &str, value: &str) -> Self {
+        self.0.set_default(key, value);
+        self
+    }
+
     /// Adds the text of a properties file; `path` names it in errors.
     pub fn with_properties(mut self, path: &str, text: &str) -> Result<Self> {
         parse_properties(text).map_err(|cause| ErrorKind::Config.because(cause).at(path))?;

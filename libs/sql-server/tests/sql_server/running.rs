@@ -1,6 +1,6 @@
 //! Queries that keep running lose no row: over backlogs, changed topics and other partitioners.
 
-use ottla_kafka::ProducerRecord;
+use ottla_kafka::{Producer, ProducerRecord};
 use ottla_link::links::wait;
 use ottla_link::process::now_ms;
 use ottla_tests::part::eventually;
@@ -183,5 +183,24 @@ fn properties_that_tune_are_taken_and_those_of_the_servers_identity_are_not() {
         {
             assert_has(&ask(json!({key: "1"})).text, &["no property that can be set"]);
         }
+    }
+}
+
+#[test]
+#[ignore = "needs SQL's clients, or takes long"]
+fn an_aborted_record_is_not_counted() {
+    for site in sites() {
+        let server = site.server("aborted", &[]);
+        declare(&site, &server, "STREAM fees (k INT, n INT)", 1, "");
+        let producer = Producer::new(&site.config.clone().set("transactional.id", "fees")).unwrap();
+        wait(producer.init_transactions()).unwrap();
+        wait(producer.begin_transaction()).unwrap();
+        wait(producer.send(record("fees", 0, &json!({"k": 1, "n": 10})))).unwrap();
+        wait(producer.abort_transaction()).unwrap();
+        site.write([record("fees", 0, &json!({"k": 1, "n": 5}))]);
+        server.ksql(&format!(
+            "{EARLIEST} CREATE TABLE fee_sums AS SELECT k, SUM(n) AS n FROM fees GROUP BY k;"
+        ));
+        server.until_rows("SELECT n FROM fee_sums;", &json!([[5]]));
     }
 }

@@ -173,6 +173,7 @@ impl Settings {
             2_000
         };
         let config = config
+            .set_default("isolation.level", "read_committed")
             .set("auto.offset.reset", "latest")
             .set("commit.interval.ms", interval_ms)
             .set("deserialization.exception.handler", rule("ksql.fail.on.deserialization.error"))
