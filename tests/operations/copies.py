@@ -11,7 +11,7 @@ import signal
 from collections.abc import Callable
 
 import pyarrow.parquet
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 from harness import PATIENCE_S, Node, until
 from pipelines import NAMES, TEXT, Bucket, Pipelines, Worker, broker, seeds, send, struct, texts
 
@@ -20,7 +20,7 @@ NUMBERS = map(str, itertools.count())
 
 
 def mirror(kind: str, source: Node, target: Node, topics: str) -> dict[str, object]:
-    repeated = ["refresh.topics", "refresh.groups", "emit.checkpoints", "sync.group.offsets"]
+    repeated = "refresh.topics refresh.groups emit.checkpoints sync.group.offsets sync.topic.configs"
     return {
         "connector.class": f"Mirror{kind}Connector",
         "topics": topics,
@@ -30,7 +30,7 @@ def mirror(kind: str, source: Node, target: Node, topics: str) -> dict[str, obje
         "key.converter": "ByteArrayConverter",
         "value.converter": "ByteArrayConverter",
         "sync.group.offsets.enabled": True,
-        **{f"{name}.interval.seconds": 1 for name in repeated},
+        **{f"{name}.interval.seconds": 1 for name in repeated.split()},
     }
 
 
@@ -164,6 +164,29 @@ class Copies(Pipelines):
             group.close()
             worker.stop()
             self.node.tool("delete-records --offset-json-file cut")
+
+    def test_a_mirror_leaves_aborted_records_behind(self) -> None:
+        producer = Producer({"bootstrap.servers": self.node.broker, "transactional.id": "t", "log_level": 0})
+        producer.init_transactions(PATIENCE_S)
+        for text, end in [("aborted", producer.abort_transaction), ("paid", producer.commit_transaction)]:
+            producer.begin_transaction()
+            producer.produce("pay", text)
+            producer.flush()
+            end(PATIENCE_S)
+        self.worker.put("pay", mirror("Source", self.node, self.node, "pay"))
+        self.becomes(["paid"], texts, self.node, "old.pay")
+
+    def test_a_mirror_moves_a_group_of_an_empty_topic_and_warns_of_other_defaults(self) -> None:
+        source = broker(self.place, 5)
+        source.tool("configs --entity-type brokers --entity-default --alter --add-config log.retention.ms=-1")
+        source.tool("topics --create --topic quiet")
+        source.tool("consumer-groups --group q --topic quiet --reset-offsets --to-latest --execute")
+        for kind in ("Source", "Checkpoint"):
+            self.worker.put(kind, mirror(kind, source, self.node, "quiet"))
+        self.worker.shows("Source", "retention.ms=604800000 instead of -1")
+        group = Consumer({"bootstrap.servers": self.node.broker, "group.id": "q", "log_level": 0})
+        self.becomes(0, lambda: group.committed([TopicPartition("old.quiet", 0)], PATIENCE_S)[0].offset)
+        group.close()
 
     def test_a_backup_has_keys_headers_and_tombstones(self) -> None:
         logical = "org.apache.kafka.connect.data."

@@ -47,6 +47,8 @@ pub(crate) const TABLE: Table =
 
 const PACKAGE: &str = "org.apache.kafka.connect.mirror.";
 const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
+/// The copy's `max.message.bytes` is to limit a record. Brokers take requests of 100 MiB.
+const REQUEST_BYTES_MAX: usize = 64 << 20;
 /// The beginnings of the keys that stand alone in the file and are for every worker.
 const OF_WORKERS: [&str; 9] = [
     "config.providers",
@@ -158,6 +160,7 @@ impl Flow<'_> {
             worker.set(key, value, origin.unwrap_or(&name));
         }
         worker.set_default("client.id", &name);
+        worker.set_default("producer.max.request.size", &REQUEST_BYTES_MAX.to_string());
         worker.set_default(key::GROUP_ID.name, &format!("{source}-mm2"));
         for (key, topic) in
             [(key::OFFSET_TOPIC, "offsets"), (key::STATUS_TOPIC, "status"), (key::CONFIG_TOPIC, "configs")]
@@ -177,7 +180,7 @@ impl Flow<'_> {
         let mirrors = ottla_connectors::connectors().into_iter().filter(|it| it.class().starts_with(PACKAGE));
         let definitions: Vec<_> = mirrors.map(|connector| connector.definition()).collect();
         let is_for_all = |key: &str| {
-            key == "tasks.max"
+            ["tasks.max", "producer.override.max.request.size"].contains(&key)
                 || key.ends_with(".class")
                 || definitions.iter().any(|it| it.key(key).is_some())
         };

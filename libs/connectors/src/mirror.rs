@@ -4,6 +4,7 @@
 //! checkpoint connector translates the offsets of groups by those. Heartbeats show that a flow
 //! runs.
 
+mod acls;
 mod checkpoint;
 mod cluster;
 mod heartbeat;

@@ -148,10 +148,14 @@ impl SourceTask for MirrorCheckpointTask {
             polled.map_err(|error| Error::outage(format!("{} cannot be read: {error}", self.syncs.topic)))?;
         for record in polled.iter().flatten() {
             if let Some((partition, run)) = records::read_offset_sync(record) {
+                if self.groups.runs.is_empty() {
+                    // The first translation need not wait for a whole interval.
+                    (self.has_caught_up, self.emit.due_ms, self.commit.due_ms) = (false, 0, 0);
+                }
                 self.groups.add(partition, run, records::topic_ids(record));
             }
         }
-        self.has_caught_up |= !self.groups.runs.is_empty() && self.consumer.lag(&self.syncs) == Some(0);
+        self.has_caught_up |= self.consumer.lag(&self.syncs) == Some(0);
         if !self.has_caught_up {
             return Ok(Vec::new());
         }
@@ -263,22 +267,47 @@ impl Groups {
         Ok(records)
     }
 
+    /// Returns the first offset of each chosen copy in whose original the group stands before all
+    /// records. No sync translates such a position, since the records before it were never copied.
+    fn unread_copies(
+        &self,
+        group: &str,
+        is_chosen: impl Fn(&TopicPartition) -> bool,
+    ) -> Result<Vec<(TopicPartition, CommittedOffset)>> {
+        let mut unread = Vec::new();
+        for (original, committed) in
+            self.source.ask(self.source.admin.list_group_offsets(group))?.unwrap_or_default()
+        {
+            let copy = TopicPartition::new(self.policy.remote(&original.topic), original.partition);
+            if self.topics.takes(&original.topic)
+                && self.policy.may_copy(&original.topic)
+                && is_chosen(&copy)
+                && self.source.first_offset(&original)? >= Some(committed.offset)
+                && let Some(first) = self.target.first_offset(&copy)?
+            {
+                unread.push((copy, CommittedOffset::new(first).with_metadata(&committed.metadata)));
+            }
+        }
+        Ok(unread)
+    }
+
     /// Commits in the target, but never backwards. The target refuses if a group has members.
     fn commit(&mut self) -> Result<()> {
         self.current_copies()?;
         let target = &self.target;
-        for (group, checkpoints) in self.checkpoints.iter().filter(|(_, checkpoints)| !checkpoints.is_empty())
-        {
+        for (group, checkpoints) in &self.checkpoints {
+            let mut offsets = self.unread_copies(group, |at| !checkpoints.contains_key(at))?;
+            offsets.extend(checkpoints.iter().map(|(at, (_, offset))| (at.clone(), offset.clone())));
+            if offsets.is_empty() {
+                continue;
+            }
             let outcome = match target.ask(target.admin.list_group_offsets(group))? {
                 Ok(there) => {
-                    let ahead = checkpoints
-                        .iter()
-                        .filter(|(at, (_, new))| there.get(*at).is_none_or(|old| old.offset < new.offset));
-                    let ahead: Vec<_> = ahead.map(|(at, (_, offset))| (at.clone(), offset.clone())).collect();
-                    if ahead.is_empty() {
+                    offsets.retain(|(at, new)| there.get(at).is_none_or(|old| old.offset < new.offset));
+                    if offsets.is_empty() {
                         Ok(())
                     } else {
-                        target.ask(target.admin.alter_group_offsets(group, &ahead))?
+                        target.ask(target.admin.alter_group_offsets(group, &offsets))?
                     }
                 }
                 Err(error) => Err(error),

@@ -6,8 +6,8 @@ use std::pin::pin;
 use std::time::Duration;
 
 use ottla_connect_api::{Config, Context, Error, Result};
-use ottla_kafka::admin::NewTopic;
-use ottla_kafka::{Admin, Consumer, ErrorCode, Producer};
+use ottla_kafka::admin::{NewTopic, OffsetSpec};
+use ottla_kafka::{Admin, Consumer, ErrorCode, Producer, TopicPartition};
 use ottla_link::links;
 
 /// How long a wait lasts before the task looks at what else it has to do.
@@ -30,8 +30,11 @@ impl Side {
 
     pub(super) fn consumer(self, config: &Config) -> Result<Consumer> {
         let mut client = self.client(config, "consumer")?.set("enable.auto.commit", "false");
-        if client.get("auto.offset.reset").is_none() {
-            client = client.set("auto.offset.reset", "earliest");
+        // The copy has no transactions, so an aborted record would count as committed there.
+        for (key, default) in [("auto.offset.reset", "earliest"), ("isolation.level", "read_committed")] {
+            if client.get(key).is_none() {
+                client = client.set(key, default);
+            }
         }
         Consumer::new(&client.set("allow.auto.create.topics", "false"))
             .map_err(|error| self.wrong_key(&error))
@@ -113,6 +116,12 @@ impl Cluster {
             .into_iter()
             .map(|topic| (topic.name, topic.id.to_string()))
             .collect())
+    }
+
+    /// Returns a partition's log start offset, unless the cluster refuses to tell it.
+    pub(super) fn first_offset(&self, partition: &TopicPartition) -> Result<Option<i64>> {
+        let listed = self.ask(self.admin.list_offsets(&[(partition.clone(), OffsetSpec::Earliest)]))?;
+        Ok(listed.ok().and_then(|listed| Some(listed.get(partition)?.offset)))
     }
 
     pub(super) fn said(&self, error: &ottla_kafka::Error) -> String {

@@ -61,6 +61,11 @@ impl Policy {
         topic.rsplit(&self.separator).next() == Some(HEARTBEATS)
     }
 
+    /// Tells whether the identity policy renames an ordinary topic, as Java's does.
+    pub(super) fn is_mistaken_for_heartbeats(&self, topic: &str) -> bool {
+        self.is_identity && self.has_aliases(topic) && !self.is_heartbeats(topic)
+    }
+
     pub(super) fn checkpoints(&self) -> String {
         [&self.source, "checkpoints", "internal"].join(&self.internal_separator)
     }
@@ -110,6 +115,10 @@ mod tests {
         let policy = policy("Identity", "_");
         assert_eq!(["b_orders", HEARTBEATS].map(|topic| policy.remote(topic)), ["b_orders", "a_heartbeats"]);
         assert_eq!(["b_orders", "b_heartbeats"].map(|topic| policy.may_copy(topic)), [true, false]);
+        assert_eq!(
+            ["device-heartbeats", "b_heartbeats"].map(|topic| policy.is_mistaken_for_heartbeats(topic)),
+            [true, false]
+        );
         assert_eq!(policy.offset_syncs(Side::Source), "mm2-offset-syncs_b_internal");
     }
 }

@@ -122,7 +122,7 @@ impl Connector for MirrorSourceConnector {
     fn supports_exactly_once(&self, config: &Config) -> bool {
         Side::Source
             .client(config, "consumer")
-            .is_ok_and(|client| client.get("isolation.level") == Some("read_committed"))
+            .is_ok_and(|client| client.get("isolation.level").is_none_or(|level| level == "read_committed"))
     }
 
     fn start_task(&self, config: &Config, context: &Context) -> Result<Task> {

@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_connect_api::{Config, Context, Result};
-use ottla_kafka::admin::{
-    AclFilter, ConfigChange, ConfigResource, NewTopic, Operation, PatternType, Permission, ResourceType,
-};
+use ottla_kafka::admin::{AclFilter, ConfigChange, ConfigEntry, ConfigResource, NewTopic, Permission};
 use ottla_kafka::{Error as Refusal, ErrorCode};
 use ottla_pattern::JavaPattern;
 
@@ -15,7 +13,9 @@ use super::keys::{self, Filter};
 use super::policy::Policy;
 
 const FACTOR: &str = "replication.factor";
+const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 
+type Entries = BTreeMap<String, ConfigEntry>;
 /// By name; `None` for a setting that the copy is to take from its own brokers.
 type Settings = BTreeMap<String, Option<String>>;
 
@@ -104,6 +104,11 @@ impl Flow {
         let mut copies = BTreeMap::new();
         for (topic, count) in counts(&self.source)?.into_iter().filter(|(topic, _)| self.is_copied(topic)) {
             let remote = self.policy.remote(&topic);
+            if self.policy.is_mistaken_for_heartbeats(&topic) {
+                let text =
+                    format!("The copy of {topic} is named {remote}, because its name ends as heartbeats do.");
+                self.target.context.warn(&format!("the name of {topic}"), text);
+            }
             let had = there.get(&remote).copied();
             let outcome = match had {
                 None => self.create(
@@ -127,8 +132,8 @@ impl Flow {
 
     fn create(&self, topic: &str, bare: NewTopic) -> Result<Result<(), Refusal>> {
         // Without its retention, a copy could lose the old records that it is about to get.
-        let settings = match self.settings_of(topic)? {
-            Ok(settings) => settings,
+        let settings = match self.entries_of(topic)? {
+            Ok(original) => self.wanted_settings(&original, &Entries::new()),
             Err(refusal) => return Ok(Err(refusal)),
         };
         let values = settings.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
@@ -145,29 +150,54 @@ impl Flow {
         }
     }
 
-    fn settings_of(&self, topic: &str) -> Result<Result<Settings, Refusal>> {
-        let copies_defaults = self.config.string("use.defaults.from") == "source";
+    /// Describes the settings of an original that may be copied.
+    fn entries_of(&self, topic: &str) -> Result<Result<Entries, Refusal>> {
         let entries = self.source.ask(self.source.admin.describe_configs(ConfigResource::Topic(topic)))?;
         Ok(entries.map(|mut entries| {
             entries.retain(|key, entry| {
                 !entry.is_read_only && !entry.is_sensitive && !keys::matches_any(&self.excluded_settings, key)
             });
             entries
-                .into_iter()
-                .map(|(key, entry)| (key, entry.value.filter(|_| entry.is_own || copies_defaults)))
-                .collect()
         }))
+    }
+
+    /// Returns the settings that a copy should have. It keeps one that repeats a default of the
+    /// source, since the target's default may differ.
+    fn wanted_settings(&self, original: &Entries, copy: &Entries) -> Settings {
+        let copies_defaults = self.config.string("use.defaults.from") == "source";
+        let wanted = |(key, entry): (&String, &ConfigEntry)| {
+            let is_set = entry.is_own || copies_defaults || own_value(copy, key) == entry.value.as_ref();
+            (key.clone(), entry.value.clone().filter(|_| is_set))
+        };
+        original.iter().map(wanted).collect()
+    }
+
+    /// Warns if the target's defaults delete other records than the source's do.
+    fn compare_defaults(&self, topic: &str, original: &Entries, copy: &Entries, wanted: &Settings) {
+        let difference = |key: &&str| {
+            let (old, new) = (original.get(*key)?.value.as_ref()?, copy.get(*key)?.value.as_ref()?);
+            (old != new && wanted.get(*key) == Some(&None)).then(|| format!("{key}={new} instead of {old}"))
+        };
+        let differences = Vec::from_iter(RETENTION_KEYS.iter().filter_map(difference)).join(", ");
+        let text = (!differences.is_empty()).then(|| {
+            format!(
+                "The copy of {topic} has {differences}, and may lose records. Set use.defaults.from=source."
+            )
+        });
+        self.target.context.warn(&format!("the defaults of {topic}"), text);
     }
 
     fn copy_settings(&self, topic: &str) -> Result<()> {
         let remote = self.policy.remote(topic);
         let there = self.target.ask(self.target.admin.describe_configs(ConfigResource::Topic(&remote)))?;
-        match (self.settings_of(topic)?, there) {
-            (Ok(wanted), Ok(there)) => {
-                let own = |key: &str| {
-                    there.get(key).filter(|entry| entry.is_own).and_then(|entry| entry.value.as_ref())
-                };
-                self.set(&remote, wanted.iter().filter(|(key, value)| own(key) != value.as_ref()))?;
+        match (self.entries_of(topic)?, there) {
+            (Ok(original), Ok(copy)) => {
+                let wanted = self.wanted_settings(&original, &copy);
+                self.compare_defaults(topic, &original, &copy, &wanted);
+                self.set(
+                    &remote,
+                    wanted.iter().filter(|(key, value)| own_value(&copy, key) != value.as_ref()),
+                )?;
             }
             (Err(error), _) => {
                 _ = warn(&self.source, &format!("the settings of {topic} cannot be read"), Err(error));
@@ -200,9 +230,8 @@ impl Flow {
         Ok(())
     }
 
-    /// Only the mirror may write to a copy, so the right to write stays behind.
     fn copy_acls(&self) -> Result<()> {
-        let mut acls = match self.source.ask(self.source.admin.describe_acls(&AclFilter::default()))? {
+        let acls = match self.source.ask(self.source.admin.describe_acls(&AclFilter::default()))? {
             Ok(acls) => acls,
             Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Vec::new(),
             Err(error) => {
@@ -210,26 +239,23 @@ impl Flow {
                 Vec::new()
             }
         };
-        acls.retain(|acl| {
-            (acl.resource_type, acl.pattern_type) == (ResourceType::Topic, PatternType::Literal)
-                && (acl.permission, acl.operation) != (Permission::Allow, Operation::Write)
-                && self.is_copied(&acl.resource_name)
-        });
-        for acl in &mut acls {
-            acl.resource_name = self.policy.remote(&acl.resource_name);
-            if (acl.permission, acl.operation) == (Permission::Allow, Operation::All) {
-                acl.operation = Operation::Read;
+        let acls =
+            super::acls::translate(&acls, |topic| self.is_copied(topic).then(|| self.policy.remote(topic)));
+        let (denials, grants): (Vec<_>, Vec<_>) =
+            acls.into_iter().partition(|acl| acl.permission == Permission::Deny);
+        // No Allow may take effect before the Deny that restricts it.
+        for acls in [denials, grants].iter().filter(|acls| !acls.is_empty()) {
+            let outcome = self.target.ask(self.target.admin.create_acls(acls))?;
+            if !warn(&self.target, "ACLs cannot be created", outcome) {
+                break;
             }
-        }
-        if !acls.is_empty() {
-            warn(
-                &self.target,
-                "ACLs cannot be created",
-                self.target.ask(self.target.admin.create_acls(&acls))?,
-            );
         }
         Ok(())
     }
+}
+
+fn own_value<'a>(entries: &'a Entries, key: &str) -> Option<&'a String> {
+    entries.get(key).filter(|entry| entry.is_own)?.value.as_ref()
 }
 
 /// Warns of a refusal, and tells whether there was none.
