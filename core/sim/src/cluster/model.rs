@@ -237,8 +237,11 @@ impl Model {
         let is_requested = is_topic_gone
             || history.name.topic == SHARE_STATE_TOPIC
             || self.unanswered_deletions.contains(&(history.name.clone(), start));
-        let uncommitted = read_batches(replica, disk, history.end());
-        let uncommitted_bytes = uncommitted.iter().map(|batch| batch.bytes().len() as u64).sum();
+        // A deposed leader may have larger batches at offsets that its successor has committed.
+        let committed = history.end().min(replica.log().high_watermark());
+        let tail = read_batches(replica, disk, committed);
+        let tail_bytes: u64 = tail.iter().map(|batch| batch.bytes().len() as u64).sum();
+        let uncommitted_bytes = tail_bytes.saturating_sub(history.bytes_from(committed));
         let retained = history.first_retained(self.latest_time, uncommitted_bytes, replica.size());
         promises.check(Promise::RemovedForAReason, is_requested || start <= retained, || {
             let History { name, policy, .. } = &history;
