@@ -60,6 +60,22 @@ impl LeaderEpochs {
         news
     }
 
+    /// Notes the epoch of an offset in the middle of the log, if it fits between its neighbours.
+    /// Returns true if the entries have changed.
+    pub(crate) fn insert(&mut self, epoch: i32, offset: i64) -> bool {
+        let index = self.entries.partition_point(|entry| entry.start_offset <= offset);
+        let is_missing = self.epoch_for_offset(offset).unwrap_or(UNDEFINED_EPOCH) < epoch
+            && self.entries.get(index).is_none_or(|next| epoch <= next.epoch);
+        if is_missing {
+            let later = self.entries.split_off(index);
+            self.assign(epoch, offset);
+            for entry in later {
+                self.assign(entry.epoch, entry.start_offset);
+            }
+        }
+        is_missing
+    }
+
     /// Returns all entries, oldest first.
     pub fn entries(&self) -> &[EpochEntry] {
         &self.entries

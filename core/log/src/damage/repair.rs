@@ -14,7 +14,7 @@ use ottla_base::time::Now;
 
 use super::base_offsets::Correction;
 use super::{BatchCheck, Damage};
-use crate::file_names::{DAMAGED_FILE, DIRTY_FILE};
+use crate::file_names::{DAMAGED_FILE, DIRTY_FILE, LEADER_EPOCH_CHECKPOINT};
 use crate::record::{Batch, batches};
 use crate::scan::Scan;
 use crate::{Log, LogError, LogStore, ProducerState, Segment, recovery};
@@ -148,6 +148,7 @@ impl<S: LogStore> Repair<S> {
                     Some(patch) if patch.rest.offsets.is_empty() => *current = current.saturating_add(1),
                     Some(patch) => return Ok(RepairStep::Needs(patch.rest.offsets.start)),
                     None if self.would_improve(segment) => {
+                        log.learn_epochs_of(store, &self.patches)?;
                         let new =
                             Segment::create_as(store, &log.dir, self.base_offset, NEW_SUFFIX, now.wall)?;
                         self.stage = Stage::Writing(new, 0);
@@ -170,7 +171,10 @@ impl<S: LogStore> Repair<S> {
                     new.is_suspect = !gap.rest.offsets.is_empty() && !gap.rest.has_no_copy;
                 }
                 new.write_out_indexes(store, true)?;
-                let files = new.files().collect();
+                let mut files: Vec<_> = new.files().collect();
+                if log.epochs_changed {
+                    files.push(store.open(&log.path(LEADER_EPOCH_CHECKPOINT))?);
+                }
                 self.stage = Stage::Written(new.clone());
                 return Ok(RepairStep::Sync(files));
             }
@@ -400,6 +404,17 @@ fn copy_batches<S: LogStore>(
 }
 
 impl<S: LogStore> Log<S> {
+    /// Adds the leader epochs that begin in patches. A recovery that has rebuilt the epochs could
+    /// not see them, and followers would truncate too little.
+    fn learn_epochs_of(&mut self, store: &mut S, patches: &VecDeque<Patch>) -> Result<(), LogError> {
+        let mut has_changed = false;
+        for batch in patches.iter().flat_map(|patch| &patch.batches) {
+            let offset = batch.base_offset.max(self.log_start_offset);
+            has_changed |= self.epochs.insert(batch.partition_leader_epoch, offset);
+        }
+        if has_changed { self.write_epochs(store) } else { Ok(()) }
+    }
+
     /// Completes a repair. Returns the files that have changed besides the new segment's.
     fn swap_and_replay(
         &mut self,

@@ -130,7 +130,8 @@ impl Replica {
                 RepairStep::Needs(offset) => {
                     let records =
                         source.as_mut().and_then(|source| source.read(offset).ok()).unwrap_or_default();
-                    if !repair.supply(store, log, &records, Vec::new(), 0).unwrap() {
+                    let committed = source.as_ref().map_or(0, |source| source.log.high_watermark());
+                    if !repair.supply(store, log, &records, Vec::new(), committed).unwrap() {
                         repair.skip(log, true);
                     }
                 }
@@ -407,7 +408,7 @@ fn with_gaps() -> Replica {
     let mut replica = Replica::of(&[]);
     let Replica { store, log } = &mut replica;
     for kept in plain().bytes().chunks(batch_bytes()).skip(1).step_by(2) {
-        log.append_as_follower(store, now(0), i32::MAX, &Bytes::copy_from_slice(kept)).unwrap();
+        log.append_as_follower(store, now(0), i32::MAX, kept).unwrap();
     }
     log.roll(store, now(0), 10).unwrap();
     append(log, store, &batch(2, 30, 0), 0);
@@ -465,4 +466,23 @@ fn the_cleaners_checkpoint_explains_the_gaps_that_an_earlier_release_has_left() 
     recovery.set_cleaned_up_to(Some(10));
     while !recovery.step(&mut shorter.store, u64::MAX).unwrap() {}
     assert_eq!(recovery.finish(&mut shorter.store, now(0)).unwrap().1.truncation, None);
+}
+
+#[test]
+fn a_repair_restores_the_start_of_an_epoch_that_damage_hid_from_recovery() {
+    for epochs in [[1_i32, 1, 3, 3, 3], [1, 1, 2, 3, 3]] {
+        let mut records = plain().bytes();
+        for (batch, epoch) in records.chunks_mut(batch_bytes()).zip(epochs) {
+            batch[12..16].copy_from_slice(&epoch.to_be_bytes());
+        }
+        let mut sound = Replica::of(&[]);
+        sound.log.append_as_follower(&mut sound.store, now(0), i32::MAX, &records).unwrap();
+        sound.log.set_high_watermark(10);
+        let mut replica = sound.flipped(2 * batch_bytes() + 70, 1);
+        replica.store.write_replacing(&sound.log.path(file_names::LEADER_EPOCH_CHECKPOINT), b"").unwrap();
+        let mut replica = replica.reopened();
+        assert_ne!(replica.log.leader_epochs(), sound.log.leader_epochs());
+        replica.repair(Some(&mut sound));
+        assert_eq!(replica.closed().restarted().log.leader_epochs(), sound.log.leader_epochs());
+    }
 }
