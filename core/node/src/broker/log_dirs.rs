@@ -431,6 +431,7 @@ impl<S: LogStore> LogDirs<S> {
         rng: &mut Rng,
         image: &MetadataImage,
     ) -> Result<(), LogError> {
+        let node_id = self.node_id;
         let is_ours = |partition: &TopicPartition, topic_id: Option<Uuid>| {
             let topic = match topic_id {
                 Some(topic_id) => image.topic_by_id(topic_id),
@@ -438,7 +439,7 @@ impl<S: LogStore> LogDirs<S> {
                 None => image.topic(&partition.topic),
             };
             let replica = topic.and_then(|topic| topic.partitions.get(&partition.partition));
-            replica.is_some_and(|replica| replica.replicas.contains(&self.node_id))
+            replica.is_some_and(|replica| replica.replicas.contains(&node_id))
         };
         let found = std::mem::take(&mut checkpoints.partitions);
         let namesakes = std::mem::take(&mut checkpoints.namesakes);
@@ -454,7 +455,13 @@ impl<S: LogStore> LogDirs<S> {
             } else if let Some(directory) = directory {
                 let from = format!("{}/{}", directory.path, file_names::partition_dir(topic, index));
                 let to = format!("{}/{}", directory.path, file_names::stray_dir(topic, index, rng.uuid()));
-                cx.store.rename(&from, &to)?;
+                match cx.store.rename(&from, &to) {
+                    Err(StoreError::Io(reason)) => {
+                        self.fail(cx, usize::from(offsets.log_dir.0), &reason);
+                        continue;
+                    }
+                    renamed => renamed?,
+                }
                 directory.offsets.remove(&partition);
                 self.forgotten = true;
                 cx.traces.fault(TraceEvent::ReplicaSetAside { partition, path: to });
