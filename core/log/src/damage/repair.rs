@@ -17,7 +17,8 @@ use super::{BatchCheck, Damage};
 use crate::file_names::{DAMAGED_FILE, DIRTY_FILE, LEADER_EPOCH_CHECKPOINT};
 use crate::record::{Batch, batches};
 use crate::scan::Scan;
-use crate::{Log, LogError, LogStore, ProducerState, Segment, recovery};
+use crate::segment::BatchAt;
+use crate::{AbortedTxn, Log, LogError, LogStore, ProducerState, Segment, recovery};
 
 /// The bytes that one step checks or copies.
 const STEP_BYTES: u64 = 1 << 20;
@@ -425,13 +426,17 @@ impl<S: LogStore> Log<S> {
         // Without bad batches, the fault was a gap or an index, maybe that of aborted transactions.
         let rebuilds_index = self.segments.get(index).is_some_and(|old| old.damage.is_empty());
         let skipped = self.producers.skipped_offset();
-        if rebuilds_index {
+        let remaining_aborts = self.remaining_aborts(store, index, &new)?;
+        if rebuilds_index || remaining_aborts.is_some() {
             self.mark_damaged(store, skipped.unwrap_or(i64::MAX).min(new.base_offset))?;
         }
         self.swap_repaired(store, index, new)?;
         let mut files = Vec::new();
         if rebuilds_index {
             self.replay_segments(store, index..index.saturating_add(1), &mut files)?;
+        }
+        if let Some((aborted, segment)) = remaining_aborts.zip(self.segments.get_mut(index)) {
+            files.extend(segment.replace_aborted(store, &self.dir, aborted)?);
         }
         // The producers were built across damage. They are built again once all of it is repaired.
         if let Some(first) = skipped.map(|offset| self.segment_index(offset).unwrap_or(0))
@@ -445,6 +450,35 @@ impl<S: LogStore> Log<S> {
             self.producers.high_watermark_advanced(self.high_watermark);
         }
         Ok(files)
+    }
+
+    /// Returns the aborted transactions whose markers `new` has kept, unless it has kept all. The
+    /// source of a patch may have compacted a marker away. An entry without its marker would abort
+    /// the producer's next transaction too, for consumers and for the cleaner.
+    fn remaining_aborts(
+        &self,
+        store: &mut S,
+        index: usize,
+        new: &Segment<S::File>,
+    ) -> Result<Option<Vec<AbortedTxn>>, LogError> {
+        let Some(old) = self.segments.get(index) else { return Ok(None) };
+        let all = match old.aborted(store) {
+            // The next repair rebuilds the index.
+            Err(LogError::Corrupt { .. }) => return Ok(None),
+            all => all?,
+        };
+        let mut remaining = Vec::new();
+        for aborted in &all {
+            let offset = aborted.last_offset;
+            let is_damaged_in =
+                |segment: &Segment<_>| segment.damage.iter().any(|damage| damage.offsets.contains(&offset));
+            let is_marker =
+                |batch: BatchAt| batch.header.base_offset == offset && batch.header.records_count > 0;
+            if !is_damaged_in(old) || is_damaged_in(new) || new.find(store, offset)?.is_some_and(is_marker) {
+                remaining.push(*aborted);
+            }
+        }
+        Ok((remaining.len() < all.len()).then_some(remaining))
     }
 
     /// Puts a synced segment in place of the one at `index`. The old indexes go first and the new
@@ -492,12 +526,24 @@ impl<S: LogStore> Log<S> {
         let mut producers = self.producers_at(store, base_offset)?;
         for segment in self.segments.get_mut(indexes).unwrap_or_default() {
             let aborted = recovery::replay_producers(store, segment, &mut producers)?;
-            segment.truncate_txn_index(store, i64::MIN)?;
-            for transaction in aborted {
-                segment.append_aborted(store, &self.dir, "", transaction)?;
-            }
-            files.extend(segment.txn_index.clone());
+            files.extend(segment.replace_aborted(store, &self.dir, aborted)?);
         }
         Ok(producers)
+    }
+}
+
+impl<F: Clone> Segment<F> {
+    /// Rewrites the index of aborted transactions, and returns its file.
+    fn replace_aborted<S: LogStore<File = F>>(
+        &mut self,
+        store: &mut S,
+        dir: &str,
+        aborted: Vec<AbortedTxn>,
+    ) -> Result<Option<F>, LogError> {
+        self.truncate_txn_index(store, i64::MIN)?;
+        for transaction in aborted {
+            self.append_aborted(store, dir, "", transaction)?;
+        }
+        Ok(self.txn_index.clone())
     }
 }

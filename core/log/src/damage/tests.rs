@@ -410,7 +410,7 @@ fn with_gaps() -> Replica {
     for kept in plain().bytes().chunks(batch_bytes()).skip(1).step_by(2) {
         log.append_as_follower(store, now(0), i32::MAX, kept).unwrap();
     }
-    log.roll(store, now(0), 10).unwrap();
+    log.roll(store, now(0), 8).unwrap();
     append(log, store, &batch(2, 30, 0), 0);
     replica
 }
@@ -463,7 +463,7 @@ fn the_cleaners_checkpoint_explains_the_gaps_that_an_earlier_release_has_left() 
     store.remove(&log.path(file_names::COMPACTED_FILE)).unwrap();
     let mut shorter = Replica { store, log }.cut_to(batch_bytes());
     let mut recovery = Recovery::start(&mut shorter.store, now(0), options(small())).unwrap();
-    recovery.set_cleaned_up_to(Some(10));
+    recovery.set_cleaned_up_to(Some(8));
     while !recovery.step(&mut shorter.store, u64::MAX).unwrap() {}
     assert_eq!(recovery.finish(&mut shorter.store, now(0)).unwrap().1.truncation, None);
 }
@@ -484,5 +484,23 @@ fn a_repair_restores_the_start_of_an_epoch_that_damage_hid_from_recovery() {
         assert_ne!(replica.log.leader_epochs(), sound.log.leader_epochs());
         replica.repair(Some(&mut sound));
         assert_eq!(replica.closed().restarted().log.leader_epochs(), sound.log.leader_epochs());
+    }
+}
+
+#[test]
+fn an_abort_leaves_the_index_with_a_marker_that_the_source_has_compacted_away() {
+    let mut whole = Replica::of(&[data(0), marker(false), data(2), marker(true)]);
+    whole.log.expect_gaps_below(&mut whole.store, 6).unwrap();
+    let mut compacted = Replica::of(&[]);
+    compacted
+        .log
+        .append_as_follower(&mut compacted.store, now(0), i32::MAX, &whole.read(3).unwrap())
+        .unwrap();
+    let damaged = whole.flipped(30, 1).flipped(batch_bytes() + 70, 1);
+    for (mut source, entries) in [(whole, 1), (compacted, 0)] {
+        let mut replica = damaged.clone();
+        replica.repair(Some(&mut source));
+        assert!(replica.bytes() == source.bytes());
+        assert_eq!(replica.aborted().unwrap().len(), entries);
     }
 }
