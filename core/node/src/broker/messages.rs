@@ -78,9 +78,7 @@ impl<S: LogStore> Message<S> {
     /// Addresses a response to the connection or shard that sent the request `token`.
     pub fn answer(token: Token, answer: Answer) -> Self {
         match token.connection.shard() {
-            Some(shard) => {
-                Self::Shard(shard, ShardEvent::Answered { internal_request: token.request, answer })
-            }
+            Some(shard) => Self::Shard(shard, ShardEvent::Answered { errand: token.request, answer }),
             None => Self::Connection(
                 token.connection,
                 ConnectionEvent::Answered { request: token.request, answer },
@@ -134,8 +132,8 @@ pub enum ShardEvent {
     Transactional(Box<TransactionalWrite>),
     /// A request of a share group.
     Share { token: Token, request: Box<ShareRequest> },
-    /// The answer to an internal request of this shard.
-    Answered { internal_request: u64, answer: Answer },
+    /// The answer to an internal request of this shard. Its number keeps its released name.
+    Answered { errand: u64, answer: Answer },
     /// A connection has closed, so its waiting requests need no response.
     ConnectionClosed(ConnectionId),
     /// The partitions found in the log directories at startup, which the shard needs to place

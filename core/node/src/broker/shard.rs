@@ -424,7 +424,7 @@ impl<S: LogStore> Machine<S> for Shard<S> {
             }
             ShardEvent::Transactional(write) => self.write_transactional(cx, *write),
             ShardEvent::Share { token, request } => self.share(cx, token, *request),
-            ShardEvent::Answered { internal_request, answer } => self.answered(cx, internal_request, answer),
+            ShardEvent::Answered { errand, answer } => self.answered(cx, errand, answer),
             ShardEvent::ConnectionClosed(connection) => {
                 self.watches.remove_connection(connection);
                 self.verifications.connection_closed(connection);
