@@ -15,6 +15,7 @@ pub(crate) mod base_offsets;
 mod check;
 mod gap;
 mod repair;
+mod segment_list;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 mod tests;
@@ -27,7 +28,8 @@ use bytes::Bytes;
 pub use self::check::BatchCheck;
 pub use self::repair::{Repair, RepairStep};
 use crate::file_names::{
-    self, ABORT_CHECKSUMS_FILE, DAMAGED_FILE, LOG_SUFFIX, OFFSET_CHECKSUMS_FILE, TXN_INDEX_SUFFIX,
+    self, ABORT_CHECKSUMS_FILE, DAMAGED_FILE, LOG_SUFFIX, OFFSET_CHECKSUMS_FILE, SEGMENT_LIST_FILE,
+    TXN_INDEX_SUFFIX,
 };
 use crate::{FetchDataInfo, Log, LogError, LogStore, ProducerState, Segment, StoreError, checkpoint};
 
@@ -97,12 +99,13 @@ impl<S: LogStore> Log<S> {
     }
 
     /// Checks the batches of a read at `offset`. Their neighbours are checked too, because only
-    /// those reveal a wrong base offset.
+    /// those reveal a wrong base offset. A wrong leader epoch counts only `for_replica`.
     pub fn check_read(
         &self,
         store: &mut S,
         offset: i64,
         read: &FetchDataInfo<S::Slice>,
+        for_replica: bool,
     ) -> Result<(), LogError> {
         let start = read.fetch_offset.at;
         let first = self.segment_index(offset).unwrap_or(0);
@@ -116,6 +119,7 @@ impl<S: LogStore> Log<S> {
                 false => segment.size,
             };
             let mut check = self.begin_check(index).starting_at(from);
+            check.checks_epochs = for_replica;
             check.advance(until, &mut |range| segment.read_range(store, range))?;
             let is_known =
                 |found: &Damage| segment.damage_at(found.positions.end.saturating_sub(1)).is_some();
@@ -124,6 +128,16 @@ impl<S: LogStore> Log<S> {
             }
         }
         self.check_base_offsets(store, offset, read)
+    }
+
+    /// Has the store load what the check of a read at `offset` will need. Returns the size of that
+    /// read, and whether its bytes are in memory already.
+    pub fn prefetch(&mut self, store: &mut S, offset: i64, max_bytes: u64) -> Result<(u64, bool), LogError> {
+        let start = self.offset_metadata(store, offset)?.at;
+        let Some(segment) = self.segment_at(start.segment_base_offset) else { return Ok((0, true)) };
+        let size = segment.size.saturating_sub(start.position).min(max_bytes);
+        let end = start.position.saturating_add(size).saturating_add(WINDOW_BYTES).min(segment.size);
+        Ok((size, store.prefetch(&segment.log, start.position..end)))
     }
 
     /// Stores the checksums that Kafka's formats lack, if a segment was completed or replaced since
@@ -136,6 +150,7 @@ impl<S: LogStore> Log<S> {
         let files = [
             (ABORT_CHECKSUMS_FILE, self.abort_checksum_lines()),
             (OFFSET_CHECKSUMS_FILE, self.offset_checksum_lines()),
+            (SEGMENT_LIST_FILE, self.segment_list_lines()),
         ];
         for (name, lines) in files.into_iter().filter(|(_, lines)| !lines.is_empty()) {
             match store.write_replacing(&self.path(name), checkpoint::format(lines.into_iter()).as_bytes()) {

@@ -24,7 +24,7 @@ use super::damage::abort_checksums;
 use super::error::LogError;
 use super::file_names::{
     self, ABORT_CHECKSUMS_FILE, COMPACTED_FILE, DAMAGED_FILE, DIRTY_FILE, LEADER_EPOCH_CHECKPOINT,
-    LOG_SUFFIX, OFFSET_CHECKSUMS_FILE, SNAPSHOT_SUFFIX,
+    LOG_SUFFIX, OFFSET_CHECKSUMS_FILE, SEGMENT_LIST_FILE, SNAPSHOT_SUFFIX,
 };
 use super::log::Log;
 use super::producer_state::ProducerState;
@@ -119,6 +119,8 @@ pub struct Recovery<S: LogStore> {
     synced_end: Option<i64>,
     /// The log directory was marked as cleanly stopped, whether or not the log fits that.
     was_stopped: bool,
+    /// The segments have yet to be compared with their list, which needs the cleaner's checkpoint.
+    has_unread_list: bool,
     keeps: Keeps,
     started: Now,
 }
@@ -312,6 +314,7 @@ impl<S: LogStore> Recovery<S> {
         let first_whole = whole.iter().position(|whole| *whole).unwrap_or(usize::MAX);
         let current = unscanned.min(first_whole).min(log.segments.len().saturating_sub(1));
         Ok(Self {
+            has_unread_list: options.has_others && has_file(SEGMENT_LIST_FILE),
             log,
             options,
             report,
@@ -357,6 +360,9 @@ impl<S: LogStore> Recovery<S> {
     ///
     /// Errors: [`LogError::Corrupt`] for damage below the recovery point, [`LogError::Store`].
     pub fn step(&mut self, store: &mut S, budget: u64) -> Result<bool, LogError> {
+        if std::mem::take(&mut self.has_unread_list) {
+            self.mark_missing_segments(store)?;
+        }
         match self.walk_some(store, budget) {
             Err(LogError::Corrupt { .. }) if self.may_have_repairable_damage() => {
                 let base_offset =
@@ -373,6 +379,19 @@ impl<S: LogStore> Recovery<S> {
         }
     }
 
+    fn mark_missing_segments(&mut self, store: &mut S) -> Result<(), LogError> {
+        let missing =
+            self.log.missing_segments(store, self.options.log_start_offset, self.repairable_below)?;
+        let Some(&first) = missing.first() else { return Ok(()) };
+        let checked = self.checked_from.and_then(|index| self.log.segments.get(index));
+        let from = checked.map_or(first, |segment| segment.base_offset.min(first));
+        self.log.mark_damaged(store, from)?;
+        for base_offset in missing {
+            short_files::mark_missing(store, &self.log, base_offset)?;
+        }
+        self.begin_again(store, from).map(drop)
+    }
+
     /// Returns the offset that a log which was walked to its end should have reached, once.
     fn take_missing_end(&mut self) -> Option<i64> {
         self.synced_end.take().filter(|end| self.keeps.missing_tail && self.next_offset < *end)
@@ -386,7 +405,7 @@ impl<S: LogStore> Recovery<S> {
         restarted.set_cleaned_up_to(self.log.cleaned_up_to);
         let Self { synced_end, was_stopped, keeps, .. } = *self;
         let outcomes = std::mem::take(&mut self.outcomes);
-        *self = Self { outcomes, synced_end, was_stopped, keeps, ..restarted };
+        *self = Self { outcomes, synced_end, was_stopped, keeps, has_unread_list: false, ..restarted };
         Ok(false)
     }
 

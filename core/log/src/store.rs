@@ -85,6 +85,12 @@ pub trait LogStore: Debug {
         self.remove(path)
     }
 
+    /// Tells whether a range can be read without waiting for the disk. If not, it begins to load.
+    #[doc(hidden)]
+    fn prefetch(&mut self, _file: &Self::File, _range: Range<u64>) -> bool {
+        true
+    }
+
     /// Returns the size and free space of a directory's volume; `None` if unknown.
     fn volume(&self, _path: &str) -> Option<Volume> {
         None

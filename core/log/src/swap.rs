@@ -26,6 +26,10 @@ impl<S: LogStore> Log<S> {
         cleaned: Segment<S::File>,
         replaced: &[i64],
     ) -> Result<(), LogError> {
+        if replaced.len() > 1 {
+            // After a kill, the list would name the merged segments as missing.
+            self.remove_file(store, file_names::SEGMENT_LIST_FILE)?;
+        }
         let base_offset = cleaned.base_offset;
         let names: Vec<_> = Segment::<S::File>::file_names(base_offset)
             .into_iter()

@@ -34,7 +34,7 @@ mod tests {
                     file.write_all(b"0123456789").unwrap();
                     begin_writing(file.as_fd(), 0..10);
                     stop_pacing(socket.as_fd());
-                    assert!(is_cached(file.as_fd(), 3));
+                    assert!(is_cached(file.as_fd(), 3) && prefetch(file.as_fd(), 3..10));
                     let pieces = [IoSlice::new(b"a"), IoSlice::new(b"bc")];
                     assert_eq!(send_pieces(socket.as_fd(), &pieces, true).unwrap(), 3);
                     for (position, count, sent) in [(3, 4, 4), (8, 100, 2), (10, 1, 0)] {

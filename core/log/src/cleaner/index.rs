@@ -120,7 +120,7 @@ impl<S: LogStore> Log<S> {
     }
 
     /// Returns the segment with exactly this base offset, if there is one.
-    pub(super) fn segment_at(&self, base_offset: i64) -> Option<&Segment<S::File>> {
+    pub(crate) fn segment_at(&self, base_offset: i64) -> Option<&Segment<S::File>> {
         let index = self.segments.binary_search_by_key(&base_offset, |segment| segment.base_offset).ok()?;
         self.segments.get(index)
     }

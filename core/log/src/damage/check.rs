@@ -42,6 +42,7 @@ pub struct BatchCheck {
     found: Vec<Damage>,
     /// The leader epoch at the start of the next segment.
     following_epoch: i32,
+    pub(super) checks_epochs: bool,
     producers: Option<ProducerState>,
     aborted: Vec<AbortedTxn>,
     window: Bytes,
@@ -69,6 +70,7 @@ impl BatchCheck {
             searched_from: None,
             found: Vec::new(),
             following_epoch: i32::MAX,
+            checks_epochs: true,
             producers: None,
             aborted: Vec::new(),
             window: Bytes::new(),
@@ -152,6 +154,7 @@ impl BatchCheck {
     /// Takes the previous batch for damaged if the leader epoch rose with it and falls again.
     fn check_previous_epoch(&mut self, next_epoch: i32) {
         if let Some((previous, before)) = self.previous
+            && self.checks_epochs
             && (before.epoch.max(0)..previous.partition_leader_epoch).contains(&next_epoch)
         {
             self.damaged_from = Some(before);

@@ -115,7 +115,7 @@ impl Replica {
 
     fn read(&mut self, offset: i64) -> Result<Bytes, LogError> {
         let read = self.log.read(&mut self.store, offset, 1 << 20, FetchIsolation::LogEnd, true, None)?;
-        self.log.check_read(&mut self.store, offset, &read)?;
+        self.log.check_read(&mut self.store, offset, &read, true)?;
         Ok(read.records.map(|slice| self.store.read_slice(&slice).unwrap()).unwrap_or_default())
     }
 
@@ -401,6 +401,52 @@ fn an_emptied_segment_of_a_compacted_log_is_copied_again() {
     assert_eq!(replica.damaged_offsets(), [(0, 10)]);
     replica.repair(Some(&mut sound));
     assert!(replica.bytes() == sound.bytes());
+}
+
+/// A compacted log with an aborted transaction, in segments that begin at 0, 2, 3, 5 and 6.
+fn in_five_segments() -> (Replica, OpenLog) {
+    let config = LogConfig { compact: true, delete: false, ..small() };
+    let (mut store, mut log) = fresh(config.clone());
+    for batch in [data(0), marker(false), data(2), marker(true)] {
+        append(&mut log, &mut store, &batch, 0);
+        log.roll(&mut store, now(0), log.log_end_offset()).unwrap();
+    }
+    log.set_high_watermark(6);
+    let options = OpenLog {
+        recovery_point: 6,
+        high_watermark: 6,
+        clean_shutdown: true,
+        has_others: true,
+        ..options(config)
+    };
+    (Replica { store, log }.closed(), options)
+}
+
+#[test]
+fn a_segment_that_was_removed_from_a_compacted_log_is_copied_again() {
+    let (mut sound, options) = in_five_segments();
+    for (start, end) in [(0, 2), (2, 3), (3, 5), (5, 6)] {
+        for starts in 1..=2 {
+            let mut replica = sound.clone();
+            replica.store.remove(&format!("{DIR}/{start:020}.log")).unwrap();
+            (0..starts).for_each(|_| replica.recover(options.clone()));
+            assert_eq!(replica.damaged_offsets(), [(start, end)]);
+            assert!(start != 2 || replica.log.last_stable_offset() == 0, "the abort is unknown");
+            replica.repair(Some(&mut sound));
+            assert_eq!(replica.read(start), sound.read(start));
+            assert_eq!((replica.aborted().unwrap().len(), replica.log.last_stable_offset()), (1, 6));
+        }
+    }
+}
+
+#[test]
+fn a_segment_that_another_programs_cleaner_has_removed_is_not_missed() {
+    let (Replica { mut store, .. }, options) = in_five_segments();
+    store.remove(&format!("{DIR}/{:020}.log", 3)).unwrap();
+    let mut recovery = Recovery::start(&mut store, now(0), options).unwrap();
+    recovery.set_cleaned_up_to(Some(6));
+    while !recovery.step(&mut store, u64::MAX).unwrap() {}
+    assert!(!recovery.finish(&mut store, now(0)).unwrap().0.needs_repair());
 }
 
 /// A copy of a compacted log, with the batches at 2 and 6 in its first segment.

@@ -6,6 +6,7 @@
 
 use std::ops::Range;
 
+use crate::record::BATCH_HEADER_SIZE;
 use crate::{AbortedTxn, Log, LogError, LogStore, ProducerState, producer_snapshot};
 
 /// The evidence of transaction outcomes on disk, saved before recovery rebuilds those files.
@@ -36,8 +37,13 @@ impl Outcomes {
         offsets: &Range<i64>,
         producers: &mut ProducerState,
     ) -> Result<(), LogError> {
-        let Some(snapshot) =
-            self.snapshot.as_ref().filter(|snapshot| snapshot.map_end_offset() >= offsets.end)
+        // A segment that was removed has taken its index with it.
+        let has_lost_index = log.may_be_compacted_at(offsets.start)
+            && log.segments.get(index).is_some_and(|segment| segment.size == BATCH_HEADER_SIZE as u64);
+        let Some(snapshot) = self
+            .snapshot
+            .as_ref()
+            .filter(|snapshot| snapshot.map_end_offset() >= offsets.end && !has_lost_index)
         else {
             producers.skip(offsets, producers.first_undecided_offset());
             return Ok(());

@@ -8,8 +8,20 @@ use std::io::IoSlice;
 
 use ottla_base::time::Now;
 
+use crate::file_names::{LOG_SUFFIX, with_offset};
 use crate::record::BATCH_HEADER_SIZE;
 use crate::{Log, LogError, LogStore, Segment, StoreError};
+
+const DAMAGE: [u8; BATCH_HEADER_SIZE] = [0xff; BATCH_HEADER_SIZE];
+
+/// Puts a file of damage in the place of a segment that is gone.
+pub(super) fn mark_missing<S: LogStore>(
+    store: &mut S,
+    log: &Log<S>,
+    base_offset: i64,
+) -> Result<(), StoreError> {
+    store.write_replacing(&log.path(&with_offset(base_offset, LOG_SUFFIX)), &DAMAGE)
+}
 
 /// Adds damage to a completed segment if its indexes name a batch beyond the end of its file.
 pub(super) fn mark_if_short<S: LogStore>(
@@ -42,7 +54,7 @@ pub(super) fn mark_missing_tail<S: LogStore>(
 }
 
 fn append_damage<S: LogStore>(store: &mut S, segment: &mut Segment<S::File>) -> Result<(), StoreError> {
-    store.append(&segment.log, &[IoSlice::new(&[0xff; BATCH_HEADER_SIZE])])?;
+    store.append(&segment.log, &[IoSlice::new(&DAMAGE)])?;
     segment.size = segment.size.saturating_add(BATCH_HEADER_SIZE as u64);
     Ok(())
 }

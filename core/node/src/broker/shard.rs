@@ -1,5 +1,6 @@
 //! A shard: owner of a part of the node's partitions, and of the coordinators on them.
 
+mod cold_reads;
 mod directories;
 #[cfg(test)]
 pub(super) mod fixture;
@@ -28,6 +29,7 @@ use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_log::LogStore;
 use ottla_protocol::Str;
 
+use self::cold_reads::ColdReads;
 use self::internal_requests::InternalRequests;
 use self::moving::Moves;
 use self::replicas::Replicas;
@@ -105,6 +107,7 @@ pub struct Shard<S: LogStore> {
     cleaner: Cleaner<S>,
     moves: Moves<S>,
     watches: Watches,
+    cold_reads: ColdReads,
     acknowledgements: Acknowledgements<S>,
     replicas: Replicas,
     throttles: Throttles,
@@ -197,6 +200,7 @@ impl<S: LogStore> Shard<S> {
             touched: BTreeSet::new(),
             moves: Moves::new(),
             watches: Watches::default(),
+            cold_reads: ColdReads::default(),
             acknowledgements: Acknowledgements::default(),
             replicas,
             throttles: Throttles::default(),
@@ -273,6 +277,7 @@ impl<S: LogStore> Shard<S> {
 
     fn tick(&mut self, cx: &mut Cx<'_, S>) {
         let now = cx.now.monotonic;
+        self.poll_cold_reads(cx);
         self.place_occupied(cx);
         let (due, later) = std::mem::take(&mut self.doomed).into_iter().partition(|(at, ..)| *at <= now);
         self.doomed = later;
@@ -405,7 +410,7 @@ impl<S: LogStore> Machine<S> for Shard<S> {
                 if self.published.image.client_quotas.is_limited(QuotaKind::Request) {
                     cx.effects.push(Effect::Time(token.connection));
                 }
-                self.data(cx, token, request);
+                self.serve_or_wait(cx, token, request, 0);
             }
             ShardEvent::Produces(requests) => {
                 // The shell bundles the requests of one connection.
@@ -468,6 +473,7 @@ impl<S: LogStore> Machine<S> for Shard<S> {
             self.due.first(),
             self.resting.first().filter(|_| self.rests < RESTING_MAX),
             self.acknowledgements.deadline(),
+            self.cold_reads.deadline(),
             self.replicas.deadline(),
             self.shares.deadline(),
             self.tiering.deadline(),

@@ -87,6 +87,10 @@ pub struct Partition<S: LogStore> {
     doubtful_from: Option<i64>,
     /// The position at which the last sequential read ended.
     hint: Option<ReadHint>,
+    /// The records below this offset may have come from the disk, so all their reads are checked.
+    fresh_from: i64,
+    /// The log end at the last retention check, which becomes `fresh_from` at the next.
+    next_fresh_from: i64,
     /// Whether records must be synced before they are committed (`ottla.log.sync=batch`).
     syncs_first: bool,
     /// The log start offset as of the last completed sync.
@@ -360,6 +364,7 @@ impl<S: LogStore> Partition<S> {
         if self.failure.is_some() {
             return;
         }
+        self.fresh_from = std::mem::replace(&mut self.next_fresh_from, self.log.log_end_offset());
         self.log.remove_expired_producers(cx.now.wall);
         if !self.is_compacted() {
             self.delete_old_segments(cx);
@@ -550,7 +555,7 @@ impl<S: LogStore> Partition<S> {
         }
         let read = self.log.read(cx.store, from, bytes_max, FetchIsolation::LogEnd, true, None);
         let bytes = read.and_then(|read| {
-            self.log.check_read(cx.store, from, &read)?;
+            self.log.check_read(cx.store, from, &read, true)?;
             Ok(read.records.map(|slice| cx.store.read_slice(&slice)).transpose()?)
         });
         let bytes = bytes.inspect_err(|error| self.failed(cx, error)).map_err(|error| error.to_string())?;

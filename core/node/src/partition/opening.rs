@@ -129,6 +129,8 @@ impl<S: LogStore> Opening<S> {
             name,
             log_dir,
             durable_start: log.saved_start(),
+            fresh_from: log.log_end_offset(),
+            next_fresh_from: log.log_end_offset(),
             log,
             rules: rules(&config),
             config,

@@ -134,7 +134,7 @@ impl<S: LogStore> Partition<S> {
             self.check_gap(cx, part.fetch_offset)?;
         }
         let checked = match self.needs_check(reader, part.fetch_offset, read.size) {
-            true => self.log.check_read(cx.store, part.fetch_offset, &read),
+            true => self.log.check_read(cx.store, part.fetch_offset, &read, reader.is_broker()),
             false => self.log.check_base_offsets(cx.store, part.fetch_offset, &read),
         };
         checked.map_err(|error| self.log_error(cx, &error))?;
@@ -157,12 +157,25 @@ impl<S: LogStore> Partition<S> {
         })
     }
 
-    /// Tells whether a read's batches are checked before they are sent. Those for a replica that
+    /// Has older records loaded before a read checks them, and takes their size from `bytes_left`.
+    /// Returns false while the read would wait for the disk.
+    pub(crate) fn prefetch(&mut self, store: &mut S, part: &WatchPart, bytes_left: &mut u64) -> bool {
+        let limit = u64::try_from(part.max_bytes).unwrap_or(0).min(*bytes_left);
+        if part.fetch_offset >= self.fresh_from || limit == 0 || self.serving().is_err() {
+            return true;
+        }
+        // The read meets the same error, and reports it.
+        let (size, is_loaded) = self.log.prefetch(store, part.fetch_offset, limit).unwrap_or((0, true));
+        *bytes_left = bytes_left.saturating_sub(size);
+        is_loaded
+    }
+
+    /// Tells whether a read's batches are checked before they are sent. Those for a reader that
     /// catches up have been on the disk for a while. A follower in sync gets fresh ones unchecked,
     /// but it fetches the same offset again if their checksums are wrong.
     fn needs_check(&mut self, reader: &Reader, offset: i64, size: u64) -> bool {
         let (Some(replica), Role::Leader(leadership)) = (reader.replica, &mut self.role) else {
-            return reader.is_peer;
+            return reader.is_peer || (size > 0 && offset < self.fresh_from);
         };
         size > 0
             && (leadership.is_repeated_read(replica.broker, offset) || offset < self.log.high_watermark())

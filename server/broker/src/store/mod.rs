@@ -21,6 +21,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, IoSlice};
 use std::ops::Range;
+use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
@@ -35,6 +36,8 @@ use removals::Removals;
 pub(crate) use shortage::DescriptorShares;
 pub use slice::Slice;
 use writeback::Writeback;
+
+use crate::system;
 
 /// The most descriptors that a store keeps open, unless the process's limit calls for fewer.
 pub const OPEN_FILES_MAX: usize = 4_096;
@@ -259,6 +262,11 @@ impl LogStore for FileStore {
             return Err(StoreError::Io(format!("{path}: a slice {range:?} of {len} bytes")));
         }
         Ok(Slice::new(Arc::clone(&self.shared), file.clone(), range))
+    }
+
+    fn prefetch(&mut self, file: &File, range: Range<u64>) -> bool {
+        // An error shows again where the range is read.
+        self.shared.open.get(&file.0).map_or(true, |open| system::prefetch(open.file().as_fd(), range))
     }
 
     fn read_slice(&mut self, slice: &Slice) -> Result<Bytes, StoreError> {

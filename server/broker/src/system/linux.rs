@@ -3,11 +3,13 @@
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, IoSlice, IoSliceMut};
+use std::num::NonZero;
 use std::ops::Range;
 use std::os::fd::{AsRawFd as _, BorrowedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
+use rustix::fs::Advice;
 use rustix::io::{Errno, ReadWriteFlags};
 use rustix::net::{SendAncillaryBuffer, SendFlags};
 
@@ -32,6 +34,21 @@ pub fn send_file(
 pub fn is_cached(file: BorrowedFd<'_>, position: u64) -> bool {
     let read = rustix::io::preadv2(file, &mut [IoSliceMut::new(&mut [0])], position, ReadWriteFlags::NOWAIT);
     read != Err(Errno::AGAIN)
+}
+
+/// Tells whether a byte range is in the page cache, and starts to load the parts that are not.
+pub(crate) fn prefetch(file: BorrowedFd<'_>, range: Range<u64>) -> bool {
+    // Linux loads no more than the device's read-ahead for one call, and this is its default.
+    const STEP_BYTES: u64 = 128 << 10;
+    let mut is_loaded = true;
+    for start in range.clone().step_by(STEP_BYTES as usize) {
+        let end = range.end.min(start + STEP_BYTES);
+        if !is_cached(file, end - 1) {
+            _ = rustix::fs::fadvise(file, start, NonZero::new(end - start), Advice::WillNeed);
+            is_loaded = false;
+        }
+    }
+    is_loaded
 }
 
 /// Starts the writeback of a byte range without waiting. A later sync still reports a failed write.

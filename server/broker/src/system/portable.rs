@@ -32,6 +32,10 @@ pub fn is_cached(_file: BorrowedFd<'_>, _position: u64) -> bool {
     true
 }
 
+pub(crate) fn prefetch(_file: BorrowedFd<'_>, _range: Range<u64>) -> bool {
+    true
+}
+
 pub(crate) fn begin_writing(_file: BorrowedFd<'_>, _part: Range<u64>) {}
 
 pub fn stop_pacing(_socket: BorrowedFd<'_>) {}

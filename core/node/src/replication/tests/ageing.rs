@@ -117,6 +117,22 @@ fn a_replica_that_catches_up_has_two_damaged_ones_repair_each_other() {
 }
 
 #[test]
+fn a_consumer_of_older_records_waits_for_the_repair_of_a_base_offset_or_a_value() {
+    for position in [1_070 + 6, 1_070 + 7, 1_500] {
+        let mut cluster = Cluster::new(|config| {
+            config.log_initial_task_delay_ms = 0;
+            config.log_retention_check_interval_ms = 1_000;
+        });
+        (0..5).for_each(|_| _ = cluster.produce(1, 1, 1_000));
+        cluster.advance(3_000);
+        flip(&mut cluster, 1, position);
+        assert_eq!(read(&mut cluster, 1, 0, consumer()).err(), Some(ErrorCode::KafkaStorageError));
+        cluster.advance(20_000);
+        assert!(cluster.bytes(1) == cluster.bytes(2), "position {position}");
+    }
+}
+
+#[test]
 fn damage_without_a_sound_copy_is_reported_and_the_replicas_serve_the_rest() {
     let mut cluster = with_a_missing_replica();
     flip(&mut cluster, 1, 1_500);

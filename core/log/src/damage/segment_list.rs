@@ -1,0 +1,49 @@
+//! The list of a compacted log's segments, without which a removed file would look like compaction.
+//!
+//! The list is never synced, and other programs ignore it. So it begins with the offset that the
+//! log was compacted up to, and counts only while the cleaner's checkpoint has not passed that.
+
+use crate::file_names::SEGMENT_LIST_FILE;
+use crate::{Log, LogError, LogStore, StoreError, checkpoint};
+
+impl<S: LogStore> Log<S> {
+    pub(super) fn segment_list_lines(&self) -> Vec<String> {
+        if self.segments.len() < 2 || !self.may_be_compacted_at(self.log_start_offset) {
+            return Vec::new();
+        }
+        let compacted_below = self.compacted_below.max(self.cleaned_up_to.unwrap_or(0));
+        let base_offsets = self.segments.iter().map(|segment| segment.base_offset);
+        std::iter::once(compacted_below).chain(base_offsets).map(|offset| offset.to_string()).collect()
+    }
+
+    /// Returns the base offsets of the listed segments whose files are gone, from `start` to `end`.
+    pub(crate) fn missing_segments(&self, store: &mut S, start: i64, end: i64) -> Result<Vec<i64>, LogError> {
+        let bytes = match store.read(&self.path(SEGMENT_LIST_FILE)) {
+            Err(StoreError::NotFound) => return Ok(Vec::new()),
+            read => read?,
+        };
+        let lines =
+            checkpoint::parse(&bytes, |fields| fields.first()?.parse::<i64>().ok()).unwrap_or_default();
+        let Some((compacted_below, listed)) = lines.split_first() else { return Ok(Vec::new()) };
+        if self.cleaned_up_to > Some(*compacted_below) {
+            return Ok(Vec::new());
+        }
+        // The epochs are trimmed when the log start moves, and the checkpoint follows later.
+        let start = start.max(self.epochs.earliest().map_or(i64::MAX, |epoch| epoch.start_offset));
+        let mut missing = Vec::new();
+        for (&base_offset, &listed_end) in listed.iter().zip(listed.iter().skip(1)) {
+            let next = self.segments.partition_point(|segment| segment.base_offset <= base_offset);
+            let is_in_range = listed_end > start
+                && self.segments.get(next).is_some_and(|next| (listed_end..=end).contains(&next.base_offset));
+            let is_gone = match next.checked_sub(1).and_then(|index| self.segments.get(index)) {
+                Some(before) => {
+                    before.base_offset < base_offset && matches!(before.find(store, base_offset), Ok(None))
+                }
+                // Operators remove the oldest segments to free a disk, as retention would.
+                None => !self.config.delete,
+            };
+            missing.extend((is_in_range && is_gone).then_some(base_offset));
+        }
+        Ok(missing)
+    }
+}

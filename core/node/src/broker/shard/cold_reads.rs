@@ -1,0 +1,69 @@
+//! Reads that wait for the disk, while their shard serves other requests.
+
+use std::collections::VecDeque;
+
+use ottla_base::time::Instant;
+use ottla_log::LogStore;
+
+use super::Shard;
+use crate::coordinator::Token;
+use crate::machine::Cx;
+use crate::partition::api::DataRequest;
+
+/// The operating system does not tell when pages have arrived, so the shard asks again.
+const POLL_MS: i64 = 1;
+/// Where memory is short, pages may be evicted as fast as they are loaded.
+const POLLS_MAX: u32 = 1_000;
+
+/// The waiting reads, in the order of their next polls.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ColdReads(VecDeque<ColdRead>);
+
+#[derive(Clone, Debug)]
+struct ColdRead {
+    token: Token,
+    request: DataRequest,
+    polls: u32,
+    due: Instant,
+}
+
+impl ColdReads {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.0.front().map(|read| read.due)
+    }
+}
+
+impl<S: LogStore> Shard<S> {
+    /// Serves a request, unless it is a read whose records are still being loaded.
+    pub(super) fn serve_or_wait(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        token: Token,
+        request: DataRequest,
+        polls: u32,
+    ) {
+        if polls == POLLS_MAX || self.prefetch(cx.store, &request) {
+            return self.data(cx, token, request);
+        }
+        let due = cx.now.monotonic.plus_ms(POLL_MS);
+        self.cold_reads.0.push_back(ColdRead { token, request, polls: polls.saturating_add(1), due });
+    }
+
+    pub(super) fn poll_cold_reads(&mut self, cx: &mut Cx<'_, S>) {
+        while let Some(read) = self.cold_reads.0.pop_front_if(|read| read.due <= cx.now.monotonic) {
+            self.serve_or_wait(cx, read.token, read.request, read.polls);
+        }
+    }
+
+    fn prefetch(&mut self, store: &mut S, request: &DataRequest) -> bool {
+        let DataRequest::Read { parts, max_bytes, .. } = request else { return true };
+        let mut bytes_left = *max_bytes;
+        let mut is_loaded = true;
+        for part in parts {
+            if let Some(partition) = self.partitions.get_mut(&part.partition) {
+                is_loaded &= partition.prefetch(store, part, &mut bytes_left);
+            }
+        }
+        is_loaded
+    }
+}
