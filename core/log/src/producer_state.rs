@@ -405,6 +405,10 @@ impl ProducerState {
         aborted
     }
 
+    pub(super) fn has_unknown_outcomes(&self) -> bool {
+        self.skipped.is_some_and(|skipped| skipped.undecided_from.is_some())
+    }
+
     /// Returns the first offset that is not accounted for because of damage.
     pub(super) fn skipped_offset(&self) -> Option<i64> {
         self.skipped.map(|skipped| skipped.first_offset)

@@ -102,11 +102,19 @@ impl<S: LogStore> Log<S> {
         let damaged = self.damage().filter(|damage| damage.has_no_copy).last();
         let damaged_end = damaged.map_or(0, |damage| damage.offsets.end);
         let mut is_expired = retention.expiry(self.size());
+        let end_max = self.recovery_point.min(self.pending_replay_offset().unwrap_or(i64::MAX));
         let count = self.deletable(|segment, next, _| {
             let is_expired = is_expired(segment.size, segment.local_age_ms(now.wall));
-            next <= self.recovery_point && (is_expired || segment.base_offset < damaged_end)
+            next <= end_max && (is_expired || segment.base_offset < damaged_end)
         });
         self.closed_segments().take(count).last().map_or(0, |(offsets, _)| offsets.end)
+    }
+
+    /// Returns the offset of damage across which the producers were built, while its segment is
+    /// needed: only a repair of it can decide the transactions whose markers it hides.
+    fn pending_replay_offset(&self) -> Option<i64> {
+        let is_repairable = || self.damage().any(|damage| !damage.has_no_copy);
+        self.producers.skipped_offset().filter(|_| self.producers.has_unknown_outcomes() || is_repairable())
     }
 
     /// Deletes the files below `tiered_end` that local retention does not cover.

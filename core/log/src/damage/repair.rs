@@ -148,7 +148,7 @@ impl<S: LogStore> Repair<S> {
                     }
                     Some(patch) if patch.rest.offsets.is_empty() => *current = current.saturating_add(1),
                     Some(patch) => return Ok(RepairStep::Needs(patch.rest.offsets.start)),
-                    None if self.would_improve(segment) => {
+                    None if self.would_improve(segment) || log.is_replay_due() => {
                         log.learn_epochs_of(store, &self.patches)?;
                         let new =
                             Segment::create_as(store, &log.dir, self.base_offset, NEW_SUFFIX, now.wall)?;
@@ -405,6 +405,12 @@ fn copy_batches<S: LogStore>(
 }
 
 impl<S: LogStore> Log<S> {
+    /// Tells whether the producers were built across damage, and only a suspicion delayed their
+    /// replay.
+    fn is_replay_due(&self) -> bool {
+        self.producers.skipped_offset().is_some() && !self.needs_repair()
+    }
+
     /// Adds the leader epochs that begin in patches. A recovery that has rebuilt the epochs could
     /// not see them, and followers would truncate too little.
     fn learn_epochs_of(&mut self, store: &mut S, patches: &VecDeque<Patch>) -> Result<(), LogError> {

@@ -348,6 +348,19 @@ fn a_damaged_abort_marker_is_replaced_by_the_old_index_or_waits_for_the_repair()
 }
 
 #[test]
+fn local_retention_keeps_a_damaged_marker_until_its_repair() {
+    let mut sound = Replica::of(&[data(0), marker(false), data(2), marker(true), batch(1, 1, 0)]);
+    let mut replica = sound.flipped(batch_bytes() + 70, 1).reopened().reopened();
+    replica.log.roll(&mut replica.store, now(0), 7).unwrap();
+    replica.log.set_high_watermark(7);
+    replica.log.recovery_point = 7;
+    let nothing = crate::Retention { ms: -1, bytes: 0 };
+    assert_eq!(replica.log.locally_expired_end(now(0), nothing), 0);
+    replica.repair(Some(&mut sound));
+    assert_eq!((replica.log.locally_expired_end(now(0), nothing), replica.log.last_stable_offset()), (7, 7));
+}
+
+#[test]
 fn synced_records_that_the_last_file_has_lost_are_copied_again() {
     let mut sound = plain();
     sound.log.close(&mut sound.store, now(0)).unwrap();
