@@ -35,6 +35,31 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} has damaged records that were not repaired."}
+      - alert: OttlaDiskStalled
+        expr: ottla_health_problem{cause="stalled_disk"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "A disk of {{ $labels.instance }} is slow or hangs."}
+      - alert: OttlaStoreFailing
+        expr: ottla_health_problem{cause="store"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} cannot write to tiered storage."}
+      - alert: OttlaMoveStuck
+        expr: ottla_health_problem{cause="stuck_move"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "The move of a replica makes no progress."}
+      - alert: OttlaBrokerUnreachable
+        expr: ottla_health_problem{cause="unreachable"} > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "A broker does not respond at its advertised address."}
+      - alert: OttlaQuorumFragile
+        expr: ottla_health_problem{cause="fragile_quorum"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "The loss of one voter would end the quorum."}
       - alert: OttlaUnderReplicated
         expr: kafka_server_replicamanager_underreplicatedpartitions > 0
         for: 15m

@@ -10,7 +10,7 @@ use ottla_tools::{BALANCER_COMMANDS, CHECK};
 use crate::help::HELP;
 use crate::output::{refuse, say};
 use crate::serve::serve;
-use crate::{certs, container, demo, format, install, keys, lag, parts, scripts, tools, up};
+use crate::{certs, container, demo, format, install, keys, lag, parts, recover, scripts, tools, up};
 
 /// Runs the command that the arguments name. The first argument is the program's name.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -36,6 +36,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Some((command, rest)) if command == "console" => parts::run(&lag::CONSOLE, rest),
         Some((command, rest)) if command == "demo" => parts::run(&demo::DEMO, rest),
         Some((command, rest)) if command == "format" => format::run(rest),
+        Some((command, rest)) if command == "recover" => recover::run(rest),
         Some((command, rest)) if command == "certs" => certs::run(rest),
         Some((command, rest)) if command == "config" => keys::run(rest),
         Some((command, rest)) if command == CHECK => tools::check(rest),

@@ -8,20 +8,30 @@ use ottla_broker::node::{self, format, joining};
 use ottla_broker::store::lock::DirectoryLocks;
 use ottla_log::meta_properties::META_PROPERTIES;
 use ottla_node::config::BrokerConfig;
-use ottla_node::quorum::{FirstVoters, FormatError, FormatOptions};
+use ottla_node::quorum::{self, FirstVoters, FormatError, FormatOptions};
 use ottla_tools::storage::{self, Disks, Found, Written};
 
 use crate::output::{end, refuse};
 use crate::serve::configuration;
 
+const NEW_CLUSTER: &str = "This begins a new cluster, with this node as its only voter. To join a running one \
+    instead, empty the directories again, and name its controllers in controller.quorum.bootstrap.servers.\n";
+
 /// Runs `ottla format`.
 pub fn run(arguments: &[String]) -> ExitCode {
-    with_seed(|seed| storage::run_own_format(arguments, &mut Own { seed }))
+    with_seed(|seed| {
+        let mut disks = Own { seed, has_begun_cluster: false };
+        let mut exit = storage::run_own_format(arguments, &mut disks);
+        exit.stdout.extend(disks.has_begun_cluster.then_some(NEW_CLUSTER));
+        exit
+    })
 }
 
 /// Runs `kafka-storage`.
 pub fn run_storage(arguments: &[String]) -> ExitCode {
-    with_seed(|seed| storage::run(arguments, &mut Rng::from_seed(seed), &mut Own { seed }))
+    with_seed(|seed| {
+        storage::run(arguments, &mut Rng::from_seed(seed), &mut Own { seed, has_begun_cluster: false })
+    })
 }
 
 fn with_seed(run: impl FnOnce(u64) -> ottla_tools::Exit) -> ExitCode {
@@ -31,6 +41,7 @@ fn with_seed(run: impl FnOnce(u64) -> ottla_tools::Exit) -> ExitCode {
 /// This machine's disks, as the storage tool sees them.
 struct Own {
     seed: u64,
+    has_begun_cluster: bool,
 }
 
 impl Disks for Own {
@@ -60,6 +71,11 @@ impl Disks for Own {
         }
         let _locks = DirectoryLocks::for_format(config, options).map_err(FormatError::Unavailable)?;
         let done = format::write(config, options, self.seed)?;
+        let is_alone = options.voters == FirstVoters::Configured
+            && config.process_roles.controller
+            && quorum::other_controllers(config).is_empty();
+        self.has_begun_cluster = (is_alone || is_sole || options.voters == FirstVoters::Standalone)
+            && done.directories.iter().any(|(path, _)| *path == config.metadata_log_dir);
         Ok((done.cluster_id, done.directories))
     }
 }

@@ -19,6 +19,7 @@ Ottla: Kafka in one binary. Usage: ottla COMMAND [--help], or ottla --version
   config [TEXT]         Lists the configuration keys.
   format                Formats log directories.
   check DIR             Looks for damage in a log directory.
+  recover [FILE]        Recovers from lost voters, addresses or disks.
 
   tools                 Lists Kafka's scripts: `ottla kafka-topics` and others.
   install-tools DIR     Creates DIR/bin and DIR/config as Kafka's archive has.

@@ -17,6 +17,8 @@ use ottla_client::balancer::Report;
 use ottla_node::config::{self, BrokerConfig, is_loopback, is_wildcard};
 use ottla_node::quorum::{FirstVoters, FormatOptions};
 
+use ottla_broker::remote::recovery::has_marker;
+
 use self::broker::Broker;
 use crate::serve::Given;
 
@@ -92,6 +94,16 @@ fn join(given: &mut Given, broker: &mut Broker, path: &Path) -> Result<(), Strin
             format!("--override ottla.remote.storage={place}")
         };
         return Err(format!("the cluster has tiered storage. Give this node the same store: {keys}"));
+    }
+    if config.remote_log_storage_system_enable
+        && broker.has_marked_store
+        && !has_marker(&config, &report.cluster_id)?
+    {
+        return Err(
+            "this node's remote store is not the cluster's: it has no marker of it. Give all nodes the same \
+            ottla.remote.storage; a directory must be shared, and named by its absolute path"
+                .into(),
+        );
     }
     let locks = DirectoryLocks::for_start(&config)?;
     let id = broker.join(if is_given(given, &["node.id", "broker.id"]) { config.node_id } else { -1 })?;

@@ -16,6 +16,7 @@ pub mod keys;
 mod lag;
 mod output;
 mod parts;
+mod recover;
 mod released;
 #[cfg(feature = "s3")]
 mod s3;

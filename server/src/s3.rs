@@ -12,13 +12,14 @@ use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::multipart::{MultipartStore as _, PartId};
 use object_store::path::Path;
 use object_store::{
-    ClientConfigKey, Error, GetOptions, MultipartId, ObjectStore as _, ObjectStoreExt as _, PutPayload,
-    RetryConfig, RetryError,
+    ClientConfigKey, Error, GetOptions, MultipartId, ObjectStore as _, ObjectStoreExt as _, PutMode,
+    PutPayload, RetryConfig, RetryError, UpdateVersion,
 };
 use ottla_broker::remote::{Objects, Parts, with_retries};
 use ottla_bucket::{Bucket, Setting, response_element};
 use ottla_node::remote::StoreFailure;
 use ottla_node::security::Keys;
+use ottla_protocol::Bytes;
 use tokio::runtime::Handle;
 
 /// The default limit of a request that keeps making progress.
@@ -240,6 +241,42 @@ impl Objects for S3 {
                 into.extend_from_slice(&bytes);
             }
             Ok(())
+        })
+    }
+
+    fn get_tagged(&self, key: &str) -> Result<Option<(Bytes, String)>, StoreFailure> {
+        self.wait(key, async |path| match self.store.get(path).await {
+            Ok(object) => {
+                let tag = object.meta.e_tag.clone().unwrap_or_default();
+                Ok(Some((object.bytes().await?, tag)))
+            }
+            Err(error) => unless(Err(error), &["NoSuchKey", "AccessDenied"]).map(|()| None),
+        })
+    }
+
+    fn put_if(&self, key: &str, content: Bytes, tag: Option<&str>) -> Result<bool, StoreFailure> {
+        let mode = match tag {
+            None => PutMode::Create,
+            Some("") => PutMode::Overwrite,
+            Some(tag) => PutMode::Update(UpdateVersion { e_tag: Some(tag.to_owned()), version: None }),
+        };
+        self.upload(key, async |store, path| {
+            match store.put_opts(path, content.clone().into(), mode.clone().into()).await {
+                Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Ok(false),
+                Err(error)
+                    if has_code(&error, &["NotImplemented"])
+                        || matches!(error, Error::NotImplemented { .. }) =>
+                {
+                    store.put(path, content.clone().into()).await.map(|_| true)
+                }
+                written => written.map(|_| true),
+            }
+        })
+    }
+
+    fn list(&self, folder: &str) -> Result<Vec<String>, StoreFailure> {
+        self.wait(folder, async |path| {
+            self.store.list(Some(path)).map_ok(|object| object.location.to_string()).try_collect().await
         })
     }
 

@@ -139,6 +139,9 @@ class Node:
         name, *options = line.split()
         return self.place.run(OTTLA, f"kafka-{name}", "--bootstrap-server", self.broker, *options)
 
+    def status(self) -> str:
+        return self.place.run(OTTLA, "status", "--bootstrap-server", self.broker)
+
     def partitions(self, topic: str) -> dict[int, PartitionMetadata]:
         admin = AdminClient({"bootstrap.servers": self.broker, "log_level": 0})
         return dict(admin.list_topics(timeout=PATIENCE_S).topics[topic].partitions)

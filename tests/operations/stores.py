@@ -102,7 +102,7 @@ class Bucket:
                     refuse(source, head[0], size - head.end(), *refusal)
                 elif self.fault != "hangs":
                     target.sendall(buffer[:size])
-                elif upload := re.match(rb"PUT /box/([^ ?]+)", buffer[:size]):
+                elif upload := re.match(rb"PUT /box/(?!\S*ottla-owner-)([^ ?]+)", buffer[:size]):
                     self.lost_uploads.add(unquote(upload[1]))
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_RDWR)
@@ -118,7 +118,8 @@ class Bucket:
         assert not self.keys(), self.keys()
 
     def keys(self) -> list[str]:
-        return [it["Key"] for it in self.client.list_objects_v2(Bucket="box").get("Contents", [])]
+        listed = self.client.list_objects_v2(Bucket="box").get("Contents", [])
+        return [it["Key"] for it in listed if "ottla-owner-" not in it["Key"]]
 
 
 def refuse(client: socket.socket, head: bytes, received: int, status: int, code: str) -> None:

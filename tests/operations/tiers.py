@@ -88,7 +88,7 @@ class Directory(unittest.TestCase):
             self.assertRaisesRegex(AssertionError, word, self.topic.alter, wrong)
         self.topic.alter("remote.storage.enable=false,remote.log.delete.on.disable=true")
         self.topic.tool("configs --alter --delete-config remote.log.delete.on.disable")
-        until("the store is empty", lambda: not list(self.store.iterdir()))
+        until("the store is empty", lambda: not list(self.store.glob("t-*")))
         self.assertEqual(self.topic.offset("earliest"), int(self.topic.files(self.node)[0].name[:20]))
 
     def test_an_outage_deletes_only_what_total_retention_does_not_cover(self) -> None:
@@ -105,7 +105,7 @@ class Directory(unittest.TestCase):
         self.node.start().ready()
         self.assertFalse(self.store.exists())
         (self.place.path / "away").rename(self.store)
-        until("the store is empty", lambda: not list(self.store.iterdir()))
+        until("the store is empty", lambda: not list(self.store.glob("t-*")))
 
     def test_a_missing_or_damaged_object_is_named_and_never_skipped(self) -> None:
         manifest = next(it for it in self.objects("rsm-manifest") if '"transaction":{' in it.read_text())
@@ -135,6 +135,9 @@ class Directory(unittest.TestCase):
         name, objects = "__remote_log_metadata", self.objects()
         for change, words in [("--delete", "cannot be read"), ("--alter --partitions 60", "would hide")]:
             self.assertRaisesRegex(AssertionError, words, self.node.tool, f"topics --topic {name} {change}")
+        for setting in ("retention.ms=1000", "retention.bytes=1", "cleanup.policy=compact"):
+            change = f"configs --alter --topic {name} --add-config {setting}"
+            self.assertRaisesRegex(AssertionError, "segments are lost", self.node.tool, change)
         ends = [{"topic": name, "partition": it, "offset": -1} for it in self.node.partitions(name)]
         (self.place.path / "plan.json").write_text(json.dumps({"version": 1, "partitions": ends}))
         self.node.tool("delete-records --offset-json-file plan.json")
@@ -142,15 +145,23 @@ class Directory(unittest.TestCase):
         self.assertRaises(KafkaException, list, self.topic.records())
         has(self.place.log(), "no remote segment has the offset 0")
         self.assertEqual((self.topic.offset("earliest"), all(it.exists() for it in objects)), (0, True))
+        self.place.run(OTTLA, "recover", self.node.stop().file, "--execute")
+        self.node.start().ready()
+        self.topic.check()
 
     def test_a_node_without_the_store_cannot_join_and_one_with_another_keeps_its_files(self) -> None:
         own = [f"--override=listeners=PLAINTEXT://{address()}", "--override=ottla.http.listeners="]
         said = self.place.run(OTTLA, "server", f"--join={self.node.broker}", *own, code=1)
         has(said, "--override ottla.remote.storage=store")
+        other = self.place.path / "other"
+        other.symlink_to("store")
         own += [f"--override={it}" for it in ("ottla.remote.storage=other", "log.dirs=data-2", *QUICK[:4])]
         self.place.start(OTTLA, "server", f"--join={self.node.broker}", *own, "--override=node.id=2")
         until("it has joined", lambda: "nodeId=2] Kafka Server started" in self.place.log())
-        topic = Topic([self.node], "2:1", name="u")
+        other.unlink()
+        other.mkdir()
+        until("it is barred", lambda: "this is not the cluster's store" in self.node.status())
+        topic = Topic([self.node], "1:2", name="u")
         topic.write(500)
         until(
             "it is noticed",
@@ -233,6 +244,8 @@ class S3(unittest.TestCase):
         timeout = "rsm.config.storage.s3.api.call.attempt.timeout=1500"
         node.configure(voters(node), *QUICK, *ALONE, *bucket.settings, timeout).format()
         topic = Topic([node.start().ready()], "1")
+        topic.write(300)
+        topic.wait_until_tiered()
         bucket.fault = "hangs"
         topic.write(300)
         until("an upload hangs", lambda: bucket.lost_uploads)

@@ -7,15 +7,23 @@ import random
 import signal
 import time
 import unittest
+from unittest import mock
 
+import manual
 from confluent_kafka import KafkaException
-from harness import Node, folder, lacks, three, until, voters
+from harness import OTTLA, ROOT, Node, folder, lacks, three, until, voters
 from stores import ALONE, LOCAL_PLUGIN, QUICK, Bucket, Topic, start_kafka
 
 
 class Tiers(unittest.TestCase):
     def setUp(self) -> None:
         self.place = self.enterContext(folder())
+
+    def test_the_recoveries_of_the_manual_work_with_a_bucket(self) -> None:
+        login = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "word"}
+        endpoint = f"http://127.0.0.1:{Bucket(self.place).port}"
+        with mock.patch.dict(os.environ, login, STORE="s3://box/a", AWS_ENDPOINT_URL=endpoint, OTTLA_BIN=OTTLA):
+            manual.play(ROOT / "docs/recovery.md")
 
     def test_kills_moves_and_outages_lose_nothing(self) -> None:
         bucket, dice = Bucket(self.place), random.Random(os.environ.get("OTTLA_TEST_SEED"))

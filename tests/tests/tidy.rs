@@ -152,7 +152,7 @@ fn core_forbids_what_a_pure_machine_must_not_do() {
 #[test]
 fn no_module_of_a_node_imports_a_higher_one() {
     const FLOORS: &str = "config metadata security request authorizer loggers incidents metrics rate remote \
-        effect quorum coordinator replicated_log replication partition controller zookeeper broker machine=broker";
+        effect quorum coordinator replicated_log replication partition controller zookeeper broker machine=broker recovery";
     report(&imports_upwards("core/node/src/", FLOORS));
 }
 
@@ -160,7 +160,7 @@ fn no_module_of_a_node_imports_a_higher_one() {
 fn no_room_of_the_server_imports_a_higher_one() {
     const ROOMS: &str =
         "sync system logging memory store remote security driver lag listeners http node console";
-    const COMMANDS: &str = "help output java_options s3 serve join=serve parts lag demo format certs keys tools up streams_demos classes \
+    const COMMANDS: &str = "help output java_options s3 serve join=serve recover parts lag demo format certs keys tools up streams_demos classes \
         scripts=classes install container cli released";
     report(
         &[imports_upwards("server/broker/src/", ROOMS), imports_upwards("server/src/", COMMANDS)].concat(),

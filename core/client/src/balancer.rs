@@ -14,6 +14,9 @@ use ottla_protocol::messages::{AlterPartitionReassignmentsRequest, ListPartition
 /// The error message for a cluster that gives no report.
 pub const ABSENT: &str =
     "The active controller has no balancer: it is Apache Kafka's, or an earlier Ottla's.";
+/// A line after a [`Report`]'s, if the cluster's remote store has its marker.
+#[doc(hidden)]
+pub const MARKED_STORE: &str = "store\tmarked\n";
 const STATUS: &str = "@status";
 const VERSION: &str = "balancer 1";
 

@@ -14,7 +14,7 @@ pub mod balancer;
 pub mod cluster;
 pub mod consumer;
 #[doc(hidden)]
-pub mod damage;
+pub mod health;
 pub mod membership;
 pub mod network;
 pub mod partitioner;

@@ -165,7 +165,7 @@ pub struct Reply {
 pub struct Network {
     client_id: Str,
     links: SmallMap<LinkId, Link>,
-    by_target: SmallMap<(Target, Lane), LinkId>,
+    by_target: SmallMap<(Target, Lane, usize), LinkId>,
     next_link: u64,
     next_request: u64,
     in_flight_max: usize,
@@ -177,6 +177,8 @@ pub struct Network {
 struct Link {
     target: Target,
     lane: Lane,
+    /// Tells several links of one lane apart.
+    number: usize,
     phase: Phase,
     reach: Reach,
     waiting: VecDeque<Outgoing>,
@@ -295,7 +297,7 @@ impl Network {
             framed().map_err(|error| error.to_string())
         }));
         let (versions, deadline) = ((min, max), now.plus_ms(timeout_ms));
-        self.submit(now, (target, lane), |id| Outgoing {
+        self.submit(now, (target, lane, 0), |id| Outgoing {
             id,
             api,
             key: api.key(),
@@ -317,6 +319,20 @@ impl Network {
         timeout_ms: i64,
         expects_response: bool,
     ) -> RequestId {
+        self.send_on_link(now, (target, lane, 0), versions, request, timeout_ms, expects_response)
+    }
+
+    /// Sends as [`Network::send_on`] does, on one of several numbered links of a lane.
+    #[doc(hidden)]
+    pub fn send_on_link<R: Request + Send + Sync + 'static>(
+        &mut self,
+        now: Instant,
+        link: (&Target, Lane, usize),
+        versions: (i16, i16),
+        request: R,
+        timeout_ms: i64,
+        expects_response: bool,
+    ) -> RequestId {
         let encode = Encode(std::sync::Arc::new(move |version, correlation_id, client_id| {
             let mut encoder = Encoder::new();
             encode_request(&mut encoder, version, correlation_id, Some(client_id.clone()), &request)
@@ -324,7 +340,7 @@ impl Network {
                 .map_err(|error| error.to_string())
         }));
         let deadline = now.plus_ms(timeout_ms);
-        self.submit(now, (target, lane), |id| Outgoing {
+        self.submit(now, link, |id| Outgoing {
             id,
             api: R::API_KEY,
             key: R::SPEC.key,
@@ -338,12 +354,12 @@ impl Network {
     fn submit(
         &mut self,
         now: Instant,
-        (target, lane): (&Target, Lane),
+        (target, lane, number): (&Target, Lane, usize),
         outgoing: impl FnOnce(RequestId) -> Outgoing,
     ) -> RequestId {
         let id = RequestId(self.next_request);
         self.next_request += 1;
-        let link = self.link_to(now, target, lane);
+        let link = self.link_to(now, target, lane, number);
         if let Some(entry) = self.links.get_mut(&link) {
             entry.waiting.push_back(outgoing(id));
         }
@@ -353,27 +369,28 @@ impl Network {
 
     /// Opens a link that has nothing to carry yet, unless there is one.
     pub fn connect(&mut self, now: Instant, target: &Target, lane: Lane) {
-        self.link_to(now, target, lane);
+        self.link_to(now, target, lane, 0);
     }
 
     /// Tells whether a link has negotiated its versions. Returns `None` if there is no link.
     pub fn is_ready(&self, target: &Target, lane: Lane) -> Option<bool> {
-        let link = self.by_target.get(&(target.clone(), lane))?;
+        let link = self.by_target.get(&(target.clone(), lane, 0))?;
         Some(self.links.get(link).is_some_and(|link| matches!(link.phase, Phase::Ready(_))))
     }
 
-    fn link_to(&mut self, now: Instant, target: &Target, lane: Lane) -> LinkId {
-        if let Some(link) = self.by_target.get(&(target.clone(), lane)) {
+    fn link_to(&mut self, now: Instant, target: &Target, lane: Lane, number: usize) -> LinkId {
+        if let Some(link) = self.by_target.get(&(target.clone(), lane, number)) {
             return *link;
         }
         let link = LinkId(self.next_link);
         self.next_link += 1;
-        self.by_target.insert((target.clone(), lane), link);
+        self.by_target.insert((target.clone(), lane, number), link);
         self.links.insert(
             link,
             Link {
                 target: target.clone(),
                 lane,
+                number,
                 phase: Phase::Opening,
                 reach: Reach::Nowhere,
                 waiting: VecDeque::new(),
@@ -505,7 +522,7 @@ impl Network {
     /// Closes a link and fails all its requests.
     fn lost(&mut self, id: LinkId, failure: &Failure) {
         let Some(link) = self.links.remove(&id) else { return };
-        self.by_target.remove(&(link.target, link.lane));
+        self.by_target.remove(&(link.target, link.lane, link.number));
         self.effects.push(LinkEffect::Close { link: id });
         let in_flight = link.in_flight.iter().map(|request| (request.id, request.version));
         let waiting = link.waiting.iter().map(|request| (request.id, request.versions.1));
@@ -517,7 +534,7 @@ impl Network {
 
     /// Closes a link, if there is one, and fails its requests.
     pub fn disconnect(&mut self, target: &Target, lane: Lane, reason: &str) {
-        if let Some(&link) = self.by_target.get(&(target.clone(), lane)) {
+        if let Some(&link) = self.by_target.get(&(target.clone(), lane, 0)) {
             self.lost(link, &Failure::Disconnected(reason.to_owned()));
         }
     }

@@ -38,6 +38,8 @@ pub enum Cause {
     NeverCommitted { records: i64 },
     /// The group's members read only other topics.
     NotSubscribed,
+    /// The group is one of very many without members, and its partitions are not judged.
+    Inactive,
 }
 
 impl Cause {
@@ -60,6 +62,9 @@ impl Cause {
                     "Records are waiting, and the last commit was {} ago.",
                     duration_in_english(silent_seconds)
                 )
+            }
+            Self::Inactive => {
+                "The group is one of many inactive ones, so only its total lag is known.".into()
             }
             Self::NoMembers => "Records are waiting, and the group has no members left.".into(),
             Self::Rewound { from, to } => {
@@ -109,6 +114,7 @@ impl Cause {
                 let silent = duration(silent_seconds, ["일", "시간", "분", "초"]);
                 format!("읽을 레코드가 있는데 {silent} 동안 commit이 없습니다.")
             }
+            Self::Inactive => "활동이 없는 그룹이 많아서, 이 그룹은 전체 lag만 계산합니다.".into(),
             Self::NoMembers => "읽을 레코드가 있는데 그룹에 남은 member가 없습니다.".into(),
             Self::Rewound { from, to } => {
                 format!("offset이 뒤로 돌아가({from} → {to}) 레코드를 다시 읽습니다.")

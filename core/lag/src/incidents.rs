@@ -80,7 +80,7 @@ impl Incidents {
         for group in &report.groups {
             let is_bad = group.status >= self.threshold;
             let Some(mut incident) = before.remove(&group.group) else {
-                if is_bad && (node.is_none() || group.coordinator.is_some()) {
+                if is_bad && !group.is_dead && (node.is_none() || group.coordinator.is_some()) {
                     let incident = Incident::new(report.observed_at, group);
                     notices.extend(
                         is_own(&incident).then(|| incident.notice(Event::Open, &group.group, Some(group))),

@@ -88,6 +88,9 @@ pub struct GroupStatus {
     pub partitions: Vec<PartitionStatus>,
     /// The total lag at each of the last rounds.
     pub history: Vec<(Timestamp, i64)>,
+    /// Whether it has had no member and no commit for twelve hours. It then raises no alert.
+    #[serde(skip)]
+    pub is_dead: bool,
 }
 
 /// A topic and an index.

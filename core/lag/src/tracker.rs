@@ -2,6 +2,7 @@
 
 #[cfg(test)]
 mod consumers;
+mod inactive;
 #[cfg(test)]
 mod tests;
 
@@ -11,6 +12,7 @@ use ottla_base::time::Timestamp;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_protocol::Uuid;
 
+use self::inactive::WINDOWS_MAX;
 use crate::log::{Log, push_bounded};
 use crate::rules::{Case, is_backlog, never_committed};
 use crate::window::{Probe, SLOTS, Window};
@@ -30,6 +32,7 @@ pub struct Tracker {
     logs: BTreeMap<Partition, Log>,
     topic_ids: BTreeMap<String, Uuid>,
     groups: BTreeMap<String, Group>,
+    spare_windows_used: usize,
 }
 
 /// A group as its coordinator describes it.
@@ -66,6 +69,12 @@ struct Group {
     /// `None` unless a broker lists it.
     membership: Option<Membership>,
     windows: BTreeMap<Partition, Window>,
+    /// The offsets and their commit times, while the group has no windows.
+    bare_offsets: BTreeMap<Partition, (i64, Timestamp)>,
+    /// When it last had a member or committed.
+    active_at: Timestamp,
+    /// Whether it was seen with members, or has committed on a partition more than once.
+    is_consumer: bool,
     history: VecDeque<(Timestamp, i64)>,
     /// Assigned partitions without a commit, each with its log end at the assignment.
     uncommitted: BTreeMap<Partition, i64>,
@@ -132,8 +141,15 @@ impl Tracker {
         at: Timestamp,
     ) {
         let (commit, rules) = (Commit { offset, timestamp: at, observed_at: now, lag: None }, self.rules.set);
-        let windows = &mut self.groups.entry(group.to_owned()).or_default().windows;
-        windows
+        let group = self.groups.entry(group.to_owned()).or_default();
+        group.note_commit(&partition, at);
+        if !group.takes_windows(now, self.spare_windows_used < WINDOWS_MAX) {
+            group.bare_offsets.insert(partition, (offset, at));
+            return;
+        }
+        self.spare_windows_used += usize::from(!group.windows.contains_key(&partition));
+        group
+            .windows
             .entry(partition)
             .and_modify(|it| it.add(commit, rules))
             .or_insert_with(|| Window::new(commit));
@@ -151,6 +167,7 @@ impl Tracker {
     pub fn delete_offset(&mut self, group: &str, partition: &(String, i32)) {
         if let Some(group) = self.groups.get_mut(group) {
             group.windows.remove(partition);
+            group.bare_offsets.remove(partition);
         }
     }
 
@@ -163,7 +180,22 @@ impl Tracker {
         id: &str,
         offsets: BTreeMap<Partition, (i64, Option<i64>)>,
     ) {
-        let Some(Group { membership, windows, .. }) = self.groups.get_mut(id) else { return };
+        let Some(group) = self.groups.get_mut(id) else { return };
+        for (partition, (offset, _)) in &offsets {
+            let known = group.windows.get(partition).map(Window::offset);
+            if known.or(group.bare_offsets.get(partition).map(|(known, _)| *known)) != Some(*offset) {
+                group.note_commit(partition, now);
+            }
+        }
+        if !group.takes_windows(now, self.spare_windows_used < WINDOWS_MAX) {
+            group.bare_offsets = offsets
+                .into_iter()
+                .map(|(partition, (offset, _))| (partition, (offset, group.active_at)))
+                .collect();
+            return;
+        }
+        let Group { membership, windows, .. } = group;
+        self.spare_windows_used += offsets.len().saturating_sub(windows.len());
         let is_committing = membership.as_ref().is_some_and(|it| it.group_type == "share" && it.members > 0);
         windows.retain(|partition, _| offsets.contains_key(partition));
         for (partition, (offset, lag)) in offsets {
@@ -187,12 +219,14 @@ impl Tracker {
 
     /// Forgets the groups that no broker lists, unless their commits are still being read.
     pub fn retain_unlisted(&mut self, is_read: impl Fn(&str) -> bool) {
-        self.groups
-            .retain(|id, group| group.membership.is_some() || !group.windows.is_empty() && is_read(id));
+        self.groups.retain(|id, group| {
+            group.membership.is_some() || group.windows.len() + group.bare_offsets.len() > 0 && is_read(id)
+        });
     }
 
     /// Judges all groups. Call it once after each round of samples.
     pub fn report(&mut self, now: Timestamp) -> Report {
+        self.share_out_windows(now);
         let mut log_ends: BTreeMap<String, Vec<i64>> = BTreeMap::new();
         for ((topic, _), log) in &self.logs {
             log_ends.entry(topic.clone()).or_default().push(log.end().unwrap_or(-1));
@@ -302,6 +336,7 @@ impl Group {
         rules: Rules,
         logs: &BTreeMap<Partition, Log>,
     ) -> GroupStatus {
+        let is_dead = self.is_dead(now);
         let busy_at = self.follow(now, rules, logs);
         let unlisted =
             Membership { group_type: "classic".into(), state: "Unknown".into(), ..Default::default() };
@@ -360,7 +395,11 @@ impl Group {
             topics: Vec::new(),
             partitions: known.into_iter().filter_map(judge_partition).collect(),
             history: Vec::new(),
+            is_dead,
         };
+        if !self.bare_offsets.is_empty() {
+            return self.sum_up_bare_offsets(status, logs);
+        }
         status.sum_up();
         if let Some(total) = status.totallag {
             push_bounded(&mut self.history, (now, total), HISTORY_MAX);

@@ -288,7 +288,10 @@ impl<S: LogStore> Log<S> {
     pub fn tick(&mut self, store: &mut S, now: Now) -> Result<(), LogError> {
         while let Some(removal) = self.removals.pop_front_if(|removal| removal.due <= now.monotonic) {
             for name in removal.names {
-                self.remove_file(store, &name)?;
+                match store.remove_in_background(&self.path(&name)) {
+                    Err(StoreError::NotFound) => {}
+                    removed => removed?,
+                }
             }
         }
         Ok(())

@@ -19,6 +19,8 @@ pub mod partition;
 pub mod quorum;
 mod rate;
 #[doc(hidden)]
+pub mod recovery;
+#[doc(hidden)]
 pub mod remote;
 mod replicated_log;
 pub mod replication;

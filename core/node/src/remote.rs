@@ -17,6 +17,9 @@ pub use self::content::{Content, Index, Load, Piece};
 pub use self::segment::{RemoteSegment, SegmentEvent};
 
 pub const METADATA_TOPIC: &str = "__remote_log_metadata";
+/// They hold whatever is stored or configured, since a segment is lost with its records there.
+pub(crate) const METADATA_SETTINGS: [(&str, &str); 3] =
+    [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
 
 #[derive(Clone, Debug)]
 pub enum StoreRequest<L> {
@@ -41,8 +44,14 @@ pub enum StoreRequest<L> {
 
 #[derive(Clone, Debug)]
 pub enum StoreResponse {
-    Done { job: u64, outcome: Result<(), StoreFailure> },
+    Done {
+        job: u64,
+        outcome: Result<(), StoreFailure>,
+    },
     Loaded(Load, Result<Content, StoreFailure>),
+    /// The problem that the driver's own check of the store has found, if any.
+    #[doc(hidden)]
+    Checked(Option<String>),
 }
 
 /// A failed request to the remote store, with its error message.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_base::ids::ConnectionId;
+use ottla_base::ids::{ConnectionId, LogDirId};
 use ottla_base::planted::{Mutation, Planted};
 use ottla_base::small_map::SmallSet;
 use ottla_base::time::{Instant, Now};
@@ -144,6 +144,10 @@ impl<S: LogStore + Clone> Host<S> {
     /// Asks the broker to stop.
     pub fn stop(&mut self, now: Now) -> Vec<Effect<S>> {
         self.deliver(now, Node::stop_message())
+    }
+
+    pub(crate) fn stall(&mut self, now: Instant, log_dir: LogDirId, until: Instant) {
+        self.node.iter_mut().for_each(|node| node.stall(now, log_dir, until));
     }
 
     /// Hands the leaderships over without stopping.

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use ottla_base::time::Instant;
 use ottla_client::balancer::{ABSENT, Node, NodeVersions, Order, Report, State};
-use ottla_client::damage::DamageReport;
+use ottla_client::health::BrokerHealth;
 use ottla_client::{Destination, Reply};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse};
@@ -23,7 +23,7 @@ const POLL_MS: i64 = 1_000;
 const BLOCKED_MS_MAX: i64 = 60_000;
 
 /// A broker that hangs must not keep `ottla status` from printing the rest.
-const DAMAGE_WAIT_MS: i64 = 3_000;
+const HEALTH_WAIT_MS: i64 = 3_000;
 
 static COMMON: [OptionSpec; 3] = [
     value("bootstrap-server", "host:port", "A broker of the cluster. (default: localhost:9092)"),
@@ -45,7 +45,7 @@ struct Balancing {
     waits: bool,
     progress: String,
     blocked_since: Option<Instant>,
-    /// The report to print, once the brokers have told of their damaged replicas.
+    /// The report to print, once the brokers have told of their problems.
     report: Option<Report>,
     versions: NodeVersions,
 }
@@ -104,9 +104,9 @@ impl Steps for Balancing {
     fn ask(&mut self, now: Instant, admin: &mut Admin) {
         if self.report.is_some() {
             for broker in admin.brokers() {
-                admin.ask(now, &Destination::Node(broker), (1, 4), DamageReport::request(broker));
+                admin.ask(now, &Destination::Node(broker), (1, 4), BrokerHealth::request(broker));
             }
-            return admin.wait_at_most(now.plus_ms(DAMAGE_WAIT_MS));
+            return admin.wait_at_most(now.plus_ms(HEALTH_WAIT_MS));
         }
         match self.order.as_ref().filter(|_| !self.is_accepted) {
             Some(order) => admin.ask(now, &admin.anyone(), (0, 0), order.request()),
@@ -116,7 +116,9 @@ impl Steps for Balancing {
 
     fn answered(&mut self, cx: &mut ToolCx<'_>, _: &Admin, replies: &[Reply]) -> Result<Next, Refusal> {
         if let Some(mut report) = self.report.take() {
-            add_damage(&mut report, replies);
+            for response in replies.iter().filter_map(|reply| reply.decode().ok()) {
+                BrokerHealth::add_to(&mut report, &response);
+            }
             cx.output.stdout +=
                 &(headline(&report) + &reasons(&report) + &table(&report.nodes, &self.versions));
             return Ok(Next::Exit(0));
@@ -192,16 +194,6 @@ impl Balancing {
                 Err(Refusal::terse("It goes on by itself once that is mended: see ottla status."))
             }
             _ => Ok(Next::ProceedAt(now.plus_ms(POLL_MS))),
-        }
-    }
-}
-
-fn add_damage(report: &mut Report, replies: &[Reply]) {
-    let responses = replies.iter().filter_map(|reply| reply.decode().ok());
-    for sentence in responses.flat_map(|response| DamageReport::of(&response).sentences) {
-        report.reasons.push(("damage".into(), sentence));
-        if report.state == State::Balanced {
-            report.state = State::Blocked;
         }
     }
 }

@@ -143,7 +143,7 @@ async fn ready(State(web): State<Web>) -> Response<Body> {
         true => plain(StatusCode::OK, "ready\n"),
         false => plain(
             StatusCode::SERVICE_UNAVAILABLE,
-            "not now: the broker is fenced, is stopping, or has not caught up with its leaders\n",
+            "not now: the broker is fenced, is stopping, waits for a disk, or has not caught up with its leaders\n",
         ),
     }
 }

@@ -6,6 +6,8 @@ pub mod joining;
 #[doc(hidden)]
 pub mod membership;
 mod network;
+#[doc(hidden)]
+pub mod recovery;
 pub mod znodes;
 
 use std::any::Any;
@@ -22,8 +24,8 @@ use tokio::sync::watch;
 
 use self::network::Network;
 use crate::driver::dispatcher::Dispatcher;
-use crate::driver::metrics;
 use crate::driver::{Clock, Driver, Surroundings};
+use crate::driver::{disks, metrics};
 use crate::http::parts::Parts;
 use crate::http::visitors::Visitors;
 use crate::http::{self, Web, page};
@@ -64,7 +66,7 @@ pub fn run_with(config: BrokerConfig, started: Instant, start: Start<'_>) -> Res
     metrics::begin();
     ottla_part::process::raise_descriptor_limit();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let shards = usize::try_from(config.ottla_shards).ok().filter(|shards| *shards > 0).unwrap_or(8);
+    let shards = usize::from(ottla_node::broker::shard_count(&config));
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads((shards + 2).max(cores) + SPARE_WORKERS)
         .thread_name("ottla")
@@ -83,6 +85,7 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
     let of_console = console::Settings::read(&config)?;
     config.software_version = Some(crate::version());
     localize(&mut config);
+    let given_up = recovery::files::before_start(&mut config)?;
     let _locks = DirectoryLocks::for_start(&config)?;
 
     let mut kafka = Vec::new();
@@ -95,12 +98,7 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
     let http = bind_http(&config).await?;
     let zookeeper = zookeeper::bind(&mut config).await?;
     advertise(&mut config, &kafka);
-    let implied = membership::implied_listener(&config, &config.listeners);
-    if let Some(listener) =
-        implied.as_ref().and(membership::implied_listener(&config, &config.advertised_listeners))
-    {
-        config.advertised_controller_listeners = vec![listener];
-    }
+    let implied = membership::advertise_implied_listener(&mut config);
     let ports = ports(&kafka, &zookeeper, &http);
 
     let config = Arc::new(config);
@@ -165,6 +163,11 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
                 return stop(&driver, &dispatcher).await;
             }
         }
+    }
+    if let Some(path) = given_up {
+        // Each shard responds after it has handled the metadata.
+        _ = metrics::Metered::measure(&*driver).await;
+        _ = std::fs::remove_file(path);
     }
     // Clients get the cluster's settings for this broker, not those of its file.
     tokio::task::block_in_place(|| security.reload());
@@ -258,7 +261,8 @@ fn open(
         tracing::error!(target: "kafka.server", seed, "the node cannot go on: {reason}");
         std::process::exit(logging::EXIT_BROKEN);
     };
-    let (store, compressors, halt) = (FileStore::default(), compressors(), Box::new(halt));
+    let (store, compressors, halt) =
+        (FileStore::on_disks(&disks::paths(&config)), compressors(), Box::new(halt));
     Driver::open(
         config,
         Surroundings { store, compressors, clock: Clock::start(), dispatcher, runtime, halt, seed },

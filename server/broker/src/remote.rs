@@ -4,10 +4,14 @@
 
 mod directory;
 mod layout;
+mod marker;
+mod owner;
+#[doc(hidden)]
+pub mod recovery;
 mod settings;
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -19,6 +23,9 @@ use ottla_node::security::Keys;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use self::layout::Layout;
+use self::marker::{PERIOD_MAX, PERIOD_MIN};
+pub(crate) use self::owner::{Cluster, TOKEN_FILE};
+use self::owner::{Ownership, Watcher};
 use crate::store::Slice;
 
 /// The size of each part of an upload. S3 requires 5 MiB for every part but the last.
@@ -54,11 +61,35 @@ pub trait Objects: Send + Sync {
     fn put(&self, key: &str, parts: Parts<'_>) -> Result<(), StoreFailure>;
     fn get(&self, key: &str, range: Option<Range<u64>>, into: &mut Vec<u8>) -> Result<(), StoreFailure>;
     fn delete(&self, key: &str) -> Result<(), StoreFailure>;
+
+    /// Reads a small object with a tag for [`Objects::put_if`]. Returns `None` if it is missing.
+    #[doc(hidden)]
+    fn get_tagged(&self, key: &str) -> Result<Option<(Bytes, String)>, StoreFailure> {
+        let mut content = Vec::new();
+        match self.get(key, None, &mut content) {
+            Err(StoreFailure::Refused(_)) => Ok(None),
+            read => read.map(|()| Some((content.into(), String::new()))),
+        }
+    }
+
+    /// Replaces an object atomically if it still has `tag`, or creates it for `None`. Returns
+    /// whether it has. A store without conditional writes always writes.
+    #[doc(hidden)]
+    fn put_if(&self, key: &str, content: Bytes, _tag: Option<&str>) -> Result<bool, StoreFailure> {
+        self.put(key, &mut std::iter::once(Ok(content))).map(|()| true)
+    }
+
+    /// Returns the keys of all objects below a folder.
+    #[doc(hidden)]
+    fn list(&self, folder: &str) -> Result<Vec<String>, StoreFailure> {
+        Err(StoreFailure::Refused(format!("{} cannot be listed", self.name(folder))))
+    }
 }
 
 pub(crate) struct RemoteStore {
     runtime: Option<Runtime>,
     segments: Arc<Segments>,
+    ownership: OnceLock<Arc<Ownership>>,
 }
 
 struct Segments {
@@ -94,7 +125,7 @@ impl RemoteStore {
         let (checked, (done, outcome)) = (Arc::clone(&segments), std::sync::mpsc::channel());
         runtime.spawn_blocking(move || done.send(checked.objects.check(&checked.layout.unused_key())));
         let silent = StoreFailure::Unavailable(format!("{} does not answer", segments.objects.name("")));
-        let store = Self { runtime: Some(runtime), segments };
+        let store = Self { runtime: Some(runtime), segments, ownership: OnceLock::new() };
         match outcome.recv_timeout(CHECK_MAX).unwrap_or(Err(silent)) {
             Ok(()) => {}
             Err(StoreFailure::Refused(sentence)) => return Err(format!("{setting}{sentence}")),
@@ -105,6 +136,24 @@ impl RemoteStore {
         Ok(Some(store))
     }
 
+    /// Begins to watch the store's marker. Call it before the first request.
+    pub(crate) fn start(&self, cluster: Weak<dyn Cluster>, config: &BrokerConfig) -> Result<(), String> {
+        let ownership = Arc::clone(self.ownership.get_or_init(|| Arc::new(Ownership::new(cluster))));
+        let round = Duration::from_millis(config.remote_log_manager_task_interval_ms.unsigned_abs());
+        let token_file = std::path::Path::new(&config.metadata_log_dir).join(TOKEN_FILE);
+        let watcher = Watcher::new(
+            Arc::clone(&self.segments),
+            ownership,
+            round.clamp(PERIOD_MIN, PERIOD_MAX),
+            token_file,
+            crate::node::seed()?,
+        );
+        if let Some(runtime) = &self.runtime {
+            runtime.spawn(watcher.run());
+        }
+        Ok(())
+    }
+
     /// Runs a request in the background, and calls `respond` once, on a thread of the store. `rate`
     /// is in bytes per second.
     pub(crate) fn submit(
@@ -113,15 +162,21 @@ impl RemoteStore {
         rate: i64,
         respond: Box<dyn FnOnce(StoreResponse) + Send>,
     ) {
-        let (Some(runtime), store) = (&self.runtime, Arc::clone(&self.segments)) else { return };
+        let (Some(runtime), Some(ownership)) = (&self.runtime, self.ownership.get().cloned()) else { return };
+        let store = Arc::clone(&self.segments);
         match request {
             StoreRequest::Copy { job, segment, files } => runtime.spawn_blocking(move || {
-                respond(StoreResponse::Done { job, outcome: store.copy(&segment, files, rate) });
+                respond(StoreResponse::Done {
+                    job,
+                    outcome: ownership.permit_write().and_then(|()| store.copy(&segment, files, rate)),
+                });
             }),
             StoreRequest::Delete { job, segments } => runtime.spawn_blocking(move || {
                 respond(StoreResponse::Done {
                     job,
-                    outcome: segments.iter().try_for_each(|it| store.delete(it)),
+                    outcome: ownership
+                        .permit_deletion(&store)
+                        .and_then(|()| segments.iter().try_for_each(|it| store.delete(it))),
                 });
             }),
             StoreRequest::Verify { job, segment } => runtime.spawn_blocking(move || {

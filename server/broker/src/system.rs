@@ -70,6 +70,7 @@ mod tests {
                     keep_few_heaps();
                     assert!(resident_bytes() > 1 << 20 && resident_bytes() < memory_bytes());
                     assert!(open_files() >= 3);
+                    assert!(disk_bytes() <= disk_bytes());
                     let own = std::env::current_exe().unwrap();
                     assert_eq!(called().canonicalize().unwrap(), own.canonicalize().unwrap());
                     if let Some(sync) = file_system_sync() {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use ottla_broker::driver::Clock;
 use ottla_broker::security::listeners;
-use ottla_client::balancer::{ABSENT, Order, Report};
+use ottla_client::balancer::{ABSENT, MARKED_STORE, Order, Report};
 use ottla_client::network::Network;
 use ottla_client::{LinkEvent, Target};
 use ottla_link::links::Links;
@@ -30,6 +30,8 @@ pub(super) struct Broker {
     links: Links<LinkEvent>,
     inbox: Receiver<LinkEvent>,
     clock: Clock,
+    /// Whether the cluster's remote store has its marker, by the last report.
+    pub has_marked_store: bool,
 }
 
 impl Broker {
@@ -41,7 +43,14 @@ impl Broker {
             .ok_or("it takes a broker's HOST:PORT")?;
         let (events, inbox) = channel();
         let links = Links::secured(events, listeners::to_brokers(config, &Keys::of_node(&config.settings))?);
-        Ok(Self { targets, network: Network::new("join"), links, inbox, clock: Clock::start() })
+        Ok(Self {
+            targets,
+            network: Network::new("join"),
+            links,
+            inbox,
+            clock: Clock::start(),
+            has_marked_store: false,
+        })
     }
 
     pub(super) fn target(&self) -> &Target {
@@ -50,6 +59,7 @@ impl Broker {
 
     pub(super) fn report(&mut self, is_patient: bool) -> Result<Report, String> {
         let text = self.ask(&Report::request(), is_patient, |it| (it.error_code, it.error_message))?;
+        self.has_marked_store = text.contains(MARKED_STORE);
         Report::parse(&text).ok_or(ABSENT.into())
     }
 

@@ -260,3 +260,18 @@ fn the_samples_of_a_deleted_topic_do_not_date_the_records_of_its_successor() {
     }
     assert_eq!(tracker.logs[&partition()].arrival_of(5), Some(crate::log::Arrival::Before(600 * SECOND)));
 }
+
+#[test]
+fn of_many_inactive_groups_only_the_latest_are_judged_until_one_commits_again() {
+    let (mut tracker, count, day) = (Tracker::default(), WINDOWS_MAX as i64 + 10, 86_400 * SECOND);
+    tracker.sample(day, partition(), Some(5));
+    (0..count).for_each(|at| tracker.commit(day, &at.to_string(), partition(), 1, at));
+    let groups = tracker.report(day).groups;
+    assert!(groups.iter().all(|group| group.is_dead && group.totallag == Some(4)));
+    let summed_up = groups.iter().filter(|group| group.partitions.is_empty() && group.history.is_empty());
+    assert!(summed_up.map(|group| group.group.len()).eq([1; 10]));
+
+    tracker.commit(day, "0", partition(), 2, day);
+    let revived = tracker.report(day).groups.into_iter().find(|group| !group.is_dead).expect("a group");
+    assert_eq!((&*revived.group, revived.partitions[0].current_lag), ("0", Some(3)));
+}

@@ -48,7 +48,7 @@ use super::store::{LogStore, StoreError};
 use crate::record::{Batch, Compressors, RecordError};
 
 /// The cost of a compressed byte in a step's budget; an uncompressed byte costs 1.
-const COMPRESSED_BYTE_COST: u64 = 16;
+const COMPRESSED_BYTE_COST: u64 = 4;
 /// The smallest read size in bytes, whatever the configuration says.
 const CHUNK_BYTES_MIN: usize = 1 << 10;
 /// The largest budget of a step in bytes, which takes well under a millisecond.
@@ -63,7 +63,7 @@ pub struct CleanerLimits {
     pub keys_max: usize,
     /// Bytes read at once.
     pub chunk_bytes: usize,
-    /// Bytes after which a step ends; a compressed one counts sixteen times.
+    /// Bytes after which a step ends; a compressed one counts four times.
     pub step_bytes: u64,
 }
 
@@ -217,6 +217,15 @@ impl<S: LogStore> Cleaning<S> {
             return Ok(Step::Abandoned);
         }
         self.proceed(store, compressors, log, now).map_err(|error| error.in_dir(log.dir()))
+    }
+
+    /// Tells whether the map is too small for the dirty part, and nothing is rewritten yet.
+    #[doc(hidden)]
+    pub fn has_outgrown_its_map(&self) -> bool {
+        matches!(self.phase, Phase::Rewriting { current: None, .. })
+            && self.stats.records_read == 0
+            && self.map.len() >= self.limits.keys_max
+            && self.stats.next_dirty_offset < self.first_uncleanable_offset
     }
 
     /// Tells whether the segments being rewritten are still part of the log.

@@ -1,7 +1,7 @@
 //! A shard's cleaner: compacts one partition at a time, the dirtiest first, in small steps between
 //! requests.
 
-use ottla_base::ids::TopicIdPartition;
+use ottla_base::ids::{ShardId, TopicIdPartition};
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeMap, BTreeSet};
@@ -9,18 +9,36 @@ use ottla_log::LogStore;
 use ottla_log::cleaner::{CleanerLimits, Cleaning, LogToClean, Step};
 
 use super::shard::Partitions;
+use super::{Message, QuotasEvent};
 use crate::config::BrokerConfig;
 use crate::machine::{Cx, SyncOutcome, SyncTarget};
 use crate::partition::{NotCleaned, Partition};
 
-/// The shortest pause between two cleaning steps, in µs, which leaves time for requests.
+/// The pause between two cleaning steps while requests arrive, in µs.
 const REST_US: u64 = 1_000;
+/// After this wait a cleaning goes on with its share. The borrower's disk may hang.
+const BUFFER_WAIT_MS: i64 = 60_000;
+
+/// A cleaning begins with its shard's share of `log.cleaner.dedupe.buffer.size`. If that fills up,
+/// it borrows the whole buffer, which one shard has at a time, and begins again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum WholeBuffer {
+    Unwanted,
+    Wanted,
+    Requested,
+    Borrowed,
+    Returning,
+}
 
 /// The log cleaner of one shard: it compacts one partition at a time, in small steps.
 #[derive(Clone, Debug)]
 pub struct Cleaner<S: LogStore> {
     enabled: bool,
     limits: CleanerLimits,
+    whole_limits: CleanerLimits,
+    whole_buffer: WholeBuffer,
+    /// Whether the shard has had other work since the last step.
+    pub(super) has_seen_requests: bool,
     backoff_ms: i64,
     bytes_per_second: f64,
     /// The partitions that are to be compacted; no others are ever looked at.
@@ -47,6 +65,9 @@ impl<S: LogStore> Cleaner<S> {
         let mut cleaner = Self {
             enabled: config.log_cleaner_enable,
             limits: CleanerLimits::new(0, 0.0, 0, shards),
+            whole_limits: CleanerLimits::new(0, 0.0, 0, 1),
+            whole_buffer: WholeBuffer::Unwanted,
+            has_seen_requests: false,
             backoff_ms: 0,
             bytes_per_second: f64::MAX,
             compacted: BTreeSet::new(),
@@ -63,12 +84,17 @@ impl<S: LogStore> Cleaner<S> {
 
     /// Applies the dynamic cleaner settings. A cleaning that has begun keeps its buffers.
     pub(super) fn reconfigured(&mut self, config: &BrokerConfig, shards: u16) {
-        self.limits = CleanerLimits::new(
-            config.log_cleaner_dedupe_buffer_size,
-            config.log_cleaner_io_buffer_load_factor,
-            config.log_cleaner_io_buffer_size,
-            shards,
-        );
+        let among = |shards| {
+            CleanerLimits::new(
+                config.log_cleaner_dedupe_buffer_size,
+                config.log_cleaner_io_buffer_load_factor,
+                config.log_cleaner_io_buffer_size,
+                shards,
+            )
+        };
+        let CleanerLimits { slots, keys_max, .. } = among(shards);
+        self.whole_limits = among(1);
+        self.limits = CleanerLimits { slots, keys_max, ..self.whole_limits };
         // A pause that the old backoff or rate has set may last for hours.
         self.due = self.due.map(|_| Instant(0));
         self.backoff_ms = config.log_cleaner_backoff_ms;
@@ -142,6 +168,7 @@ impl<S: LogStore> Cleaner<S> {
             self.current = self.choose(cx, partitions, is_moving);
         }
         let Some((id, mut cleaning)) = self.current.take() else {
+            self.finished(now);
             self.delete_old_segments(cx, partitions);
             self.due = (!self.compacted.is_empty()).then(|| now.plus_ms(self.backoff_ms.max(1)));
             return None;
@@ -151,6 +178,15 @@ impl<S: LogStore> Cleaner<S> {
             return None;
         };
         match partition.step_cleaning(cx, &mut cleaning) {
+            Ok(Step::Worked { .. })
+                if cleaning.has_outgrown_its_map()
+                    && self.whole_buffer == WholeBuffer::Unwanted
+                    && self.limits != self.whole_limits =>
+            {
+                self.whole_buffer = WholeBuffer::Wanted;
+                self.due = Some(now.plus_ms(BUFFER_WAIT_MS));
+                self.current = Some((id, cleaning));
+            }
             Ok(Step::Worked { io_bytes }) => {
                 self.due = Some(self.after(now, io_bytes));
                 self.current = Some((id, cleaning));
@@ -171,6 +207,25 @@ impl<S: LogStore> Cleaner<S> {
             Err(error) => self.not_cleaned(now, partition, error),
         }
         None
+    }
+
+    /// Begins the waiting cleaning again with the whole buffer, or gives that back.
+    pub(super) fn buffer_lent(&mut self, cx: &mut Cx<'_, S>, partitions: &mut Partitions<S>) {
+        self.whole_buffer = WholeBuffer::Returning;
+        let waiting = self.current.as_ref().filter(|(_, cleaning)| cleaning.has_outgrown_its_map());
+        if let Some(partition) = waiting.and_then(|(id, _)| partitions.get_mut(id)) {
+            self.abandon_if(cx, partition);
+            self.whole_buffer = WholeBuffer::Borrowed;
+        }
+    }
+
+    /// Requests or returns the whole buffer, if the last event calls for that.
+    pub(super) fn settle_buffer(&mut self, cx: &mut Cx<'_, S>, shard: ShardId) {
+        let is_wanted = self.whole_buffer == WholeBuffer::Wanted;
+        if is_wanted || self.whole_buffer == WholeBuffer::Returning {
+            self.whole_buffer = if is_wanted { WholeBuffer::Requested } else { WholeBuffer::Unwanted };
+            cx.effects.tell(Message::Quotas(QuotasEvent::CleanerBuffer { shard, is_wanted }));
+        }
     }
 
     /// Handles the end of a sync that [`Cleaner::tick`] requested. The caller has already reported
@@ -213,7 +268,8 @@ impl<S: LogStore> Cleaner<S> {
         let (id, to_clean) = dirtiest?;
         let hash_key = [self.rng.next_u64(), self.rng.next_u64()];
         let partition = partitions.get_mut(&id)?;
-        match partition.start_cleaning(cx, &to_clean, self.limits, hash_key) {
+        let limits = if self.whole_buffer == WholeBuffer::Borrowed { self.whole_limits } else { self.limits };
+        match partition.start_cleaning(cx, &to_clean, limits, hash_key) {
             Ok(cleaning) => Some((id, cleaning)),
             Err(error) => {
                 self.not_cleaned(cx.now.monotonic, partition, error);
@@ -255,6 +311,9 @@ impl<S: LogStore> Cleaner<S> {
 
     /// Ends the current cleaning, and schedules the choice of the next.
     fn finished(&mut self, now: Instant) {
+        if self.whole_buffer == WholeBuffer::Borrowed {
+            self.whole_buffer = WholeBuffer::Returning;
+        }
         self.current = None;
         self.is_syncing = false;
         self.due = Some(self.after(now, 0));
@@ -262,9 +321,10 @@ impl<S: LogStore> Cleaner<S> {
 
     /// Returns the earliest time of the next step after `io_bytes` of IO, under
     /// `log.cleaner.io.max.bytes.per.second`.
-    fn after(&self, now: Instant, io_bytes: u64) -> Instant {
+    fn after(&mut self, now: Instant, io_bytes: u64) -> Instant {
         let us = io_bytes as f64 * 1_000_000.0 / self.bytes_per_second;
-        Instant(now.0.saturating_add((us as u64).max(REST_US)))
+        let rest_us = if std::mem::take(&mut self.has_seen_requests) { REST_US } else { 1 };
+        Instant(now.0.saturating_add((us as u64).max(rest_us)))
     }
 }
 
@@ -272,7 +332,6 @@ impl<S: LogStore> Cleaner<S> {
 mod tests {
     use std::sync::Arc;
 
-    use ottla_base::ids::ShardId;
     use ottla_base::time::Now;
     use ottla_base::trace::Traces;
     use ottla_log::MemoryStore;
@@ -290,10 +349,10 @@ mod tests {
         let after = |config: &BrokerConfig, bytes| {
             Cleaner::<MemoryStore>::new(config, 4, Rng::from_seed(1)).after(Instant(500), bytes)
         };
-        assert_eq!(after(&config, u64::MAX), Instant(500 + REST_US));
+        assert_eq!(after(&config, u64::MAX), Instant(501));
         config.log_cleaner_io_max_bytes_per_second = 4_000_000.0;
         assert_eq!(after(&config, 250_000), Instant(500 + 250_000));
-        assert_eq!(after(&config, 10), Instant(500 + REST_US));
+        assert_eq!(after(&config, 10), Instant(510));
         config.log_cleaner_io_max_bytes_per_second = 0.0;
         assert_eq!(after(&config, 1), Instant(u64::MAX));
     }

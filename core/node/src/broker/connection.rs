@@ -454,6 +454,13 @@ impl<S: LogStore> Machine<S> for Connection<S> {
                 self.resume(cx, request, handlers::Resume::Levels(levels));
             }
             ConnectionEvent::Throttled { request, throttle_ms } => self.throttled(cx, request, throttle_ms),
+            ConnectionEvent::Stalled { lasted_ms } => {
+                // The client would wait for its own timeout, though another broker can serve it.
+                let waited_ms = self.in_flight.front().map(|oldest| cx.now.monotonic.ms_since(oldest.began));
+                if waited_ms >= Some(lasted_ms) && self.published.image.brokers().count() > 1 {
+                    return self.close(cx, super::stall::CLOSE_REASON.to_owned());
+                }
+            }
             ConnectionEvent::Tick => {
                 self.muted_until = self.muted_until.filter(|until| *until > cx.now.monotonic);
                 if let Some((answer, reason)) = self.farewell.take_if(|_| self.muted_until.is_none()) {

@@ -4,25 +4,26 @@ use ottla_base::ids::{ShardId, TopicIdPartition};
 use ottla_base::small_map::SmallMap;
 use ottla_protocol::{ErrorCode, Uuid};
 
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, ShardMap};
 use crate::metadata::MetadataImage;
 
 /// The parts of a request, grouped by the shard that owns their partition.
 #[derive(Clone, Debug)]
-pub struct FanOut<P> {
+pub struct FanOut<'a, P> {
+    map: &'a ShardMap,
     shards: u16,
     parts: SmallMap<ShardId, Vec<P>>,
 }
 
-impl<P> FanOut<P> {
+impl<'a, P> FanOut<'a, P> {
     /// Creates an empty fan-out for a node with `shards` shards.
-    pub fn over(shards: u16) -> Self {
-        Self { shards, parts: SmallMap::new() }
+    pub fn over(config: &'a BrokerConfig, shards: u16) -> Self {
+        Self { map: &config.shard_map, shards, parts: SmallMap::new() }
     }
 
     /// Adds a part for the owner of `partition`.
     pub fn add(&mut self, partition: TopicIdPartition, part: P) {
-        self.parts.or_default(partition.shard(self.shards)).push(part);
+        self.parts.or_default(self.map.shard_of(partition, self.shards)).push(part);
     }
 
     /// Returns the number of shards that have parts.

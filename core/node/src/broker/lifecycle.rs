@@ -5,6 +5,7 @@
 //! active controller.
 
 mod refusal;
+mod stalls;
 
 use std::sync::Arc;
 
@@ -19,6 +20,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ErrorCode, Uuid};
 
 use self::refusal::Refusals;
+use self::stalls::Stalls;
 use super::{Message, RequestContext, ShardEvent};
 use crate::broker::log_dirs::LogDirsEvent;
 use crate::config::BrokerConfig;
@@ -63,6 +65,9 @@ pub enum LifecycleEvent {
     Placed(TopicIdPartition, Uuid),
     /// A log directory went offline, and stays so while the node runs.
     DirectoryFailed(Uuid),
+    /// A file operation has not ended in time.
+    #[doc(hidden)]
+    Stalled(super::stall::Stall),
     /// The order to move the node's leaderships away. Clients are served until [`Effect::Relieved`]
     /// signals the end of the move.
     Leave,
@@ -115,6 +120,7 @@ pub struct Lifecycle {
     /// The path and id of each log directory.
     paths: Vec<(String, Uuid)>,
     cordoned: Vec<Uuid>,
+    stalls: Stalls,
     /// Whether the node shuts down once the broker has left the cluster.
     is_stopping: bool,
 }
@@ -212,6 +218,7 @@ impl Lifecycle {
             said_failed: Vec::new(),
             paths: Vec::new(),
             cordoned: Vec::new(),
+            stalls: Stalls::default(),
             is_stopping: false,
         }
     }
@@ -426,7 +433,7 @@ impl Lifecycle {
     fn isr_answered<S: LogStore>(&mut self, cx: &mut Cx<'_, S>, response: Option<&AlterPartitionResponse>) {
         let mut by_shard: SmallMap<ShardId, Vec<IsrAnswer>> = SmallMap::new();
         for answer in self.alter.answered(response) {
-            by_shard.or_default(answer.partition.shard(self.shards)).push(answer);
+            by_shard.or_default(self.config.shard_map.shard_of(answer.partition, self.shards)).push(answer);
         }
         for (shard, answers) in by_shard {
             cx.effects.tell(Message::Shard(shard, ShardEvent::IsrAnswered(answers)));
@@ -551,6 +558,8 @@ impl<S: LogStore> Machine<S> for Lifecycle {
             LifecycleEvent::Proposed(proposals) => {
                 proposals.into_iter().for_each(|proposal| self.alter.add(proposal));
             }
+            LifecycleEvent::Stalled(stall) => self.stalled(cx, stall),
+            LifecycleEvent::Placed(partition, _) if self.stalls.keeps_out(partition) => {}
             LifecycleEvent::Placed(partition, directory) => self.assignments.add(partition, directory),
             LifecycleEvent::DirectoryFailed(directory) => self.directory_failed(cx.now.monotonic, directory),
             LifecycleEvent::Leave => self.leave(cx),
@@ -578,6 +587,7 @@ impl<S: LogStore> Machine<S> for Lifecycle {
         }
         self.communicate(cx);
         self.propose(cx);
+        self.review_stalls(cx);
         self.assign(cx);
     }
 
@@ -586,7 +596,7 @@ impl<S: LogStore> Machine<S> for Lifecycle {
         let alter = self.alter_due.filter(|_| self.alter_asked.is_none() && self.epoch().is_some());
         let assign = self.assign_due.filter(|_| self.assign_asked.is_none() && self.epoch().is_some());
         let untold = self.untold().filter(|_| self.epoch().is_some());
-        due.into_iter().chain(self.leaves_at()).chain(alter).chain(assign).chain(untold).min()
+        [due, self.leaves_at(), alter, assign, untold, self.stalls.deadline()].into_iter().flatten().min()
     }
 }
 

@@ -16,7 +16,7 @@ mod absent;
 use std::io::IoSlice;
 use std::sync::Arc;
 
-use ottla_base::ids::{LogDirId, ShardId, TopicPartition};
+use ottla_base::ids::{LogDirId, ShardId, TopicIdPartition, TopicPartition};
 use ottla_base::planted::Mutation;
 use ottla_base::rng::Rng;
 use ottla_base::small_map::{SmallMap, SmallSet};
@@ -35,7 +35,7 @@ use ottla_protocol::Uuid;
 
 use self::absent::Absent;
 use crate::broker::{LifecycleEvent, Message, ShardEvent, shard_count};
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, ShardMap};
 use crate::machine::{Cx, Effect, Machine, SyncCompletion, SyncOutcome, SyncTarget, Waiter};
 use crate::metadata::{MetadataImage, Published};
 pub use crate::partition::log_dir::{LogDirState, PartitionOffsets, refused};
@@ -82,6 +82,7 @@ pub enum LogDirsEvent {
 /// The partitions, checkpointed offsets and directory states found on disk at startup.
 #[derive(Clone, Debug, Default)]
 pub struct Checkpoints {
+    shard_map: ShardMap,
     /// The topic id from its folder and the offsets, for each partition found.
     partitions: BTreeMap<TopicPartition, (Option<Uuid>, PartitionOffsets)>,
     /// Replicas that share their name with one in `partitions`, but belong to another topic.
@@ -119,7 +120,7 @@ impl Checkpoints {
     /// an offline directory.
     ///
     /// A new partition goes to the directory that the metadata assigns, if that is here, and
-    /// otherwise to one chosen by its name. A folder with the same name but another topic id
+    /// otherwise to one chosen by its index. A folder with the same name but another topic id
     /// belongs to a deleted topic, and is ignored.
     pub fn of(
         &self,
@@ -132,7 +133,7 @@ impl Checkpoints {
             _ => Some(PartitionOffsets::zero(
                 partition.clone(),
                 Some(topic_id),
-                self.place(partition, assigned)?,
+                self.place(TopicIdPartition { topic_id, partition: partition.partition }, assigned)?,
             )),
         }
     }
@@ -184,7 +185,7 @@ impl Checkpoints {
 
     /// Chooses the log directory of a new partition: `assigned` if it is online, and `None` if it
     /// may be offline. Otherwise consecutive partitions of a topic go to consecutive directories.
-    fn place(&self, partition: &TopicPartition, assigned: Option<Uuid>) -> Option<LogDirId> {
+    fn place(&self, partition: TopicIdPartition, assigned: Option<Uuid>) -> Option<LogDirId> {
         let online = || (0..).zip(&self.directories).filter_map(|(id, found)| Some((id, (*found)?)));
         if let Some((id, _)) = online().find(|(_, found)| assigned.is_some() && found.id == assigned) {
             return Some(LogDirId(id));
@@ -193,13 +194,29 @@ impl Checkpoints {
         if assigned.is_some() && online.len() < self.directories.len() {
             return None;
         }
-        let hash = partition
-            .topic
-            .bytes()
-            .fold(0_u64, |hash, byte| hash.wrapping_mul(31).wrapping_add(u64::from(byte)));
-        let nth = hash.wrapping_add(u64::from(partition.partition.unsigned_abs()));
-        let nth = nth.checked_rem(online.len() as u64).and_then(|nth| usize::try_from(nth).ok());
-        Some(LogDirId(nth.and_then(|nth| online.get(nth)).copied().unwrap_or(0)))
+        let striped = self.shard_map.directory_of(partition).filter(|log_dir| online.contains(&log_dir.0));
+        let nth = (partition.partition.unsigned_abs() as usize).checked_rem(online.len());
+        Some(striped.unwrap_or(LogDirId(nth.and_then(|nth| online.get(nth)).copied().unwrap_or(0))))
+    }
+
+    /// Decides which shard serves each partition, from where the start has found them.
+    pub(super) fn map_shards(&mut self, config: &BrokerConfig) -> ShardMap {
+        let all = (0..).map(LogDirId).zip(&self.directories).zip(&config.log_dirs);
+        let online = all
+            .filter_map(|((log_dir, found), path)| Some((config.is_cordoned(path), (*found)?.id, log_dir)));
+        let mut stripe: Vec<_> = online.collect();
+        if stripe.iter().any(|(is_cordoned, ..)| !is_cordoned) {
+            stripe.retain(|(is_cordoned, ..)| !is_cordoned);
+        }
+        stripe.sort_unstable();
+        let found = self.partitions.values().map(|(_, offsets)| offsets).chain(&self.namesakes);
+        let placed = found.filter_map(|offsets| {
+            let id = TopicIdPartition { topic_id: offsets.topic_id?, partition: offsets.partition.partition };
+            Some((id, self.moves_to(&offsets.partition).unwrap_or(offsets.log_dir)))
+        });
+        let stripe = stripe.into_iter().map(|(.., log_dir)| log_dir).collect();
+        self.shard_map = ShardMap::new(self.directories.len(), stripe, placed);
+        self.shard_map.clone()
     }
 }
 

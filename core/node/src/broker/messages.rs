@@ -110,6 +110,9 @@ pub enum ConnectionEvent<S: LogStore> {
     Producers { request: u64, meters: crate::metrics::producers::ProducerMeters },
     /// The throttle time of a finished request whose response has not been sent yet.
     Throttled { request: u64, throttle_ms: i32 },
+    /// A shard has waited so long for its disk, with the requests that it had begun.
+    #[doc(hidden)]
+    Stalled { lasted_ms: i64 },
     /// New metadata was committed.
     Metadata(Arc<Published>),
     /// A deadline passed.
@@ -143,6 +146,15 @@ pub enum ShardEvent {
     Metadata(Arc<Published>),
     /// A log directory became online, full or offline.
     LogDir { log_dir: LogDirId, state: LogDirState },
+    /// The log directories that have stalled lately, whenever that list changes.
+    #[doc(hidden)]
+    StalledDirectories(Vec<LogDirId>),
+    /// The shard has stood still for so long, during its last event.
+    #[doc(hidden)]
+    Resumed { paused_ms: i64 },
+    /// The shard may use all of `log.cleaner.dedupe.buffer.size` until it gives it back.
+    #[doc(hidden)]
+    CleanerBufferLent,
     /// An event on one of this shard's links to other brokers.
     Link(LinkEvent),
     /// The controller's results for the ISR changes that this shard's leaders proposed.

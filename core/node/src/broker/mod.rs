@@ -24,6 +24,8 @@ pub mod quotas;
 pub(crate) mod request;
 pub mod router;
 pub mod shard;
+#[doc(hidden)]
+pub mod stall;
 pub mod telemetry;
 mod watches;
 
@@ -45,5 +47,6 @@ const SHARDS_DEFAULT: u16 = 8;
 
 /// Returns the node's number of shards: `ottla.shards`, or the default.
 pub fn shard_count(config: &crate::config::BrokerConfig) -> u16 {
-    u16::try_from(config.ottla_shards).ok().filter(|count| *count > 0).unwrap_or(SHARDS_DEFAULT)
+    let default = || SHARDS_DEFAULT.next_multiple_of(config.log_dirs.len().clamp(1, 1_024) as u16);
+    u16::try_from(config.ottla_shards).ok().filter(|count| *count > 0).unwrap_or_else(default)
 }

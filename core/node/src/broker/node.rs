@@ -4,17 +4,21 @@
 //! Natively every machine gets a mailbox and threads; the simulator and the page use
 //! [`Node::deliver`], which runs all of them from one queue.
 
+mod stalls;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ottla_base::ids::{ConnectionId, ShardId, TopicPartition};
 use ottla_base::planted::Mutation;
 use ottla_base::rng::Rng;
+use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_base::trace::TraceEvent;
 use ottla_base::tree::BTreeMap;
 use ottla_log::{LogStore, reserve};
 
+use self::stalls::StalledShard;
 use super::loggers::Levels;
 use super::router::closed;
 pub use super::router::{announcements, linked, synced};
@@ -59,6 +63,7 @@ pub struct Node<S: LogStore> {
     pub levels: Levels,
     /// The open client connections.
     pub connections: BTreeMap<ConnectionId, Connection<S>>,
+    stalled: SmallMap<ShardId, StalledShard>,
     rng: Rng,
 }
 
@@ -90,6 +95,9 @@ impl<S: LogStore> Node<S> {
         controller.set_committed_before(committed_end);
         let (mut log_dirs, mut checkpoints) =
             LogDirs::open(cx, &config).map_err(|error| error.to_string())?;
+        if config.log_dirs.len() > 1 {
+            Arc::make_mut(&mut config).shard_map = checkpoints.map_shards(&config);
+        }
         let is_alone = controller.is_alone();
         let mut found = None;
         if is_alone {
@@ -134,6 +142,7 @@ impl<S: LogStore> Node<S> {
             published,
             levels,
             connections,
+            stalled: SmallMap::new(),
             rng,
         })
     }
@@ -190,6 +199,9 @@ impl<S: LogStore> Node<S> {
                 if let Some(connection) = self.connections.get_mut(&id) {
                     connection.handle(cx, event);
                 }
+            }
+            Message::Shard(id, event) if self.stalled.contains_key(&id) => {
+                self.queue_or_refuse(cx, id, event);
             }
             Message::Shard(id, event) => {
                 if let Some(shard) = self.shards.get_mut(usize::from(id.0)) {
@@ -250,9 +262,11 @@ impl<S: LogStore> Node<S> {
     pub fn tick(&mut self, cx: &mut Cx<'_, S>) -> Vec<Effect<S>> {
         let now = cx.now.monotonic;
         let is_due = |deadline: Option<Instant>| deadline.is_some_and(|deadline| deadline <= now);
+        let of_stalls = self.tick_stalls(now);
+        let mut effects = self.run(cx, of_stalls);
         let mut due = Vec::new();
         for (id, shard) in (0..).zip(&self.shards) {
-            if is_due(shard.deadline()) {
+            if is_due(shard.deadline()) && !self.stalled.contains_key(&ShardId(id)) {
                 due.push(Message::Shard(ShardId(id), ShardEvent::Tick));
             }
         }
@@ -273,12 +287,15 @@ impl<S: LogStore> Node<S> {
                 due.push(Message::Connection(*id, ConnectionEvent::Tick));
             }
         }
-        due.into_iter().flat_map(|message| self.deliver(cx, message)).collect()
+        effects.extend(due.into_iter().flat_map(|message| self.deliver(cx, message)));
+        effects
     }
 
     /// Returns the time at which [`Node::tick`] is next due, if any.
     pub fn deadline(&self) -> Option<Instant> {
-        let shards = self.shards.iter().filter_map(|shard| shard.deadline());
+        let shards = (0..).map(ShardId).zip(&self.shards).filter_map(|(id, shard)| {
+            self.stalled.get(&id).map(StalledShard::deadline).or_else(|| shard.deadline())
+        });
         let connections = self.connections.values().filter_map(|connection| connection.deadline());
         let others = [self.controller.deadline(), self.log_dirs.deadline()];
         let lifecycle = Machine::<S>::deadline(&self.lifecycle);

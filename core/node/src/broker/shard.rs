@@ -4,6 +4,7 @@ mod cold_reads;
 mod directories;
 #[cfg(test)]
 pub(super) mod fixture;
+mod health;
 mod internal_requests;
 mod moving;
 mod opening;
@@ -14,6 +15,7 @@ mod producing;
 mod replicas;
 mod requests;
 mod shares;
+mod stalls;
 mod syncing;
 mod tiering;
 mod verification;
@@ -130,6 +132,9 @@ pub struct Shard<S: LogStore> {
     chores: Chores,
     /// The summed counters of replicas that have been removed from this shard.
     retired: Meters,
+    stalled: Vec<LogDirId>,
+    /// The shard's clock is behind the node's by the time for which the shard has stood still.
+    paused_us: u64,
     stopping: bool,
     rng: Rng,
 }
@@ -214,6 +219,8 @@ impl<S: LogStore> Shard<S> {
             next_sync: 0,
             chores,
             retired: Meters::default(),
+            stalled: Vec::new(),
+            paused_us: 0,
             stopping: false,
             rng,
         }
@@ -272,6 +279,7 @@ impl<S: LogStore> Shard<S> {
             offline_log_dirs: self.offline_log_dirs().count(),
             remote,
             remote_cache_bytes: self.tiering.cache.size(),
+            problems: self.problems().into_iter().map(|(cause, _)| cause).collect(),
         })));
     }
 
@@ -391,7 +399,10 @@ fn topic_config(
     {
         return config.clone();
     }
-    let own = image.topic_configs(topic);
+    let mut own = image.topic_configs(topic);
+    if topic == crate::remote::METADATA_TOPIC {
+        own.extend(crate::remote::METADATA_SETTINGS.map(|(key, value)| (key.into(), value.into())));
+    }
     let config = TopicConfig::new(broker, own.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     let config = Arc::new(config);
     *last = Some((topic.clone(), config.clone()));
@@ -405,6 +416,12 @@ impl<S: LogStore> Machine<S> for Shard<S> {
         if self.stopping && !matches!(event, ShardEvent::Synced { .. }) {
             return;
         }
+        if let ShardEvent::Resumed { paused_ms } = event {
+            self.resumed(paused_ms);
+        }
+        let node_now = cx.now.monotonic;
+        cx.now.monotonic = Instant(node_now.0.saturating_sub(self.paused_us));
+        self.cleaner.has_seen_requests |= !matches!(event, ShardEvent::Tick | ShardEvent::Synced { .. });
         match event {
             ShardEvent::Data { token, request } => {
                 if self.published.image.client_quotas.is_limited(QuotaKind::Request) {
@@ -445,6 +462,10 @@ impl<S: LogStore> Machine<S> for Shard<S> {
             ShardEvent::Metadata(published) if self.is_waiting => self.published = published,
             ShardEvent::Metadata(published) => self.metadata(cx, published),
             ShardEvent::LogDir { log_dir, state } => self.log_dir_changed(cx, log_dir, state),
+            ShardEvent::StalledDirectories(stalled) => self.stalled_directories_changed(cx, stalled),
+            ShardEvent::Resumed { paused_ms } if paused_ms < self.config.ottla_log_stall_timeout_ms => {}
+            ShardEvent::Resumed { .. } => self.end_watches(cx),
+            ShardEvent::CleanerBufferLent => self.cleaner.buffer_lent(cx, &mut self.partitions),
             ShardEvent::Link(event) => self.link(event),
             ShardEvent::IsrAnswered(answers) => self.isr_answered(cx, answers),
             ShardEvent::Stored(response) => self.stored(cx, *response),
@@ -457,6 +478,8 @@ impl<S: LogStore> Machine<S> for Shard<S> {
         self.replicate(cx);
         self.flush_links(cx);
         self.send_loads(cx);
+        self.cleaner.settle_buffer(cx, self.id);
+        cx.now.monotonic = node_now;
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -484,5 +507,6 @@ impl<S: LogStore> Machine<S> for Shard<S> {
         .into_iter()
         .flatten()
         .min()
+        .map(|at| Instant(at.0.saturating_add(self.paused_us)))
     }
 }

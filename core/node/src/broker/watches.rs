@@ -30,6 +30,10 @@ impl Watches {
         self.by_token.insert(token, watch);
     }
 
+    pub fn into_all(self) -> impl Iterator<Item = (Token, Watch)> {
+        self.by_token.into_iter()
+    }
+
     /// Returns the number of waiting fetches.
     pub fn len(&self) -> usize {
         self.by_token.len()

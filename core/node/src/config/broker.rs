@@ -93,6 +93,7 @@ config_struct! {
         ottla_client_telemetry_enable: bool = "ottla.client.telemetry.enable",
         ottla_broker_fast_fencing_enable: bool = "ottla.broker.fast.fencing.enable",
         ottla_log_flush_idle_ms: i64 = "ottla.log.flush.idle.ms",
+        ottla_log_stall_timeout_ms: i64 = "ottla.log.stall.timeout.ms",
         ottla_log_reserve_bytes: i64 = "ottla.log.reserve.bytes",
         ottla_log_sync: String = "ottla.log.sync",
         ottla_remote_cache_bytes: i64 = "ottla.remote.cache.bytes",
@@ -165,6 +166,9 @@ config_struct! {
         /// The version that the node registers. A simulated node has none.
         #[doc(hidden)]
         software_version: Option<&'static str> = None,
+        /// It is set when the node has read its log directories.
+        #[doc(hidden)]
+        shard_map: super::ShardMap = super::ShardMap::default(),
         /// `process.roles`
         process_roles: Roles = Roles::default(),
         /// `listeners`: where to listen, controller listeners too.
@@ -317,6 +321,7 @@ impl BrokerConfig {
             return Self { settings, ..self.clone() };
         };
         config.software_version = self.software_version;
+        config.shard_map = self.shard_map.clone();
         // Simulations give topics defaults that no setting allows: they stay where the cluster has
         // set nothing else.
         if config.topic_defaults == TopicConfig::defaults(&self.settings) {

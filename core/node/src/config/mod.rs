@@ -19,6 +19,7 @@ mod remote;
 mod retired;
 mod rules;
 mod settings;
+mod shard_map;
 mod sources;
 mod synonym;
 mod table;
@@ -46,6 +47,8 @@ pub use ottla_auth::properties::{PropertiesError, Property, parse_properties};
 pub use ottla_auth::{SecurityProtocol, text};
 pub use settings::{Notice, Origin, Resolved, Setting, Settings, StartError, complaints};
 pub(crate) use settings::{is_of_security, why_dynamic_key_is_ignored};
+#[doc(hidden)]
+pub use shard_map::ShardMap;
 pub use sources::{file_settings, override_setting};
 pub use synonym::{Conversion, Synonym, broker_synonyms, group_synonym, topic_synonyms};
 pub use table::{key, keys};

@@ -19,6 +19,7 @@ use crate::config::{
 };
 use crate::metadata::broker_configs::confirmation_key;
 use crate::metadata::{ConfigResource, ConfigResourceType, MetadataImage, goals};
+use crate::remote::{METADATA_SETTINGS, METADATA_TOPIC};
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// Patterns of client metrics subscriptions that are compiled for one request.
@@ -161,6 +162,14 @@ fn alter_resource(
         if image.topic(name).is_none() {
             let sentence = format!("The topic '{name}' does not exist.");
             return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, sentence));
+        }
+        for (key, only) in METADATA_SETTINGS.iter().filter(|_| *name == METADATA_TOPIC) {
+            if after.get(*key).is_some_and(|value| value.trim() != *only && current.get(*key) != Some(value))
+            {
+                let sentence =
+                    format!("{name} needs {key}={only}: tiered segments are lost with its records.");
+                return Err(ApiError::new(ErrorCode::InvalidConfig, sentence));
+            }
         }
     }
     if resource_type == ConfigResourceType::Broker {

@@ -21,7 +21,8 @@ use std::sync::Arc;
 use ottla_base::planted::{Mutation, Planted};
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::{Instant, Now};
-use ottla_client::balancer::{Order, Report};
+use ottla_client::balancer::{MARKED_STORE, Order, Report};
+use ottla_client::health::FRAGILE_QUORUM;
 use ottla_client::network::LinkEvent;
 use ottla_log::LogStore;
 use ottla_protocol::messages::{AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse};
@@ -33,7 +34,7 @@ use super::{ApiError, ControllerRequest, ControllerResponse, MetadataReplica, To
 use crate::config::BrokerConfig;
 use crate::effect::{Cx, Effect, LinkOwner};
 use crate::metadata::goals::{self, Goals};
-use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::metadata::{MetadataImage, MetadataRecord, store_tokens};
 use crate::quorum::OpenError;
 use crate::quorum::raft::QuorumEvent;
 
@@ -110,11 +111,21 @@ impl<S: LogStore> MetadataReplica<S> {
         if self.balancer.deadline().is_none_or(|due| due > now) {
             return Ok(());
         }
-        let Step { records, voter_change, report, partitions } =
+        let Step { mut records, voter_change, report, partitions } =
             self.step(cx.now, self.facts(cx.now, cx.traces.planted()));
         self.balancer.earliest = now.plus_ms(PAUSE_MS + (partitions / PARTITIONS_PER_MS) as i64);
         self.balancer.due = Some(self.balancer.earliest.plus_ms(IDLE_MS));
         self.balancer.sizes.ask(now, &self.published, &self.config, report.moves > 0);
+        let (image, sizes) = (self.log.tip().tip(), &self.balancer.sizes);
+        // The step may have chosen a broker that cannot be reached.
+        match sizes.unreachable(now, image, self.config.node_id) {
+            None => records.clear(),
+            Some(ids) if ids == goals::unreachable(image) => {}
+            Some(ids) => {
+                let list = Vec::from_iter(ids.iter().map(i32::to_string)).join(",");
+                records = Vec::from_iter(goals::change(image, goals::UNREACHABLE, &list));
+            }
+        }
         self.show_balance(cx, Some(report));
         let effects = self.write_answered(cx, records, None)?;
         self.carry_out(cx, effects.into())?;
@@ -139,13 +150,25 @@ impl<S: LogStore> MetadataReplica<S> {
             ControllerRequest::ListPartitionReassignments(request) if Report::is_asked(request) => {
                 let facts = self.facts(now, planted);
                 let report = report::if_off(&facts, self.step(now, facts.clone()).report);
+                let store = if store_tokens::StoreTokens::of(facts.cluster.image).store.is_zero() {
+                    ""
+                } else {
+                    MARKED_STORE
+                };
                 let response = ListPartitionReassignmentsResponse {
-                    error_message: Some(format!("{report}{}", report::versions(facts.cluster.image)).into()),
+                    error_message: Some(
+                        format!("{report}{store}{}", report::versions(facts.cluster.image)).into(),
+                    ),
                     ..Default::default()
                 };
                 Some((Vec::new(), ControllerResponse::ListPartitionReassignments(response)))
             }
             ControllerRequest::AlterPartitionReassignments(request) => {
+                if let Some(order) = store_tokens::order(request) {
+                    let records = Vec::from_iter(store_tokens::decide(self.log.tip().tip(), order));
+                    let response = AlterPartitionReassignmentsResponse::default();
+                    return Some((records, ControllerResponse::AlterPartitionReassignments(response)));
+                }
                 let Some(order) = Order::of(request) else {
                     self.balancer.earliest =
                         self.balancer.due.map_or(self.balancer.earliest, |_| now.monotonic.plus_ms(YIELD_MS));
@@ -208,7 +231,9 @@ impl<S: LogStore> MetadataReplica<S> {
         if let Some(broker) = gone {
             plan.records = leadership::unregister(*cluster, broker);
         }
-        let report = report::of(&facts, &plan, self.quorum(), &voter_change);
+        let mut report = report::of(&facts, &plan, self.quorum(), &voter_change);
+        let fragility = voters::fragility(self.quorum(), now, cluster.image);
+        report.reasons.extend(fragility.map(|sentence| (FRAGILE_QUORUM.into(), sentence)));
         plan.records.extend(Goals { factors: plan.factors, ..goals.clone() }.records(cluster.image));
         Step {
             records: plan.records,

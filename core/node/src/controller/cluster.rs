@@ -59,6 +59,11 @@ impl<'a> Cluster<'a> {
     }
 }
 
+/// Returns the replicas that a topic needs in sync for writes.
+pub(crate) fn min_isr(image: &MetadataImage, config: &BrokerConfig, topic: &TopicImage) -> usize {
+    Cluster { image, config, planted: Planted::default() }.rules(topic).min_isr
+}
+
 /// The brokers that may lead: those that are active and have the replica's directory online.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidates<'a> {

@@ -32,6 +32,7 @@ mod heartbeat_intervals;
 mod heartbeats;
 mod introduction;
 mod leadership;
+mod measuring;
 pub mod mutation_quotas;
 pub mod names;
 mod parked_requests;
@@ -57,6 +58,7 @@ use std::sync::Arc;
 pub(crate) use acls::describe_acls;
 pub(crate) use apis::Received;
 pub use apis::{ControllerRequest, ControllerResponse};
+pub(crate) use cluster::min_isr;
 pub use decisions::Decisions;
 pub use delegation_tokens::{split_principal, token_owner};
 use ottla_base::ids::ConnectionId;
@@ -76,6 +78,7 @@ pub use self::MetadataReplica as Controller;
 use self::balancer::Balancer;
 use self::heartbeat_intervals::HeartbeatIntervals;
 use self::introduction::Introduction;
+use self::measuring::CommitLatency;
 use self::mutation_quotas::Asker;
 use self::parked_requests::ParkedRequests;
 use self::peers::{Answered, Look, Peers};
@@ -86,6 +89,7 @@ use crate::coordinator::Token;
 use crate::effect::{Cx, Effect, LinkOwner, SyncCompletion, Waiter};
 use crate::metadata::goals::Goals;
 use crate::metadata::{LOST_LISTED_MS, MetadataDelta, MetadataImage, MetadataRecord, Published};
+use crate::quorum::admission::Admission;
 use crate::quorum::raft::{Quorum, QuorumEffect, QuorumEvent, Request as QuorumRequest};
 use crate::quorum::{self, OpenError, Opened};
 use crate::replicated_log::ReplicatedLog;
@@ -121,6 +125,8 @@ pub struct MetadataReplica<S: LogStore> {
     suspects: Suspects,
     intervals: HeartbeatIntervals,
     balancer: Balancer,
+    admission: Admission,
+    commit_latency: CommitLatency,
     /// The brokers that this node has lost contact with, and until when clients wait for new
     /// leaders.
     lost: SmallMap<i32, Instant>,
@@ -193,6 +199,8 @@ pub fn open<S: LogStore>(
         producer_ids: ProducerIds::default(),
         suspects: Suspects::default(),
         balancer: Balancer::default(),
+        admission: Admission::default(),
+        commit_latency: CommitLatency::default(),
         lost: SmallMap::new(),
         intervals: HeartbeatIntervals::new(i64::from(config.broker_session_timeout_ms)),
         rng,
@@ -227,6 +235,7 @@ impl<S: LogStore> MetadataReplica<S> {
         if let Err(error) = self.try_handle(cx, event) {
             cx.effects.push(Effect::Halt { reason: error.to_string() });
         }
+        self.commit_latency.observe(cx.now.monotonic, self.log.quorum());
     }
 
     /// Returns when the replica next needs a tick, if at all.
@@ -319,14 +328,7 @@ impl<S: LogStore> MetadataReplica<S> {
                 Ok(())
             }
             ControllerEvent::Quorum { token, version, request, .. } => {
-                if let QuorumRequest::Fetch(fetch) = &request {
-                    let id = fetch.replica_state.replica_id.max(fetch.replica_id);
-                    if let Some(broker) = self.published.broker(id).filter(|broker| !broker.fenced) {
-                        self.suspects.heard(token.connection, id, broker.epoch);
-                    }
-                }
-                let event = self.log.request(token, version, request);
-                self.tell_quorum(cx, event)
+                self.ask_quorum(cx, token, version, request)
             }
             ControllerEvent::Synced { token, outcome } => {
                 self.tell_quorum(cx, QuorumEvent::Synced { token, outcome })
@@ -374,6 +376,31 @@ impl<S: LogStore> MetadataReplica<S> {
                 self.maybe_snapshot(cx)
             }
         }
+    }
+
+    fn ask_quorum(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+        token: Token,
+        version: i16,
+        request: QuorumRequest,
+    ) -> Result<(), OpenError> {
+        let (quorum, image) = (self.log.quorum(), self.log.tip().tip());
+        if let Some((response, warning)) =
+            self.admission.refusal(cx.now.monotonic, quorum, image, token.connection, &request)
+        {
+            cx.effects.push(Effect::Warn(warning));
+            reply(cx, token, ControllerResponse::Quorum(response));
+            return Ok(());
+        }
+        if let QuorumRequest::Fetch(fetch) = &request {
+            let id = fetch.replica_state.replica_id.max(fetch.replica_id);
+            if let Some(broker) = self.published.broker(id).filter(|broker| !broker.fenced) {
+                self.suspects.heard(token.connection, id, broker.epoch);
+            }
+        }
+        let event = self.log.request(token, version, request);
+        self.tell_quorum(cx, event)
     }
 
     /// Tells whether this node is the active controller, or knows its address.

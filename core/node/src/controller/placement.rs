@@ -27,7 +27,15 @@ pub fn place(
     let removed = Goals::stored(image).removed;
     let usable =
         image.brokers().filter(stays).filter(|broker| !is_cordoned(broker) && !removed.contains(&broker.id));
-    let usable = usable.map(|broker| (broker.id, broker.rack.as_deref(), broker.fenced));
+    let unreachable = crate::metadata::goals::unreachable(image);
+    let mut usable = Vec::from_iter(usable);
+    let is_reachable = |broker: &&BrokerRegistration| !unreachable.contains(&broker.id);
+    if usable.iter().copied().filter(is_reachable).count() >= replication_factor.unsigned_abs().into() {
+        usable.retain(is_reachable);
+    }
+    let usable = usable
+        .iter()
+        .map(|broker| (broker.id, broker.rack.as_deref(), broker.fenced || !is_reachable(broker)));
     let mut racks = Racks::new(rng, usable);
     let replicas = usize::try_from(replication_factor).unwrap_or(0);
     if racks.unfenced() == 0 {

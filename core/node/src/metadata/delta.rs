@@ -128,6 +128,8 @@ impl MetadataDelta {
                     }
                 }
             }
+            // It changes all the time, and configures nothing.
+            MetadataRecord::Config(record) if record.name == super::store_tokens::KEY => {}
             MetadataRecord::Config(record) => {
                 let resource =
                     ConfigResource { kind: record.resource_type, name: record.resource_name.clone() };

@@ -15,6 +15,9 @@ pub(crate) const ENABLE: &str = "confluent.balancer.enable";
 const LAST_NODE: &str = "ottla.balancer.v1.last.node";
 const REMOVED: &str = "ottla.balancer.v1.removed.nodes";
 const FACTORS: &str = "ottla.balancer.v1.factors";
+pub(crate) const UNREACHABLE: &str = "ottla.balancer.v1.unreachable.nodes";
+/// Each list of the goals has to fit the value of one setting. The oldest removal is forgotten.
+pub(crate) const LIST_MAX: usize = 1_000;
 /// The target number of voters and of an internal topic's replicas, if the cluster has enough
 /// nodes.
 pub(crate) const COPIES: usize = 3;
@@ -61,6 +64,7 @@ impl Goals {
     pub(crate) fn is_active(&self, image: &MetadataImage) -> bool {
         self.is_automatic
             || !self.factors.is_empty()
+            || !unreachable(image).is_empty()
             || self.removed.iter().any(|id| image.broker(*id).is_some())
     }
 
@@ -77,6 +81,11 @@ impl Goals {
         ];
         lists.into_iter().filter_map(|(key, list)| change(image, key, &list.join(","))).collect()
     }
+}
+
+/// Returns the brokers that send heartbeats, but do not respond at their advertised address.
+pub(crate) fn unreachable(image: &MetadataImage) -> Vec<i32> {
+    setting(image, UNREACHABLE).unwrap_or_default().split(',').filter_map(|id| id.parse().ok()).collect()
 }
 
 /// Returns a dynamic setting of all brokers.

@@ -16,10 +16,13 @@ pub mod group_configs;
 pub mod image;
 pub mod quotas;
 pub mod record;
+pub(crate) mod recovered;
 pub mod replay;
 pub mod scram;
 pub mod snapshot;
 pub mod state;
+#[doc(hidden)]
+pub mod store_tokens;
 pub mod tokens;
 pub mod topics;
 pub mod version;

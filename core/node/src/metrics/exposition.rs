@@ -88,15 +88,15 @@ impl PartitionChanges {
 
 /// An exposition that is being written.
 #[derive(Default)]
-struct Text(String);
+pub(super) struct Text(pub String);
 
 impl Text {
     /// Writes the HELP and TYPE lines of a metric.
-    fn family(&mut self, name: &str, kind: &str, help: &str) {
+    pub fn family(&mut self, name: &str, kind: &str, help: &str) {
         _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
     }
 
-    fn sample(&mut self, name: &str, labels: &[(&str, &dyn Display)], value: impl Display) {
+    pub fn sample(&mut self, name: &str, labels: &[(&str, &dyn Display)], value: impl Display) {
         self.0.push_str(name);
         for (index, (label, value)) in labels.iter().enumerate() {
             self.0.push(if index == 0 { '{' } else { ',' });
@@ -118,7 +118,7 @@ impl Text {
         self.sample(&format!("{name}_count"), &[label], meter.count);
     }
 
-    fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
+    pub fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
         self.family(name, "gauge", help);
         self.sample(name, &[], value);
     }
@@ -212,7 +212,20 @@ fn remote(text: &mut Text, shards: &[Measured]) {
 /// A gauge of each replica's log: name, help text and accessor.
 type LogGauge = (&'static str, &'static str, fn(&MeasuredReplica) -> i64);
 
-const LOG_GAUGES: [LogGauge; 4] = [
+const LOG_GAUGES: [LogGauge; 9] = [
+    ("kafka_cluster_partition_replicascount", "Replicas of a partition led here.", |replica| {
+        replica.replicas as i64
+    }),
+    ("kafka_cluster_partition_insyncreplicascount", "Those that are in sync.", |replica| {
+        replica.in_sync as i64
+    }),
+    ("kafka_cluster_partition_underreplicated", "1 if one is not in sync.", |replica| {
+        replica.is_under_replicated.into()
+    }),
+    ("kafka_cluster_partition_atminisr", "1 if none can be spared.", |replica| replica.is_at_min_isr.into()),
+    ("kafka_cluster_partition_underminisr", "1 if too few are in sync.", |replica| {
+        replica.is_under_min_isr.into()
+    }),
     ("kafka_log_log_size", "Bytes in the segments of a replica.", |replica| {
         i64::try_from(replica.size).unwrap_or(i64::MAX)
     }),
@@ -435,6 +448,8 @@ mod tests {
                 is_damaged: false,
                 has_lost_records: false,
                 held_back_records: 0,
+                replicas: 1,
+                in_sync: 1,
             }],
             waiting: 0,
             uncleanable: 0,
@@ -444,6 +459,7 @@ mod tests {
             offline_log_dirs: 0,
             remote: Vec::new(),
             remote_cache_bytes: 0,
+            problems: Vec::new(),
         }
     }
 

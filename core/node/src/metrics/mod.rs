@@ -5,6 +5,8 @@
 
 pub mod clients;
 mod exposition;
+#[doc(hidden)]
+pub mod node;
 mod old_clients;
 mod partition_changes;
 #[doc(hidden)]
@@ -103,6 +105,11 @@ pub struct MeasuredReplica {
     /// Expired tombstones and markers that the cleaner keeps for another replica.
     #[doc(hidden)]
     pub held_back_records: u64,
+    /// The partition's replicas and those in sync; both 0 unless this one leads.
+    #[doc(hidden)]
+    pub replicas: usize,
+    #[doc(hidden)]
+    pub in_sync: usize,
 }
 
 /// The metrics of one shard at one moment.
@@ -133,6 +140,9 @@ pub struct Measured {
     pub remote: Vec<(Str, RemoteMeters)>,
     #[doc(hidden)]
     pub remote_cache_bytes: u64,
+    /// The causes of the shard's problems.
+    #[doc(hidden)]
+    pub problems: Vec<&'static str>,
 }
 
 impl Meters {

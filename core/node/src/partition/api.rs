@@ -420,9 +420,9 @@ pub struct DescribedLogs {
     /// The remote bytes of the tiered partitions that it leads.
     #[doc(hidden)]
     pub remote: Vec<(TopicIdPartition, u64)>,
-    /// The damaged offsets of its logs, each with whether no replica has a sound copy.
+    /// The cause and the sentence of each of its problems.
     #[doc(hidden)]
-    pub damage: Vec<(TopicIdPartition, (std::ops::Range<i64>, bool))>,
+    pub problems: Vec<(&'static str, String)>,
 }
 
 /// One log, for DescribeLogDirs.

@@ -79,9 +79,13 @@ pub struct Partition<S: LogStore> {
     role: Role,
     /// The brokers of the other assigned replicas.
     peers: Vec<i32>,
+    /// The number of replicas that a reassignment is adding.
+    adding: usize,
     peer_cleaning: PeerCleaning,
     repairing: Option<Box<Repairing<S>>>,
     remote_damage: RemoteDamage,
+    /// Whether the replica was elected with an empty log, and the store may have earlier records.
+    awaits_tier: bool,
     /// The offset from which records may be missing or stale. The replica truncates to it once it
     /// follows a leader.
     doubtful_from: Option<i64>,
@@ -211,7 +215,10 @@ impl<S: LogStore> Partition<S> {
             start_offset: self.log.log_start_offset(),
             end_offset: self.log.log_end_offset(),
             is_leader,
-            is_under_replicated: leadership.is_some_and(|it| it.isr().len() <= it.followers().len()),
+            is_under_replicated: leadership
+                .is_some_and(|it| it.isr().len() + self.adding <= it.followers().len()),
+            replicas: if is_leader { self.peers.len() + 1 } else { 0 },
+            in_sync: leadership.map_or(is_leader.into(), |it| it.isr().len()),
             is_under_min_isr: self.has_too_few_in_sync(),
             is_at_min_isr: is_leader && leadership.is_none_or(is_at_min_isr),
             has_failed: self.failure.is_some(),

@@ -144,8 +144,10 @@ impl<S: LogStore> Opening<S> {
             failure: None,
             meters: Meters::default(),
             peers: Vec::new(),
+            adding: 0,
             peer_cleaning: PeerCleaning::default(),
             repairing: None,
+            awaits_tier: false,
             remote_damage: RemoteDamage::default(),
         };
         partition.maybe_begin_repair(cx.now.monotonic);

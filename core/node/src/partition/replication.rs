@@ -44,6 +44,11 @@ impl<S: LogStore> Partition<S> {
         if is_new_epoch {
             self.leader_epoch = registration.leader_epoch;
             self.log.assign_epoch_start_offset(self.leader_epoch, end);
+            self.awaits_tier = end == 0
+                && self.leader_epoch > 0
+                && self.log.is_tiered()
+                && broker.remote_log_storage_system_enable
+                && image.topic(crate::remote::METADATA_TOPIC).is_some();
         }
         match &mut self.role {
             _ if registration.replicas.len() <= 1 => self.role = Role::Sole,
@@ -73,6 +78,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Takes the partition's other replicas from the metadata. Call it before a role is assigned.
     pub(crate) fn assign_peers(&mut self, node_id: i32, registration: &PartitionRegistration) {
+        self.adding = registration.adding_replicas.len();
         self.peers.clone_from(&registration.replicas);
         self.peers.retain(|broker| *broker != node_id);
         let is_being_added =
@@ -109,7 +115,11 @@ impl<S: LogStore> Partition<S> {
     /// Checks that the replica is the leader and has not failed.
     pub(super) fn leading(&self) -> Result<(), ErrorCode> {
         self.serving()?;
-        if self.is_leader() { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
+        if self.is_leader() && !(self.awaits_tier && self.log.is_tiered()) {
+            Ok(())
+        } else {
+            Err(ErrorCode::NotLeaderOrFollower)
+        }
     }
 
     /// Applies changes of brokers, so that commits stop waiting for followers that can no longer

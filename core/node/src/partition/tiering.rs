@@ -6,13 +6,13 @@ use std::task::Poll;
 use ottla_base::planted::Mutation;
 use ottla_base::time::{Instant, Now};
 use ottla_log::list_offsets::{EARLIEST_PENDING_UPLOAD_TIMESTAMP, LATEST_TIERED_TIMESTAMP, MAX_TIMESTAMP};
-use ottla_log::record::batch_views;
+use ottla_log::record::{EndTxnMarker, batch_views};
 use ottla_log::{LogError, LogStore, ProducerState, Retention, Segment, SegmentFiles, TimestampAndOffset};
 use ottla_protocol::{ErrorCode, Uuid};
 
-use super::Partition;
 use super::api::{Fetched, Isolation, ListOffsetsPart, ListedOffset, Readable, Reader, Tiered, WatchPart};
 use super::log_dir::Told;
+use super::{Partition, Role};
 use crate::effect::{Cx, Effect};
 use crate::metrics::{RemoteMeters, count};
 use crate::remote::cache::{Cache, Unready};
@@ -235,6 +235,45 @@ impl<S: LogStore> Partition<S> {
         }
         let restored = self.log.restore(cx.store, cx.now, epochs, producers);
         Poll::Ready(self.shortened(cx, restored).then_some(()).ok_or(ErrorCode::KafkaStorageError))
+    }
+
+    /// Lets a leader that has lost its files continue after its last remote segment, so that it
+    /// reuses none of those offsets. Returns true if the log has changed.
+    pub(crate) fn continue_after_tier(&mut self, cx: &mut Cx<'_, S, impl Told>, remote: Remote<'_>) -> bool {
+        let Some(log) = remote.log.filter(|_| self.awaits_tier && self.is_leader()) else { return false };
+        let epoch = |copy: &RemoteSegment| copy.epochs.latest().map_or(0, |entry| entry.epoch);
+        let copies = log.segments.values().filter(|copy| copy.state == State::CopyFinished);
+        let last = copies.filter(|copy| epoch(copy) < self.leader_epoch).max_by_key(|copy| epoch(copy));
+        let Some(last) = last.filter(|_| self.log.log_end_offset() == 0) else {
+            self.awaits_tier = false;
+            return false;
+        };
+        if self.restore(cx, remote, last) != Poll::Ready(Ok(())) {
+            return false;
+        }
+        self.awaits_tier = false;
+        let end = last.offsets.end;
+        self.log.assign_epoch_start_offset(self.leader_epoch, end);
+        if let Role::Leader(leadership) = &mut self.role {
+            leadership.begin_epoch(cx.now.monotonic, end);
+        }
+        if let Err(error) = self.log.increment_log_start_offset(cx.store, log.first_copied(end)) {
+            self.failed(cx, &error);
+        }
+        // Their markers were among the lost records, and no coordinator will send them again.
+        for open in self.producers().into_iter().filter(|producer| producer.current_txn_start_offset >= 0) {
+            let marker = EndTxnMarker { is_commit: false, coordinator_epoch: open.coordinator_epoch };
+            _ = self.append(
+                cx,
+                &marker.batch(open.producer_id, open.producer_epoch, cx.now.wall, self.leader_epoch),
+            );
+        }
+        let sentence = format!(
+            "{} has no local records, and continues after its tiered end, at offset {end}",
+            self.name
+        );
+        cx.effects.push(Effect::Warn(sentence));
+        true
     }
 
     /// Applies the total and the local retention. Call it right after the remote metadata has been

@@ -13,6 +13,7 @@ use ottla_log::{LogStore, StoreError};
 use ottla_protocol::Uuid;
 
 pub(crate) use self::check::{Checked, Purpose, check};
+pub(crate) use self::stored_metadata::StoredMetadata;
 use super::format::{FormatOptions, format, other_controllers};
 use super::open::OpenError;
 use super::{ToSync, join, log_dirs};
@@ -22,7 +23,7 @@ use crate::config::zookeeper::ZOOKEEPER_LISTENER;
 /// The key by which an operator gives up log directories and partitions.
 pub(crate) const LOST_KEY: &str = "ottla.log.lost";
 
-/// Tells whether [`LOST_KEY`] lists `entry`, a directory id or a partition.
+/// Tells whether [`LOST_KEY`] lists a directory id, a partition, or `*` for all sole replicas.
 pub(crate) fn is_given_up(config: &BrokerConfig, entry: &str) -> bool {
     config.settings.text(LOST_KEY).is_some_and(|list| list.split(',').any(|named| named.trim() == entry))
 }

@@ -254,7 +254,7 @@ pub fn format<S: LogStore>(
 }
 
 /// Returns a new cluster's `kraft.version`, and the records of its other feature levels.
-fn bootstrap_records(
+pub(crate) fn bootstrap_records(
     options: &FormatOptions,
     default_kraft_version: i16,
 ) -> Result<(i16, Vec<MetadataRecord>), FormatError> {
@@ -326,7 +326,7 @@ pub fn bootstrap_servers(config: &BrokerConfig) -> Vec<(Str, u16)> {
 
 /// Returns the voters that apply while the log names none. A node with both roles and no configured
 /// controllers votes alone.
-pub(super) fn configured_voters(config: &BrokerConfig, directory_id: Uuid) -> Vec<Voter> {
+pub(crate) fn configured_voters(config: &BrokerConfig, directory_id: Uuid) -> Vec<Voter> {
     let (listed, roles) = (static_voters(config), &config.process_roles);
     let is_alone =
         listed.is_empty() && bootstrap_servers(config).is_empty() && roles.broker && roles.controller;
@@ -367,7 +367,7 @@ fn is_own_controller(config: &BrokerConfig, host: &str, port: u16) -> bool {
 }
 
 /// Reads `host:port`; an IPv6 address stands in brackets.
-fn host_and_port(text: &str) -> Option<(Str, u16)> {
+pub(crate) fn host_and_port(text: &str) -> Option<(Str, u16)> {
     let (host, port) = text.trim().rsplit_once(':')?;
     Some((host.trim_start_matches('[').trim_end_matches(']').into(), port.parse().ok()?))
 }
@@ -387,7 +387,7 @@ pub fn initial_voter(config: &BrokerConfig, text: &str) -> Option<Voter> {
 }
 
 /// Returns this node as a voter. Without a controller listener it states the default port.
-pub(super) fn own_voter(config: &BrokerConfig, directory_id: Uuid) -> Voter {
+pub(crate) fn own_voter(config: &BrokerConfig, directory_id: Uuid) -> Voter {
     let endpoints = controller_endpoints(config);
     Voter { id: config.node_id, directory_id, endpoints, kraft_versions: KRAFT_VERSIONS }
 }

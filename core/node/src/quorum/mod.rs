@@ -3,6 +3,7 @@
 //! [`raft`] is KRaft for any number of replicas; [`open`] makes a replica of it from the
 //! directories of a node.
 
+pub(crate) mod admission;
 pub mod checkpoint;
 pub mod control;
 mod directories;
@@ -17,7 +18,7 @@ mod tests;
 
 pub use checkpoint::SnapshotId;
 pub use control::Voter;
-pub(crate) use directories::{Checked, LOST_KEY, Purpose, check, is_given_up};
+pub(crate) use directories::{Checked, LOST_KEY, Purpose, StoredMetadata, check, is_given_up};
 #[doc(hidden)]
 pub use directories::{check_format, check_start};
 #[doc(hidden)]

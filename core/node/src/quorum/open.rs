@@ -16,7 +16,7 @@ use ottla_protocol::records::metadata::{
 use super::checkpoint::{Checkpoint, SnapshotId};
 use super::directories::{self, Directories};
 use super::format::{BOOTSTRAP_FILE, FormatError, bootstrap_servers, configured_voters, own_voter};
-use super::raft::{Quorum, QuorumConfig, QuorumCx, QuorumEffect, QuorumError, RoleName};
+use super::raft::{MovedVoters, Quorum, QuorumConfig, QuorumCx, QuorumEffect, QuorumError, RoleName};
 use super::{METADATA_DIR, METADATA_TOPIC, ToSync, join, metadata_dir, records};
 use crate::config::BrokerConfig;
 use crate::effect::{Cx, SyncTarget};
@@ -276,6 +276,11 @@ pub(crate) fn first_records<S: LogStore, M>(
         records.push(AbortTransactionRecord { reason }.into());
     }
     if state.image().features.metadata_version.is_some() {
+        if state.image().next_producer_id.unwrap_or(0)
+            < MovedVoters::read(cx.store, &metadata_dir(config))?.producer_id_min
+        {
+            records.extend(crate::metadata::recovered::jumps(state.image()));
+        }
         return Ok((state.image().features.metadata_version(), records));
     }
     let path = join(&config.metadata_log_dir, BOOTSTRAP_FILE);
@@ -308,7 +313,7 @@ pub(crate) fn first_records<S: LogStore, M>(
 
 /// Returns the record of a cluster-wide `min.insync.replicas`, which eligible leader replicas
 /// require (KIP-966).
-fn cluster_min_insync_replicas(config: &BrokerConfig) -> MetadataRecord {
+pub(crate) fn cluster_min_insync_replicas(config: &BrokerConfig) -> MetadataRecord {
     ConfigRecord {
         resource_type: ConfigResourceType::Broker.code(),
         resource_name: "".into(),

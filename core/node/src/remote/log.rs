@@ -139,6 +139,12 @@ impl RemoteLog {
         first.min(trimmed_to.max(self.deleted_below))
     }
 
+    /// Returns the first offset below `end` that has a finished copy.
+    pub fn first_copied(&self, end: i64) -> i64 {
+        let copies = self.segments.values().filter(|copy| copy.state == State::CopyFinished);
+        copies.map(|copy| copy.offsets.start).fold(end, i64::min)
+    }
+
     /// Rebuilds the leader epochs of remote records that `log` has lost with its checkpoint file.
     /// Returns `None` if it finds none to add.
     pub fn lost_epochs<S: LogStore>(&self, log: &Log<S>) -> Option<LeaderEpochs> {

@@ -99,7 +99,10 @@ impl SegmentEvent {
     }
 }
 
-fn added(mut record: RemoteLogSegmentMetadataRecord, mut header: Decoder) -> Option<RemoteSegment> {
+pub(crate) fn added(
+    mut record: RemoteLogSegmentMetadataRecord,
+    mut header: Decoder,
+) -> Option<RemoteSegment> {
     let mut epochs = LeaderEpochs::default();
     record.segment_leader_epochs.sort_by_key(|it| it.leader_epoch);
     for entry in &record.segment_leader_epochs {

@@ -14,7 +14,7 @@ use ottla_base::tree::IntoTree as _;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_protocol::Uuid;
 
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, ShardMap};
 use crate::metadata::{ConfigResource, ConfigResourceType, MetadataImage};
 
 /// The topic settings that name replicas.
@@ -67,7 +67,8 @@ impl Throttles {
         ];
         for (side, key, rate) in sides {
             side.replicas = throttled(image, key, in_force.node_id);
-            let sharing = i64::try_from(sharing(image, &side.replicas, shards).max(1)).unwrap_or(1);
+            let sharing = i64::try_from(sharing(image, &side.replicas, &in_force.shard_map, shards).max(1))
+                .unwrap_or(1);
             side.rate = (rate < i64::MAX).then(|| rate.checked_div(sharing).unwrap_or(rate));
             side.window_ms = i64::from(in_force.replication_quota_window_size_seconds).saturating_mul(1_000);
             side.windows = usize::try_from(in_force.replication_quota_window_num).unwrap_or(1);
@@ -141,11 +142,17 @@ fn throttled(image: &MetadataImage, key: &str, broker: i32) -> BTreeMap<Uuid, Pa
 }
 
 /// Returns the number of shards that have throttled replicas.
-fn sharing(image: &MetadataImage, replicas: &BTreeMap<Uuid, Partitions>, shards: u16) -> usize {
+fn sharing(
+    image: &MetadataImage,
+    replicas: &BTreeMap<Uuid, Partitions>,
+    map: &ShardMap,
+    shards: u16,
+) -> usize {
     let mut having: BTreeSet<ShardId> = BTreeSet::new();
     for (topic_id, partitions) in replicas {
-        let shard =
-            |partition: &i32| TopicIdPartition { topic_id: *topic_id, partition: *partition }.shard(shards);
+        let shard = |partition: &i32| {
+            map.shard_of(TopicIdPartition { topic_id: *topic_id, partition: *partition }, shards)
+        };
         match partitions {
             Partitions::These(these) => having.extend(these.iter().map(shard)),
             Partitions::All => {

@@ -12,6 +12,9 @@ use crate::quorum::checkpoint::{self, Checkpoint, SnapshotId};
 use crate::quorum::{OpenError, join};
 use crate::replicated_log::{LogFormat, Replayed};
 
+/// The log's directory inside that of the metadata log, where Apache Kafka does not look for
+/// partitions.
+pub const DIR: &str = "zookeeper";
 /// The topic name by which replicas refer to the znodes' log.
 pub const TOPIC: &str = "__ottla_zookeeper";
 /// The size in bytes past which a snapshot begins a new batch.
@@ -55,6 +58,10 @@ impl LogFormat for Decisions {
         }
         Ok(replayed)
     }
+}
+
+pub fn replay(tree: &mut Tree, bytes: &Bytes, compressors: &Compressors, from: i64) -> Result<(), OpenError> {
+    Decisions::replay_batches(tree, bytes, compressors, from).map(drop)
 }
 
 fn begin(base_offset: i64, epoch: i32) -> BatchBuilder {

@@ -29,7 +29,7 @@ mod inquiries;
 pub mod jute;
 mod kafka_tree;
 mod links;
-mod log_format;
+pub(crate) mod log_format;
 mod login;
 mod operations;
 mod passing_on;

@@ -13,7 +13,7 @@ use ottla_protocol::{Bytes, Uuid};
 
 use super::decisions::{Ask, Decisions, Outcome};
 use super::links::{Answered, Links};
-use super::log_format::{TOPIC, load_snapshot, write_snapshot};
+use super::log_format::{DIR, TOPIC, load_snapshot, write_snapshot};
 use super::passing_on::{Batches, PassingOn};
 use super::transaction::Transaction;
 use super::tree::Tree;
@@ -24,15 +24,13 @@ use crate::coordinator::{Runtime, Token};
 use crate::effect::{Cx, Effect, LinkOwner, SyncCompletion, Waiter};
 use crate::metadata::goals::Goals;
 use crate::metadata::{MetadataVersion, Published};
+use crate::quorum::admission::Admission;
 use crate::quorum::checkpoint::{Checkpoint, SnapshotId};
 use crate::quorum::open::sync_first;
 use crate::quorum::raft::{Quorum, QuorumConfig, QuorumCx, QuorumEffect, QuorumEvent, Request};
 use crate::quorum::{OpenError, ToSync, join, quorum_state};
 use crate::replicated_log::{Appender, ReplicatedLog};
 
-/// The log's directory inside that of the metadata log, where Apache Kafka does not look for
-/// partitions.
-const DIR: &str = "zookeeper";
 const TOPIC_ID: Uuid = Uuid(*b"ottla.zookeeper\0");
 const SEGMENT_BYTES: u64 = 16 << 20;
 /// Bytes that are written before the next snapshot, unless the last one was larger.
@@ -52,6 +50,7 @@ pub struct Replica<S: LogStore> {
     rng: Rng,
     news: VecDeque<News>,
     links: Links,
+    admission: Admission,
     passing_on: PassingOn,
     batches: Batches,
     last_snapshot_bytes: u64,
@@ -105,6 +104,7 @@ impl<S: LogStore> Replica<S> {
             rng: rng.fork(),
             news: VecDeque::new(),
             links: Links::new(metadata.config().node_id),
+            admission: Admission::default(),
             passing_on: PassingOn::default(),
             batches: Batches::default(),
             last_snapshot_bytes: 0,
@@ -134,6 +134,20 @@ impl<S: LogStore> Replica<S> {
                 Ok(())
             }
             Ok(Asked::Quorum(version, request)) => {
+                if self
+                    .admission
+                    .refusal(
+                        cx.now.monotonic,
+                        self.log.quorum(),
+                        &self.metadata.image,
+                        token.connection,
+                        &request,
+                    )
+                    .is_some()
+                {
+                    reply(cx, token, None);
+                    return Ok(());
+                }
                 let event = self.log.request(token, version, request);
                 self.handle(cx, event)
             }

@@ -1,5 +1,6 @@
 //! Disk failures in a cluster, and their effect on partitions.
 
+use ottla_base::ids::LogDirId;
 use ottla_base::rng::Rng;
 
 use super::fault::Fault;
@@ -53,6 +54,13 @@ impl Scenario {
             false => Trouble::SyncFails,
         };
         self.impair_disk(id, trouble, BadDisk { device, is_full, until_us })
+    }
+
+    pub(super) fn stall_disks(&mut self, rng: &mut Rng, id: i32, lasts_us: u64) {
+        for id in if rng.chance(1, 5) { self.shape.brokers.clone() } else { vec![id] } {
+            let log_dir = LogDirId(rng.below(self.devices(id) as u64) as u16);
+            self.world.stall_disk(id, log_dir, lasts_us);
+        }
     }
 
     fn devices(&mut self, id: i32) -> usize {

@@ -95,6 +95,8 @@ pub enum Fault {
     RecreateUser,
     /// A group is deleted, and its name is used again.
     RecreateGroup,
+    /// A file operation is slow or hangs, on one broker or on all.
+    DiskStalled,
 }
 
 impl Fault {
@@ -151,6 +153,7 @@ impl Fault {
         Self::DeleteRecords,
         Self::RecreateUser,
         Self::RecreateGroup,
+        Self::DiskStalled,
     ];
 
     #[doc(hidden)]

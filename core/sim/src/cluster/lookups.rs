@@ -74,7 +74,7 @@ impl Scenario {
             let is_impaired = self.stopping.contains_key(&id)
                 || self.bad_disks.contains_key(&id)
                 || self.world.is_paused(id);
-            let Some(node) = self.node(id).filter(|_| !is_impaired) else {
+            let Some(node) = self.node(id).filter(|node| !is_impaired && !node.is_stalled()) else {
                 return Some(format!("{id} does not run as it should"));
             };
             let is_unfenced =

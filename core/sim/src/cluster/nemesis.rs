@@ -66,6 +66,7 @@ impl Scenario {
             ClientKilled => self.with_workloads(Workloads::kill_clients),
             Zombie => return self.with_workloads(|workloads, run| workloads.replace_workers(run, false)),
             DirectoryFailed | DiskFull => return self.break_disk(rng, node, fault == DiskFull),
+            DiskStalled => self.stall_disks(rng, node, 2 * lasts_us),
             SegmentDamaged => return self.damage_segment(rng).is_some(),
             ObjectDamaged | ObjectLost => {
                 // It is counted when it has met an object.

@@ -165,6 +165,7 @@ impl Plan {
             ("auto.create.topics.enable", "false"),
             ("errors.deadletterqueue.auto.create.topics.enable", "true"),
             ("log.flush.start.offset.checkpoint.interval.ms", "1500"),
+            ("ottla.log.stall.timeout.ms", "1000"),
             ("transaction.state.log.num.partitions", "2"),
             ("share.coordinator.state.topic.num.partitions", "2"),
             ("share.coordinator.snapshot.update.records.per.snapshot", "10"),

@@ -1,6 +1,6 @@
 //! Faults of brokers and of the network between them.
 
-use ottla_base::ids::ConnectionId;
+use ottla_base::ids::{ConnectionId, LogDirId};
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
 
@@ -54,6 +54,15 @@ impl<S: Disk, P: Program> World<S, P> {
     /// The broker's process stands still for so long, µs; its system does not.
     pub fn pause_host(&mut self, id: i32, microseconds: u64) {
         self.paused.insert(id, Instant(self.now.0 + microseconds));
+    }
+
+    /// The file operations of a log directory take so long, µs.
+    pub(crate) fn stall_disk(&mut self, id: i32, log_dir: LogDirId, microseconds: u64) {
+        if let Some(host) = self.hosts.get_mut(&id) {
+            host.stall(self.now, log_dir, Instant(self.now.0 + microseconds));
+        }
+        // This schedules the host's new deadline.
+        self.carry_out(id, Vec::new());
     }
 
     /// Whether its process stands still.

@@ -87,6 +87,10 @@ impl<S: Durable> Connections<S> {
         self.table().clients.get(&id).cloned()
     }
 
+    pub(super) fn all(&self) -> Vec<Arc<Client<S>>> {
+        self.table().clients.values().cloned().collect()
+    }
+
     pub(super) fn remove(&self, id: ConnectionId) {
         let removed = self.table().clients.remove(&id);
         drop(removed);

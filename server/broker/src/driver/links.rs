@@ -67,6 +67,9 @@ impl Links {
 
 fn tell<S: Durable>(driver: &Weak<Driver<S>>, owner: LinkOwner, event: LinkEvent) {
     if let Some(driver) = driver.upgrade() {
+        if let (LinkOwner::Controller, LinkEvent::Received(_, frame)) = (owner, &event) {
+            driver.meters.received_from_quorum(frame.len());
+        }
         driver.tell(router::linked(owner, event));
     }
 }

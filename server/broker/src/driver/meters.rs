@@ -7,6 +7,7 @@ use ottla_node::broker::ShardEvent;
 use ottla_node::metadata::Published;
 use ottla_node::metadata::topics::NO_LEADER;
 use ottla_node::metrics::clients::ClientMeters;
+use ottla_node::metrics::node::MeasuredNode;
 use ottla_node::metrics::producers::ProducerMeters;
 use ottla_node::metrics::{Facts, Measured, PartitionChanges, RequestMeters, exposition};
 use tokio::sync::oneshot;
@@ -26,9 +27,19 @@ pub(super) struct Meters {
     clients: Mutex<ClientMeters>,
     asked: Mutex<Vec<Asked>>,
     changes: Mutex<PartitionChanges>,
+    node: Mutex<NodeMeter>,
     /// Whether the broker has been in all its ISRs since it was unfenced. It stays ready from then
     /// on, or one leader with a bad network would make all its followers unready.
     has_caught_up: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct NodeMeter {
+    measured: MeasuredNode,
+    /// The readings from which the next rates are computed.
+    seconds: f64,
+    cpu_seconds: f64,
+    end_offset: Option<i64>,
 }
 
 /// A scrape that waits for one measurement from each shard.
@@ -89,6 +100,22 @@ impl Meters {
         }
     }
 
+    pub(super) fn sent_to_quorum(&self, len: usize) {
+        let (frames, bytes) = &mut self.node().measured.sent;
+        *frames += 1;
+        *bytes += len as u64;
+    }
+
+    pub(super) fn received_from_quorum(&self, len: usize) {
+        let (frames, bytes) = &mut self.node().measured.received;
+        *frames += 1;
+        *bytes += len as u64;
+    }
+
+    fn node(&self) -> MutexGuard<'_, NodeMeter> {
+        self.node.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn changes(&self) -> MutexGuard<'_, PartitionChanges> {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -107,6 +134,29 @@ impl<S: Durable> Driver<S> {
         if !is_serving || after.delta.brokers_changed.contains(&node_id) {
             self.meters.has_caught_up.store(false, Ordering::Relaxed);
         }
+    }
+
+    /// A scrape does not wait for a busy controller: it gets the previous measurement.
+    fn measure_node(&self, process: &Process) -> MeasuredNode {
+        let now = self.clock.now();
+        let quorum = self.controller.mailbox.at_rest(|seat| seat.machine.measure(now));
+        let disk_bytes = crate::system::disk_bytes();
+        let NodeMeter { measured, seconds, cpu_seconds, end_offset } = &mut *self.meters.node();
+        if let Some(quorum) = quorum {
+            measured.quorum = quorum;
+        }
+        measured.disk_bytes = disk_bytes;
+        measured.has_stall = self.watchdog.has_stall();
+        let elapsed = now.monotonic.0 as f64 / 1e6 - *seconds;
+        if elapsed >= 1.0 {
+            *seconds += elapsed;
+            let used = process.cpu_seconds - std::mem::replace(cpu_seconds, process.cpu_seconds);
+            measured.idle_share = (1.0 - used / elapsed / self.cores as f64).max(0.0);
+            let end = measured.quorum.end_offset;
+            measured.metadata_records_per_second =
+                (end - end_offset.replace(end).unwrap_or(end)).max(0) as f64 / elapsed;
+        }
+        measured.clone()
     }
 
     /// Tells whether the broker has joined all its ISRs. A partition without a leader is ignored,
@@ -129,6 +179,9 @@ impl<S: Durable> Metered for Driver<S> {
     }
 
     fn is_ready(&self) -> bool {
+        if self.watchdog.has_stall() {
+            return false;
+        }
         let published = self.published();
         let leaves =
             published.image.broker(self.config.node_id).is_some_and(|broker| broker.in_controlled_shutdown);
@@ -138,6 +191,7 @@ impl<S: Durable> Metered for Driver<S> {
 
     fn exposition(&self, shards: &[Measured], process: &Process) -> String {
         let (published, requests) = (self.published(), self.meters.requests());
+        let of_node = self.measure_node(process).exposition(self.config.node_id, &published, shards);
         let facts = Facts {
             node_id: self.config.node_id,
             published: &published,
@@ -150,6 +204,6 @@ impl<S: Durable> Metered for Driver<S> {
             started_at: process.started_at,
             version: crate::version(),
         };
-        exposition(facts, shards) + &self.meters.changes().exposition()
+        exposition(facts, shards) + &self.meters.changes().exposition() + &of_node
     }
 }

@@ -14,7 +14,7 @@ pub trait Metered: Debug + Send + Sync + 'static {
     /// Asks every shard for its measurements. The receiver completes when all have responded.
     fn measure(&self) -> oneshot::Receiver<Vec<Measured>>;
     /// Tells whether clients should be sent to this node: the cluster has admitted the broker, it
-    /// has caught up, and it is not shutting down. A node that is not a broker is always ready.
+    /// has caught up, and it is not shutting down. No node is ready while a disk hangs.
     fn is_ready(&self) -> bool;
     /// Renders the metrics of the shards, the process and the node as the text of `/metrics`.
     fn exposition(&self, shards: &[Measured], process: &Process) -> String;

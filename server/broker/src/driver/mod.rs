@@ -6,6 +6,7 @@
 
 mod alarms;
 mod connections;
+pub(crate) mod disks;
 pub mod dispatcher;
 pub mod events;
 mod incidents;
@@ -15,13 +16,16 @@ mod meters;
 pub mod metrics;
 pub mod outbox;
 mod ready;
+mod remote;
 pub mod service;
 mod session;
 mod slot;
 mod stages;
+mod stalls;
 mod syncer;
 mod time;
 mod validations;
+mod watchdog;
 mod zookeeper;
 mod zookeeper_login;
 
@@ -31,19 +35,21 @@ use std::sync::{Arc, Weak};
 
 use alarms::Target;
 use connections::{Client, Connections};
+use disks::DiskGroup;
 use incidents::IncidentLog;
 use links::Links;
 use meters::Meters;
 use ottla_base::ids::ShardId;
 use ottla_base::trace::Traces;
+use ottla_client::network::LinkEffect;
 use ottla_log::record::compression::Compressors;
 use ottla_node::broker::log_dirs::LogDirs;
 use ottla_node::broker::{
-    ConnectionEvent, Identity, Lifecycle, Message, Node, Quotas, QuotasEvent, ShardEvent, router,
+    ConnectionEvent, Identity, Lifecycle, Message, Node, Quotas, QuotasEvent, ShardEvent, router, stall,
 };
 use ottla_node::config::BrokerConfig;
 use ottla_node::controller::MetadataReplica;
-use ottla_node::machine::{Cx, Effect, Effects, Machine, Waiter};
+use ottla_node::machine::{Cx, Effect, Effects, LinkOwner, Machine, Waiter};
 use ottla_node::metadata::Published;
 use ottla_node::metrics::ProduceStage;
 use ottla_node::zookeeper::ZooKeeper;
@@ -56,6 +62,7 @@ pub use time::Clock;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use validations::ValidationQueue;
+use watchdog::{Caller, Watchdog};
 use zookeeper::Guests;
 
 use crate::driver::dispatcher::Dispatcher;
@@ -102,10 +109,11 @@ pub struct Driver<S: Durable> {
     busy: AtomicUsize,
     links: Links,
     remote: Option<RemoteStore>,
-    /// A separate syncer for the metadata log and ZooKeeper's log, so that their syncs do not queue
-    /// behind those of partitions.
-    quorum_syncer: Syncer<S>,
-    syncer: Syncer<S>,
+    /// One for each group, so that no sync queues behind those of another disk.
+    syncers: Vec<Syncer<S>>,
+    has_several_disks: bool,
+    watchdog: Watchdog<S>,
+    runtime: Handle,
     store: S,
     compressors: Compressors,
     clock: Clock,
@@ -160,21 +168,25 @@ impl<S: Durable> Driver<S> {
             node.open_zookeeper(&mut cx)?;
         }
         traces.take().iter().for_each(logging::happened);
-        let (quorum_syncer, syncer) = (Syncer::start(runtime.clone())?, Syncer::start(runtime.clone())?);
+        let disks = disks::paths(&node.config).len();
+        let mut watchdog = Watchdog::new(disks)?;
         let meters = Arc::<Meters>::default();
         let validations = Arc::<ValidationQueue>::default();
-        let timed = |shard| {
+        let timed = |(index, shard)| {
+            let store = watchdog.store_for(Caller::Shard(index), &store);
             Slot::new(TimedShard::new(shard, clock, Arc::clone(&meters), Arc::clone(&validations)), &store)
         };
-        let shards = node.shards.into_iter().map(timed).collect();
+        let shards = node.shards.into_iter().enumerate().map(timed).collect();
+        let start = |group| Syncer::start(runtime.clone(), group, watchdog.store_for(Caller::Syncer, &store));
+        let syncers = DiskGroup::all(&node.config).map(start).collect::<Result<_, _>>()?;
         let driver = Arc::new_cyclic(|this| Self {
             this: Weak::clone(this),
             config: node.config,
             security,
             identity: node.lifecycle.identity(),
             shards,
-            controller: Slot::new(node.controller, &store),
-            log_dirs: Slot::new(node.log_dirs, &store),
+            controller: Slot::new(node.controller, &watchdog.store_for(Caller::Controller, &store)),
+            log_dirs: Slot::new(node.log_dirs, &watchdog.store_for(Caller::LogDirs, &store)),
             lifecycle: Slot::new(node.lifecycle, &store),
             quotas: Slot::new(node.quotas, &store),
             zookeeper: node.zookeeper.map(|zookeeper| Slot::new(zookeeper, &store)),
@@ -184,10 +196,12 @@ impl<S: Durable> Driver<S> {
             validations,
             cores: std::thread::available_parallelism().map_or(1, usize::from),
             busy: AtomicUsize::new(0),
-            links: Links::new(runtime),
+            links: Links::new(runtime.clone()),
             remote,
-            quorum_syncer,
-            syncer,
+            syncers,
+            has_several_disks: disks > 1,
+            watchdog,
+            runtime,
             store,
             compressors,
             clock,
@@ -200,6 +214,7 @@ impl<S: Durable> Driver<S> {
             stopped: Notify::new(),
             published: Notify::new(),
         });
+        driver.watchdog.start(Arc::downgrade(&driver));
         let mut ready = Ready::default();
         // No client is admitted until the startup writes are durable, so a leader epoch that a
         // client has seen is never reused.
@@ -216,6 +231,9 @@ impl<S: Durable> Driver<S> {
         let outcomes = syncer::sync_all(&driver.store, &syncs);
         for ((_, then), outcome) in syncs.iter().zip(outcomes) {
             driver.post(router::synced(*then, outcome), &mut ready);
+        }
+        if let Some(remote) = &driver.remote {
+            remote.start(Arc::downgrade(&driver) as _, &driver.config)?;
         }
         for storage in driver.all_storage() {
             driver.tick(storage, &mut ready);
@@ -286,6 +304,7 @@ impl<S: Durable> Driver<S> {
                     ready.client(client);
                 }
             }
+            ready.storage.retain(|storage| self.keep_or_hand_over(&mut ready.group, *storage));
             let Some(storage) = ready.next_storage(&self.leftovers) else {
                 if ready.is_long && self.validations.help(self.cores, &self.compressors) {
                     continue;
@@ -293,6 +312,10 @@ impl<S: Durable> Driver<S> {
                 return;
             };
             self.watch_leftovers();
+            // A leftover may be of another disk.
+            if !self.keep_or_hand_over(&mut ready.group, storage) {
+                continue;
+            }
             if ready.has_socket {
                 let now = self.clock.monotonic().0;
                 if now > *began.get_or_insert(now) + AWAY_FROM_SOCKET_US_MAX {
@@ -423,8 +446,10 @@ impl<S: Durable> Driver<S> {
                 }
             }
             Effect::Sync { targets, then } => {
-                if let Some(driver) = self.this.upgrade() {
-                    self.syncer(then.waiter).add(targets, then, driver);
+                if let Some(driver) = self.this.upgrade()
+                    && let Some(syncer) = self.syncer(then.waiter)
+                {
+                    syncer.add(targets, then, driver);
                 }
             }
             Effect::Remote { shard, request, bytes_per_second } => {
@@ -443,7 +468,12 @@ impl<S: Durable> Driver<S> {
                 self.incidents.add(&self.dispatcher, kind, &|| sentence.clone());
             }
             Effect::Served(connection) => self.guests.served(connection),
-            Effect::Link { owner, effect } => self.links.perform(owner, effect, &self.this),
+            Effect::Link { owner, effect } => {
+                if let (LinkOwner::Controller, LinkEffect::Send { frame, .. }) = (owner, &effect) {
+                    self.meters.sent_to_quorum(frame.len());
+                }
+                self.links.perform(owner, effect, &self.this);
+            }
             Effect::Answered(answered) => {
                 let connection = client.map_or(0, |client| client.id.0);
                 logging::answered(connection, &answered);
@@ -538,6 +568,9 @@ impl<S: Durable> Driver<S> {
     }
 
     fn post_to_shard(&self, shard: usize, event: ShardEvent, ready: &mut Ready<S>) {
+        if let Some(disk) = self.watchdog.stalled_disk_of(shard).filter(|_| stall::is_refusable(&event)) {
+            return self.refuse(disk, shard, event, ready);
+        }
         let posted = Posted::new(event, &self.clock, &self.validations);
         if self
             .shards
@@ -555,11 +588,13 @@ impl<S: Durable> Driver<S> {
         self.run(ready);
     }
 
-    fn syncer(&self, waiter: Waiter) -> &Syncer<S> {
-        match waiter {
-            Waiter::Controller | Waiter::ZooKeeper => &self.quorum_syncer,
-            Waiter::Shard(_) | Waiter::LogDirs => &self.syncer,
-        }
+    fn syncer(&self, waiter: Waiter) -> Option<&Syncer<S>> {
+        let group = self.group_of(match waiter {
+            Waiter::Controller | Waiter::ZooKeeper => Storage::Controller,
+            Waiter::Shard(shard) => Storage::Shard(usize::from(shard.0)),
+            Waiter::LogDirs => Storage::LogDirs,
+        })?;
+        self.syncers.iter().find(|syncer| syncer.group == group)
     }
 
     fn all_storage(&self) -> impl Iterator<Item = Storage> {

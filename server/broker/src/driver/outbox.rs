@@ -11,6 +11,7 @@ use std::time::Instant;
 
 use bytes::{Buf as _, Bytes};
 use ottla_node::broker::connection::LOGIN_FAILED;
+use ottla_node::broker::stall::CLOSE_REASON;
 use ottla_node::machine::{Chunk, Frame};
 use ottla_node::zookeeper::WORD_ANSWERED;
 use rustix::io::Errno;
@@ -371,6 +372,10 @@ impl Outbox for TcpOutbox {
                 crate::logging::refused(&format!("Failed authentication with /{host} ({cause})"));
             }
             false => tracing::info!(target: "kafka.network", reason, ?peer, "closing a connection"),
+        }
+        if reason == CLOSE_REASON {
+            // The connection's task may be the one that waits for the disk.
+            _ = rustix::net::shutdown(self.writer.socket(), rustix::net::Shutdown::Both);
         }
         self.closing.store(true, Ordering::Release);
         self.call();

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use super::connections::Client;
+use super::disks::DiskGroup;
 use crate::store::Durable;
 
 /// Identifies a machine that is not a client connection. All but `Lifecycle` and `Quotas` may touch
@@ -24,7 +25,9 @@ pub(super) enum Storage {
 #[derive(Debug)]
 pub(super) struct Ready<S: Durable> {
     clients: VecDeque<Arc<Client<S>>>,
-    storage: Vec<Storage>,
+    pub(super) storage: Vec<Storage>,
+    /// The only machines for whose disk this thread may wait.
+    pub(super) group: Option<DiskGroup>,
     /// Responses to Produce that the present turn of a client has not flushed yet.
     pub(super) produces_answered: usize,
     /// Whether the thread works on a long request, and so shares work with other such threads.
@@ -93,6 +96,7 @@ impl<S: Durable> Default for Ready<S> {
         Self {
             clients: VecDeque::new(),
             storage: Vec::new(),
+            group: None,
             produces_answered: 0,
             is_long: false,
             has_socket: false,

@@ -3,11 +3,13 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client::network::Target;
 use ottla_node::broker::connection::LOGIN_FAILED;
 use ottla_node::broker::quotas::ConnectionLimits;
+use ottla_node::broker::stall::CLOSE_REASON;
 use ottla_node::broker::{Connection, ConnectionEvent, Peer as ConnectionPeer, cluster_view, router};
 use tokio::sync::Notify;
 
@@ -23,6 +25,8 @@ use crate::store::Durable;
 /// The size from which requests count as long. Shorter ones finish before another thread could wake
 /// up to help.
 const LONG_BYTES: usize = 24 << 10;
+/// A controller's probe takes a node for hung if it accepts a connection and is silent so long.
+const SILENCE: Duration = Duration::from_millis(1_200);
 
 struct ClientSession<S: Durable> {
     driver: Arc<Driver<S>>,
@@ -67,6 +71,13 @@ impl<S: Durable> Driver<S> {
         proof: Proof,
         outbox: Arc<dyn Outbox>,
     ) -> Box<dyn Session> {
+        if self.misses_metadata() {
+            self.runtime.spawn(async move {
+                tokio::time::sleep(SILENCE).await;
+                outbox.close(CLOSE_REASON);
+            });
+            return Box::new(TurnedAway(Notify::new()));
+        }
         let protocol = self.security.listening().security_protocol(&peer.listener);
         if protocol.has_tls() && proof == Proof::None {
             return turn_away(&*outbox, "the clients of this listener come by its TLS");

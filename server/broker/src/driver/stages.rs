@@ -7,6 +7,7 @@ use std::sync::Arc;
 use ottla_base::time::Instant;
 use ottla_node::broker::data::{DataRequest, DataResponse, ProducePart};
 use ottla_node::broker::shard::Content;
+use ottla_node::broker::stall::PAUSE_MIN_MS;
 use ottla_node::broker::{ConnectionEvent, Message, Shard, ShardEvent};
 use ottla_node::coordinator::Token;
 use ottla_node::machine::{Cx, Effect, Machine};
@@ -37,7 +38,7 @@ pub(super) struct TimedShard<S: Durable> {
 /// A shard's event in its mailbox.
 #[derive(Debug)]
 pub(super) struct Posted {
-    event: ShardEvent,
+    pub(super) event: ShardEvent,
     /// The Produce requests in the event, and when each was posted.
     produces: Vec<(Token, Instant)>,
     /// The validation jobs of the event's batches, each with the index of its batch.
@@ -86,6 +87,11 @@ impl<S: Durable> Machine<S> for TimedShard<S> {
             self.shard.handle(cx, posted.event);
         } else {
             self.produce(cx, posted);
+        }
+        let paused_ms = self.clock.monotonic().ms_since(cx.now.monotonic);
+        if paused_ms >= PAUSE_MIN_MS {
+            cx.now = self.clock.now();
+            self.shard.handle(cx, ShardEvent::Resumed { paused_ms });
         }
         for token in cx.effects.as_slice().iter().filter_map(acknowledged) {
             let Some(appended_at) = self.appended_at.remove(&token) else { continue };

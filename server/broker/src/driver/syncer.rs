@@ -10,6 +10,7 @@ use ottla_node::machine::{SyncCompletion, SyncOutcome, SyncTarget};
 use tokio::runtime::Handle;
 
 use super::Driver;
+use super::disks::DiskGroup;
 use super::ready::Ready;
 use crate::store::{Durable, File};
 
@@ -18,6 +19,7 @@ use crate::store::{Durable, File};
 /// one later.
 #[derive(Debug)]
 pub(super) struct Syncer<S: Durable> {
+    pub(super) group: DiskGroup,
     queue: Sender<Job<S>>,
 }
 
@@ -25,13 +27,13 @@ type Job<S> = ((Vec<SyncTarget<S>>, SyncCompletion), Arc<Driver<S>>);
 
 impl<S: Durable> Syncer<S> {
     /// Starts the thread, which exits when the syncer is dropped.
-    pub(super) fn start(runtime: Handle) -> Result<Self, String> {
+    pub(super) fn start(runtime: Handle, group: DiskGroup, store: S) -> Result<Self, String> {
         let (queue, jobs) = channel();
         let started = Builder::new().name("ottla-sync".into()).spawn(move || {
             let _runtime = runtime.enter();
-            work(&jobs);
+            work(&jobs, group, &store);
         });
-        started.map(|_| Self { queue }).map_err(|error| format!("no threads: {error}"))
+        started.map(|_| Self { group, queue }).map_err(|error| format!("no threads: {error}"))
     }
 
     /// Queues a sync; its completion goes to `driver`.
@@ -41,11 +43,12 @@ impl<S: Durable> Syncer<S> {
     }
 }
 
-fn work<S: Durable>(jobs: &Receiver<Job<S>>) {
+fn work<S: Durable>(jobs: &Receiver<Job<S>>, own: DiskGroup, store: &S) {
     while let Ok((first, driver)) = jobs.recv() {
         let group: Vec<_> = std::iter::once(first).chain(jobs.try_iter().map(|(sync, _)| sync)).collect();
-        let outcomes = sync_all(&driver.store, &group);
+        let outcomes = sync_all(store, &group);
         let mut ready = Ready::default();
+        ready.group = Some(own);
         for ((_, then), outcome) in group.iter().zip(outcomes) {
             driver.post(router::synced(*then, outcome), &mut ready);
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Response, StatusCode, header};
-use ottla_lag::{GroupStatus, Report};
+use ottla_lag::{Cause, GroupStatus, Report};
 use ottla_node::broker::cluster_view::OFFSETS_TOPIC;
 use ottla_node::metrics::CONTENT_TYPE;
 use ottla_part::Metrics;
@@ -46,7 +46,8 @@ pub(super) async fn respond_with(node: &dyn Metered, lag: Option<&Lag>) -> Respo
 /// sample. With `node`, only the groups that it coordinates are included, so that a sum over all
 /// nodes counts each once.
 pub(crate) fn of_lag(report: &Report, node: Option<i32>) -> String {
-    let groups = || report.groups.iter().filter(|group| node.is_none() || group.coordinator == node);
+    let all = || report.groups.iter().filter(|group| node.is_none() || group.coordinator == node);
+    let groups = || all().filter(|group| !group.is_dead && group.cause != Cause::Inactive);
     let labels = |group: &GroupStatus, more: &[(&'static str, String)]| {
         [&[("cluster", CLUSTER.to_owned()), ("consumer_group", group.group.to_string())], more].concat()
     };
@@ -59,7 +60,7 @@ pub(crate) fn of_lag(report: &Report, node: Option<i32>) -> String {
     metrics.gauges(
         "burrow_kafka_consumer_lag_total",
         "The lag of a group, in offsets.",
-        groups().filter_map(|group| Some((labels(group, &[]), group.totallag? as f64))),
+        all().filter_map(|group| Some((labels(group, &[]), group.totallag? as f64))),
     );
     metrics.gauges(
         "burrow_kafka_consumer_partition_lag",

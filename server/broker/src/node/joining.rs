@@ -201,7 +201,7 @@ fn endpoints(registered: &str) -> Vec<(String, u16)> {
 }
 
 /// Tells whether an address accepts connections, which that of an exited broker does not.
-fn is_listened_at(host: &str, port: u16) -> bool {
+pub(super) fn is_listened_at(host: &str, port: u16) -> bool {
     use std::net::{TcpStream, ToSocketAddrs as _};
     let addresses = (host, port).to_socket_addrs().into_iter().flatten();
     let mut connected = addresses.map(|address| TcpStream::connect_timeout(&address, Duration::from_secs(1)));
@@ -254,7 +254,7 @@ pub async fn tell_of_waiting(config: &BrokerConfig) {
         tokio::time::sleep(Duration::from_secs(seconds)).await;
         tracing::warn!(
             target: "kafka.server",
-            "not serving yet: waiting for the controllers{place}. More than half of them have to run, be reachable and accept this broker"
+            "not serving yet: waiting for the controllers{place}. More than half of them have to run, be reachable and accept this broker. If they are lost or have new addresses, see ottla recover"
         );
     }
 }
@@ -295,19 +295,24 @@ pub fn check_standalone(config: &BrokerConfig) -> Result<(), String> {
     if Path::new(&config.metadata_log_dir).join(META_PROPERTIES).exists() {
         return Ok(());
     }
-    for (host, port) in
-        other_controllers(config).into_iter().filter(|(host, port)| is_listened_at(host, *port))
-    {
+    running_cluster(config).map_or(Ok(()), |(id, address)| {
+        Err(format!(
+            "The controller at {address} belongs to the running cluster {id}, and a sole voter would begin a \
+             second one. To join it, format with --cluster-id {id} --no-initial-controllers."
+        ))
+    })
+}
+
+/// Returns the cluster id and the address of another configured controller that has a leader.
+pub(super) fn running_cluster(config: &BrokerConfig) -> Option<(String, String)> {
+    let mut listening =
+        other_controllers(config).into_iter().filter(|(host, port)| is_listened_at(host, *port));
+    listening.find_map(|(host, port)| {
         let began = Instant::now();
-        let found = describe(config, vec![(host.clone(), port)], |_| began.elapsed() < COMPLAINT);
-        if let Ok(Some((id, true))) = found {
-            return Err(format!(
-                "The controller at {host}:{port} belongs to the running cluster {id}, and a sole voter would begin a \
-                 second one. To join it, format with --cluster-id {id} --no-initial-controllers."
-            ));
-        }
-    }
-    Ok(())
+        let (id, has_leader) =
+            describe(config, vec![(host.clone(), port)], |_| began.elapsed() < COMPLAINT).ok()??;
+        has_leader.then(|| (id, format!("{host}:{port}")))
+    })
 }
 
 /// Asks the controllers for the cluster id, and blocks until one responds.

@@ -38,6 +38,15 @@ pub fn implied_listener(config: &BrokerConfig, among: &[Listener]) -> Option<Lis
     is_implied.then(|| Listener { name: name.clone(), port, ..beside.clone() })
 }
 
+/// Advertises the implied listener, if there is one, and returns it as it is to be bound.
+pub(super) fn advertise_implied_listener(config: &mut BrokerConfig) -> Option<Listener> {
+    let implied = implied_listener(config, &config.listeners)?;
+    if let Some(listener) = implied_listener(config, &config.advertised_listeners) {
+        config.advertised_controller_listeners = vec![listener];
+    }
+    Some(implied)
+}
+
 /// Binds the implied listener once a node joins, so a lone node opens no further port.
 pub(super) async fn bind_when_joined(driver: &Driver<FileStore>, listener: &Listener) -> KafkaListener {
     // Only a sole voter has its metadata from the start.

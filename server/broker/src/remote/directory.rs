@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock};
 
+use bytes::Bytes;
 use ottla_node::remote::StoreFailure;
 
 use super::{Objects, Parts};
@@ -86,6 +87,52 @@ impl Objects for Directory {
             (true, ErrorKind::NotFound) => StoreFailure::Refused(format!("{} is missing", self.name(key))),
             (true, _) => StoreFailure::Refused(format!("{}: {error}", self.name(key))),
         })
+    }
+
+    /// The tag is the content itself.
+    fn get_tagged(&self, key: &str) -> Result<Option<(Bytes, String)>, StoreFailure> {
+        match fs::read(self.path(key)) {
+            Ok(content) => Ok(Some((content.clone().into(), String::from_utf8_lossy(&content).into_owned()))),
+            Err(error) if error.kind() == ErrorKind::NotFound && self.root.is_dir() => Ok(None),
+            Err(error) => Err(self.unavailable(error)),
+        }
+    }
+
+    fn put_if(&self, key: &str, content: Bytes, tag: Option<&str>) -> Result<bool, StoreFailure> {
+        let path = self.path(key);
+        let temporary =
+            self.path(&format!("{key}.{:x}.tmp", crate::node::seed().map_err(StoreFailure::Unavailable)?));
+        let replace = || -> io::Result<bool> {
+            let mut file = self.create(&temporary)?;
+            file.write_all(&content)?;
+            file.sync_data()?;
+            let folder = File::open(path.parent().unwrap_or(&self.root))?;
+            // Some network file systems cannot lock a folder. Two writers may then both succeed.
+            let is_busy = matches!(folder.try_lock(), Err(fs::TryLockError::WouldBlock));
+            if is_busy || !self.get_tagged(key).is_ok_and(|found| found.map(|(_, tag)| tag).as_deref() == tag)
+            {
+                return Ok(false);
+            }
+            fs::rename(&temporary, &path)?;
+            _ = folder.unlock();
+            folder.sync_all().map(|()| true)
+        };
+        let replaced = replace();
+        _ = fs::remove_file(&temporary);
+        replaced.map_err(|error| self.unavailable(error))
+    }
+
+    fn list(&self, folder: &str) -> Result<Vec<String>, StoreFailure> {
+        let entries = match fs::read_dir(self.path(folder)).and_then(io::Result::<Vec<_>>::from_iter) {
+            Err(error) if error.kind() == ErrorKind::NotFound && self.root.is_dir() => Vec::new(),
+            entries => entries.map_err(|error| self.unavailable(error))?,
+        };
+        let mut keys = Vec::new();
+        for entry in entries.iter().filter(|entry| entry.file_name() != "lost+found") {
+            let key = format!("{folder}{}", entry.file_name().to_string_lossy());
+            keys.extend(if entry.path().is_dir() { self.list(&format!("{key}/"))? } else { vec![key] });
+        }
+        Ok(keys)
     }
 
     fn delete(&self, key: &str) -> Result<(), StoreFailure> {

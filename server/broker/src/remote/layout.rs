@@ -4,14 +4,17 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
+use ottla_node::recovery::segment_of;
 use ottla_node::remote::{Index, RemoteSegment, StoreFailure};
+use ottla_protocol::records::remote::RemoteLogSegmentMetadataRecord;
+use ottla_protocol::records::remote::remote_log_segment_metadata_record::SegmentLeaderEpochEntry;
 use ottla_protocol::{Decoder, Str};
 use serde_json::{Value, json};
 
 use super::Objects;
 
 const INDEXES: &str = ".indexes";
-const MANIFEST: &str = ".rsm-manifest";
+pub(super) const MANIFEST: &str = ".rsm-manifest";
 /// The names of the indexes in a manifest, in the order of [`Index`].
 const MANIFEST_NAMES: [&str; 5] = ["offset", "timestamp", "producerSnapshot", "leaderEpoch", "transaction"];
 const FILE_SUFFIXES: [&str; 5] =
@@ -30,7 +33,11 @@ pub(super) enum Layout {
 
 impl Layout {
     pub(super) fn unused_key(&self) -> String {
-        format!("{}ottla-check", if let Self::Aiven { prefix, .. } = self { prefix } else { "" })
+        format!("{}ottla-check", self.prefix())
+    }
+
+    pub(super) fn prefix(&self) -> &str {
+        if let Self::Aiven { prefix, .. } = self { prefix } else { "" }
     }
 
     /// Returns the common start of the keys of a segment's objects, without a suffix.
@@ -130,6 +137,20 @@ impl Layout {
         Ok((format!("{stem}{INDEXES}"), Some(range)))
     }
 
+    /// Reads a segment's metadata from its manifest; `None` if a broker could not read the segment.
+    pub(super) fn segment(
+        &self,
+        objects: &dyn Objects,
+        stem: &str,
+    ) -> Result<Option<RemoteSegment>, StoreFailure> {
+        let (name, manifest) = manifest(objects, stem)?;
+        let segment =
+            described(&manifest).and_then(segment_of).filter(|_| transformation(&name, &manifest).is_none());
+        Ok(segment.filter(|segment| {
+            self.stem(segment).is_ok_and(|own| own.trim_start_matches('/') == stem.trim_start_matches('/'))
+        }))
+    }
+
     /// Returns an error if Aiven's plugin compressed or encrypted the segment, which makes it look
     /// damaged.
     pub(super) fn transformation(&self, objects: &dyn Objects, stem: &str) -> Option<StoreFailure> {
@@ -143,6 +164,33 @@ fn manifest(objects: &dyn Objects, stem: &str) -> Result<(String, Value), StoreF
     let (key, mut text) = (format!("{stem}{MANIFEST}"), Vec::new());
     objects.get(&key, None, &mut text)?;
     Ok((objects.name(&key), serde_json::from_slice(&text).unwrap_or_default()))
+}
+
+fn described(manifest: &Value) -> Option<RemoteLogSegmentMetadataRecord> {
+    let segment = &manifest["remoteLogSegmentMetadata"];
+    let entry = |(epoch, offset): (&String, &Value)| {
+        Some(SegmentLeaderEpochEntry { leader_epoch: epoch.parse().ok()?, offset: offset.as_i64()? })
+    };
+    let mut record = RemoteLogSegmentMetadataRecord {
+        start_offset: segment["startOffset"].as_i64()?,
+        end_offset: segment["endOffset"].as_i64()?,
+        max_timestamp_ms: segment["maxTimestampMs"].as_i64()?,
+        segment_leader_epochs: segment["segmentLeaderEpochs"]
+            .as_object()?
+            .iter()
+            .map(entry)
+            .collect::<Option<_>>()?,
+        segment_size_in_bytes: manifest["chunkIndex"]["originalFileSize"].as_i64()?.try_into().ok()?,
+        txn_index_empty: manifest["segmentIndexes"]["transaction"].is_null(),
+        ..Default::default()
+    };
+    record.remote_log_segment_id.id = segment["remoteLogSegmentId"]["id"].as_str()?.parse().ok()?;
+    let stated = &segment["remoteLogSegmentId"]["topicIdPartition"];
+    let partition = &mut record.remote_log_segment_id.topic_id_partition;
+    partition.id = stated["topicId"].as_str()?.parse().ok()?;
+    partition.name = stated["topicPartition"]["topic"].as_str()?.into();
+    partition.partition = stated["topicPartition"]["partition"].as_i64()?.try_into().ok()?;
+    Some(record)
 }
 
 fn transformation(name: &str, manifest: &Value) -> Option<StoreFailure> {

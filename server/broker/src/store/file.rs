@@ -20,6 +20,8 @@ pub struct File(pub(super) Arc<Inner>);
 #[derive(Debug)]
 pub(super) struct Inner {
     state: Mutex<State>,
+    /// The index of the store's disk that holds the file.
+    pub(super) disk: usize,
     /// Whether the file was used since the descriptor cache last considered closing it.
     pub(super) used: AtomicBool,
 }
@@ -103,10 +105,10 @@ impl fmt::Debug for File {
 }
 
 impl Inner {
-    pub(super) fn new(path: String) -> Self {
+    pub(super) fn new(path: String, disk: usize) -> Self {
         let (inode, readers) = Default::default();
         let state = State { path: Some(path), open: None, inode, readers, sliced: 0..0 };
-        Self { state: Mutex::new(state), used: AtomicBool::new(true) }
+        Self { state: Mutex::new(state), disk, used: AtomicBool::new(true) }
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {

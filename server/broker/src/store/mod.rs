@@ -5,6 +5,7 @@
 //! and a bounded cache of open descriptors. A shortage of descriptors or memory is waited out here,
 //! and never reaches a log.
 
+mod calls;
 mod error;
 mod file;
 pub mod lock;
@@ -27,6 +28,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+#[doc(hidden)]
+pub use calls::Calls;
+pub(crate) use calls::Observer;
 use error::store_error;
 pub use file::File;
 use file::{Inner, Open};
@@ -59,13 +63,22 @@ pub struct FileStore {
     shared: Arc<Shared>,
     /// The time that this handle has spent in appends.
     appending: Duration,
+    calls: Option<Arc<Calls>>,
 }
 
 #[derive(Debug)]
 struct Shared {
+    /// The last one has an empty path, and stands for all other directories.
+    disks: Vec<Disk>,
+    open: OpenFiles,
+}
+
+/// A directory that may stall by itself, so it shares no thread and no long-held lock with others.
+#[derive(Debug, Default)]
+struct Disk {
+    path: String,
     /// Every logical file that is still referenced, by its current path.
     files: Mutex<BTreeMap<String, Weak<Inner>>>,
-    open: OpenFiles,
     writeback: Writeback,
     removals: Removals,
 }
@@ -84,37 +97,71 @@ pub trait Durable: LogStore<File = File, Slice = Slice> + Clone + Send + Sync + 
     fn appending(&self) -> Duration {
         Duration::ZERO
     }
+
+    /// Returns a handle that counts its operations in `calls`, if the store can.
+    #[doc(hidden)]
+    fn counting(&self, _calls: Arc<Calls>) -> Self {
+        self.clone()
+    }
 }
 
 impl FileStore {
     /// Creates a store that keeps at most `open_files_max` descriptors open, and an eighth more for
     /// removed files whose slices are still being sent.
     pub fn new(open_files_max: usize) -> Self {
-        Self::with(OpenFiles::new(open_files_max, true))
+        Self::with(OpenFiles::new(open_files_max, true), &[])
     }
 
     /// Creates a store for tools. It opens files read-only, so they may belong to another user.
     pub fn for_reading() -> Self {
-        Self::with(OpenFiles::new(OPEN_FILES_MAX_OF_TOOLS, false))
+        Self::with(OpenFiles::new(OPEN_FILES_MAX_OF_TOOLS, false), &[])
     }
 
-    fn with(open: OpenFiles) -> Self {
-        let shared = Shared {
-            files: Mutex::default(),
-            open,
-            writeback: Writeback::default(),
-            removals: Removals::default(),
-        };
-        Self { shared: Arc::new(shared), appending: Duration::ZERO }
+    /// Creates a node's store, whose directories may be on different disks.
+    pub(crate) fn on_disks(paths: &[String]) -> Self {
+        Self::with(OpenFiles::new(DescriptorShares::of_process().files, true), paths)
     }
 
-    fn files(&self) -> MutexGuard<'_, BTreeMap<String, Weak<Inner>>> {
-        self.shared.files.lock().unwrap_or_else(PoisonError::into_inner)
+    fn with(open: OpenFiles, paths: &[String]) -> Self {
+        let disks = paths.iter().map(|path| Disk { path: normal(path), ..Disk::default() });
+        Self::sharing(Arc::new(Shared { disks: disks.chain([Disk::default()]).collect(), open }))
+    }
+
+    fn sharing(shared: Arc<Shared>) -> Self {
+        Self { shared, appending: Duration::ZERO, calls: None }
+    }
+
+    /// Returns the index of the innermost disk that holds `path`.
+    fn disk_of(&self, path: &str) -> usize {
+        let path = PathBuf::from(normal(path));
+        let holding = self.shared.disks.iter().enumerate().filter(|(_, disk)| path.starts_with(&disk.path));
+        holding.max_by_key(|(_, disk)| disk.path.len()).map_or(0, |(index, _)| index)
+    }
+
+    fn disk(&self, path: &str) -> &Disk {
+        &self.shared.disks[self.disk_of(path)]
+    }
+
+    fn files(&self, path: &str) -> MutexGuard<'_, BTreeMap<String, Weak<Inner>>> {
+        self.disk(path).files.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs anything that may wait for a disk, or for a lock whose holder does.
+    fn counted<T>(&self, disk: usize, operation: impl FnOnce() -> T) -> T {
+        match &self.calls {
+            Some(calls) => calls.count(disk, operation),
+            None => operation(),
+        }
+    }
+
+    fn descriptor(&self, file: &File) -> Result<Arc<Open>, StoreError> {
+        self.counted(file.0.disk, || self.shared.open.get(&file.0))
     }
 
     /// Returns the one logical file for `path`, and registers it if it is new.
     fn logical(&self, path: String) -> File {
-        let mut files = self.files();
+        let disk = self.disk_of(&path);
+        let mut files = self.counted(disk, || self.files(&path));
         if let Some(file) = files.get(&path).and_then(Weak::upgrade) {
             return File(file);
         }
@@ -122,7 +169,7 @@ impl FileStore {
         if files.len() >= 1_024 && files.len().is_power_of_two() {
             files.retain(|_, file| file.strong_count() > 0);
         }
-        let file = Arc::new(Inner::new(path.clone()));
+        let file = Arc::new(Inner::new(path.clone(), disk));
         files.insert(path, Arc::downgrade(&file));
         File(file)
     }
@@ -138,8 +185,10 @@ impl FileStore {
     /// Keeps the slices of the files at or under `path` readable. Call it before the files are
     /// removed or replaced.
     fn keep_for_slices(&self, path: &str) {
-        let files = Self::under(&self.files(), path);
-        files.iter().for_each(|(_, file)| self.shared.open.keep_for_slices(file));
+        self.counted(self.disk_of(path), || {
+            let files = Self::under(&self.files(path), path);
+            files.iter().for_each(|(_, file)| self.shared.open.keep_for_slices(file));
+        });
     }
 
     /// Runs an operation on the file system, waiting out any shortage.
@@ -149,7 +198,8 @@ impl FileStore {
         path: &str,
         operation: impl FnMut() -> io::Result<T>,
     ) -> Result<T, StoreError> {
-        self.shared.open.waiting(operation).map_err(|error| store_error(path, verb, &error))
+        let performed = self.counted(self.disk_of(path), || self.shared.open.waiting(operation));
+        performed.map_err(|error| store_error(path, verb, &error))
     }
 
     /// Runs an operation on a file's descriptor, waiting out any shortage.
@@ -159,13 +209,13 @@ impl FileStore {
         file: &File,
         mut operation: impl FnMut(&Arc<Open>) -> io::Result<T>,
     ) -> Result<T, StoreError> {
-        let open = self.shared.open.get(&file.0)?;
-        let performed = self.shared.open.waiting(|| operation(&open));
+        let open = self.descriptor(file)?;
+        let performed = self.counted(file.0.disk, || self.shared.open.waiting(|| operation(&open)));
         performed.map_err(|error| store_error(&file.path_for_errors(), verb, &error))
     }
 
     fn try_rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let mut files = self.files();
+        let mut files = self.files(from);
         let moved = Self::under(&files, from);
         // Other threads open these files by path, to sync or to send them.
         let mut states: Vec<_> = moved.iter().map(|(_, file)| file.state()).collect();
@@ -189,7 +239,7 @@ impl FileStore {
 impl Default for FileStore {
     /// Creates a store that may use the logs' share of the process's descriptors.
     fn default() -> Self {
-        Self::new(DescriptorShares::of_process().files)
+        Self::on_disks(&[])
     }
 }
 
@@ -202,12 +252,12 @@ impl LogStore for FileStore {
     }
 
     fn modified_ms(&self, path: &str) -> Option<i64> {
-        let modified = std::fs::metadata(path).ok()?.modified().ok()?;
+        let modified = self.counted(self.disk_of(path), || fs::metadata(path)).ok()?.modified().ok()?;
         modified.duration_since(std::time::UNIX_EPOCH).ok()?.as_millis().try_into().ok()
     }
 
     fn volume(&self, path: &str) -> Option<Volume> {
-        let found = rustix::fs::statvfs(path).ok()?;
+        let found = self.counted(self.disk_of(path), || rustix::fs::statvfs(path)).ok()?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
         Some(Volume { total: bytes(found.f_blocks), usable: bytes(found.f_bavail) })
     }
@@ -234,18 +284,19 @@ impl LogStore for FileStore {
 
     fn open(&mut self, path: &str) -> Result<File, StoreError> {
         let file = self.logical(normal(path));
-        self.shared.open.get(&file.0)?;
+        self.descriptor(&file)?;
         Ok(file)
     }
 
     fn len(&mut self, file: &File) -> Result<u64, StoreError> {
-        Ok(self.shared.open.get(&file.0)?.len())
+        Ok(self.descriptor(file)?.len())
     }
 
     fn append(&mut self, file: &File, parts: &[IoSlice<'_>]) -> Result<(), StoreError> {
         let began = Instant::now();
-        let append =
-            |open: &Arc<Open>| open.append(parts).map(|bytes| self.shared.writeback.appended(open, bytes));
+        let append = |open: &Arc<Open>| {
+            open.append(parts).map(|bytes| self.shared.disks[file.0.disk].writeback.appended(open, bytes))
+        };
         let appended = self.perform_on("append to", file, append);
         self.appending += began.elapsed();
         appended
@@ -266,15 +317,17 @@ impl LogStore for FileStore {
 
     fn prefetch(&mut self, file: &File, range: Range<u64>) -> bool {
         // An error shows again where the range is read.
-        self.shared.open.get(&file.0).map_or(true, |open| system::prefetch(open.file().as_fd(), range))
+        let Ok(open) = self.descriptor(file) else { return true };
+        self.counted(file.0.disk, || system::prefetch(open.file().as_fd(), range))
     }
 
     fn read_slice(&mut self, slice: &Slice) -> Result<Bytes, StoreError> {
-        self.perform("read", "a slice", || slice.read())
+        let read = self.counted(slice.disk(), || self.shared.open.waiting(|| slice.read()));
+        read.map_err(|error| store_error("a slice", "read", &error))
     }
 
     fn truncate(&mut self, file: &File, len: u64) -> Result<(), StoreError> {
-        self.shared.open.truncate(&file.0, len)
+        self.counted(file.0.disk, || self.shared.open.truncate(&file.0, len))
     }
 
     fn rename(&mut self, from: &str, to: &str) -> Result<(), StoreError> {
@@ -289,18 +342,19 @@ impl LogStore for FileStore {
     fn remove(&mut self, path: &str) -> Result<(), StoreError> {
         let path = normal(path);
         self.keep_for_slices(&path);
-        self.shared.writeback.removing(&path, || {
+        let remove = || {
             self.perform("remove", &path, || match fs::symlink_metadata(&path)?.is_dir() {
                 true => fs::remove_dir_all(&path),
                 false => fs::remove_file(&path),
             })?;
-            let mut files = self.files();
+            let mut files = self.files(&path);
             for (path, file) in Self::under(&files, &path) {
                 files.remove(&path);
                 file.removed();
             }
             Ok(())
-        })
+        };
+        self.counted(self.disk_of(&path), || self.disk(&path).writeback.removing(&path, remove))
     }
 
     fn remove_in_background(&mut self, path: &str) -> Result<(), StoreError> {
@@ -313,13 +367,15 @@ impl LogStore for FileStore {
 /// pages may be gone.
 impl Durable for FileStore {
     fn sync_file(&self, file: &File) -> Result<(), StoreError> {
-        let open = self.shared.open.get(&file.0)?;
-        open.sync().map_err(|error| store_error(&file.path_for_errors(), "sync", &error))
+        let open = self.descriptor(file)?;
+        self.counted(file.0.disk, || open.sync())
+            .map_err(|error| store_error(&file.path_for_errors(), "sync", &error))
     }
 
     fn sync_directory(&self, path: &str) -> Result<(), StoreError> {
-        let synced = self.shared.open.waiting(|| fs::File::open(path)).and_then(|opened| opened.sync_all());
-        synced.map_err(|error| store_error(path, "sync the directory", &error))
+        let sync = || self.shared.open.waiting(|| fs::File::open(path))?.sync_all();
+        self.counted(self.disk_of(path), sync)
+            .map_err(|error| store_error(path, "sync the directory", &error))
     }
 
     fn sync_tree(&self, path: &str) -> Result<(), StoreError> {
@@ -329,6 +385,10 @@ impl Durable for FileStore {
 
     fn appending(&self) -> Duration {
         self.appending
+    }
+
+    fn counting(&self, calls: Arc<Calls>) -> Self {
+        Self { calls: Some(calls), ..self.clone() }
     }
 }
 

@@ -1,12 +1,11 @@
-//! Removes the directories of deleted replicas on a thread of its own. Freeing gigabytes takes
+//! Removes deleted replicas and segments, on a thread for each disk. Freeing gigabytes takes
 //! seconds, for which every other partition of a shard would wait.
 
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::Builder;
-use std::time::Duration;
 
-use ottla_log::store::LogStore as _;
+use ottla_log::store::{LogStore as _, StoreError};
 
 use super::FileStore;
 
@@ -22,13 +21,15 @@ impl FileStore {
             _ = Builder::new().name("ottla-removals".into()).spawn(move || {
                 for path in paths {
                     let Some(shared) = shared.upgrade() else { return };
-                    if let Err(error) = (Self { shared, appending: Duration::ZERO }).remove(&path) {
+                    if let Err(error) = Self::sharing(shared).remove(&path)
+                        && error != StoreError::NotFound
+                    {
                         tracing::warn!(target: "kafka.log", "{path} stays until the next start: {error}");
                     }
                 }
             });
             queue
         };
-        self.shared.removals.0.get_or_init(start).send(path.to_owned()).is_ok()
+        self.disk(path).removals.0.get_or_init(start).send(path.to_owned()).is_ok()
     }
 }

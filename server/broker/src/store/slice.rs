@@ -30,6 +30,10 @@ impl Slice {
         Self { store, file, readers, range, lent: OnceLock::new() }
     }
 
+    pub(super) fn disk(&self) -> usize {
+        self.file.0.disk
+    }
+
     fn open(&self) -> io::Result<Arc<Open>> {
         self.store.open.get_for(&self.file.0, &self.readers)
     }

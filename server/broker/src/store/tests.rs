@@ -183,7 +183,7 @@ fn a_removal_in_the_background_does_not_hold_up_its_caller() {
     let (mut caller, name) = (store.clone(), directory.path().display().to_string());
     let mut looks = (0..6_000).inspect(|_| std::thread::sleep(std::time::Duration::from_millis(10)));
     // No removal gets past this lock.
-    let table = store.files();
+    let table = store.files(&name);
     let call = std::thread::spawn(move || caller.remove_in_background(&name));
     assert!(looks.any(|_| call.is_finished()), "the caller waits, or the volume has under 1 GiB left");
     assert_eq!(call.join().expect("returned"), Ok(()));

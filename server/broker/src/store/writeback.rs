@@ -96,7 +96,7 @@ mod tests {
     fn appends_ask_for_each_whole_step_once() {
         let (mut store, directory) = (FileStore::new(4), tempfile::tempdir().expect("a directory"));
         let (jobs, received) = sync_channel(JOBS_MAX);
-        store.shared.writeback.0.set(jobs).expect("no thread yet");
+        store.shared.disks[0].writeback.0.set(jobs).expect("no thread yet");
         let file = store.create(&format!("{}/a.log", directory.path().display())).expect("created");
         for bytes in [STEP_BYTES - 1, 1, 5, 2 * STEP_BYTES, 5] {
             store.append(&file, &[IoSlice::new(&vec![0; bytes as usize])]).expect("appended");

@@ -127,3 +127,10 @@ pub fn processes() -> Vec<(i32, Vec<String>)> {
 pub fn working_directory(pid: i32) -> Option<PathBuf> {
     Some(format!("/proc/{pid}/cwd").into())
 }
+
+/// Returns the bytes that this process has read from disks and written to them; 0 if unknown.
+pub fn disk_bytes() -> (u64, u64) {
+    let counters = fs::read_to_string("/proc/self/io").unwrap_or_default();
+    let counter = |name| counters.lines().find_map(|line| line.strip_prefix(name)?.parse().ok()).unwrap_or(0);
+    (counter("read_bytes: "), counter("write_bytes: "))
+}

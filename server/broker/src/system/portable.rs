@@ -58,6 +58,10 @@ pub fn resident_bytes() -> u64 {
     kibibytes.trim().parse::<u64>().unwrap_or(0) << 10
 }
 
+pub fn disk_bytes() -> (u64, u64) {
+    (0, 0)
+}
+
 pub fn open_files() -> usize {
     fs::read_dir("/dev/fd").map_or(0, Iterator::count)
 }

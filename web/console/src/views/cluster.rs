@@ -41,9 +41,9 @@ pub(super) fn ClusterPage() -> Html {
         let is_empty = cluster.topics.iter().all(|it| it.is_of_the_system());
         *was_empty.borrow_mut() |= is_empty;
         let found = [
-            findings::of_partitions(cluster),
+            findings::of_partitions(cluster, balance.is_some_and(balance::is_only_moving)),
             quorum::findings(&quorum),
-            balance.map(balance::findings).unwrap_or_default(),
+            report.as_ref().map(balance::findings).unwrap_or_default(),
             storage.value().map(|storage| findings::of_disks(&storage)).unwrap_or_default(),
             overview.as_deref().map(|it| findings::of_groups(it, &lake)).unwrap_or_default(),
             findings::of_tables(&lake),

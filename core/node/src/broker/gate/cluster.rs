@@ -6,7 +6,7 @@ use ottla_protocol::{Request, Str};
 
 use super::{Check, Denied, Ruling};
 use crate::authorizer::Access;
-use crate::authorizer::Operation::{self, Alter, AlterConfigs, Describe, DescribeConfigs};
+use crate::authorizer::Operation::{self, Alter, AlterConfigs, ClusterAction, Describe, DescribeConfigs};
 use crate::authorizer::Resource::{self, Cluster, Group, Topic};
 use crate::metadata::{ConfigResource, ConfigResourceType};
 use crate::security::decides_logins;
@@ -154,7 +154,8 @@ pub fn alter_partition_reassignments(
     check: &mut Check<'_, AlterPartitionReassignmentsResponse>,
     asked: &mut AlterPartitionReassignmentsRequest,
 ) -> Ruling {
-    need::<AlterPartitionReassignmentsRequest>(check.access, Alter).inspect_err(|denied| {
+    let operation = if crate::metadata::store_tokens::order(asked).is_some() { ClusterAction } else { Alter };
+    need::<AlterPartitionReassignmentsRequest>(check.access, operation).inspect_err(|denied| {
         let results = denied.parts(&asked.topics, check.version);
         check.amend(move |_, answer| answer.responses.clone_from(&results));
     })

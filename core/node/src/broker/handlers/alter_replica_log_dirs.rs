@@ -38,7 +38,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         }
     }
     let mut partial = PendingMoves::new();
-    let mut fan_out = FanOut::over(env.shards);
+    let mut fan_out = FanOut::over(env.config, env.shards);
     for (name, wanted) in moves {
         let mut partitions = Vec::with_capacity(wanted.len());
         for (partition_index, log_dir) in wanted {

@@ -21,7 +21,7 @@ pub type PendingDeletions = super::partial_answer::PartialAnswer<DeleteRecordsRe
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: DeleteRecordsRequest = request.decode(body)?;
     let mut partial = PendingDeletions::new();
-    let mut fan_out = FanOut::over(env.shards);
+    let mut fan_out = FanOut::over(env.config, env.shards);
     // A partition that is named twice counts once, with its last offset.
     let mut places: BTreeMap<&Str, usize> = BTreeMap::new();
     let mut wanted: Vec<BTreeMap<i32, i64>> = Vec::new();

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ottla_base::tree::{BTreeMap, IntoTree as _};
-use ottla_client::damage::DamageReport;
+use ottla_client::health::BrokerHealth;
 use ottla_log::LogStore;
 use ottla_protocol::messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::messages::describe_configs_response::{
@@ -46,8 +46,8 @@ type Refused = (ErrorCode, Option<String>);
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let mut asked: DescribeConfigsRequest = request.decode(body)?;
     drop_repeats(&mut asked.resources, identity);
-    if DamageReport::is_asked(&asked) {
-        return Ok(super::damage::handle(env, request));
+    if BrokerHealth::is_asked(&asked) {
+        return Ok(super::health::handle(env, request));
     }
     let wants = |name: &str| {
         let is_it = |it: &DescribeConfigsResource| {

@@ -25,7 +25,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         topic.partition_indexes.retain(|index| mentions.admit((*index, topic.name.clone())));
     }
     let mut partial = PendingProducers::new();
-    let mut fan_out = FanOut::over(env.shards);
+    let mut fan_out = FanOut::over(env.config, env.shards);
     for (at, topic) in asked.topics.iter().enumerate() {
         let known = names::validate(&topic.name).and_then(|()| match env.image().topic(&topic.name) {
             Some(_) => Ok(()),

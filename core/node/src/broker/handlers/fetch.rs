@@ -125,7 +125,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         parts,
         phase: FetchStage::ReadingAll { unread: 0 },
     };
-    let mut fan_out = FanOut::over(env.shards);
+    let mut fan_out = FanOut::over(env.config, env.shards);
     for index in 0..partial.parts.len() {
         if let Some(part) = partial.watch_part(index) {
             fan_out.add(part.partition, part);
@@ -315,7 +315,7 @@ impl<S: LogStore> PendingFetch<S> {
                 continue;
             }
             if let Some(part) = self.watch_part(index) {
-                fan_out.or_default(part.partition.shard(env.shards)).push(part);
+                fan_out.or_default(env.shard_of(part.partition)).push(part);
             }
         }
         self.phase = FetchStage::ReadingAll { unread: fan_out.len() };
@@ -348,15 +348,15 @@ impl<S: LogStore> PendingFetch<S> {
         while after < self.parts.len() {
             let unread = self.parts.get(after).is_some_and(|part| part.read.is_none());
             if let Some(part) = unread.then(|| self.watch_part(after)).flatten() {
-                let shard = part.partition.shard(env.shards);
-                if run.first().is_some_and(|first| first.partition.shard(env.shards) != shard) {
+                let shard = env.shard_of(part.partition);
+                if run.first().is_some_and(|first| env.shard_of(first.partition) != shard) {
                     break;
                 }
                 run.push(part);
             }
             after += 1;
         }
-        let Some(shard) = run.first().map(|first| first.partition.shard(env.shards)) else {
+        let Some(shard) = run.first().map(|first| env.shard_of(first.partition)) else {
             return self.finish(env, request);
         };
         let nothing_yet = left == self.max_bytes;

@@ -161,7 +161,7 @@ pub(super) fn ask<S: LogStore>(
         Some((id, true)) => {
             let token = env.token(request);
             let event = ShardEvent::Group { token, partition, request: asked };
-            env.cx.effects.tell(Message::Shard(id.shard(env.shards), event));
+            env.cx.effects.tell(Message::Shard(env.shard_of(id), event));
             None
         }
         // Without an offsets topic there are no groups, and this broker is no coordinator of any.

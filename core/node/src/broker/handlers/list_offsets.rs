@@ -37,7 +37,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     };
     // A replica asks for where the log ends.
     let isolation = if asked.replica_id == CONSUMER { isolation } else { Isolation::LogEnd };
-    let mut fan_out = FanOut::over(env.shards);
+    let mut fan_out = FanOut::over(env.config, env.shards);
     let mut topics: BTreeMap<&Str, usize> = BTreeMap::new();
     // Whether each partition is named more than once; a duplicate gets a single error.
     let mut named: BTreeMap<(usize, i32), bool> = BTreeMap::new();

@@ -5,7 +5,6 @@ mod acls;
 mod alter_configs;
 mod alter_replica_log_dirs;
 pub mod api_versions;
-mod damage;
 mod delegation_tokens;
 mod delete_records;
 mod describe_client_quotas;
@@ -23,6 +22,7 @@ mod group;
 mod group_describe;
 mod group_heartbeat;
 mod group_offsets;
+mod health;
 mod list_config_resources;
 mod list_offsets;
 pub(super) mod metadata;
@@ -41,7 +41,7 @@ mod write_txn_markers;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_base::ids::{ConnectionId, ShardId};
+use ottla_base::ids::{ConnectionId, ShardId, TopicIdPartition};
 use ottla_base::time::Instant;
 use ottla_log::LogStore;
 use ottla_protocol::ApiKey;
@@ -130,7 +130,7 @@ pub enum Pending<S: LogStore> {
     /// A DescribeConfigs that waits for the logger levels or the table of producers.
     DescribeConfigs(DescribeConfigsRequest),
     RemoteBytes(describe_configs::PendingRemoteBytes),
-    Damage(damage::PendingDamage),
+    Health(health::PendingHealth),
     /// A request that waits for group coordinators.
     Group(group::PendingGroupAnswer),
     /// A share group's request that waits for shards or coordinators.
@@ -191,6 +191,10 @@ impl<S: LogStore> Pending<S> {
 }
 
 impl<S: LogStore> Env<'_, '_, S> {
+    fn shard_of(&self, id: TopicIdPartition) -> ShardId {
+        self.config.shard_map.shard_of(id, self.shards)
+    }
+
     /// Returns the newest committed metadata image.
     pub fn image(&self) -> &MetadataImage {
         &self.published.image
@@ -341,8 +345,8 @@ pub fn resume<S: LogStore>(
         (Pending::AlterConfigs(partial), Resume::Controller(response)) => {
             alter_configs::resume(request, partial, response)
         }
-        (Pending::Damage(partial), Resume::Shard(_, DataResponse::Logs(logs))) => {
-            Ok(damage::resume(env, request, partial, logs))
+        (Pending::Health(partial), Resume::Shard(_, DataResponse::Logs(logs))) => {
+            Ok(health::resume(env, request, partial, logs))
         }
         (Pending::RemoteBytes(partial), Resume::Shard(_, DataResponse::Logs(logs))) => {
             Ok(describe_configs::remote_bytes(env, request, partial, logs))

@@ -19,7 +19,7 @@ pub type PendingEpochs = super::partial_answer::PartialAnswer<OffsetForLeaderEpo
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: OffsetForLeaderEpochRequest = request.decode(body)?;
     let mut partial = PendingEpochs::new();
-    let mut fan_out = FanOut::over(env.shards);
+    let mut fan_out = FanOut::over(env.config, env.shards);
     for (at, topic) in asked.topics.iter().enumerate() {
         let mut answers = Vec::with_capacity(topic.partitions.len());
         for (place, asked) in topic.partitions.iter().enumerate() {

@@ -44,7 +44,7 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
         mut self,
         env: &mut Env<'_, '_, S>,
         request: &Request,
-        fan_out: FanOut<Part>,
+        fan_out: FanOut<'_, Part>,
         ask: impl Fn(Vec<Part>) -> DataRequest,
         wait: impl FnOnce(Self) -> Pending<S>,
     ) -> Outcome<S> {
@@ -57,7 +57,7 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
     pub fn tell<S: LogStore, Part>(
         &mut self,
         env: &mut Env<'_, '_, S>,
-        fan_out: FanOut<Part>,
+        fan_out: FanOut<'_, Part>,
         event: impl Fn(Vec<Part>) -> ShardEvent,
     ) {
         self.waiting = fan_out.len();

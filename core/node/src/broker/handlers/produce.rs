@@ -96,7 +96,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             }
         }
     }
-    let (mut fan_out, mut batches) = (FanOut::over(env.shards), Vec::new());
+    let (mut fan_out, mut batches) = (FanOut::over(env.config, env.shards), Vec::new());
     for (at, partitions) in decided.into_iter().enumerate() {
         let topic = partial.response.responses.get_mut(at);
         let answers = topic.into_iter().flat_map(|topic| &mut topic.partition_responses);

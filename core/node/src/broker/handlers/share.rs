@@ -101,8 +101,7 @@ fn state<R: StateApi, S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, 
     for part in parts {
         // A shard refuses for a coordinator that it does not have.
         let found = internal_topics::coordinator(env.image(), SHARE_STATE_TOPIC, &part.key.to_string());
-        let (shard, partition) =
-            found.map_or((ShardId(0), -1), |(id, _)| (id.shard(env.shards), id.partition));
+        let (shard, partition) = found.map_or((ShardId(0), -1), |(id, _)| (env.shard_of(id), id.partition));
         tell(env, request, shard, ShareRequest::Coordinate { partition, request: part });
     }
     let reply = |request: &Request, answers| Outcome::Exempt(request.respond(&R::response(answers), []));

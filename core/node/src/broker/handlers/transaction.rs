@@ -93,7 +93,7 @@ impl Gathered {
         self.waiting += 1;
         let event =
             ShardEvent::Transaction { token: env.token(request), partition: id.partition, request: asked };
-        env.cx.effects.tell(Message::Shard(id.shard(env.shards), event));
+        env.cx.effects.tell(Message::Shard(env.shard_of(id), event));
     }
 
     fn reply_or_wait<S: LogStore>(self, env: &Env<'_, '_, S>, request: &Request) -> Handled<S> {

@@ -52,7 +52,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         dialect: Dialect::of(request.version, ABORTABLE_VERSION),
         content: Content::Offsets(id, commit),
     };
-    env.cx.effects.tell(Message::Shard(id.shard(env.shards), ShardEvent::Transactional(Box::new(write))));
+    env.cx.effects.tell(Message::Shard(env.shard_of(id), ShardEvent::Transactional(Box::new(write))));
     Ok(Outcome::Wait(Box::new(Pending::TxnOffsetCommit(partial))))
 }
 

@@ -81,7 +81,7 @@ fn answer(
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: WriteTxnMarkersRequest = request.decode(body)?;
     let mut partial = PendingMarkers::new();
-    let mut fan_out = FanOut::over(env.shards);
+    let mut fan_out = FanOut::over(env.config, env.shards);
     let mut slots = Slots::default();
     if asked.markers.iter().any(|marker| cannot_be_built(env.image(), marker)) {
         for marker in &asked.markers {

@@ -37,7 +37,7 @@ impl Loss {
     pub fn advice(&self) -> String {
         format!(
             "{}. Restore it and start again, or wait for another replica to lead. If it is gone for good, \
-             set {LOST_KEY}={}: without another replica it then begins again at offset 0",
+             run ottla recover, or set {LOST_KEY}={}: without another replica it then begins again at offset 0",
             self.cause, self.entry
         )
     }

@@ -13,13 +13,13 @@ use std::sync::Arc;
 pub use crate::rate::{Rate, Windows};
 pub use answer::{set_throttle_time, throttle_time};
 pub use connections::{ConnectionLimits, ConnectionRates};
-use ottla_base::ids::ConnectionId;
+use ottla_base::ids::{ConnectionId, ShardId};
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
 use ottla_log::LogStore;
 use ottla_protocol::Str;
 
-use super::{ConnectionEvent, Message};
+use super::{ConnectionEvent, Message, ShardEvent};
 use crate::config::BrokerConfig;
 use crate::coordinator::Token;
 use crate::machine::{Cx, Machine};
@@ -42,6 +42,9 @@ pub enum QuotasEvent {
     /// The order to discard a connection's uncounted time, because it is exempt or the connection
     /// has closed.
     Forget(ConnectionId),
+    /// A shard's cleaner asks for the whole deduplication buffer, or gives it back.
+    #[doc(hidden)]
+    CleanerBuffer { shard: ShardId, is_wanted: bool },
 }
 
 /// The usage of one request, to be counted against its client's quotas.
@@ -72,6 +75,8 @@ pub struct Quotas {
     spent: BTreeMap<ConnectionId, u64>,
     /// The number of counters at which idle ones are dropped.
     counters_max: usize,
+    /// The shard that has the cleaner's buffer, followed by those that wait for it.
+    cleaners: Vec<ShardId>,
 }
 
 impl Quotas {
@@ -82,6 +87,7 @@ impl Quotas {
             rates: BTreeMap::new(),
             spent: BTreeMap::new(),
             counters_max: COUNTERS_MIN,
+            cleaners: Vec::new(),
         }
     }
 
@@ -158,6 +164,14 @@ impl<S: LogStore> Machine<S> for Quotas {
                 self.spend(connection, us);
             }
             QuotasEvent::Forget(connection) => _ = self.spent.remove(&connection),
+            QuotasEvent::CleanerBuffer { shard, is_wanted } => {
+                let borrower = self.cleaners.first().copied();
+                self.cleaners.retain(|other| *other != shard);
+                self.cleaners.extend(is_wanted.then_some(shard));
+                if let Some(&next) = self.cleaners.first().filter(|next| Some(**next) != borrower) {
+                    cx.effects.tell(Message::Shard(next, ShardEvent::CleanerBufferLent));
+                }
+            }
         }
     }
 

@@ -14,6 +14,7 @@ use crate::broker::{LifecycleEvent, Message};
 use crate::machine::Cx;
 use crate::metadata::topics::{DIRECTORY_LOST, NO_LEADER};
 use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration};
+use crate::quorum::is_given_up;
 
 impl<S: LogStore> Shard<S> {
     /// Tells whether a replica that was not found on disk may be created empty. One that had
@@ -34,9 +35,12 @@ impl<S: LogStore> Shard<S> {
         };
         let path = name.to_string();
         let has_source = ![me, NO_LEADER].contains(&registration.leader);
-        if has_source || loss.is_given_up {
-            let next =
-                if has_source { "it is copied from its leader" } else { "it begins again at offset 0" };
+        if has_source || loss.is_given_up || registration.replicas == [me] && is_given_up(&self.config, "*") {
+            let next = if has_source {
+                "it is copied from its leader"
+            } else {
+                "it begins again at offset 0, or after its tiered end"
+            };
             cx.traces
                 .fault(TraceEvent::RecordsMayBeMissing { path, reason: format!("{}; {next}", loss.cause) });
             self.missing.remove(&id);

@@ -112,8 +112,10 @@ impl<S: LogStore> Shard<S> {
                 let timeout_ms = ProduceCall::TIMEOUT_MS;
                 let request =
                     DataRequest::Produce { version: 9, acks: -1, timeout_ms, may_pass_on: false, parts };
-                cx.effects
-                    .tell(Message::Shard(partition.shard(self.shards), ShardEvent::Data { token, request }));
+                cx.effects.tell(Message::Shard(
+                    self.config.shard_map.shard_of(partition, self.shards),
+                    ShardEvent::Data { token, request },
+                ));
             }
             found => {
                 self.call(cx, (found.map_or(-1, |(_, leader)| leader), token), |it| &mut it.produces, call);
@@ -169,7 +171,9 @@ impl<S: LogStore> Shard<S> {
         for name in &markers.partitions {
             let found = leader_of(&self.published.image, &name.topic, name.partition);
             let leader = match found {
-                Some((id, leader)) if leader == self.config.node_id => Leader::Here(id.shard(self.shards)),
+                Some((id, leader)) if leader == self.config.node_id => {
+                    Leader::Here(self.config.shard_map.shard_of(id, self.shards))
+                }
                 Some((_, leader)) => Leader::Broker(leader),
                 None => Leader::Deleted,
             };

@@ -57,7 +57,7 @@ impl<S: LogStore> Shard<S> {
             let Some(topic) = image.topic_by_id(*topic_id) else { continue };
             for partition in changed {
                 let id = TopicIdPartition { topic_id: *topic_id, partition: *partition };
-                if id.shard(self.shards) != self.id {
+                if self.config.shard_map.shard_of(id, self.shards) != self.id {
                     continue;
                 }
                 let Some(registration) = topic.partitions.get(partition) else { continue };

@@ -7,7 +7,7 @@ use ottla_base::planted::Mutation;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeMap, BTreeSet};
-use ottla_client::network::{Failure, LinkEffect, LinkEvent, Network, Reply, Target};
+use ottla_client::network::{Failure, Lane, LinkEffect, LinkEvent, Network, Reply, Target};
 use ottla_log::LogStore;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::{FetchResponse, ListOffsetsResponse};
@@ -28,16 +28,34 @@ use crate::replication::fetcher::{
 };
 use crate::replication::{FetchPosition, Fetcher, IsrAnswer, IsrProposal};
 
+/// A leader's log directory. Each has its own fetcher and links, since a fetch waits for the
+/// slowest disk among its partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Source {
+    broker: i32,
+    /// The directory's position in the broker's registration.
+    directory: usize,
+}
+
+impl Source {
+    fn of(image: &MetadataImage, partition: &PartitionRegistration) -> Option<Self> {
+        let broker = Some(partition.leader).filter(|leader| *leader >= 0)?;
+        let mut all = image.broker(broker).into_iter().flat_map(|leader| &leader.directories);
+        Some(Self {
+            broker,
+            directory: all.position(|id| Some(*id) == partition.directory(broker)).unwrap_or(0),
+        })
+    }
+}
+
 /// A shard's state for talking to other brokers: fetchers, forwarded batches, calls and ISR
 /// proposals.
 #[derive(Clone, Debug)]
 pub(super) struct Replicas {
-    /// The fetchers, by the broker that they fetch from.
-    fetchers: SmallMap<i32, Fetcher>,
+    fetchers: SmallMap<Source, Fetcher>,
     pub(super) passed_on: PassedOn,
     pub(super) inter_broker: InterBrokerSender,
-    /// The broker that each follower replica fetches from.
-    sources: BTreeMap<TopicIdPartition, i32>,
+    sources: BTreeMap<TopicIdPartition, Source>,
     pub(super) network: Network,
     links: Vec<LinkEffect>,
     proposals: Vec<IsrProposal>,
@@ -69,7 +87,7 @@ impl Replicas {
     }
 
     /// Sets the broker that a partition is fetched from; `None` stops fetching.
-    fn copy(&mut self, id: TopicIdPartition, source: Option<i32>) {
+    fn copy(&mut self, id: TopicIdPartition, source: Option<Source>) {
         self.caught_up.remove(&id);
         if let Some(before) = self.sources.remove(&id)
             && let Some(fetcher) = self.fetchers.get_mut(&before)
@@ -246,8 +264,11 @@ impl<S: LogStore> Shard<S> {
             }
         } else {
             let is_new_epoch = partition.become_follower(cx, registration);
+            let source = Source::of(image, registration);
             if partition.is_follower() && (is_new_epoch || was_leader) {
-                self.step_down(cx, image, id, registration.leader);
+                self.step_down(cx, image, id, source);
+            } else if self.replicas.sources.get(&id).is_some_and(|before| Some(*before) != source) {
+                self.replicas.copy(id, source);
             }
         }
         self.flush(cx, id);
@@ -256,7 +277,13 @@ impl<S: LogStore> Shard<S> {
 
     /// Gives up leadership: notifies the waiting requests and follows the new leader, if there is
     /// one.
-    fn step_down(&mut self, cx: &mut Cx<'_, S>, image: &MetadataImage, id: TopicIdPartition, leader: i32) {
+    fn step_down(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        image: &MetadataImage,
+        id: TopicIdPartition,
+        source: Option<Source>,
+    ) {
         if let Some(partition) = self.partitions.get(&id)
             && let Some(coordinators) = self.coordinators.beside::<S>(&partition.name().topic)
         {
@@ -265,7 +292,7 @@ impl<S: LogStore> Shard<S> {
         self.shares.unload(cx, id);
         self.hand_over(cx, image, id);
         self.tell_watchers(cx, id, |_| true);
-        self.replicas.copy(id, Some(leader).filter(|leader| *leader >= 0));
+        self.replicas.copy(id, source);
         self.send_answers(cx);
     }
 
@@ -282,7 +309,9 @@ impl<S: LogStore> Shard<S> {
         changed: impl Iterator<Item = i32>,
     ) {
         for broker in changed {
-            if let Some(fetcher) = self.replicas.fetchers.get_mut(&broker) {
+            for (_, fetcher) in
+                self.replicas.fetchers.iter_mut().filter(|(source, _)| source.broker == broker)
+            {
                 fetcher.source_changed();
             }
         }
@@ -352,7 +381,8 @@ impl<S: LogStore> Shard<S> {
         let (config, partitions, replicas) = (&self.config, &self.partitions, &mut self.replicas);
         let throttle = &mut self.throttles.follower;
         for (source, fetcher) in &mut replicas.fetchers {
-            let Some(target) = address(&published.image, *source, &config.inter_broker_listener_name) else {
+            let Some(target) = address(&published.image, source.broker, &config.inter_broker_listener_name)
+            else {
                 if fetcher.deadline().is_none_or(|at| at <= now) {
                     fetcher.fetch_failed(now, config);
                 }
@@ -367,9 +397,9 @@ impl<S: LogStore> Shard<S> {
                 if pause_ms.is_some() { None } else { Some(position) }
             };
             if let Some(request) = fetcher.next_fetch(now, config, me, position) {
-                let request = replicas.network.send_on(
+                let request = replicas.network.send_on_link(
                     now,
-                    (&target, fetcher.lane()),
+                    (&target, fetcher.lane(), source.directory),
                     FETCH_VERSIONS,
                     request,
                     timeout_ms,
@@ -385,7 +415,15 @@ impl<S: LogStore> Shard<S> {
                 Some((partition.name().clone(), partition.leader_epoch()))
             };
             if let Some((request, ids)) = fetcher.next_lookup(me, name) {
-                let request = replicas.network.send(now, &target, LIST_OFFSETS_VERSIONS, request, timeout_ms);
+                let link = (&target, Lane::Data, source.directory);
+                let request = replicas.network.send_on_link(
+                    now,
+                    link,
+                    LIST_OFFSETS_VERSIONS,
+                    request,
+                    timeout_ms,
+                    true,
+                );
                 fetcher.asked(request, ids);
             }
         }
@@ -410,7 +448,7 @@ impl<S: LogStore> Shard<S> {
                 Ok(response) => fetcher.fetched(now, &config, &response),
                 Err(failure) => {
                     if fetcher.is_in_session() && matches!(failure, Failure::Disconnected(_)) {
-                        cx.effects.tell(Message::Controller(ControllerEvent::Lost(*source)));
+                        cx.effects.tell(Message::Controller(ControllerEvent::Lost(source.broker)));
                     }
                     fetcher.fetch_failed(now, &config);
                     return;

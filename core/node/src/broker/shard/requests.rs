@@ -99,11 +99,8 @@ impl<S: LogStore> Shard<S> {
                 let offline = self.offline_log_dirs().collect();
                 let led = self.remote_meters(cx).filter(|(it, _)| it.is_leader());
                 let remote = led.map(|(it, meters)| (it.id(), meters.size)).collect();
-                let damage = self
-                    .partitions()
-                    .flat_map(|partition| partition.damaged_offsets().map(|damage| (partition.id(), damage)))
-                    .collect();
-                DataResponse::Logs(DescribedLogs { logs: self.describe_logs(cx), offline, remote, damage })
+                let problems = self.problems();
+                DataResponse::Logs(DescribedLogs { logs: self.describe_logs(cx), offline, remote, problems })
             }
             DataRequest::MoveReplicas { parts } => {
                 let begin =

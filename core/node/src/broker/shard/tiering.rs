@@ -41,6 +41,7 @@ pub(super) struct Tiering<S: LogStore> {
     /// The time of the next round; `None` while the cluster has no tiered topic.
     round_at: Option<Instant>,
     retry_at: Option<Instant>,
+    failed_check: Option<String>,
 }
 
 impl<S: LogStore> Tiering<S> {
@@ -54,11 +55,16 @@ impl<S: LogStore> Tiering<S> {
             restores: BTreeMap::new(),
             round_at: None,
             retry_at: None,
+            failed_check: None,
         }
     }
 
     pub fn deadline(&self) -> Option<Instant> {
         self.round_at.into_iter().chain(self.retry_at).min()
+    }
+
+    pub fn failures(&self) -> impl Iterator<Item = &String> {
+        self.failed_check.iter().chain(self.jobs.failure())
     }
 
     pub fn remote(&mut self, id: TopicIdPartition) -> Remote<'_> {
@@ -143,6 +149,7 @@ impl<S: LogStore> Shard<S> {
             self.flush(cx, id);
             self.mark_changed(id);
             self.choose_restore(cx, id);
+            self.continue_after_tier(cx, id);
         }
         self.tiering.jobs.queue(id);
     }
@@ -150,6 +157,7 @@ impl<S: LogStore> Shard<S> {
     pub(super) fn stored(&mut self, cx: &mut Cx<'_, S>, response: StoreResponse) {
         match response {
             StoreResponse::Done { job, outcome } => self.job_stored(cx, job, outcome),
+            StoreResponse::Checked(problem) => self.tiering.failed_check = problem,
             StoreResponse::Loaded(load, outcome) => {
                 let log = self.tiering.logs.entry(load.segment.partition).or_default();
                 log.meters.fetches.count(outcome.as_ref().ok().map(Content::size));

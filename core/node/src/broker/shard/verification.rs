@@ -150,7 +150,7 @@ impl<S: LogStore> Shard<S> {
             Some((id, leader)) if leader == self.config.node_id => {
                 let request = TransactionRequest::Step(transactional_id, Step::Add(add));
                 let event = ShardEvent::Transaction { token, partition: id.partition, request };
-                cx.effects.tell(Message::Shard(id.shard(self.shards), event));
+                cx.effects.tell(Message::Shard(self.config.shard_map.shard_of(id, self.shards), event));
             }
             found => {
                 let leader = found.map_or(-1, |(_, leader)| leader);

@@ -49,10 +49,14 @@ keys! { KEYS: Broker, internal = false;
     "ottla.log.flush.idle.ms" Long = "60000", AtLeast(1), Low, ReadOnly, Honoured;
     /// Log directories (by `directory.id`) and partitions (`orders-1`) whose files are lost for
     /// good. Their replicas start empty. A node that refuses to start prints the value to set.
+    /// `*` stands for all missing replicas that no other broker has.
     "ottla.log.lost" List = "", Distinct, Low, ReadOnly, Honoured;
     /// Space in each log directory that is reserved for deletion, checkpoints and compaction on a
     /// full disk.
     "ottla.log.reserve.bytes" Long = "1048576", Between(0, 1 << 40), Low, ReadOnly, Honoured;
+    /// How long a file operation may take before its log directory counts as stalled, and gives up
+    /// its leaderships.
+    "ottla.log.stall.timeout.ms" Long = "5000", Between(500, 86_400_000), Medium, ReadOnly, Honoured;
     /// Whether acknowledged records are on disk. `none` relies on replication; `batch` makes
     /// acknowledgements and readers wait for a sync that concurrent appends share.
     "ottla.log.sync" String = "none", OneOf(&["none", "batch"]), Medium, ReadOnly, Honoured;
@@ -60,7 +64,8 @@ keys! { KEYS: Broker, internal = false;
     "ottla.remote.cache.bytes" Long = "268435456", AtLeast(1), Low, ReadOnly, Honoured;
     /// Turns tiered storage on: `s3://BUCKET/PREFIX`, or a directory that all brokers share.
     "ottla.remote.storage" String = "", Any, Medium, ReadOnly, Honoured;
-    /// The number of shards among which a node divides its partitions; 0 means 8.
+    /// The number of shards among which a node divides its partitions; 0 means 8, or the next
+    /// multiple of the number of log directories.
     "ottla.shards" Int = "0", Between(0, 1024), Medium, ReadOnly, Honoured;
     /// The four letter words that are answered (`4lw.commands.whitelist` of ZooKeeper); `*` for
     /// all.

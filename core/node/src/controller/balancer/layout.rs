@@ -11,7 +11,7 @@ use super::sizes::Disk;
 use crate::controller::cluster::{Candidates, Cluster};
 use crate::controller::partition_change::PartitionChange;
 use crate::controller::{placement, reassignments};
-use crate::metadata::goals::Goals;
+use crate::metadata::goals::{self, Goals};
 use crate::metadata::{MetadataRecord, PartitionRegistration, TopicImage};
 
 /// The most replicas that one broker copies at a time.
@@ -52,6 +52,7 @@ pub(super) enum Standing {
     /// Only such a broker gets replicas.
     Up,
     Cordoned,
+    Unreachable,
     #[default]
     Down,
     Lost,
@@ -71,6 +72,8 @@ pub(super) struct Broker {
     pub replicas: i64,
     pub preferred: i64,
     incoming: usize,
+    /// The copies of tiered replicas count apart once one is stuck, since the store may be why.
+    incoming_tiered: Option<usize>,
     used_bytes: i64,
     /// The capacity of the broker's disks, in bytes; 0 if it is unknown.
     pub total_bytes: i64,
@@ -161,10 +164,28 @@ impl<'a> Layout<'a> {
         self.count(at, 1, 0);
         for id in &state.adding_replicas {
             let (position, left) = (self.position(*id), self.size(at) - self.size_at(at, *id));
-            self.plan.brokers[position].incoming += usize::from(state.leader >= 0);
+            if state.leader >= 0 && !self.is_stuck(at, *id) {
+                self.take_turn(at, position);
+            }
             self.plan.brokers[position].used_bytes += left;
             self.plan.bytes_left += left;
         }
+    }
+
+    pub(super) fn is_stuck(&self, at: usize, broker: i32) -> bool {
+        let Partition { topic, index, .. } = self.partitions[at];
+        self.facts.disks.get(&broker).is_some_and(|disk| disk.stuck.contains(&(topic.id, index)))
+    }
+
+    /// Counts a copy to a broker. Returns false if the broker has too many already.
+    fn take_turn(&mut self, at: usize, broker: usize) -> bool {
+        let Broker { incoming, incoming_tiered, .. } = &mut self.plan.brokers[broker];
+        let tiered = incoming_tiered
+            .as_mut()
+            .filter(|_| self.facts.cluster.image.is_tiered(self.partitions[at].topic.id));
+        let count = tiered.unwrap_or(incoming);
+        *count += 1;
+        *count <= INCOMING_MAX
     }
 
     /// Returns a broker's position. Adds an unregistered broker, which a partition may still name.
@@ -256,9 +277,9 @@ impl<'a> Layout<'a> {
         self.count(at, 1, bytes);
         self.note(cause, at);
         (self.partitions[at].is_free, self.plan.planned) = (false, self.plan.planned + 1);
-        if let Some(broker) = added.map(|it| &mut self.plan.brokers[it]) {
-            (broker.incoming, self.plan.bytes_left) = (broker.incoming + 1, self.plan.bytes_left + bytes);
-            if broker.incoming > INCOMING_MAX {
+        if let Some(broker) = added {
+            self.plan.bytes_left += bytes;
+            if !self.take_turn(at, broker) {
                 return;
             }
         }
@@ -296,16 +317,20 @@ fn brokers(Facts { cluster: Cluster { image, .. }, goals, lost, disks }: &Facts<
     // Half of the brokers at once is more likely an outage that passes.
     let heals = goals.is_automatic && staying().filter(|it| it.fenced).count() * 2 < staying().count();
     let names = image.brokers().map(|it| it.rack.as_ref()).collect::<Option<Vec<_>>>().unwrap_or_default();
+    let unreachable = goals::unreachable(image);
+    let has_stuck_tiered = |disk: &Disk| disk.stuck.iter().any(|(topic, _)| image.is_tiered(*topic));
     let brokers = Vec::from_iter(image.brokers().map(|it| Broker {
         id: it.id,
         standing: match it.is_active() {
             _ if goals.removed.contains(&it.id) => Standing::Leaving,
             false if heals && lost.contains(&it.id) => Standing::Lost,
             false => Standing::Down,
+            true if unreachable.contains(&it.id) => Standing::Unreachable,
             true if placement::is_cordoned(it) => Standing::Cordoned,
             true => Standing::Up,
         },
         rack: names.iter().position(|name| Some(*name) == it.rack.as_ref()).unwrap_or(0),
+        incoming_tiered: disks.get(&it.id).is_some_and(has_stuck_tiered).then_some(0),
         used_bytes: disks.get(&it.id).map_or(0, |disk| disk.used_bytes),
         total_bytes: disks.get(&it.id).map_or(0, |disk| disk.total_bytes),
         ..Broker::default()

@@ -9,12 +9,9 @@ use super::layout::Facts;
 use super::report::Cause;
 use super::{planner, voters};
 use crate::controller::ApiError;
-use crate::metadata::goals::{self, COPIES, ENABLE};
+use crate::metadata::goals::{self, COPIES, ENABLE, LIST_MAX};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::quorum::raft::Quorum;
-
-/// Each list of the goals has to fit the value of one setting. The oldest removal is forgotten.
-const LIST_MAX: usize = 1_000;
 
 /// Turns an order into goals. Returns the records to write, and the message of the response.
 pub(super) fn decide<S: LogStore>(

@@ -69,6 +69,9 @@ impl Layout<'_> {
         } else if running().any(|it| state.directory(it.id).is_some_and(|its| !it.has_online_directory(its)))
         {
             self.note(Cause::FailedDirectory, at);
+        } else if !is_free && running().any(|broker| self.is_stuck(at, broker.id)) {
+            self.plan.under_way += 1;
+            self.note(Cause::Stuck, at);
         } else if running().next().is_some() {
             self.plan.under_way += usize::from(!is_free);
             self.note(if is_free { Cause::CatchingUp } else { Cause::Copying }, at);

@@ -1,13 +1,14 @@
 //! A plan in words: balanced, moving or blocked, and why.
 
 use ottla_client::balancer::{Node, NodeVersions, Report, State};
+use ottla_client::health::{STUCK_MOVE, UNREACHABLE};
 use ottla_log::LogStore;
 
 use super::layout::{Broker, Facts, Plan, Standing};
 use super::planner;
 use crate::metadata::MetadataImage;
 use crate::metadata::features::SOFTWARE_PREFIX;
-use crate::metadata::goals::{ENABLE, Goals};
+use crate::metadata::goals::{self, ENABLE, Goals};
 use crate::quorum::raft::{Quorum, QuorumEvent};
 
 /// A reason in the balancer's report. The variants are ordered: work, obstacles, then warnings.
@@ -27,6 +28,8 @@ pub(super) enum Cause {
     NoRoom,
     Offline,
     FailedDirectory,
+    Stuck,
+    Unreachable,
     Down,
     DownAndEmpty,
     FullDisk,
@@ -48,7 +51,7 @@ impl Cause {
             Self::Leaders => ("leaders", "Brokers with fewer leaders will lead {}."),
             Self::CatchingUp => ("catching_up", "Replicas are catching up with {}."),
             Self::LastReplica => ("last_replica",
-                "The last replica of {} is down. Start its broker, or see \"A lost last replica\" in docs/scaling.md."),
+                "The last replica of {} is down. Start its broker, or see \"A lost last replica\" in docs/recovery.md."),
             Self::NoBroker => ("no_broker",
                 "Too few brokers can take replicas for the replication factor of {}. \
                  Start, add or uncordon a node, or lower the factor by ottla replicas."),
@@ -56,6 +59,10 @@ impl Cause {
             Self::Offline => ("offline", "There is no leader for {}."),
             Self::FailedDirectory => ("failed_directory",
                 "A log directory with {} has failed, or the replica is damaged. If that lasts, replace the disk or remove the node."),
+            Self::Stuck => (STUCK_MOVE,
+                "The move of {} makes no progress, so others go first. Its leader or the remote store may be out of reach."),
+            Self::Unreachable => (UNREACHABLE,
+                "Broker {} does not respond at its advertised address, and gets no replicas. Check advertised.listeners."),
             Self::Down | Self::DownAndEmpty => ("down", "Broker {} is down. Start it, or give it up by ottla remove."),
             Self::FullDisk => ("full_disk", "The disks of broker {} are more than 80 % full."),
             Self::OneReplica => ("one_replica", "There is only one replica of {}: see ottla replicas."),
@@ -80,8 +87,12 @@ pub(super) fn of<S: LogStore>(
         };
         causes.or_insert_with(cause, || (0, broker.id.to_string())).0 += 1;
     }
+    for id in goals::unreachable(image) {
+        causes.or_insert_with(Cause::Unreachable, || (0, id.to_string())).0 += 1;
+    }
     let state = match (causes.keys().next(), voter_change) {
         _ if !plan.records.is_empty() || matches!(voter_change, Ok(Some(_))) => State::Moving,
+        _ if causes.contains_key(&Cause::Stuck) && !causes.contains_key(&Cause::Copying) => State::Blocked,
         (Some(cause), _) if *cause <= Cause::CatchingUp => State::Moving,
         (Some(cause), _) if *cause <= Cause::Down => State::Blocked,
         (_, Err(_)) => State::Blocked,
@@ -156,6 +167,7 @@ fn node<S: LogStore>(
         None => "controller",
         Some(Standing::Up) => "up",
         Some(Standing::Cordoned) => "cordoned",
+        Some(Standing::Unreachable) => UNREACHABLE,
         Some(_) => "down",
     };
     let address = |host: &str, port: u16| {

@@ -1,10 +1,10 @@
 //! [`Sizes`]: the brokers' disks and replicas, by DescribeLogDirs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
-use ottla_client::network::{LinkEffect, LinkEvent, Network, RequestId, Target};
+use ottla_client::network::{Lane, LinkEffect, LinkEvent, Network, RequestId, Target};
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
@@ -18,6 +18,9 @@ const MS_PER_REPLICA: i64 = 2;
 const TIMEOUT_MS: i64 = 30_000;
 /// A broker deletes the files of a replica some time after it has stopped to list it.
 const DELETION_MS: i64 = 120_000;
+/// A new replica whose size has not changed for so long is stuck.
+const STUCK_MS: i64 = 20_000;
+const UNREACHABLE_MS: i64 = 5_000;
 /// The cap on reported sizes, so that no sum overflows.
 const BYTES_MAX: i64 = 1 << 50;
 
@@ -36,6 +39,14 @@ pub(super) struct Disk {
     pub replicas: BTreeMap<(Uuid, i32), i64>,
     pub dropped: Vec<(Instant, i64)>,
     pub asked_at: Option<Instant>,
+    /// When each replica that is being added has last changed its size.
+    pub grown_at: BTreeMap<(Uuid, i32), Instant>,
+    pub stuck: BTreeSet<(Uuid, i32)>,
+    /// Whether the broker has responded since it became active.
+    pub was_reached: bool,
+    /// Whether the broker is active, but not on the listener that the controller would use.
+    pub lacks_listener: bool,
+    pub silent_since: Option<Instant>,
 }
 
 impl Default for Sizes {
@@ -56,20 +67,47 @@ impl Sizes {
         self.disks.retain(|id, _| image.broker(*id).is_some());
         for broker in image.brokers().filter(|_| image.cluster.brokers.size() > 1) {
             let disk = self.disks.or_default(broker.id);
+            let endpoint = broker.serves(&config.inter_broker_listener_name);
+            disk.lacks_listener = endpoint.is_none() && !broker.fenced;
+            let Some(at) = endpoint else {
+                (disk.was_reached, disk.silent_since) = (false, None);
+                continue;
+            };
+            let target = Target { host: at.host.clone(), port: at.port };
+            let is_connected = self.network.is_ready(&target, Lane::Data) == Some(true);
+            disk.was_reached |= is_connected;
+            disk.silent_since = disk.silent_since.or(Some(now)).filter(|_| !is_connected);
             let pause_ms =
                 if is_moving { MOVING_MS } else { RESTING_MS } + MS_PER_REPLICA * disk.replicas.len() as i64;
-            if let Some(at) = broker.serves(&config.inter_broker_listener_name)
-                && disk.asked_at.is_none_or(|at| now.ms_since(at) >= pause_ms)
+            if disk
+                .asked_at
+                .is_none_or(|at| now.ms_since(at) >= if is_connected { pause_ms } else { MOVING_MS })
                 && self.asked.values().all(|id| *id != broker.id)
             {
-                let (target, request) = (
-                    Target { host: at.host.clone(), port: at.port },
-                    DescribeLogDirsRequest { topics: None },
-                );
+                let request = DescribeLogDirsRequest { topics: None };
                 disk.asked_at = Some(now);
                 self.asked.insert(self.network.send(now, &target, (2, 4), request, TIMEOUT_MS), broker.id);
             }
         }
+    }
+
+    /// Returns the brokers that do not respond; `None` while that is open for a new one.
+    pub(super) fn unreachable(&self, now: Instant, image: &MetadataImage, me: i32) -> Option<Vec<i32>> {
+        let mut silent = Vec::new();
+        // Many nodes cannot reach their own advertised address.
+        for broker in
+            image.unfenced_brokers().filter(|broker| broker.id != me && image.cluster.brokers.size() > 1)
+        {
+            let disk = self.disks.get(&broker.id)?;
+            match disk.silent_since {
+                Some(since) if now.ms_since(since) >= UNREACHABLE_MS => silent.push(broker.id),
+                _ if disk.was_reached || disk.lacks_listener => {}
+                _ => return None,
+            }
+        }
+        // A controller that reaches no broker at all may just lack a route or a login.
+        let reaches_any = self.disks.values().any(|disk| disk.was_reached && disk.silent_since.is_none());
+        Some(if reaches_any { silent } else { Vec::new() })
     }
 
     pub(super) fn handle(
@@ -80,10 +118,11 @@ impl Sizes {
     ) -> Vec<LinkEffect> {
         event.into_iter().for_each(|event| self.network.handle(event));
         for reply in self.network.take_replies() {
-            if let Some(disk) = self.asked.remove(&reply.id).and_then(|id| self.disks.get_mut(&id))
+            if let Some(broker) = self.asked.remove(&reply.id)
+                && let Some(disk) = self.disks.get_mut(&broker)
                 && let Ok(response) = reply.decode()
             {
-                disk.update(now, image, &response);
+                disk.update(now, image, broker, &response);
             }
         }
         self.network.take_effects()
@@ -96,7 +135,13 @@ impl Sizes {
 }
 
 impl Disk {
-    fn update(&mut self, now: Instant, image: &MetadataImage, response: &DescribeLogDirsResponse) {
+    fn update(
+        &mut self,
+        now: Instant,
+        image: &MetadataImage,
+        broker: i32,
+        response: &DescribeLogDirsResponse,
+    ) {
         let before = std::mem::take(&mut self.replicas);
         (self.total_bytes, self.used_bytes) = (0, 0);
         for directory in &response.results {
@@ -112,6 +157,19 @@ impl Disk {
                 );
             }
         }
+        let is_being_added = |&(topic, index): &(Uuid, i32)| {
+            image.partition(topic, index).is_some_and(|partition| partition.adding_replicas.contains(&broker))
+        };
+        let grown_at =
+            |id, size| *self.grown_at.get(id).filter(|_| before.get(id) == Some(size)).unwrap_or(&now);
+        let added = self.replicas.iter().filter(|(id, _)| is_being_added(id));
+        self.grown_at = added.map(|(id, size)| (*id, grown_at(id, size))).collect();
+        self.stuck = self
+            .grown_at
+            .iter()
+            .filter(|(_, at)| now.ms_since(**at) >= STUCK_MS)
+            .map(|(id, _)| *id)
+            .collect();
         self.dropped.retain(|(at, _)| now.ms_since(*at) < DELETION_MS);
         self.dropped.push((
             now,

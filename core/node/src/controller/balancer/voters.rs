@@ -12,6 +12,26 @@ use crate::quorum::raft::{Quorum, QuorumEvent, ReplicaView, Request, RequestId};
 pub(super) const STATIC: &str = "The voters are fixed by controller.quorum.voters. Run kafka-features upgrade \
     --feature kraft.version=1, and list the controllers in controller.quorum.bootstrap.servers instead.";
 
+/// A voter that has not fetched for so long counts as lost.
+const SILENCE_MS: i64 = 10_000;
+
+/// Returns a warning if the loss of one voter would stop other nodes too. Only the leader knows.
+pub(crate) fn fragility<S: LogStore>(quorum: &Quorum<S>, now: Now, image: &MetadataImage) -> Option<String> {
+    let voters = quorum.describe(now)?.voters;
+    let running = voters
+        .iter()
+        .filter(|voter| now.wall.saturating_sub(voter.last_fetch_timestamp) < SILENCE_MS)
+        .count();
+    let has_others = voters.len() > 1 || image.brokers().any(|broker| broker.id != quorum.key().id);
+    let advice = if running < voters.len() { "Start the others" } else { "Run three controllers" };
+    (has_others && running <= quorum.voters().majority()).then(|| {
+        format!(
+            "The loss of one voter would end the quorum, which runs with {running} of {}. {advice}.",
+            voters.len()
+        )
+    })
+}
+
 /// Returns the next voter change as a request to the quorum, which may refuse it for now; `None` if
 /// none is needed. The error says why one of the `leaving` nodes has to keep its vote.
 pub(crate) fn next_change<S: LogStore>(

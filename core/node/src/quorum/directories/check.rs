@@ -286,7 +286,9 @@ impl<'a> Directories<'a> {
             return Ok(false);
         }
         let lacks_replicas = missing.values().any(|replicas| !replicas.is_empty());
-        missing.retain(|id, _| id.is_none_or(|id| !is_given_up(self.config, &id.to_string())));
+        missing.retain(|id, _| {
+            !is_given_up(self.config, "*") && id.is_none_or(|id| !is_given_up(self.config, &id.to_string()))
+        });
         let is_needed = |replicas: &[&Replica]| empty.is_some() || replicas.iter().any(|it| it.is_sole);
         match missing.iter().find(|(_, replicas)| is_needed(replicas)) {
             Some((id, replicas)) if missing.len() > self.unreadable => Err(self.missing(*id, replicas)),

@@ -13,7 +13,7 @@ use crate::quorum::{SnapshotId, Voter, join, quorum_state, records};
 
 /// The newest snapshot and the records after it, committed or not.
 #[derive(Debug)]
-pub(super) struct StoredMetadata {
+pub(crate) struct StoredMetadata {
     pub image: MetadataImage,
     /// The newest voters of a dynamic quorum; `None` in a static one.
     pub voters: Option<Vec<Voter>>,
@@ -23,6 +23,9 @@ pub(super) struct StoredMetadata {
     pub voters_of_last_run: Vec<i32>,
     /// The end offset of the snapshot.
     pub snapshot_end: i64,
+    pub end_offset: i64,
+    /// The epoch of the last record.
+    pub epoch: i32,
     /// The ids of the topics created after the snapshot, each with the offset of its record.
     pub created: Vec<(i64, Uuid)>,
 }
@@ -37,9 +40,10 @@ impl StoredMetadata {
         let compressors = Compressors::default();
         let snapshots = entries.iter().rev().filter_map(|entry| SnapshotId::parse(&entry.name));
         let mut readable = snapshots.filter_map(|id| {
-            Some((id.end_offset, read_checkpoint(store, &join(dir, &id.file_name()), &compressors).ok()?))
+            Some((id, read_checkpoint(store, &join(dir, &id.file_name()), &compressors).ok()?))
         });
-        let (snapshot_end, snapshot) = readable.next().unwrap_or_default();
+        let (SnapshotId { end_offset: snapshot_end, mut epoch }, snapshot) =
+            readable.next().unwrap_or_default();
         let (mut next_offset, mut created) = (snapshot_end, Vec::new());
         let (mut voters, mut voters_of_leader) = (snapshot.voters, Vec::new());
         let mut state = MetadataState::new(MetadataImage::default());
@@ -72,6 +76,7 @@ impl StoredMetadata {
                     }
                     let decoded = records::decode(batch.bytes(), &compressors, next_offset).ok()?;
                     next_offset = decoded.next_offset;
+                    epoch = batch.header().partition_leader_epoch;
                     created.extend(decoded.records.iter().filter_map(|(offset, record)| match record {
                         MetadataRecord::Topic(topic) => Some((*offset, topic.topic_id)),
                         _ => None,
@@ -83,6 +88,15 @@ impl StoredMetadata {
         let last_run = store.read(&join(dir, quorum_state::FILE)).unwrap_or_default();
         let voters_of_last_run = quorum_state::current_voters(&String::from_utf8_lossy(&last_run));
         let image = state.image().clone();
-        Some(Self { image, voters, voters_of_leader, voters_of_last_run, snapshot_end, created })
+        Some(Self {
+            image,
+            voters,
+            voters_of_leader,
+            voters_of_last_run,
+            snapshot_end,
+            end_offset: next_offset,
+            epoch,
+            created,
+        })
     }
 }

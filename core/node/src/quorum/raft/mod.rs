@@ -34,6 +34,7 @@ mod follower;
 mod leader;
 mod log;
 mod membership;
+mod moved;
 mod peers;
 mod role;
 pub mod rpc;
@@ -50,6 +51,7 @@ use std::sync::Arc;
 pub use config::QuorumConfig;
 pub use leader::{Description, ReplicaView};
 pub use log::{QuorumLog, Validity};
+pub(crate) use moved::MovedVoters;
 use ottla_base::planted::{Mutation, Planted};
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallSet;
@@ -228,6 +230,7 @@ pub struct Quorum<S: LogStore> {
     log: QuorumLog<S>,
     state_file: StateFile,
     links: Links,
+    moved: MovedVoters,
     /// Voters to whom the last connection failed.
     unreached: SmallSet<i32>,
     /// The snapshot that is being fetched from the leader.
@@ -256,6 +259,7 @@ impl<S: LogStore> Quorum<S> {
         let (state_file, found) = StateFile::open(cx.store, &config)?;
         let links = Links::new(config.request_timeout_ms, config.retry_backoff_ms);
         let mut quorum = Self {
+            moved: MovedVoters::open(cx.store, &config, log.voters().last())?,
             config,
             rng,
             role: Role::default(),
@@ -362,6 +366,7 @@ impl<S: LogStore> Quorum<S> {
     pub fn leader_peer(&self) -> Option<Peer> {
         let leader_id = self.leader_id().filter(|id| *id != self.config.node_id)?;
         Peer::leader(leader_id, self.role.leader_endpoints()?, &self.config)
+            .map(|peer| self.moved.locate(peer))
     }
 
     /// Returns the first offset of the current epoch; `None` if this replica is not the leader.
@@ -729,7 +734,7 @@ impl<S: LogStore> Quorum<S> {
 
     fn send(&mut self, cx: &QuorumCx<'_, S>, to: Peer, request: Request) {
         let correlation = self.links.sent(to.id, cx.now.monotonic);
-        self.outbox.push_back((u64::MAX, Outgoing::Send(to, correlation, request)));
+        self.outbox.push_back((u64::MAX, Outgoing::Send(self.moved.locate(to), correlation, request)));
     }
 
     fn reply(&mut self, to: RequestId, response: Response) {

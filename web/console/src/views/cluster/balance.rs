@@ -1,6 +1,11 @@
 //! The balancer's report: balanced, moving or blocked, and why.
 
+use std::pin::pin;
+
+use futures_util::future::{Either, join_all, select};
 use ottla_client::balancer::{NodeVersions, Report, State};
+use ottla_client::health::{self, BrokerHealth};
+use ottla_protocol::messages::DescribeConfigsResponse;
 
 use super::findings::Finding;
 use crate::prelude::*;
@@ -9,23 +14,52 @@ use crate::prelude::*;
 pub(super) async fn describe() -> Outcome<(Option<Report>, NodeVersions)> {
     let response = kafka::ask(To::Controller, (0, 0), Report::request()).await?;
     let text = response.error_message.unwrap_or_default();
-    Ok((Report::parse(&text), NodeVersions::parse(&text)))
+    let mut report = Report::parse(&text);
+    if let Some(report) = &mut report {
+        let running =
+            report.nodes.iter().filter(|node| ["up", "cordoned", "leaving"].contains(&&*node.state));
+        for response in join_all(running.map(|node| health_of(node.id))).await.iter().flatten() {
+            BrokerHealth::add_to(report, response);
+        }
+    }
+    Ok((report, NodeVersions::parse(&text)))
+}
+
+async fn health_of(broker: i32) -> Option<DescribeConfigsResponse> {
+    let response = pin!(kafka::ask(To::Broker(broker), (1, 4), BrokerHealth::request(broker)));
+    match select(response, pin!(clock::sleep(3_000))).await {
+        Either::Left((response, _)) => response.ok(),
+        Either::Right(_) => None,
+    }
+}
+
+/// Tells whether the replicas that are out of sync are only those which a move is adding.
+pub(super) fn is_only_moving(report: &Report) -> bool {
+    let has = |wanted: &str| report.reasons.iter().any(|(cause, _)| cause == wanted);
+    has("copying") && !["catching_up", "down", "failed_directory"].into_iter().any(has)
 }
 
 /// The other obstacles have findings of their own.
 pub(super) fn findings(report: &Report) -> Vec<Finding> {
-    let obstacles = report
-        .reasons
-        .iter()
-        .filter(|(cause, _)| ["last_replica", "no_broker", "no_room"].contains(&&**cause));
-    obstacles
-        .map(|(_, detail)| Finding {
-            tone: Tone::Warn,
-            sentence: t!("복제본을 옮길 수 없습니다", "Replicas cannot move"),
-            detail: detail.clone(),
-            route: None,
-        })
-        .collect()
+    let finding = |(cause, detail): &(String, String)| {
+        let (tone, sentence) = match &**cause {
+            "last_replica" | "no_broker" | "no_room" | health::STUCK_MOVE => {
+                (Tone::Warn, t("복제본을 옮길 수 없습니다", "Replicas cannot move"))
+            }
+            health::STALLED_DISK => (Tone::Bad, t("응답하지 않는 디스크가 있습니다", "A disk has stalled")),
+            health::STORE => (Tone::Warn, t("원격 저장소에 쓸 수 없습니다", "Tiered storage fails")),
+            health::DAMAGE => (Tone::Bad, t("손상된 레코드가 있습니다", "Records are damaged")),
+            health::UNREACHABLE => {
+                (Tone::Bad, t("연결할 수 없는 브로커가 있습니다", "A broker is unreachable"))
+            }
+            health::FRAGILE_QUORUM => {
+                (Tone::Warn, t("voter 하나만 잃어도 quorum이 멈춥니다", "The quorum has no voter to spare"))
+            }
+            _ => return None,
+        };
+        Some(Finding { tone, sentence: sentence.into(), detail: detail.clone(), route: None })
+    };
+    report.reasons.iter().filter_map(finding).collect()
 }
 
 pub(super) fn view(report: &Report) -> Html {

@@ -42,7 +42,7 @@ pub(super) fn view(mut findings: Vec<Finding>, knows_groups: bool) -> Html {
     all([head, el("ul", "findings", findings.into_iter().map(item).collect::<Vec<_>>())])
 }
 
-pub(super) fn of_partitions(cluster: &Cluster) -> Vec<Finding> {
+pub(super) fn of_partitions(cluster: &Cluster, is_only_moving: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
     for id in cluster.missing_brokers() {
         let replicas = cluster.partitions().filter(|partition| partition.replicas.contains(&id)).count();
@@ -62,11 +62,13 @@ pub(super) fn of_partitions(cluster: &Cluster) -> Vec<Finding> {
         detail: t!("쓰기와 읽기가 멈췄습니다.", "Writes and reads have stopped there."),
         route: route(),
     }));
-    findings.extend(count(Partition::is_under_replicated).map(|partitions| Finding {
-        tone: Tone::Warn,
-        sentence: t!("{partitions}의 복제가 부족합니다", "Under-replicated: {partitions}"),
-        detail: t!("ISR에서 빠진 복제본이 있습니다.", "Some replicas are not in the ISR."),
-        route: route(),
+    findings.extend(count(Partition::is_under_replicated).filter(|_| !is_only_moving).map(|partitions| {
+        Finding {
+            tone: Tone::Warn,
+            sentence: t!("{partitions}의 복제가 부족합니다", "Under-replicated: {partitions}"),
+            detail: t!("ISR에서 빠진 복제본이 있습니다.", "Some replicas are not in the ISR."),
+            route: route(),
+        }
     }));
     findings
 }

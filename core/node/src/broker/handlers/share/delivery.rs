@@ -179,7 +179,7 @@ impl<S: LogStore> Delivery<S> {
         }
         let first = usize::try_from(self.epoch).unwrap_or(0) % partitions.len();
         partitions.rotate_left(first);
-        let mut fan_out = FanOut::over(env.shards);
+        let mut fan_out = FanOut::over(env.config, env.shards);
         let access = env.access(&request.context);
         for &partition in &partitions {
             match may_read(access, partition).and_then(|()| led_here(env, partition)) {
@@ -203,7 +203,7 @@ impl<S: LogStore> Delivery<S> {
                 Ok(words) => {
                     waiting += 1;
                     let asked = ShareRequest::Acknowledge(self.member.clone(), partition, words);
-                    tell(env, request, partition.shard(env.shards), asked);
+                    tell(env, request, env.shard_of(partition), asked);
                 }
                 Err(error) => self.told.entry(partition).or_default().acknowledged = Err(error),
             }

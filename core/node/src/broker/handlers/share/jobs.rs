@@ -150,7 +150,7 @@ impl Job {
             let key = ShareKey { partition, group: self.group.clone() };
             let state = ShareState { state_epoch: self.state_epoch, start_offset, ..ShareState::default() };
             let asked = ShareRequest::Persist(StateRequest { key, operation: self.operation, state });
-            tell(env, request, partition.shard(env.shards), asked);
+            tell(env, request, env.shard_of(partition), asked);
             self.waiting += 1;
         }
     }
@@ -174,7 +174,7 @@ impl Job {
             _ => {
                 self.waiting += done.len();
                 done.into_iter()
-                    .for_each(|id| tell(env, request, id.shard(env.shards), ShareRequest::HighWatermark(id)));
+                    .for_each(|id| tell(env, request, env.shard_of(id), ShareRequest::HighWatermark(id)));
             }
         }
     }

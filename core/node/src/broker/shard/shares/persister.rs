@@ -38,9 +38,10 @@ impl<S: LogStore> Shard<S> {
             internal_topics::coordinator(&self.published.image, SHARE_STATE_TOPIC, &request.key.to_string());
         if let Some((id, _)) = found.filter(|(_, leader)| *leader == self.config.node_id) {
             let request = Box::new(ShareRequest::Coordinate { partition: id.partition, request });
-            return cx
-                .effects
-                .tell(Message::Shard(id.shard(self.shards), ShardEvent::Share { token, request }));
+            return cx.effects.tell(Message::Shard(
+                self.config.shard_map.shard_of(id, self.shards),
+                ShardEvent::Share { token, request },
+            ));
         }
         let to = (found.map_or(-1, |(_, leader)| leader), token);
         match request.operation {

@@ -21,6 +21,7 @@ use crate::broker::inter_broker::ProduceCall;
 use crate::broker::shard::Shard;
 use crate::broker::shard::internal_requests::InternalRequest;
 use crate::machine::{Cx, Effect};
+use crate::metadata::recovered::Recovered;
 use crate::remote::segment::State;
 use crate::remote::{METADATA_TOPIC, RemoteSegment, StoreFailure, StoreRequest};
 
@@ -52,6 +53,7 @@ struct Job<S: LogStore> {
     files: Option<SegmentFiles<S::Slice>>,
     step: Step,
     failures: u32,
+    store_failure: Option<String>,
     retry_at: Option<Instant>,
 }
 
@@ -74,6 +76,10 @@ impl<S: LogStore> Jobs<S> {
 
     pub fn clear(&mut self) {
         *self = Self { last: self.last, ..Self::new() };
+    }
+
+    pub fn failure(&self) -> Option<&String> {
+        self.running.values().find_map(|job| job.store_failure.as_ref())
     }
 
     pub fn queue(&mut self, id: TopicIdPartition) {
@@ -119,6 +125,7 @@ impl<S: LogStore> Shard<S> {
             files,
             step: Step::End,
             failures: 0,
+            store_failure: None,
             retry_at: None,
         };
         if kind == Kind::Verification {
@@ -134,7 +141,10 @@ impl<S: LogStore> Shard<S> {
         let obsolete: &mut dyn Iterator<Item = &RemoteSegment> = if !published.image.is_tiered(id.topic_id) {
             led_here(&published.image, &self.config, METADATA_TOPIC, self.tiering.metadata.index_of(id))
                 .ok()?;
-            &mut log.segments.values().filter(|it| it.tiered_at.is_some_and(|at| at <= published.offset))
+            // A topic from metadata that a recovery has lost was not deleted.
+            let skipped = Recovered::of(&published.image).unwrap_or_default().skipped;
+            let is_deleted = move |at| at <= published.offset && !skipped.contains(&at);
+            &mut log.segments.values().filter(move |it| it.tiered_at.is_some_and(&is_deleted))
         } else {
             &mut log.obsolete(replica.filter(|replica| replica.is_leader())?.log())
         };
@@ -253,11 +263,15 @@ impl<S: LogStore> Shard<S> {
     }
 
     pub(super) fn job_stored(&mut self, cx: &mut Cx<'_, S>, number: u64, outcome: Result<(), StoreFailure>) {
-        let Some(job) = self.tiering.jobs.running.get(&number) else { return };
+        let Some(job) = self.tiering.jobs.running.get_mut(&number) else { return };
+        if let Err(StoreFailure::Unavailable(sentence) | StoreFailure::Refused(sentence)) = &outcome {
+            job.store_failure = Some(sentence.clone());
+        }
         let log = self.tiering.logs.entry(job.partition).or_default();
         if let (Step::Verify, [copy]) = (job.step, &job.segments[..]) {
             log.findings.note(cx.now.monotonic, copy.id, &outcome);
-            return self.job_verified(cx, number, job.partition, outcome);
+            let id = job.partition;
+            return self.job_verified(cx, number, id, outcome);
         }
         if let (Err(StoreFailure::Damaged(_)), [segment]) = (&outcome, &job.segments[..])
             && let Some(partition) = self.partitions.get_mut(&job.partition)

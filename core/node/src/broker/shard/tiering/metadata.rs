@@ -167,7 +167,10 @@ impl<S: LogStore> Shard<S> {
             }
             DataRequest::ListOffsets { parts: vec![part], isolation }
         };
-        cx.effects.tell(Message::Shard(id.shard(self.shards), ShardEvent::Data { token, request }));
+        cx.effects.tell(Message::Shard(
+            self.config.shard_map.shard_of(id, self.shards),
+            ShardEvent::Data { token, request },
+        ));
     }
 
     pub(in crate::broker::shard) fn remote_metadata_answered(
@@ -214,7 +217,9 @@ impl<S: LogStore> Shard<S> {
             batch.check_crc().or(Err(ErrorCode::CorruptMessage))?;
             for record in batch.records(cx.compressors).or(Err(ErrorCode::CorruptMessage))? {
                 let event = SegmentEvent::decode(&record.or(Err(ErrorCode::CorruptMessage))?);
-                if let Some(event) = event.filter(|it| it.partition().shard(self.shards) == self.id) {
+                if let Some(event) =
+                    event.filter(|it| self.config.shard_map.shard_of(it.partition(), self.shards) == self.id)
+                {
                     cursor.served.insert(Waiter::Partition(event.partition()));
                     self.tiering.logs.entry(event.partition()).or_default().apply(event);
                 }

@@ -43,6 +43,15 @@ impl<S: LogStore> Shard<S> {
             self.tell_watchers(cx, id, |reader| reader.replica.is_none());
             self.shares.wake(cx, id);
             self.restore(cx, id);
+            self.continue_after_tier(cx, id);
+        }
+    }
+
+    pub(super) fn continue_after_tier(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
+        if let Some(partition) = self.partitions.get_mut(&id)
+            && partition.continue_after_tier(cx, self.tiering.remote(id))
+        {
+            self.records_appended(cx, id);
         }
     }
 

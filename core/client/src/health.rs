@@ -1,6 +1,6 @@
-//! A broker's report of its damaged replicas, for `ottla status`.
+//! The verdict on a cluster's health: the controller's [`Report`] with each broker's problems.
 //!
-//! It travels in DescribeConfigs, as a key of the broker that is requested by name and alone.
+//! Those travel in DescribeConfigs, as a key of the broker that is requested by name and alone.
 //! Apache Kafka and earlier releases respond that they have no such key.
 
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -9,18 +9,29 @@ use ottla_protocol::messages::describe_configs_response::{
 };
 use ottla_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
-const KEY: &str = "ottla.damage.v1";
+use crate::balancer::{Report, State};
+
+pub const STALLED_DISK: &str = "stalled_disk";
+pub const STORE: &str = "store";
+pub const DAMAGE: &str = "damage";
+pub const STUCK_MOVE: &str = "stuck_move";
+pub const UNREACHABLE: &str = "unreachable";
+pub const FRAGILE_QUORUM: &str = "fragile_quorum";
+/// The reasons in a report that raise an alert. Stopped brokers have Apache Kafka's own metrics.
+pub const PROBLEMS: [&str; 6] = [STALLED_DISK, STORE, DAMAGE, STUCK_MOVE, UNREACHABLE, FRAGILE_QUORUM];
+
+const KEY: &str = "ottla.health.v1";
 const BROKER_RESOURCE: i8 = 4;
 const DEFAULT_CONFIG_SOURCE: i8 = 5;
 
-/// The value of the key: one sentence on each line.
+/// The value of the key: a cause, a tab and a sentence on each line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct DamageReport {
-    pub sentences: Vec<String>,
+pub struct BrokerHealth {
+    pub problems: Vec<(String, String)>,
 }
 
-impl DamageReport {
+impl BrokerHealth {
     pub fn request(broker: i32) -> DescribeConfigsRequest {
         let resource = DescribeConfigsResource {
             resource_type: BROKER_RESOURCE,
@@ -37,9 +48,12 @@ impl DamageReport {
     }
 
     pub fn response(&self, broker: i32) -> DescribeConfigsResponse {
+        let line = |(cause, sentence): &(String, String)| {
+            [cause, "\t", &sentence.replace(char::is_control, " "), "\n"].concat()
+        };
         let entry = DescribeConfigsResourceResult {
             name: KEY.into(),
-            value: Some(self.sentences.join("\n").into()),
+            value: Some(String::from_iter(self.problems.iter().map(line)).into()),
             read_only: true,
             config_source: DEFAULT_CONFIG_SOURCE,
             ..Default::default()
@@ -53,9 +67,14 @@ impl DamageReport {
         DescribeConfigsResponse { results: vec![result], ..Default::default() }
     }
 
-    pub fn of(response: &DescribeConfigsResponse) -> Self {
+    pub fn add_to(report: &mut Report, response: &DescribeConfigsResponse) {
         let mut entries = response.results.iter().flat_map(|result| &result.configs);
         let text = entries.find(|entry| entry.name == KEY).and_then(|entry| entry.value.as_deref());
-        Self { sentences: text.unwrap_or_default().lines().map(str::to_owned).collect() }
+        for (cause, sentence) in text.unwrap_or_default().lines().filter_map(|line| line.split_once('\t')) {
+            report.reasons.push((cause.into(), sentence.into()));
+            if report.state == State::Balanced {
+                report.state = State::Blocked;
+            }
+        }
     }
 }

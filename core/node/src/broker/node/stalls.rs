@@ -1,0 +1,85 @@
+//! Stalled shards in a simulated node, where no file operation takes time by itself.
+
+use std::collections::VecDeque;
+
+use ottla_base::ids::{LogDirId, ShardId};
+use ottla_base::time::Instant;
+use ottla_log::LogStore;
+
+use super::Node;
+use crate::broker::stall::{PAUSE_MIN_MS, REPEAT_MS, Stall, is_refusable};
+use crate::broker::{Message, ShardEvent};
+use crate::machine::Cx;
+
+#[derive(Clone, Debug)]
+pub(super) struct StalledShard {
+    log_dir: LogDirId,
+    since: Instant,
+    until: Instant,
+    next_report: Instant,
+    reported: Option<Stall>,
+    waiting: VecDeque<ShardEvent>,
+}
+
+impl StalledShard {
+    pub(super) fn deadline(&self) -> Instant {
+        self.until.min(self.next_report)
+    }
+}
+
+impl<S: LogStore> Node<S> {
+    /// Has the shards with replicas in a log directory wait for it, as in a slow file operation.
+    #[doc(hidden)]
+    pub fn stall(&mut self, now: Instant, log_dir: LogDirId, until: Instant) {
+        let next_report = now.plus_ms(self.config.ottla_log_stall_timeout_ms);
+        let stalled = StalledShard {
+            log_dir,
+            since: now,
+            until,
+            next_report,
+            reported: None,
+            waiting: VecDeque::new(),
+        };
+        for (id, shard) in (0..).map(ShardId).zip(&self.shards) {
+            if shard.partitions().any(|partition| partition.log_dir() == log_dir) {
+                self.stalled.or_insert_with(id, || stalled.clone());
+            }
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn is_stalled(&self) -> bool {
+        !self.stalled.is_empty()
+    }
+
+    pub(super) fn queue_or_refuse(&mut self, cx: &mut Cx<'_, S>, id: ShardId, event: ShardEvent) {
+        let Some(stalled) = self.stalled.get_mut(&id) else { return };
+        match stalled.reported.filter(|_| is_refusable(&event)) {
+            Some(stall) => stall.refuse(cx, &self.config, event),
+            None => stalled.waiting.push_back(event),
+        }
+    }
+
+    /// Returns the messages of the stalls that end or are due for a report.
+    pub(super) fn tick_stalls(&mut self, now: Instant) -> VecDeque<Message<S>> {
+        let mut messages = VecDeque::new();
+        for (id, stalled) in self.stalled.take_if(|_, stalled| stalled.until <= now) {
+            let paused_ms = now.ms_since(stalled.since);
+            let resumed = (paused_ms >= PAUSE_MIN_MS).then_some(ShardEvent::Resumed { paused_ms });
+            messages
+                .extend(resumed.into_iter().chain(stalled.waiting).map(|event| Message::Shard(id, event)));
+        }
+        for (id, stalled) in self.stalled.iter_mut().filter(|(_, stalled)| stalled.next_report <= now) {
+            let stall = Stall::new(stalled.log_dir, Some(*id), now.ms_since(stalled.since));
+            stalled.next_report = now.plus_ms(REPEAT_MS);
+            messages.push_back(stall.message());
+            if stalled.reported.replace(stall).is_none() {
+                messages.extend(stalled.waiting.drain(..).map(|event| Message::Shard(*id, event)));
+                messages.extend(
+                    self.connections.keys().map(|id| Message::Connection(*id, stall.connection_event())),
+                );
+            }
+        }
+        messages
+    }
+}

@@ -1,0 +1,45 @@
+//! A shard during and after a stall of its disk.
+
+use std::sync::Arc;
+
+use ottla_base::ids::{LogDirId, ShardId};
+use ottla_base::rng::Rng;
+use ottla_base::time::Instant;
+use ottla_log::LogStore;
+use ottla_protocol::ErrorCode;
+
+use super::Shard;
+use crate::broker::shard_count;
+use crate::broker::stall::PAUSE_MIN_MS;
+use crate::config::BrokerConfig;
+use crate::machine::Cx;
+use crate::partition::api::DataResponse;
+
+impl<S: LogStore> Shard<S> {
+    /// Creates a shard that never gets partitions or metadata.
+    pub(in crate::broker) fn empty(id: ShardId, config: &Arc<BrokerConfig>, now: Instant) -> Self {
+        Self::new(id, shard_count(config), Arc::clone(config), None, now, Rng::from_seed(0))
+    }
+
+    /// Takes a pause out of the shard's clock. Followers and members could not reach the shard
+    /// meanwhile, so that time must not count against them.
+    pub(super) fn resumed(&mut self, paused_ms: i64) {
+        // The rest keeps timers running on a disk that is slow all the time.
+        self.paused_us += (paused_ms - PAUSE_MIN_MS / 2).max(0).unsigned_abs() * 1_000;
+    }
+
+    /// Ends all waiting fetches, since the reads that end them may have been refused.
+    pub(super) fn end_watches(&mut self, cx: &mut Cx<'_, S>) {
+        for (token, watch) in std::mem::take(&mut self.watches).into_all() {
+            let errors = watch.parts.iter().map(|part| (part.index, Err(ErrorCode::NotLeaderOrFollower)));
+            self.reply(cx, token, DataResponse::Watched(errors.collect()));
+        }
+    }
+
+    pub(super) fn stalled_directories_changed(&mut self, cx: &mut Cx<'_, S>, stalled: Vec<LogDirId>) {
+        self.stalled = stalled;
+        for id in Vec::from_iter(self.partitions.keys().copied().chain(self.openings.ids())) {
+            self.report_directory_of(cx, id);
+        }
+    }
+}

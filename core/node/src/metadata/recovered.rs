@@ -1,0 +1,54 @@
+//! What a cluster remembers of `ottla recover`, and how far its counters jump there.
+
+use std::ops::Range;
+
+use ottla_protocol::records::metadata::ProducerIdsRecord;
+
+use super::{MetadataImage, MetadataRecord, goals};
+
+/// Clients and replicas may have seen later epochs, offsets and ids than the metadata that is left.
+pub(crate) const EPOCH_JUMP: i32 = 1_000;
+pub(crate) const ID_JUMP: i64 = 1_000_000_000;
+const KEY: &str = "ottla.balancer.v1.recovered";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Recovered {
+    /// The quorum's epoch after the last recovery.
+    pub epoch: i32,
+    /// The offsets of the metadata log that may have had records which are lost.
+    pub skipped: Range<i64>,
+    /// The nodes that were given up. They may join again with empty disks.
+    pub retired: Vec<i32>,
+}
+
+impl Recovered {
+    pub fn of(image: &MetadataImage) -> Option<Self> {
+        let mut fields = goals::setting(image, KEY)?.split(',');
+        Some(Self {
+            epoch: fields.next()?.parse().ok()?,
+            skipped: fields.next()?.parse().ok()?..fields.next()?.parse().ok()?,
+            retired: fields.filter_map(|id| id.parse().ok()).collect(),
+        })
+    }
+
+    pub fn record(&self, image: &MetadataImage) -> Option<MetadataRecord> {
+        let fields = [self.epoch.into(), self.skipped.start, self.skipped.end];
+        let fields = fields.into_iter().chain(self.retired.iter().copied().map(i64::from));
+        goals::change(image, KEY, &Vec::from_iter(fields.map(|number| number.to_string())).join(","))
+    }
+}
+
+/// Returns the records by which all partitions' epochs and the producer ids jump ahead.
+pub(crate) fn jumps(image: &MetadataImage) -> Vec<MetadataRecord> {
+    let mut records = Vec::new();
+    for record in image.to_records() {
+        if let MetadataRecord::Partition(mut partition) = record {
+            partition.leader_epoch = partition.leader_epoch.saturating_add(EPOCH_JUMP);
+            partition.partition_epoch = partition.partition_epoch.saturating_add(EPOCH_JUMP);
+            records.push(MetadataRecord::Partition(partition));
+        }
+    }
+    let next_producer_id = image.next_producer_id.unwrap_or(0).saturating_add(ID_JUMP);
+    records.push(ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id }.into());
+    records
+}

@@ -1,0 +1,68 @@
+//! The tokens by which a cluster knows that it owns its remote store.
+//!
+//! They are a hidden setting of the cluster, which older nodes and Apache Kafka replay and ignore.
+//! A broker adds one by a request that travels as the balancer's orders do.
+
+use ottla_protocol::Uuid;
+use ottla_protocol::messages::AlterPartitionReassignmentsRequest;
+use ottla_protocol::messages::alter_partition_reassignments_request::ReassignableTopic;
+
+use super::features::SOFTWARE_PREFIX;
+use super::{MetadataImage, MetadataRecord, Published, goals};
+
+/// Its value is the store's id followed by the tokens, the oldest first.
+pub(super) const KEY: &str = "ottla.balancer.v1.store.tokens";
+const ORDER: &str = "@token ";
+/// A delayed write may put an older token back into a store without conditional writes.
+const TOKENS_MAX: usize = 16;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoreTokens {
+    /// The id in the store's marker; zero until a broker has read its own marker back.
+    pub store: Uuid,
+    pub tokens: Vec<Uuid>,
+}
+
+impl StoreTokens {
+    pub fn of(image: &MetadataImage) -> Self {
+        let mut ids = parse(goals::setting(image, KEY).unwrap_or_default());
+        Self { store: ids.next().unwrap_or_default(), tokens: ids.collect() }
+    }
+
+    /// Tells whether the active controller understands [`StoreTokens::request`].
+    pub fn can_change(Published { image, leader_id, .. }: &Published) -> bool {
+        let controller = image.cluster.controllers.get(leader_id).map(|controller| &controller.features);
+        let features = controller.or(image.broker(*leader_id).map(|broker| &broker.features));
+        features.is_some_and(|features| features.keys().any(|name| name.starts_with(SOFTWARE_PREFIX)))
+    }
+
+    /// Returns the request to set the store's id, keep the token `seen` and add the token `next`.
+    /// It has no effect if the id has changed meanwhile.
+    pub fn request(&self, store: Uuid, seen: Uuid, next: Uuid) -> AlterPartitionReassignmentsRequest {
+        let name = format!("{ORDER}{},{store},{seen},{next}", self.store).into();
+        let topics = vec![ReassignableTopic { name, partitions: Vec::new() }];
+        AlterPartitionReassignmentsRequest { topics, ..Default::default() }
+    }
+}
+
+/// Returns the four ids of a [`StoreTokens::request`]; `None` for any other request.
+pub(crate) fn order(request: &AlterPartitionReassignmentsRequest) -> Option<[Uuid; 4]> {
+    let [topic] = &request.topics[..] else { return None };
+    Vec::from_iter(parse(topic.name.strip_prefix(ORDER)?)).try_into().ok()
+}
+
+pub(crate) fn decide(
+    image: &MetadataImage,
+    [expected, store, seen, next]: [Uuid; 4],
+) -> Option<MetadataRecord> {
+    let mut tokens = Some(StoreTokens::of(image)).filter(|known| known.store == expected)?.tokens;
+    tokens.retain(|token| *token != seen);
+    tokens.extend([seen, next]);
+    tokens.drain(..tokens.len().saturating_sub(TOKENS_MAX));
+    goals::change(image, KEY, &Vec::from_iter([store].iter().chain(&tokens).map(Uuid::to_string)).join(","))
+}
+
+fn parse(list: &str) -> impl Iterator<Item = Uuid> {
+    list.split(',').map_while(|id| id.parse().ok())
+}

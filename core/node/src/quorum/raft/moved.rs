@@ -1,0 +1,78 @@
+//! The new addresses of voters, which `ottla recover` leaves beside a log.
+//!
+//! The log names the voters' addresses, and can change only once they have elected a leader. Until
+//! then requests go to the addresses in this file.
+
+use std::fmt;
+
+use ottla_log::{LogStore, StoreError};
+
+use super::{Peer, QuorumConfig, QuorumError, VoterSet};
+use crate::quorum::join;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct MovedVoters {
+    /// The first leader lets epochs and producer ids jump, unless the ids have reached this one.
+    pub producer_id_min: i64,
+    /// Each voter at its old address and at its new one.
+    pub moves: Vec<(Peer, Peer)>,
+}
+
+impl MovedVoters {
+    pub const FILE: &str = "ottla-moved-voters-v1";
+
+    pub fn read<S: LogStore>(store: &mut S, dir: &str) -> Result<Self, QuorumError> {
+        let path = join(dir, Self::FILE);
+        match store.read(&path) {
+            Ok(bytes) => Self::parse(&String::from_utf8_lossy(&bytes))
+                .ok_or_else(|| QuorumError::Broken(format!("{path} is damaged: run ottla recover again"))),
+            Err(StoreError::NotFound) => Ok(Self::default()),
+            Err(error) => Err(QuorumError::Store(path, error)),
+        }
+    }
+
+    /// Reads the file, and removes it if the log has no old address left.
+    pub(super) fn open<S: LogStore>(
+        store: &mut S,
+        config: &QuorumConfig,
+        voters: &VoterSet,
+    ) -> Result<Self, QuorumError> {
+        let moved = Self::read(store, &config.dir)?;
+        let is_in_log = |(old, _): &(Peer, Peer)| voters.peer(old.id, &config.listener).as_ref() == Some(old);
+        if !moved.moves.is_empty() && !moved.moves.iter().any(is_in_log) {
+            _ = store.remove(&join(&config.dir, Self::FILE));
+            return Ok(Self::default());
+        }
+        Ok(moved)
+    }
+
+    pub(super) fn locate(&self, peer: Peer) -> Peer {
+        self.moves.iter().find(|(old, _)| *old == peer).map_or(peer, |(_, new)| new.clone())
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let peer = |id: &str, host: &str, port: &str| {
+            Some(Peer { id: id.parse().ok()?, host: host.into(), port: port.parse().ok()? })
+        };
+        let entry = |line: &str| {
+            let [id, old_host, old_port, host, port] = Vec::from_iter(line.split(' '))[..] else {
+                return None;
+            };
+            peer(id, old_host, old_port).zip(peer(id, host, port))
+        };
+        let mut lines = text.lines();
+        Some(Self {
+            producer_id_min: lines.next()?.parse().ok()?,
+            moves: lines.map(entry).collect::<Option<_>>()?,
+        })
+    }
+}
+
+impl fmt::Display for MovedVoters {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}", self.producer_id_min)?;
+        self.moves.iter().try_for_each(|(old, new)| {
+            writeln!(f, "{} {} {} {} {}", old.id, old.host, old.port, new.host, new.port)
+        })
+    }
+}

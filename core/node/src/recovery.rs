@@ -1,0 +1,168 @@
+//! The decisions of `ottla recover`.
+//!
+//! A [`Survey`] reads the files of a stopped node and changes none. It makes a [`Plan`], whose
+//! steps a shell carries out in order. Each step is atomic, and a plan that is made after any of
+//! them leads to the same result.
+
+mod folders;
+mod quorum;
+mod tiered;
+mod topics;
+
+use ottla_base::ids::TopicIdPartition;
+use ottla_base::tree::BTreeMap;
+use ottla_log::LogStore;
+use ottla_log::meta_properties::MetaProperties;
+use ottla_protocol::{Str, Uuid};
+
+use self::folders::Folder;
+pub use self::tiered::{Bucket, segment_of};
+use crate::config::BrokerConfig;
+use crate::metadata::MetadataImage;
+use crate::quorum::format::{configured_voters, own_voter};
+use crate::quorum::raft::{Peer, VoterSet};
+use crate::quorum::{StoredMetadata, Voter, log_dirs, metadata_dir};
+
+/// The most partitions or topics that one sentence names.
+const NAMED_MAX: usize = 20;
+
+/// What the directories of a stopped node hold.
+#[derive(Debug)]
+pub struct Survey<'a> {
+    config: &'a BrokerConfig,
+    stored: StoredMetadata,
+    cluster_id: Option<String>,
+    own: Voter,
+    voters: VoterSet,
+    folders: BTreeMap<TopicIdPartition, Folder>,
+}
+
+/// The changes of a recovery, with the sentences that explain them.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Plan {
+    pub findings: Vec<String>,
+    pub actions: Vec<String>,
+    pub losses: Vec<String>,
+    pub afterwards: Vec<String>,
+    pub steps: Vec<Step>,
+    /// Whether the next start may create the missing replicas that no other broker has.
+    pub gives_up_replicas: bool,
+    /// Whether the node's files or the store hold records that its metadata does not know.
+    pub has_found_more: bool,
+}
+
+// Exhaustive: a shell has to carry out every step.
+#[derive(Debug)]
+pub enum Step {
+    /// Keeps a copy of the files in a folder, which the later steps or the next start replace.
+    Keep(String),
+    Write(String, Vec<u8>),
+    Rename(String, String),
+    Remove(String),
+}
+
+impl<'a> Survey<'a> {
+    pub fn read<S: LogStore>(store: &mut S, config: &'a BrokerConfig) -> Result<Self, String> {
+        let (mut cluster_id, mut directory_id) = (None, Uuid::ZERO);
+        for path in log_dirs(config) {
+            let read = MetaProperties::read(store, &path).map_err(|error| format!("{path}: {error}"))?;
+            let Some(found) = read else { continue };
+            if found.node_id != config.node_id
+                || *cluster_id.get_or_insert(found.cluster_id.clone()) != found.cluster_id
+            {
+                return Err(format!(
+                    "{path} belongs to node {} of the cluster {}. Give the file and the overrides that this node starts with",
+                    found.node_id, found.cluster_id
+                ));
+            } else if path == config.metadata_log_dir {
+                directory_id = found.directory_id.unwrap_or_default();
+            }
+        }
+        let dir = metadata_dir(config);
+        let stored = StoredMetadata::read(store, &dir)
+            .ok_or_else(|| format!("{dir} cannot be read: see ottla check"))?;
+        let voters =
+            VoterSet::new(stored.voters.clone().unwrap_or_else(|| configured_voters(config, directory_id)));
+        let folders = folders::list(store, config, &stored.image)?;
+        Ok(Self { config, stored, cluster_id, own: own_voter(config, directory_id), voters, folders })
+    }
+
+    pub fn cluster_id(&self) -> Option<&str> {
+        self.cluster_id.as_deref()
+    }
+
+    pub fn image(&self) -> &MetadataImage {
+        &self.stored.image
+    }
+
+    pub fn has_metadata(&self) -> bool {
+        self.image().features.metadata_version.is_some()
+    }
+
+    pub fn other_voters(&self) -> Vec<i32> {
+        let mut ids = self.voters.ids();
+        if self.stored.voters.is_none() {
+            // The list of a static quorum may have been edited.
+            ids.extend(self.stored.voters_of_leader.iter().chain(&self.stored.voters_of_last_run));
+        }
+        ids.sort_unstable();
+        ids.dedup();
+        ids.retain(|id| *id != self.config.node_id);
+        ids
+    }
+
+    /// Lists the addresses that the metadata has for brokers and controllers.
+    pub fn addresses(&self) -> Vec<Peer> {
+        let peer = |id, host: &Str, port| Peer { id, host: host.clone(), port };
+        let brokers = self
+            .image()
+            .brokers()
+            .flat_map(|node| node.endpoints.iter().map(|at| peer(node.id, &at.host, at.port)));
+        let controllers = self
+            .image()
+            .controllers()
+            .flat_map(|node| node.endpoints.iter().map(|at| peer(node.id, &at.host, at.port)));
+        let voters = self.voters.iter().filter_map(quorum::address);
+        // A lone controller states a port that it does not open.
+        let is_alone = self.other_voters().is_empty();
+        voters
+            .chain(controllers)
+            .filter(|peer| !is_alone || peer.id != self.config.node_id)
+            .chain(brokers)
+            .collect()
+    }
+
+    /// Returns a plan that says what was found, and changes nothing.
+    pub fn describe(&self) -> Plan {
+        let (node, folders) = (self.config.node_id, self.folders.len());
+        let finding = match self.cluster_id().filter(|_| self.has_metadata()) {
+            None => format!(
+                "Node {node} has no metadata in {}, and {folders} partitions.",
+                self.config.metadata_log_dir
+            ),
+            Some(cluster) => format!(
+                "Node {node} of the cluster {cluster} has {folders} partitions, and the metadata up to offset {} in epoch {}. Its voters: {}.",
+                self.stored.end_offset,
+                self.stored.epoch,
+                named(self.voters.ids())
+            ),
+        };
+        Plan { findings: vec![finding], ..Plan::default() }
+    }
+}
+
+fn named(names: impl IntoIterator<Item: ToString>) -> String {
+    let mut names = Vec::from_iter(names.into_iter().map(|name| name.to_string()));
+    match names.split_off(names.len().min(NAMED_MAX)).len() {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names.join(", ")),
+    }
+}
+
+/// Adds a sentence that ends with a list, unless the list is empty.
+fn note(sentences: &mut Vec<String>, sentence: &str, names: &[impl std::fmt::Display]) {
+    if !names.is_empty() {
+        sentences.push(format!("{sentence}: {}.", named(names)));
+    }
+}

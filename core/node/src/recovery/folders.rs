@@ -1,0 +1,104 @@
+//! Reads the folders of partitions without opening their logs, which would change them.
+
+use ottla_base::ids::TopicIdPartition;
+use ottla_base::tree::BTreeMap;
+use ottla_log::file_names::{self, DirName, LOG_SUFFIX};
+use ottla_log::log_file::LogFile;
+use ottla_log::record::Batch;
+use ottla_log::store::Entry;
+use ottla_log::{LogError, LogStore, StoreError, partition_metadata};
+use ottla_protocol::Str;
+
+use crate::config::BrokerConfig;
+use crate::metadata::MetadataImage;
+use crate::quorum::{METADATA_DIR, join};
+
+#[derive(Clone, Debug)]
+pub(super) struct Folder {
+    pub topic: Str,
+    pub log_dir: String,
+    pub path: String,
+    /// The last leader epoch in its checkpoint.
+    pub epoch: i32,
+}
+
+/// Where the last sound batch of a log ends.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct End {
+    pub offset: i64,
+    pub epoch: i32,
+    /// The base offset of the last segment.
+    pub segment: i64,
+    pub position: usize,
+}
+
+pub(super) fn entries<S: LogStore>(store: &mut S, path: &str) -> Result<Vec<Entry>, String> {
+    match store.list(path) {
+        Err(StoreError::NotFound) => Ok(Vec::new()),
+        listed => listed.map_err(|error| format!("{path}: {error}")),
+    }
+}
+
+pub(super) fn list<S: LogStore>(
+    store: &mut S,
+    config: &BrokerConfig,
+    image: &MetadataImage,
+) -> Result<BTreeMap<TopicIdPartition, Folder>, String> {
+    let mut folders = BTreeMap::new();
+    for log_dir in &config.log_dirs {
+        for entry in entries(store, log_dir)?.iter().filter(|entry| entry.is_dir) {
+            let DirName::Partition { topic, partition } = DirName::parse(&entry.name) else { continue };
+            let path = join(log_dir, &entry.name);
+            if entry.name == METADATA_DIR {
+                if *log_dir != config.metadata_log_dir {
+                    return Err(format!("the metadata log is in {log_dir}: name it in metadata.log.dir"));
+                }
+                continue;
+            }
+            let stated =
+                partition_metadata::read(store, &path).map_err(|error| format!("{path}: {error}"))?;
+            let Some(topic_id) = stated.or(image.topic(&topic).map(|topic| topic.id)) else { continue };
+            let epochs = store.read(&join(&path, "leader-epoch-checkpoint")).unwrap_or_default();
+            let epoch = String::from_utf8_lossy(&epochs)
+                .lines()
+                .filter_map(|line| line.split_once(' ')?.0.parse().ok())
+                .max();
+            let folder =
+                Folder { topic: topic.into(), log_dir: log_dir.clone(), path, epoch: epoch.unwrap_or(0) };
+            folders.insert(TopicIdPartition { topic_id, partition }, folder);
+        }
+    }
+    Ok(folders)
+}
+
+/// Passes each sound batch to `visit`, from the segment that holds the offset `from` on.
+pub(super) fn walk<S: LogStore>(
+    store: &mut S,
+    dir: &str,
+    from: i64,
+    mut visit: impl FnMut(&Batch) -> Result<(), String>,
+) -> Result<End, String> {
+    let bases = Vec::from_iter(
+        entries(store, dir)?.iter().filter_map(|entry| file_names::offset_of(&entry.name, LOG_SUFFIX)),
+    );
+    let mut end = End::default();
+    for &base in &bases[bases.partition_point(|base| *base <= from).saturating_sub(1)..] {
+        let path = join(dir, &file_names::with_offset(base, LOG_SUFFIX));
+        let mut file = LogFile::open(store, &path).map_err(|error| format!("{path}: {error}"))?;
+        end = End { offset: base, segment: base, position: 0, ..end };
+        loop {
+            match file.next(store) {
+                Ok(Some((position, batch))) if batch.check_crc().is_ok() => {
+                    end.offset = batch.header().next_offset();
+                    end.epoch = batch.header().partition_leader_epoch;
+                    end.position = position as usize + batch.bytes().len();
+                    visit(&batch)?;
+                }
+                Ok(Some(_)) => {}
+                Err(LogError::Store(error)) => return Err(format!("{path}: {error}")),
+                Ok(None) | Err(_) => break,
+            }
+        }
+    }
+    Ok(end)
+}

@@ -1,0 +1,203 @@
+//! The two recoveries of a quorum: all voters at new addresses, or one node as the only voter.
+
+use ottla_base::rng::Rng;
+use ottla_base::time::Now;
+use ottla_log::LogStore;
+use ottla_log::record::Compressors;
+
+use super::topics::Draft;
+use super::{Bucket, Plan, Step, Survey, folders, named, note};
+use crate::metadata::recovered::{EPOCH_JUMP, ID_JUMP, Recovered, jumps};
+use crate::quorum::checkpoint::Checkpoint;
+use crate::quorum::format::host_and_port;
+use crate::quorum::raft::{MovedVoters, Peer};
+use crate::quorum::{QuorumState, SnapshotId, Voter, bootstrap_servers, join, metadata_dir, quorum_state};
+use crate::zookeeper::log_format as znodes;
+
+impl Survey<'_> {
+    /// Tells whether this node is one of several voters, and has another address than in its log.
+    pub fn has_moved(&self) -> bool {
+        let stored =
+            self.voters.get(self.own.id).filter(|_| self.stored.voters.is_some() && self.voters.len() > 1);
+        stored.is_some_and(|stored| address(stored) != address(&self.own))
+    }
+
+    /// Plans for new addresses: those of `--voters`, or else the bootstrap servers in the order of
+    /// the voters' ids. No log changes, so the voters elect one that has all committed records.
+    pub fn move_voters<S: LogStore>(&self, store: &mut S, listed: Option<&str>) -> Result<Plan, String> {
+        if self.stored.voters.is_none() {
+            return Err("this quorum is static: write its new addresses into controller.quorum.voters".into());
+        }
+        let (ids, servers) = (self.voters.ids(), bootstrap_servers(self.config));
+        let mut peers: Vec<Peer> = match listed {
+            Some(list) => list
+                .split(',')
+                .map(|entry| {
+                    parse_voter(entry).ok_or_else(|| format!("--voters: {entry} is not ID@HOST:PORT"))
+                })
+                .collect::<Result<_, _>>()?,
+            None if servers.len() == ids.len() => {
+                ids.iter().zip(servers).map(|(&id, (host, port))| Peer { id, host, port }).collect()
+            }
+            None => Vec::new(),
+        };
+        peers.sort_by_key(|peer| peer.id);
+        let own = address(&self.own).ok_or("this node has no controller listener")?;
+        if !peers.iter().map(|peer| &peer.id).eq(&ids) || ids.contains(&own.id) && !peers.contains(&own) {
+            return Err(format!(
+                "this node is now at {}@{}:{}. If all voters ({}) have moved, name each in --voters ID@HOST:PORT,... If the others are gone, name them in --lost",
+                own.id,
+                own.host,
+                own.port,
+                named(ids)
+            ));
+        }
+        let moves =
+            Vec::from_iter(self.voters.iter().filter_map(address).zip(peers).filter(|(old, new)| old != new));
+        let mut plan = self.describe();
+        if moves.is_empty() {
+            return Ok(plan);
+        }
+        for (old, new) in &moves {
+            plan.actions.push(format!(
+                "Reach voter {} at {}:{} instead of {}:{}.",
+                old.id, new.host, new.port, old.host, old.port
+            ));
+        }
+        plan.actions.push("Let epochs and producer ids jump ahead at the first election.".into());
+        plan.losses.push("If these files are a backup: all that was written after it.".into());
+        plan.afterwards.push("Run this command on every voter, and then start them together. Never start the nodes at the old addresses again.".into());
+        let moved =
+            MovedVoters { producer_id_min: self.image().next_producer_id.unwrap_or(0) + ID_JUMP / 2, moves };
+        for dir in self.quorum_dirs(store)? {
+            plan.steps.push(Step::Write(join(&dir, MovedVoters::FILE), moved.to_string().into()));
+        }
+        Ok(plan)
+    }
+
+    /// Plans a snapshot that makes this node the only voter. Its epoch and offset are far ahead, so
+    /// it replaces the log of this node at the next start, and that of any node that fetches.
+    pub fn vote_alone<S: LogStore>(
+        &self,
+        store: &mut S,
+        now: Now,
+        rng: &mut Rng,
+        lost: &[i32],
+        bucket: Option<&Bucket<'_>>,
+    ) -> Result<Plan, String> {
+        self.check_lost(lost)?;
+        let dirs = self.quorum_dirs(store)?;
+        let mut draft = Draft::new(self)?;
+        draft.plan.steps.extend(dirs.iter().cloned().map(Step::Keep));
+        self.explain(&mut draft.plan, lost);
+        draft.adopt_folders();
+        draft.give_up(lost);
+        if let Some(bucket) = bucket {
+            draft.adopt_segments(store, now, rng, bucket)?;
+        }
+        self.plan_missing(&draft.image, &mut draft.plan);
+        draft.apply(jumps(&draft.image));
+
+        let epochs = dirs.iter().filter_map(|dir| {
+            let state = store.read(&join(dir, quorum_state::FILE)).ok()?;
+            Some(QuorumState::parse(&String::from_utf8_lossy(&state)).ok()?.leader_epoch)
+        });
+        let epoch = epochs.fold(self.stored.epoch, i32::max) + EPOCH_JUMP;
+        let id = SnapshotId { end_offset: self.stored.end_offset + ID_JUMP, epoch };
+        let earlier = Recovered::of(self.image());
+        let skipped = earlier.as_ref().map_or(self.stored.end_offset, |earlier| earlier.skipped.start)
+            ..id.end_offset - 1;
+        let mut retired = earlier.unwrap_or_default().retired;
+        retired.retain(|id| !self.is_known(*id));
+        retired.extend(lost);
+        draft.apply(Recovered { epoch, skipped, retired }.record(&draft.image));
+
+        let mut checkpoint = Checkpoint {
+            last_contained_log_timestamp: now.wall,
+            kraft_version: Some(1),
+            voters: Some(vec![self.own.clone()]),
+            records: Vec::new(),
+        };
+        if let Some(dir) = dirs.get(1) {
+            draft.plan.steps.push(snapshot_of_znodes(store, dir, &checkpoint, epoch)?);
+        }
+        checkpoint.records = draft.image.to_records();
+        let bytes = checkpoint.encode(epoch, draft.image.features.metadata_version(), now.wall);
+        draft.plan.steps.push(Step::Write(join(&dirs[0], &id.file_name()), bytes));
+        Ok(draft.plan)
+    }
+
+    fn is_known(&self, id: i32) -> bool {
+        self.other_voters().contains(&id)
+            || self.image().broker(id).is_some()
+            || self.image().controllers().any(|node| node.id == id)
+    }
+
+    fn check_lost(&self, lost: &[i32]) -> Result<(), String> {
+        if !self.config.process_roles.controller {
+            return Err("this node cannot vote. Recover a controller, or add controller to process.roles and give it a listener".into());
+        }
+        let retired = Recovered::of(self.image()).unwrap_or_default().retired;
+        match lost.iter().find(|id| **id == self.own.id || !self.is_known(**id) && !retired.contains(id)) {
+            Some(id) => Err(format!("--lost: the cluster has no other node {id}")),
+            None => Ok(()),
+        }
+    }
+
+    fn explain(&self, plan: &mut Plan, lost: &[i32]) {
+        let me = self.own.id;
+        plan.actions
+            .push(format!("Make node {me} the only voter, and let epochs and producer ids jump ahead."));
+        note(&mut plan.actions, "Give up these nodes and their replicas", lost);
+        plan.losses.push(match self.has_metadata() {
+            true => "Any change of topics, settings, users and ACLs that this node has not received.".into(),
+            false => "The settings of topics, users, ACLs, and all records that are neither on this disk nor in the store.".into(),
+        });
+        plan.afterwards.push(format!("Start node {me}, and then any other survivors. Do not recover a second node: that would split the cluster."));
+        note(
+            &mut plan.afterwards,
+            "Retire these nodes, which are refused until they join with empty disks",
+            lost,
+        );
+    }
+
+    /// Returns the folder of the metadata log, and that of the znodes' log if the node has one.
+    fn quorum_dirs<S: LogStore>(&self, store: &mut S) -> Result<Vec<String>, String> {
+        let dir = metadata_dir(self.config);
+        let of_znodes = join(&dir, znodes::DIR);
+        Ok(if folders::entries(store, &of_znodes)?.is_empty() { vec![dir] } else { vec![dir, of_znodes] })
+    }
+}
+
+fn snapshot_of_znodes<S: LogStore>(
+    store: &mut S,
+    dir: &str,
+    checkpoint: &Checkpoint,
+    epoch: i32,
+) -> Result<Step, String> {
+    let newest = folders::entries(store, dir)?
+        .iter()
+        .filter_map(|entry| SnapshotId::parse(&entry.name))
+        .max()
+        .unwrap_or_default();
+    let mut tree = znodes::load_snapshot(store, dir, newest).map_err(|error| error.to_string())?;
+    let end = folders::walk(store, dir, newest.end_offset, |batch| {
+        znodes::replay(&mut tree, batch.bytes(), &Compressors::default(), newest.end_offset)
+            .map_err(|error| error.to_string())
+    })?;
+    let id = SnapshotId { end_offset: end.offset.max(newest.end_offset) + ID_JUMP, epoch };
+    let bytes = znodes::write_snapshot(checkpoint, &tree, epoch, checkpoint.last_contained_log_timestamp);
+    Ok(Step::Write(join(dir, &id.file_name()), bytes))
+}
+
+pub(super) fn address(voter: &Voter) -> Option<Peer> {
+    let (_, host, port) = voter.endpoints.first()?.clone();
+    Some(Peer { id: voter.id, host, port })
+}
+
+fn parse_voter(entry: &str) -> Option<Peer> {
+    let (id, address) = entry.trim().split_once('@')?;
+    let (host, port) =
+        host_and_port(address).filter(|(host, _)| !host.is_empty() && !host.contains(char::is_whitespace))?;
+    Some(Peer { id: id.parse().ok()?, host, port })
+}

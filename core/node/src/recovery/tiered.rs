@@ -1,0 +1,304 @@
+//! Brings `__remote_log_metadata` up to date with the segments that the store has.
+
+use std::cmp::Reverse;
+use std::ops::Range;
+
+use ottla_base::ids::TopicIdPartition;
+use ottla_base::rng::Rng;
+use ottla_base::time::Now;
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_log::LogStore;
+use ottla_log::file_names::{self, LOG_SUFFIX};
+use ottla_log::log_dir_files::CLEAN_SHUTDOWN_FILE;
+use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
+use ottla_protocol::records::remote::RemoteLogSegmentMetadataRecord;
+use ottla_protocol::{Bytes, Decoder, Uuid};
+
+use super::folders::{self, Folder};
+use super::topics::Draft;
+use super::{Step, note};
+use crate::metadata::recovered::EPOCH_JUMP;
+use crate::quorum::join;
+use crate::remote::log::RemoteLog;
+use crate::remote::segment::{self, State, metadata_partition};
+use crate::remote::{METADATA_TOPIC, RemoteSegment, SegmentEvent};
+
+/// A damaged manifest must not make a topic of millions of partitions.
+const PARTITIONS_MAX: i32 = 100_000;
+const RECORDS_PER_BATCH: usize = 100;
+const DAY_MS: &str = "86400000";
+
+/// The whole segments in a remote store.
+pub struct Bucket<'a> {
+    segments: BTreeMap<TopicIdPartition, Vec<&'a RemoteSegment>>,
+    /// Whether topics that the metadata does not know are this cluster's too.
+    owns_all: bool,
+    read: ReadRecords<'a>,
+}
+
+type ReadRecords<'a> = &'a dyn Fn(&RemoteSegment, Range<u64>) -> Result<Vec<u8>, String>;
+
+/// What this node's replicas of the metadata topic say.
+#[derive(Default)]
+struct Known {
+    logs: BTreeMap<TopicIdPartition, RemoteLog>,
+    /// The topics that the cluster's metadata has had. One that it lacks now was deleted.
+    topics: BTreeSet<Uuid>,
+}
+
+impl<'a> Bucket<'a> {
+    pub fn new(all: &'a [RemoteSegment], owns_all: bool, read: ReadRecords<'a>) -> Self {
+        let mut segments = BTreeMap::<_, Vec<_>>::new();
+        all.iter().for_each(|segment| segments.entry(segment.partition).or_default().push(segment));
+        Self { segments, owns_all, read }
+    }
+}
+
+impl std::fmt::Debug for Bucket<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Bucket")
+    }
+}
+
+/// Returns the segment that a manifest describes; `None` if no broker can have written it.
+pub fn segment_of(record: RemoteLogSegmentMetadataRecord) -> Option<RemoteSegment> {
+    let segment = segment::added(record, Decoder::new(Bytes::new()))?;
+    let is_valid = crate::controller::names::validate(&segment.topic).is_ok()
+        && (0..PARTITIONS_MAX).contains(&segment.partition.partition)
+        && !segment.partition.topic_id.is_zero();
+    is_valid.then_some(segment)
+}
+
+impl Draft<'_> {
+    pub(super) fn adopt_segments<S: LogStore>(
+        &mut self,
+        store: &mut S,
+        now: Now,
+        rng: &mut Rng,
+        bucket: &Bucket<'_>,
+    ) -> Result<(), String> {
+        let mut known = self.read_known(store)?;
+        self.adopt_topics(bucket, &known);
+        let mut events = BTreeMap::<_, Vec<_>>::new();
+        let (mut added, mut left_out) = (0, Vec::new());
+        for (id, segments) in &bucket.segments {
+            if !self.image.is_tiered(id.topic_id) {
+                continue;
+            }
+            let epoch = segments.iter().map(|segment| last_epoch(segment)).max().unwrap_or(0);
+            self.edit(*id, |partition| partition.leader_epoch = partition.leader_epoch.max(epoch));
+            let log = known.logs.remove(id).unwrap_or_default();
+            let new = Vec::from_iter(
+                segments.iter().copied().filter(|segment| log.state_of(segment) < Some(State::CopyFinished)),
+            );
+            let Some(target) = self.lead_metadata_of(*id, rng) else { continue };
+            if !self.follows_local_records(store, rng, bucket, &new)? {
+                left_out.push(format!("{}-{}", new[0].topic, id.partition));
+                continue;
+            }
+            added += new.len();
+            let first = segments.iter().map(|segment| segment.offsets.start).min().unwrap_or(0);
+            let expired = log
+                .segments
+                .values()
+                .filter(|copy| copy.state == State::CopyFinished && copy.offsets.end <= first);
+            let events = events.entry(target).or_default();
+            events.extend(new.into_iter().flat_map(|copy| {
+                [State::CopyStarted, State::CopyFinished].map(|state| (copy.clone(), state))
+            }));
+            events.extend(expired.map(|copy| (copy.clone(), State::DeleteStarted)));
+        }
+        if added > 0 {
+            self.plan.has_found_more = true;
+            self.plan.actions.push(format!("Add {added} segments of the store to their partitions."));
+        }
+        note(
+            &mut self.plan.losses,
+            "The newer segments of these partitions, whose offsets this node has used for other records",
+            &left_out,
+        );
+        events
+            .iter()
+            .filter(|(_, events)| !events.is_empty())
+            .try_for_each(|(id, events)| self.append(store, now, *id, events))
+    }
+
+    fn read_known<S: LogStore>(&self, store: &mut S) -> Result<Known, String> {
+        let (mut known, compressors) = (Known::default(), Compressors::default());
+        for folder in self.survey.folders.values().filter(|folder| folder.topic == METADATA_TOPIC) {
+            folders::walk(store, &folder.path, 0, |batch| {
+                let records =
+                    batch.records(&compressors).map_err(|error| format!("{}: {error}", folder.path))?;
+                for event in records.flatten().filter_map(|record| SegmentEvent::decode(&record)) {
+                    if let SegmentEvent::Added(RemoteSegment { tiered_at: Some(at), partition, .. }) = &event
+                        && *at < self.survey.stored.end_offset
+                    {
+                        known.topics.insert(partition.topic_id);
+                    }
+                    known.logs.entry(event.partition()).or_default().apply(event);
+                }
+                Ok(())
+            })?;
+        }
+        Ok(known)
+    }
+
+    fn adopt_topics(&mut self, bucket: &Bucket<'_>, known: &Known) {
+        let (mut adopted, mut foreign, mut namesakes) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let mut partitions = Vec::from_iter(&bucket.segments);
+        // Of two topics with one name, the later one gets it.
+        partitions.sort_by_cached_key(|(_, segments)| {
+            Reverse(segments.iter().map(|segment| segment.max_timestamp).max())
+        });
+        for (id, segments) in partitions {
+            let (name, is_tiered) = (&segments[0].topic, self.image.is_tiered(id.topic_id));
+            if !is_tiered && known.topics.contains(&id.topic_id) {
+                continue;
+            }
+            if !bucket.owns_all && self.image.topic_by_id(id.topic_id).is_none() {
+                foreign.insert(name);
+            } else if !self.adopt(name, *id) {
+                namesakes.insert(name);
+            } else if !is_tiered {
+                self.set(name, "remote.storage.enable", "true");
+                if self.survey.image().topic(name).is_none() {
+                    self.set(name, "local.retention.ms", DAY_MS);
+                    adopted.insert(name);
+                }
+            }
+        }
+        let [adopted, foreign, namesakes] = [adopted, foreign, namesakes].map(Vec::from_iter);
+        note(
+            &mut self.plan.actions,
+            "Create these topics from the store, without a limit of retention",
+            &adopted,
+        );
+        note(
+            &mut self.plan.afterwards,
+            "The store has no trace of partitions without a segment, so check the number of partitions of",
+            &adopted,
+        );
+        note(
+            &mut self.plan.findings,
+            "The store has topics that may be another cluster's, which --all-topics would take",
+            &foreign,
+        );
+        note(
+            &mut self.plan.findings,
+            "The store has segments of other topics with these names, which stay unread",
+            &namesakes,
+        );
+    }
+
+    /// Makes this node the next leader of a partition's remote metadata, if it is in sync there.
+    fn lead_metadata_of(&mut self, id: TopicIdPartition, rng: &mut Rng) -> Option<TopicIdPartition> {
+        if self.image.topic(METADATA_TOPIC).is_none() {
+            self.adopt(&METADATA_TOPIC.into(), TopicIdPartition { topic_id: rng.uuid(), partition: 0 });
+        }
+        let (topic, me) = (self.image.topic(METADATA_TOPIC)?, self.survey.own.id);
+        let target = TopicIdPartition {
+            topic_id: topic.id,
+            partition: metadata_partition(id, topic.partitions.size() as i32),
+        };
+        topic.partitions.get(&target.partition).filter(|partition| partition.isr.contains(&me))?;
+        self.edit(target, |partition| partition.isr = vec![me]);
+        Some(target)
+    }
+
+    /// Compares new segments with the local replica by the last batch that both have. Epochs cannot
+    /// tell: a backup that has been started reuses those of its original. A sole replica that ends
+    /// before the segments is set aside, so that it continues after them.
+    fn follows_local_records<S: LogStore>(
+        &mut self,
+        store: &mut S,
+        rng: &mut Rng,
+        bucket: &Bucket<'_>,
+        new: &[&RemoteSegment],
+    ) -> Result<bool, String> {
+        let Some(last) = new.iter().max_by_key(|segment| (last_epoch(segment), segment.offsets.end)) else {
+            return Ok(true);
+        };
+        let id = last.partition;
+        let Some(Folder { topic, log_dir, path, .. }) = self.survey.folders.get(&id) else { return Ok(true) };
+        let starts = BTreeMap::from_iter(new.iter().map(|segment| (segment.offsets.start, *segment)));
+        let mut shared: Option<(&RemoteSegment, u64, Bytes)> = None;
+        let end = folders::walk(store, path, starts.keys().next().copied().unwrap_or(0), |batch| {
+            let offset = batch.header().base_offset;
+            let within = shared.as_ref().filter(|(segment, ..)| segment.offsets.contains(&offset));
+            let next = within.map(|(segment, position, before)| (*segment, position + before.len() as u64));
+            if let Some((segment, position)) = starts.get(&offset).map(|segment| (*segment, 0)).or(next) {
+                shared = Some((segment, position, batch.bytes().clone()));
+            }
+            Ok(())
+        })?;
+        if let Some((segment, position, batch)) = shared {
+            let positions = position..position + batch.len() as u64;
+            if positions.end > segment.size || (bucket.read)(segment, positions)? != batch {
+                return Ok(false);
+            }
+        }
+        let is_sole = self
+            .image
+            .partition(id.topic_id, id.partition)
+            .is_some_and(|state| state.replicas == [self.survey.own.id]);
+        if is_sole && end.offset < last.offsets.end && end.epoch <= last_epoch(last) {
+            let aside = join(log_dir, &file_names::stray_dir(topic, id.partition, rng.uuid()));
+            self.plan.actions.push(format!(
+                "Continue at offset {}, after the tiered end, and rename {path} to -stray: it ends at {}.",
+                last.offsets.end, end.offset
+            ));
+            self.plan.steps.push(Step::Rename(path.clone(), aside));
+            self.plan.gives_up_replicas = true;
+        }
+        Ok(true)
+    }
+
+    /// Plans to add records to the last segment of a partition of the metadata topic. The next
+    /// start rebuilds its indexes, as after a crash.
+    fn append<S: LogStore>(
+        &mut self,
+        store: &mut S,
+        now: Now,
+        id: TopicIdPartition,
+        events: &[(RemoteSegment, State)],
+    ) -> Result<(), String> {
+        let folder = self.survey.folders.get(&id);
+        let log_dir = folder.map_or(&self.survey.config.log_dirs[0], |folder| &folder.log_dir);
+        let dir = join(log_dir, &file_names::partition_dir(METADATA_TOPIC, id.partition));
+        let end = folders::walk(store, &dir, i64::MAX, |_| Ok(()))?;
+        let path = join(&dir, &file_names::with_offset(end.segment, LOG_SUFFIX));
+        let mut bytes = if end.position > 0 {
+            store.read(&path).map_err(|error| format!("{path}: {error}"))?
+        } else {
+            Vec::new()
+        };
+        bytes.truncate(end.position);
+        let partition_leader_epoch =
+            self.image.partition(id.topic_id, id.partition).map_or(0, |state| state.leader_epoch)
+                + EPOCH_JUMP;
+        let mut base_offset = end.offset;
+        for events in events.chunks(RECORDS_PER_BATCH) {
+            let mut batch = BatchBuilder::new(BatchOptions {
+                base_offset,
+                partition_leader_epoch,
+                ..BatchOptions::default()
+            });
+            events.iter().for_each(|(segment, state)| {
+                segment.append_to(&mut batch, *state, self.survey.own.id, now.wall);
+            });
+            base_offset = batch.next_offset();
+            bytes.extend_from_slice(&batch.build(&Compressors::default()));
+        }
+        let identity = Step::Write(
+            join(&dir, "partition.metadata"),
+            format!("version: 0\ntopic_id: {}", id.topic_id).into(),
+        );
+        self.plan.steps.push(if folder.is_some() { Step::Keep(dir) } else { identity });
+        self.plan.steps.extend([Step::Remove(join(log_dir, CLEAN_SHUTDOWN_FILE)), Step::Write(path, bytes)]);
+        Ok(())
+    }
+}
+
+fn last_epoch(segment: &RemoteSegment) -> i32 {
+    segment.epochs.latest().map_or(0, |entry| entry.epoch)
+}

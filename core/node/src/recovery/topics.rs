@@ -1,0 +1,239 @@
+//! The topics and replicas of recovered metadata.
+
+use ottla_base::ids::TopicIdPartition;
+use ottla_protocol::records::metadata::{ConfigRecord, PartitionRecord, TopicRecord};
+use ottla_protocol::{Str, Uuid};
+
+use super::{Plan, Survey, note};
+use crate::broker::internal_topics;
+use crate::metadata::goals::{self, Goals};
+use crate::metadata::topics::{DIRECTORY_MIGRATING, NO_LEADER};
+use crate::metadata::{ConfigResourceType, MetadataImage, MetadataRecord, PartitionRegistration};
+use crate::quorum::FormatOptions;
+use crate::quorum::format::bootstrap_records;
+use crate::quorum::open::cluster_min_insync_replicas;
+
+/// The settings of an adopted topic are unknown, and no default may delete its records.
+const KEEPS_ALL: [(&str, &str); 3] =
+    [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
+
+/// The metadata that a recovery will write, and its plan so far.
+pub(super) struct Draft<'a> {
+    pub survey: &'a Survey<'a>,
+    pub image: MetadataImage,
+    pub plan: Plan,
+}
+
+impl Survey<'_> {
+    /// Plans for the partitions whose only replica is missing here, and leaves the quorum alone.
+    pub fn give_up_replicas(&self) -> Plan {
+        let mut plan = self.describe();
+        self.plan_missing(self.image(), &mut plan);
+        plan
+    }
+
+    pub(super) fn plan_missing(&self, image: &MetadataImage, plan: &mut Plan) {
+        let (mut tiered, mut plain) = (Vec::new(), Vec::new());
+        for (id, name, partition) in partitions(image) {
+            let is_new = self.image().topic_by_id(id.topic_id).is_none()
+                && name.starts_with(crate::remote::METADATA_TOPIC);
+            if partition.replicas == [self.own.id] && !self.folders.contains_key(&id) && !is_new {
+                if image.is_tiered(id.topic_id) { &mut tiered } else { &mut plain }.push(name);
+            }
+        }
+        if !(tiered.is_empty() && plain.is_empty()) {
+            plan.gives_up_replicas = true;
+            plan.actions.push(
+                "Create the missing last replicas anew. If their disk is only unmounted, mount it instead."
+                    .into(),
+            );
+        }
+        note(&mut plan.losses, "The records after the tiered end, where these partitions continue", &tiered);
+        note(&mut plan.losses, "All records of these partitions, which begin again at offset 0", &plain);
+    }
+}
+
+impl<'a> Draft<'a> {
+    pub fn new(survey: &'a Survey<'a>) -> Result<Self, String> {
+        let mut draft = Self { survey, image: survey.image().clone(), plan: survey.describe() };
+        if !survey.has_metadata() {
+            draft
+                .apply(bootstrap_records(&FormatOptions::default(), 1).map_err(|error| error.to_string())?.1);
+            draft.apply([cluster_min_insync_replicas(survey.config)]);
+        }
+        Ok(draft)
+    }
+
+    pub fn apply(&mut self, records: impl IntoIterator<Item = MetadataRecord>) {
+        for record in records {
+            self.image.replay(&record).expect("the record was made for this image");
+        }
+    }
+
+    pub fn set(&mut self, topic: &Str, key: &str, value: &str) {
+        let (resource_type, resource_name) = (ConfigResourceType::Topic.code(), topic.clone());
+        self.apply([ConfigRecord {
+            resource_type,
+            resource_name,
+            name: key.into(),
+            value: Some(value.into()),
+        }
+        .into()]);
+    }
+
+    pub fn edit(&mut self, id: TopicIdPartition, edit: impl FnOnce(&mut PartitionRegistration)) {
+        let topic = self.image.topics.by_id.get_mut(&id.topic_id);
+        if let Some(partition) = topic.and_then(|topic| topic.partitions.get_mut(&id.partition)) {
+            edit(partition);
+        }
+    }
+
+    /// Adds a partition to this node, with its topic and all partitions before it, as far as they
+    /// are unknown. Returns false if another topic has the name.
+    pub fn adopt(&mut self, name: &Str, TopicIdPartition { topic_id, partition }: TopicIdPartition) -> bool {
+        let mut count = partition + 1;
+        match (self.image.topic(name).map(|topic| topic.id), self.image.topic_by_id(topic_id)) {
+            (None, None) => count = count.max(self.create_topic(name, topic_id)),
+            (named, _) if named == Some(topic_id) => {}
+            _ => return false,
+        }
+        let (me, known) =
+            (self.survey.own.id, self.image.topic(name).map_or(0, |topic| topic.partitions.size() as i32));
+        let first = PartitionRecord {
+            topic_id,
+            replicas: vec![me],
+            isr: vec![me],
+            leader: NO_LEADER,
+            leader_epoch: 0,
+            partition_epoch: 0,
+            ..Default::default()
+        };
+        self.apply(
+            (known..count).map(|partition_id| PartitionRecord { partition_id, ..first.clone() }.into()),
+        );
+        self.plan.has_found_more |= known < count;
+        true
+    }
+
+    /// Returns the number of partitions that an internal topic must have, or 0.
+    fn create_topic(&mut self, name: &Str, topic_id: Uuid) -> i32 {
+        self.apply([TopicRecord { name: name.clone(), topic_id }.into()]);
+        let Some(internal) = internal_topics::creatable(self.survey.config, name) else {
+            KEEPS_ALL.iter().for_each(|(key, value)| self.set(name, key, value));
+            return 0;
+        };
+        for setting in &internal.configs {
+            self.set(name, &setting.name, setting.value.as_deref().unwrap_or_default());
+        }
+        internal.num_partitions
+    }
+
+    pub fn adopt_folders(&mut self) {
+        let (mut adopted, mut namesakes) = (Vec::new(), Vec::new());
+        for (id, folder) in &self.survey.folders {
+            if self.survey.image().partition(id.topic_id, id.partition).is_none() {
+                if self.adopt(&folder.topic, *id) { &mut adopted } else { &mut namesakes }
+                    .push(format!("{}-{}", folder.topic, id.partition));
+            }
+            self.edit(*id, |partition| partition.leader_epoch = partition.leader_epoch.max(folder.epoch));
+        }
+        note(
+            &mut self.plan.actions,
+            "Keep the partitions that the metadata does not know, and new topics without a limit of retention",
+            &adopted,
+        );
+        note(
+            &mut self.plan.findings,
+            "These folders have the name of another topic, so the start renames them to -stray",
+            &namesakes,
+        );
+    }
+
+    /// Removes the lost nodes. Their replicas go too, or `min.insync.replicas` would stop all
+    /// writes. The balancer restores each replication factor once there are enough brokers.
+    pub fn give_up(&mut self, lost: &[i32]) {
+        let (before, me) = (self.image.clone(), self.survey.own.id);
+        let mut goals = Goals::of(&before, self.survey.config);
+        let is_broker = self.survey.config.process_roles.broker;
+        let heir = before
+            .brokers()
+            .map(|broker| broker.id)
+            .find(|id| !is_broker && !lost.contains(id))
+            .unwrap_or(me);
+        let (mut behind, mut emptied) = (Vec::new(), Vec::new());
+        for (id, name, old) in partitions(&before) {
+            let is_here = self.survey.folders.contains_key(&id);
+            let new = without(old, lost, heir, |replica| replica != me || is_here);
+            if !new.isr.iter().any(|member| old.isr.contains(member) || old.elr.contains(member))
+                && old.replicas.len() > 1
+                && (is_here || new.replicas != [me])
+            {
+                behind.push(name);
+            } else if heir != me && !old.replicas.contains(&new.replicas[0]) {
+                emptied.push(name);
+            }
+            let factor = old.replicas.len() - old.removing_replicas.len();
+            if new.replicas.len() < factor
+                && goals.factors.len() < goals::LIST_MAX
+                && goals.factors.iter().all(|(topic, _)| *topic != id.topic_id)
+            {
+                goals.factors.push((id.topic_id, factor));
+            }
+            self.edit(id, |partition| *partition = new);
+        }
+        note(
+            &mut self.plan.losses,
+            "The newest records of these partitions, of which no survivor was in sync",
+            &behind,
+        );
+        note(&mut self.plan.losses, "All local records of these partitions", &emptied);
+        goals.last_node = goals.last_node.max(lost.iter().copied().max());
+        self.apply(goals.records(&before));
+        // This node registers anew, since its last registration may be older than its partitions.
+        for id in lost.iter().chain([&me]) {
+            self.image.cluster.brokers.remove_mut(id);
+            self.image.cluster.controllers.remove_mut(id);
+        }
+        for id in before.cluster.brokers.keys() {
+            self.image.cluster.brokers.get_mut(id).into_iter().for_each(|broker| broker.fenced = true);
+        }
+    }
+}
+
+/// Returns a partition without a leader, a move or a lost replica. `heir` gets it if none is left.
+fn without(
+    old: &PartitionRegistration,
+    lost: &[i32],
+    heir: i32,
+    has_files: impl Fn(i32) -> bool,
+) -> PartitionRegistration {
+    let surviving =
+        |ids: &[i32]| Vec::from_iter(ids.iter().copied().filter(|id| !lost.contains(id) && has_files(*id)));
+    let replicas = Some(surviving(&old.replicas)).filter(|left| !left.is_empty()).unwrap_or(vec![heir]);
+    let whole = replicas.iter().find(|id| !old.adding_replicas.contains(id)).unwrap_or(&replicas[0]);
+    let isr = [&old.isr, &old.elr].into_iter().map(|ids| surviving(ids)).find(|left| !left.is_empty());
+    let directory =
+        |id: &i32| old.directory_of(*id).filter(|_| has_files(*id)).unwrap_or(DIRECTORY_MIGRATING);
+    PartitionRegistration {
+        isr: isr.unwrap_or(vec![*whole]),
+        directories: replicas.iter().map(directory).collect(),
+        replicas,
+        leader: NO_LEADER,
+        leader_recovery_state: 0,
+        removing_replicas: Vec::new(),
+        adding_replicas: Vec::new(),
+        elr: Vec::new(),
+        last_known_elr: Vec::new(),
+        ..*old
+    }
+}
+
+fn partitions(
+    image: &MetadataImage,
+) -> impl Iterator<Item = (TopicIdPartition, String, &PartitionRegistration)> {
+    image.topics_by_name().flat_map(|topic| {
+        topic.partitions.iter().map(|(&partition, state)| {
+            (TopicIdPartition { topic_id: topic.id, partition }, format!("{}-{partition}", topic.name), state)
+        })
+    })
+}

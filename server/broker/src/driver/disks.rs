@@ -1,0 +1,67 @@
+//! Which thread may drive which machine, so that a stalled disk holds no thread of another disk.
+
+use ottla_node::config::BrokerConfig;
+
+use super::Driver;
+use super::ready::{Ready, Storage};
+use crate::store::Durable;
+
+/// Returns the directories that may stall separately: the log directories, then the metadata's.
+pub(crate) fn paths(config: &BrokerConfig) -> Vec<String> {
+    let metadata = Some(&config.metadata_log_dir).filter(|path| !config.log_dirs.contains(path));
+    config.log_dirs.iter().chain(metadata).cloned().collect()
+}
+
+/// A set of machines that wait for the same disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DiskGroup {
+    LogDir(usize),
+    Metadata,
+    /// The machine that writes the checkpoints of several log directories.
+    Checkpoints,
+}
+
+impl DiskGroup {
+    pub(super) fn all(config: &BrokerConfig) -> impl Iterator<Item = Self> {
+        let log_dirs = config.log_dirs.len().max(1);
+        (0..log_dirs)
+            .map(Self::LogDir)
+            .chain([Self::Metadata])
+            .chain((log_dirs > 1).then_some(Self::Checkpoints))
+    }
+}
+
+impl<S: Durable> Driver<S> {
+    pub(super) fn group_of(&self, storage: Storage) -> Option<DiskGroup> {
+        let log_dirs = self.config.log_dirs.len().max(1);
+        match storage {
+            Storage::Shard(shard) => Some(DiskGroup::LogDir(shard % log_dirs)),
+            Storage::Controller | Storage::ZooKeeper => Some(DiskGroup::Metadata),
+            Storage::LogDirs if log_dirs > 1 => Some(DiskGroup::Checkpoints),
+            Storage::LogDirs => Some(DiskGroup::LogDir(0)),
+            Storage::Lifecycle | Storage::Quotas => None,
+        }
+    }
+
+    /// Returns `true` if a thread that works for `own` may drive a machine. Otherwise it starts
+    /// another thread for it.
+    ///
+    /// With one log directory a thread keeps to the group of its first machine, which costs a
+    /// request no thread hop. With several, the workers that poll sockets touch no disk at all.
+    pub(super) fn keep_or_hand_over(&self, own: &mut Option<DiskGroup>, storage: Storage) -> bool {
+        let Some(group) = self.group_of(storage).filter(|_| self.has_several_disks) else { return true };
+        if self.config.log_dirs.len() == 1 {
+            own.get_or_insert(group);
+        }
+        let keeps = *own == Some(group);
+        if !keeps && let Some(driver) = self.this.upgrade() {
+            self.runtime.spawn_blocking(move || {
+                let mut ready = Ready::default();
+                ready.group = Some(group);
+                ready.storage(storage);
+                driver.run(ready);
+            });
+        }
+        keeps
+    }
+}

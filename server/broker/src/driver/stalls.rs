@@ -1,0 +1,71 @@
+//! What the driver does in place of a machine that waits for a stalled disk.
+
+use std::collections::VecDeque;
+
+use ottla_base::ids::{LogDirId, ShardId};
+use ottla_base::trace::Traces;
+use ottla_node::broker::stall::{CLOSE_REASON, Stall, is_refusable};
+use ottla_node::broker::{Message, ShardEvent};
+use ottla_node::machine::{Cx, Effects};
+
+use super::Driver;
+use super::ready::Ready;
+use super::watchdog::Caller;
+use crate::store::Durable;
+
+impl<S: Durable> Driver<S> {
+    /// Handles the watchdog's report of a stall, which comes every second.
+    pub(super) fn stalled(&self, caller: Caller, disk: usize, lasted_ms: i64, is_new: bool) {
+        let mut ready = Ready::default();
+        let shard = if let Caller::Shard(shard) = caller { Some(shard) } else { None };
+        let is_cut_off = caller == Caller::Controller && self.misses_metadata();
+        for disk in if is_cut_off { 0..self.config.log_dirs.len() } else { disk..disk + 1 } {
+            self.post(stall(disk, shard, lasted_ms).message(), &mut ready);
+        }
+        if is_new && (caller == Caller::Controller || disk >= self.config.log_dirs.len()) {
+            let path = &self.config.metadata_log_dir;
+            crate::logging::warn_once(&format!("the metadata log in {path} waits for a stalled disk"));
+        }
+        if is_cut_off {
+            self.connections.all().iter().for_each(|client| client.outbox.close(CLOSE_REASON));
+        }
+        if let Some(shard) = shard.filter(|_| is_new) {
+            let mut refused = VecDeque::new();
+            self.shards[shard].mailbox.post_with(|waiting| {
+                (refused, *waiting) = waiting.drain(..).partition(|posted| is_refusable(&posted.event));
+            });
+            refused.into_iter().for_each(|posted| self.refuse(disk, shard, posted.event, &mut ready));
+            for client in self.connections.all() {
+                let event = stall(disk, Some(shard), lasted_ms).connection_event();
+                self.post(Message::Connection(client.id, event), &mut ready);
+            }
+        }
+        self.run(ready);
+    }
+
+    pub(super) fn refuse(&self, disk: usize, shard: usize, request: ShardEvent, ready: &mut Ready<S>) {
+        let mut effects = Effects::default();
+        let mut cx = Cx {
+            now: self.clock.now(),
+            store: &mut self.store.clone(),
+            compressors: &self.compressors,
+            effects: &mut effects,
+            traces: &mut Traces::default(),
+        };
+        stall(disk, Some(shard), 0).refuse(&mut cx, &self.config, request);
+        effects.drain().for_each(|effect| self.perform(effect, None, ready));
+    }
+
+    /// Tells whether the metadata can change while this node cannot store it. The node would then
+    /// send clients to former leaders, so it must not respond to them.
+    pub(super) fn misses_metadata(&self) -> bool {
+        self.watchdog.is_controller_stuck() && {
+            let published = self.published();
+            published.leader_id != self.config.node_id || published.image.controllers().count() >= 3
+        }
+    }
+}
+
+fn stall(disk: usize, shard: Option<usize>, lasted_ms: i64) -> Stall {
+    Stall::new(LogDirId(disk as u16), shard.map(|shard| ShardId(shard as u16)), lasted_ms)
+}

@@ -1,0 +1,132 @@
+//! The thread that notices file operations which hang.
+//!
+//! It counts its own checks instead of reading the clock, so a suspended process blames no disk.
+
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, Weak};
+use std::thread::{self, Builder};
+use std::time::Duration;
+
+use ottla_node::broker::stall::REPEAT_MS;
+
+use super::Driver;
+use crate::store::{Calls, Durable, Observer};
+
+const CHECK_MS: i64 = 50;
+/// A sync that no acknowledgement waits for may write gigabytes, so it gets so many timeouts.
+const SYNC_TIMEOUTS: i64 = 6;
+/// After so long the other voters are about to elect a controller, which then probes this node.
+const CONTROLLER_STUCK_MS: i64 = 1_500;
+
+/// The machine or thread that makes a file operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Caller {
+    Shard(usize),
+    Controller,
+    LogDirs,
+    Syncer,
+}
+
+#[derive(Debug)]
+pub(super) struct Watchdog<S: Durable> {
+    disks: usize,
+    /// The shards come first, in their order.
+    callers: Vec<(Caller, Arc<Calls>)>,
+    observer: Arc<Observer>,
+    start: Sender<Weak<Driver<S>>>,
+    is_controller_stuck: AtomicBool,
+}
+
+/// The operations of one caller on one disk, at the last check.
+#[derive(Clone, Copy, Debug, Default)]
+struct Progress {
+    ended: u64,
+    waited_ms: Option<i64>,
+}
+
+impl<S: Durable> Watchdog<S> {
+    pub(super) fn new(disks: usize) -> Result<Self, String> {
+        let (start, started) = channel();
+        let spawned =
+            Builder::new().name("ottla-watchdog".into()).spawn(move || started.recv().iter().for_each(watch));
+        let thread = spawned.map_err(|error| format!("no threads: {error}"))?.thread().clone();
+        let observer = Arc::new(Observer { thread, is_parked: AtomicBool::new(false) });
+        Ok(Self { disks, callers: Vec::new(), observer, start, is_controller_stuck: AtomicBool::new(false) })
+    }
+
+    /// Returns a handle on the store whose operations are watched.
+    pub(super) fn store_for(&mut self, caller: Caller, store: &S) -> S {
+        let calls = Arc::new(Calls::new(self.disks, Arc::clone(&self.observer)));
+        self.callers.push((caller, Arc::clone(&calls)));
+        store.counting(calls)
+    }
+
+    pub(super) fn start(&self, driver: Weak<Driver<S>>) {
+        _ = self.start.send(driver);
+    }
+
+    pub(super) fn stalled_disk_of(&self, shard: usize) -> Option<usize> {
+        self.callers.get(shard)?.1.stalled_disk()
+    }
+
+    pub(super) fn has_stall(&self) -> bool {
+        self.callers.iter().any(|(_, calls)| calls.stalled_disk().is_some())
+    }
+
+    pub(super) fn is_controller_stuck(&self) -> bool {
+        self.is_controller_stuck.load(SeqCst)
+    }
+
+    /// Acts on the operations that have not ended. Returns whether any disk was used.
+    fn check(&self, driver: &Arc<Driver<S>>, seen: &mut Vec<Progress>) -> bool {
+        seen.resize(self.callers.len() * self.disks, Progress::default());
+        let all = self.callers.iter().flat_map(|caller| (0..self.disks).map(move |disk| (caller, disk)));
+        let (mut is_active, mut is_controller_stuck) = (false, false);
+        for (((caller, calls), disk), seen) in all.zip(seen) {
+            let (ended, is_waiting) = calls.progress(disk);
+            is_active |= is_waiting || ended != seen.ended;
+            let waited_ms = seen.waited_ms.filter(|_| ended == seen.ended).map_or(0, |ms| ms + CHECK_MS);
+            *seen = Progress { ended, waited_ms: is_waiting.then_some(waited_ms) };
+            if waited_ms == CHECK_MS {
+                driver.dispatcher.watch_sockets();
+            }
+            is_controller_stuck |= *caller == Caller::Controller && waited_ms >= CONTROLLER_STUCK_MS;
+            let is_in_background = *caller == Caller::Syncer && !driver.config.syncs_batches();
+            let timeouts = if is_in_background { SYNC_TIMEOUTS } else { 1 };
+            let overdue_ms = waited_ms - timeouts * driver.config.ottla_log_stall_timeout_ms;
+            if overdue_ms >= 0 && overdue_ms % REPEAT_MS < CHECK_MS {
+                calls.mark_stalled(disk, ended);
+                let (caller, reporter) = (*caller, Arc::clone(driver));
+                driver
+                    .runtime
+                    .spawn_blocking(move || reporter.stalled(caller, disk, waited_ms, overdue_ms < CHECK_MS));
+            }
+        }
+        self.is_controller_stuck.store(is_controller_stuck, SeqCst);
+        is_active
+    }
+}
+
+impl<S: Durable> Drop for Watchdog<S> {
+    fn drop(&mut self) {
+        self.observer.thread.unpark();
+    }
+}
+
+fn watch<S: Durable>(driver: &Weak<Driver<S>>) {
+    let mut seen = Vec::new();
+    while let Some(driver) = driver.upgrade() {
+        let observer = Arc::clone(&driver.watchdog.observer);
+        // Set before the check, so that an operation which the check misses ends the parking.
+        observer.is_parked.store(true, SeqCst);
+        let is_active = driver.watchdog.check(&driver, &mut seen);
+        drop(driver);
+        if !is_active {
+            thread::park();
+        }
+        observer.is_parked.store(false, SeqCst);
+        thread::sleep(Duration::from_millis(CHECK_MS.unsigned_abs()));
+    }
+}

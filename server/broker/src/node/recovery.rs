@@ -1,0 +1,246 @@
+//! `ottla recover`: chooses the recovery that a stopped node needs, explains it and carries it out.
+
+pub(super) mod files;
+
+use std::path::Path;
+
+use ottla_base::rng::Rng;
+use ottla_node::config::BrokerConfig;
+use ottla_node::quorum::{self, FirstVoters, FormatOptions};
+use ottla_node::recovery::{Bucket, Plan, Step, Survey};
+use ottla_node::remote::{RemoteSegment, StoreFailure};
+
+use super::{joining, membership};
+use crate::driver::Clock;
+use crate::remote::recovery::Inventory;
+use crate::remote::{RemoteStore, TOKEN_FILE};
+use crate::store::FileStore;
+use crate::store::lock::DirectoryLocks;
+
+/// The options of the command, which its help explains.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    pub executes: bool,
+    pub lost: Option<Vec<i32>>,
+    pub voters: Option<String>,
+    pub keeps_voters: bool,
+    pub takes_all_topics: bool,
+}
+
+struct Recovery<'a> {
+    config: &'a BrokerConfig,
+    options: &'a Options,
+    say: &'a (dyn Fn(&str) + Sync),
+    rng: Rng,
+    remote: Option<RemoteStore>,
+    inventory: Option<Inventory>,
+    /// The keys of the store's markers that this node takes.
+    markers: Vec<String>,
+    /// How to format the node, if it has no metadata.
+    format: Option<FormatOptions>,
+}
+
+/// Runs the command, and passes its output to `say` line by line.
+pub fn run(mut config: BrokerConfig, options: &Options, say: &(dyn Fn(&str) + Sync)) -> Result<(), String> {
+    super::localize(&mut config);
+    super::advertise(&mut config, &[]);
+    membership::advertise_implied_listener(&mut config);
+    let directories = quorum::log_dirs(&config);
+    let existing =
+        directories.iter().map(String::as_str).filter(|path| options.executes || Path::new(path).exists());
+    let _locks =
+        if options.executes { DirectoryLocks::take(existing) } else { DirectoryLocks::share(existing) }?;
+    let rng = Rng::from_seed(super::seed()?);
+    let remote = RemoteStore::open(&config)?;
+    let mut recovery = Recovery {
+        config: &config,
+        options,
+        say,
+        rng,
+        remote,
+        inventory: None,
+        markers: Vec::new(),
+        format: None,
+    };
+    let mut plan = recovery.plan()?;
+    recovery.print("Found", &plan.findings);
+    if plan.actions.is_empty() {
+        say("There is nothing to recover.");
+        return Ok(());
+    }
+    if plan.losses.is_empty() {
+        plan.losses.push("Nothing.".into());
+    }
+    recovery.print("Plan", &plan.actions);
+    recovery.print("Lost", &plan.losses);
+    recovery.print("Afterwards", &plan.afterwards);
+    if options.executes {
+        return recovery.execute(plan);
+    }
+    say("Nothing was changed. Add --execute to carry this out.");
+    Ok(())
+}
+
+impl Recovery<'_> {
+    fn print(&self, title: &str, sentences: &[String]) {
+        if !sentences.is_empty() {
+            (self.say)(&format!("{title}:\n  {}\n", sentences.join("\n  ")));
+        }
+    }
+
+    fn plan(&mut self) -> Result<Plan, String> {
+        let (store, options) = (&mut FileStore::for_reading(), self.options);
+        let survey = Survey::read(store, self.config)?;
+        if !survey.has_metadata() && !quorum::other_controllers(self.config).is_empty() {
+            return self.plan_new_disk(&survey);
+        }
+        let changes_voters = options.lost.is_some() || options.voters.is_some() || survey.has_moved();
+        let mut addresses = survey.addresses();
+        addresses.sort_by_key(|peer| (peer.id, peer.port));
+        addresses.dedup();
+        if let Some(peer) = addresses.iter().find(|peer| joining::is_listened_at(&peer.host, peer.port)) {
+            let plan = survey.give_up_replicas();
+            return match plan.gives_up_replicas && !changes_voters && peer.id != self.config.node_id {
+                true => Ok(plan),
+                false => Err(format!(
+                    "node {} of the old quorum's cluster still responds at {}:{}. If most voters run, just start this node. Otherwise stop all nodes first",
+                    peer.id, peer.host, peer.port
+                )),
+            };
+        }
+        let cluster_id = survey.cluster_id().map_or_else(|| self.rng.uuid().to_string(), str::to_owned);
+        let marker = self.remote.as_ref().map(|remote| remote.marker_key(&cluster_id));
+        if let Some((remote, key)) = self.remote.as_ref().zip(marker.as_ref()) {
+            let taken = std::fs::read_to_string(files::path(self.config, TOKEN_FILE))
+                .ok()
+                .and_then(|token| token.parse().ok());
+            if !remote.is_owned(key, survey.image(), taken).map_err(of_store)? {
+                self.markers = vec![key.clone()];
+            }
+        }
+        let mut plan = if options.keeps_voters {
+            survey.give_up_replicas()
+        } else if changes_voters && options.lost.is_none() {
+            survey.move_voters(store, options.voters.as_deref())?
+        } else {
+            self.plan_sole_voter(store, &survey, marker)?
+        };
+        if !survey.has_metadata() {
+            self.format = Some(format_options(cluster_id, FirstVoters::Standalone));
+        }
+        for name in self.remote.iter().flat_map(|remote| self.markers.iter().map(|key| remote.name(key))) {
+            plan.actions
+                .push(format!("Take the store by its marker {name}. Its former owner can then only read."));
+        }
+        Ok(plan)
+    }
+
+    fn plan_sole_voter(
+        &mut self,
+        store: &mut FileStore,
+        survey: &Survey<'_>,
+        marker: Option<String>,
+    ) -> Result<Plan, String> {
+        let lost = self.options.lost.clone().unwrap_or_else(|| survey.other_voters());
+        let is_needed = !lost.is_empty()
+            || !self.markers.is_empty()
+            || files::path(self.config, files::UNFINISHED).exists();
+        let now = Clock::start().now();
+        let Some((remote, marker)) = self.remote.as_ref().zip(marker) else {
+            let plan = survey.vote_alone(store, now, &mut self.rng, &lost, None)?;
+            return Ok(if is_needed || plan.has_found_more { plan } else { survey.give_up_replicas() });
+        };
+        let inventory =
+            self.inventory.take().map_or_else(|| remote.inventory(self.say), Ok).map_err(of_store)?;
+        let inventory = self.inventory.insert(inventory);
+        let others = Vec::from_iter(inventory.markers.iter().filter(|key| **key != marker).cloned());
+        let takes_all = self.options.takes_all_topics || !survey.has_metadata();
+        let read = |segment: &RemoteSegment, positions| remote.read(segment, positions).map_err(of_store);
+        let bucket = Bucket::new(&inventory.segments, takes_all || others.is_empty(), &read);
+        let mut plan = survey.vote_alone(store, now, &mut self.rng, &lost, Some(&bucket))?;
+        if is_needed || plan.has_found_more {
+            self.markers = others.into_iter().filter(|_| takes_all).chain([marker]).collect();
+        } else {
+            let findings = std::mem::replace(&mut plan, survey.give_up_replicas()).findings;
+            plan.findings = findings;
+        }
+        plan.findings.push(format!("The store has {} segments.", inventory.segments.len()));
+        if let Some(first) = inventory.unreadable.first() {
+            plan.findings.push(format!(
+                "{} more cannot be used, such as that of {first}.",
+                inventory.unreadable.len()
+            ));
+        }
+        Ok(plan)
+    }
+
+    fn plan_new_disk(&mut self, survey: &Survey<'_>) -> Result<Plan, String> {
+        let (cluster_id, address) = joining::running_cluster(self.config).ok_or(
+            "this node has no metadata, and its other controllers have no leader. Start them, or recover one of them. \
+             If all are gone, take them out of controller.quorum.bootstrap.servers or controller.quorum.voters",
+        )?;
+        let (mut plan, node) = (survey.describe(), self.config.node_id);
+        plan.findings.push(format!("The cluster {cluster_id} runs, with a controller at {address}."));
+        plan.actions.push(format!(
+            "Make this the new disk of node {node}. If its old one is only unmounted, mount that instead."
+        ));
+        plan.losses.push(format!(
+            "The partitions whose only replica was on node {node}; kafka-topics --describe --unavailable-partitions lists them. \
+             Tiered ones continue after their tiered end, and the others begin again at offset 0."
+        ));
+        plan.gives_up_replicas = true;
+        self.format = Some(format_options(cluster_id, FirstVoters::Configured));
+        Ok(plan)
+    }
+
+    fn execute(&mut self, mut plan: Plan) -> Result<(), String> {
+        let config = self.config;
+        let backup = Path::new(&quorum::metadata_dir(config))
+            .join(format!("before-recovery-{}", Clock::start().now().wall));
+        let note = |name, text: String| {
+            files::carry_out(
+                &Step::Write(files::path(config, name).display().to_string(), text.into()),
+                &backup,
+            )
+        };
+        if let Some(remote) = self.remote.as_ref().filter(|_| !self.markers.is_empty()) {
+            let token = self.rng.uuid();
+            remote.take(&self.markers, token, self.say).map_err(|failure| failure.to_string())?;
+            note(TOKEN_FILE, token.to_string())?;
+        }
+        let replaces_files = plan.steps.iter().any(|step| matches!(step, Step::Keep(_)));
+        if replaces_files {
+            note(files::UNFINISHED, String::new())?;
+        }
+        if let Some(format) = self.format.take() {
+            super::format::write(config, &format, self.rng.next_u64()).map_err(|error| error.to_string())?;
+            // The snapshot names the directory's id, which exists only now.
+            plan = self.plan()?;
+        }
+        if plan.gives_up_replicas {
+            note(files::GIVEN_UP, String::new())?;
+        }
+        plan.steps.iter().try_for_each(|step| files::carry_out(step, &backup))?;
+        if replaces_files {
+            files::carry_out(
+                &Step::Remove(files::path(config, files::UNFINISHED).display().to_string()),
+                &backup,
+            )?;
+            (self.say)(&format!("The replaced files are kept in {}.", backup.display()));
+        }
+        (self.say)(&format!("Node {} is recovered.", config.node_id));
+        Ok(())
+    }
+}
+
+fn format_options(cluster_id: String, voters: FirstVoters) -> FormatOptions {
+    FormatOptions { cluster_id: Some(cluster_id), voters, ignore_formatted: true, ..FormatOptions::default() }
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "it is for map_err")]
+fn of_store(failure: StoreFailure) -> String {
+    format!(
+        "{failure}. To recover without the store, add --override remote.log.storage.system.enable=false --override ottla.remote.storage="
+    )
+}

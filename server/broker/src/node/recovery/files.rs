@@ -1,0 +1,77 @@
+//! The file operations of a recovery, and the notes that it leaves for the next start.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
+
+use ottla_node::config::{self, BrokerConfig};
+use ottla_node::recovery::Step;
+
+/// Exists while a recovery has written a part of its files.
+pub(super) const UNFINISHED: &str = "ottla-recovering-v1";
+/// Lets one start create the missing replicas that no other broker has.
+pub(super) const GIVEN_UP: &str = "ottla-given-up-v1";
+
+pub(super) fn path(config: &BrokerConfig, name: &str) -> PathBuf {
+    Path::new(&config.metadata_log_dir).join(name)
+}
+
+/// Applies the notes of a recovery. Returns the file to remove once the shards have their replicas.
+pub(crate) fn before_start(config: &mut BrokerConfig) -> Result<Option<PathBuf>, String> {
+    if path(config, UNFINISHED).exists() {
+        return Err(format!("ottla recover was interrupted in {}: run it again", config.metadata_log_dir));
+    }
+    let given_up = Some(path(config, GIVEN_UP)).filter(|path| path.exists());
+    if given_up.is_some() {
+        let listed = config.settings.text("ottla.log.lost").unwrap_or_default();
+        let setting = config::override_setting(&format!("ottla.log.lost=*,{listed}"));
+        config.settings.fixed.extend(setting);
+    }
+    Ok(given_up)
+}
+
+/// Carries out a step durably. Kept files go into the folder `backup`.
+pub(super) fn carry_out(step: &Step, backup: &Path) -> Result<(), String> {
+    let (path, outcome) = match step {
+        Step::Keep(folder) => (folder, keep(Path::new(folder), backup)),
+        Step::Write(path, bytes) => (path, write(Path::new(path), bytes)),
+        Step::Rename(from, to) => (from, fs::rename(from, to).and_then(|()| sync_parents(Path::new(to)))),
+        Step::Remove(path) => match fs::remove_file(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            removed => (path, removed.and_then(|()| sync_parents(Path::new(path)))),
+        },
+    };
+    outcome.map_err(|error| format!("{path}: {error}"))
+}
+
+fn keep(folder: &Path, backup: &Path) -> io::Result<()> {
+    let copy = backup.join(folder.file_name().unwrap_or_default());
+    fs::create_dir_all(&copy)?;
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        if entry.file_type()?.is_file() {
+            let target = copy.join(entry.file_name());
+            fs::copy(entry.path(), &target)?;
+            File::open(target)?.sync_all()?;
+        }
+    }
+    File::open(&copy)?.sync_all().and_then(|()| sync_parents(&copy))
+}
+
+fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    let temporary = path.with_file_name("ottla-recover.tmp");
+    let mut file = File::create(&temporary)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    fs::rename(temporary, path).and_then(|()| sync_parents(path))
+}
+
+/// Syncs the folder of a path, and that of the folder, which may be new.
+fn sync_parents(path: &Path) -> io::Result<()> {
+    path.ancestors()
+        .skip(1)
+        .take(2)
+        .filter_map(|folder| File::open(folder).ok())
+        .try_for_each(|folder| folder.sync_all())
+}

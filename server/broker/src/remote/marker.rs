@@ -1,0 +1,66 @@
+//! The object that tells which copy of a cluster owns the store.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use ottla_node::remote::StoreFailure;
+use ottla_protocol::Uuid;
+use serde_json::{Value, json};
+
+use super::Segments;
+
+/// A marker's name is this and the cluster's id.
+pub(super) const PREFIX: &str = "ottla-owner-";
+pub(super) const PERIOD_MIN: Duration = Duration::from_secs(1);
+pub(super) const PERIOD_MAX: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Marker {
+    pub store: Uuid,
+    pub token: Uuid,
+    /// The time after which the owner replaces the token.
+    pub period: Duration,
+    /// The store's version of the object, for a conditional write. `None` before the first write.
+    pub tag: Option<String>,
+}
+
+impl Marker {
+    /// Returns how long a token must stay unchanged to show that no owner is running.
+    pub(super) fn watch(&self) -> Duration {
+        self.period.clamp(PERIOD_MIN, PERIOD_MAX) * 5 / 2
+    }
+}
+
+impl Segments {
+    pub(super) fn marker_key(&self, cluster_id: &str) -> String {
+        let mut key = format!("{}{PREFIX}", self.layout.prefix());
+        for byte in cluster_id.bytes() {
+            match byte.is_ascii_alphanumeric() || b"-_".contains(&byte) {
+                true => key.push(byte.into()),
+                false => _ = write!(key, ".{byte:02x}"),
+            }
+        }
+        key
+    }
+
+    /// Reads a cluster's marker. One that is damaged, or of a later version, has a zero token.
+    pub(super) fn read_marker(&self, key: &str) -> Result<Option<Marker>, StoreFailure> {
+        let Some((bytes, tag)) = self.objects.get_tagged(key)? else { return Ok(None) };
+        let fields = serde_json::from_slice::<Value>(&bytes).ok().filter(|fields| fields["version"] == 1);
+        let fields = fields.unwrap_or_default();
+        let id = |name: &str| fields[name].as_str().and_then(|id| id.parse().ok()).unwrap_or_default();
+        let period = Duration::from_millis(fields["periodMs"].as_u64().unwrap_or(0));
+        Ok(Some(Marker { store: id("store"), token: id("token"), period, tag: Some(tag) }))
+    }
+
+    /// Returns `false` if another node has written since the marker's tag was read.
+    pub(super) fn write_marker(&self, key: &str, marker: &Marker) -> Result<bool, StoreFailure> {
+        let fields = json!({
+            "version": 1,
+            "store": marker.store.to_string(),
+            "token": marker.token.to_string(),
+            "periodMs": marker.period.as_millis() as u64,
+        });
+        self.objects.put_if(key, fields.to_string().into(), marker.tag.as_deref())
+    }
+}

@@ -1,0 +1,243 @@
+//! Keeps a restored backup from changing the store of its original.
+//!
+//! In each period a broker commits a random token to the metadata, and then writes it into the
+//! store's marker. A copy of the cluster soon finds a token that its metadata lacks. No broker is
+//! elected for this: the last writer goes on, and another takes over if the token stops changing.
+//! A broker changes objects only after it has seen its own cluster replace a token.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use ottla_base::rng::Rng;
+use ottla_node::metadata::Published;
+use ottla_node::metadata::store_tokens::StoreTokens;
+use ottla_node::remote::{METADATA_TOPIC, StoreFailure};
+use ottla_protocol::Uuid;
+use ottla_protocol::messages::AlterPartitionReassignmentsRequest;
+
+use super::Segments;
+use super::marker::{Marker, PERIOD_MAX};
+
+/// The file in which `ottla recover` leaves the token that it has written into the marker.
+pub(crate) const TOKEN_FILE: &str = "ottla-store-token-v1";
+/// How long a committed token may take to reach this broker.
+const METADATA_DELAY: Duration = Duration::from_secs(3);
+const POLL: Duration = Duration::from_millis(50);
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+const ADVICE: &str = "This broker reads the store, but writes and deletes nothing: see docs/recovery.md";
+
+/// The node that a store belongs to.
+pub(crate) trait Cluster: Send + Sync {
+    /// Returns `None` while the broker is fenced, since its metadata may be old.
+    fn metadata(&self) -> Option<Arc<Published>>;
+    fn ask_controller(&self, request: AlterPartitionReassignmentsRequest);
+    fn report(&self, problem: Option<String>);
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+enum Standing {
+    #[default]
+    Watching,
+    Owner,
+    Barred(String),
+}
+
+/// Decides whether this broker may change objects.
+pub(super) struct Ownership {
+    cluster: Weak<dyn Cluster>,
+    standing: Mutex<Standing>,
+    changed: Condvar,
+}
+
+/// Reads the marker several times in each period, and replaces its token when that is due.
+pub(super) struct Watcher {
+    store: Arc<Segments>,
+    ownership: Arc<Ownership>,
+    period: Duration,
+    token_file: PathBuf,
+    rng: Rng,
+    /// The marker's token, and since when this broker has read it without a failure.
+    seen: Option<(Uuid, Instant)>,
+    written: Option<Uuid>,
+}
+
+impl Ownership {
+    pub(super) fn new(cluster: Weak<dyn Cluster>) -> Self {
+        Self { cluster, standing: Mutex::default(), changed: Condvar::new() }
+    }
+
+    /// Waits for the end of the watch after a start.
+    pub(super) fn permit_write(&self) -> Result<(), StoreFailure> {
+        let standing = self.standing.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited =
+            self.changed.wait_timeout_while(standing, 4 * PERIOD_MAX, |now| *now == Standing::Watching);
+        match &*waited.unwrap_or_else(PoisonError::into_inner).0 {
+            Standing::Owner => Ok(()),
+            Standing::Barred(reason) => Err(StoreFailure::Unavailable(reason.clone())),
+            Standing::Watching => Err(undecided()),
+        }
+    }
+
+    pub(super) fn permit_deletion(&self, store: &Segments) -> Result<(), StoreFailure> {
+        self.permit_write()?;
+        let published = self.metadata().ok_or_else(undecided)?;
+        self.check(
+            store,
+            &published,
+            store.read_marker(&store.marker_key(&published.image.cluster_id))?.as_ref(),
+        )
+    }
+
+    /// Bars this broker if the marker is not its cluster's.
+    fn check(
+        &self,
+        store: &Segments,
+        published: &Published,
+        marker: Option<&Marker>,
+    ) -> Result<(), StoreFailure> {
+        let (image, own) = (&published.image, StoreTokens::of(&published.image).store);
+        // Until a topic is tiered, a cluster may change its store.
+        let is_bound = !own.is_zero() && image.topic(METADATA_TOPIC).is_some();
+        let finding = match marker {
+            None if is_bound => "is missing, so this is not the cluster's store",
+            Some(marker) if is_bound && marker.store != own => "is not the marker of this cluster's store",
+            Some(marker) if !self.learns(marker.token) => {
+                "has an unknown token, so another copy of this cluster owns the store"
+            }
+            _ => return Ok(()),
+        };
+        let reason =
+            format!("{} {finding}. {ADVICE}", store.objects.name(&store.marker_key(&image.cluster_id)));
+        self.set(Standing::Barred(reason.clone()));
+        Err(StoreFailure::Unavailable(reason))
+    }
+
+    /// Tells whether a token is in the metadata, or arrives there soon.
+    fn learns(&self, token: Uuid) -> bool {
+        let began = Instant::now();
+        while self.metadata().is_none_or(|now| !StoreTokens::of(&now.image).tokens.contains(&token)) {
+            if began.elapsed() > METADATA_DELAY {
+                return false;
+            }
+            thread::sleep(POLL);
+        }
+        true
+    }
+
+    fn metadata(&self) -> Option<Arc<Published>> {
+        self.cluster.upgrade()?.metadata()
+    }
+
+    fn is_owner(&self) -> bool {
+        *self.standing.lock().unwrap_or_else(PoisonError::into_inner) == Standing::Owner
+    }
+
+    fn set(&self, standing: Standing) {
+        *self.standing.lock().unwrap_or_else(PoisonError::into_inner) = standing;
+        self.changed.notify_all();
+    }
+
+    fn report(&self, problem: Option<String>) {
+        problem.iter().for_each(|sentence| crate::logging::warn_once(sentence));
+        if let Some(cluster) = self.cluster.upgrade() {
+            cluster.report(problem);
+        }
+    }
+}
+
+impl Watcher {
+    pub(super) fn new(
+        store: Arc<Segments>,
+        ownership: Arc<Ownership>,
+        period: Duration,
+        token_file: PathBuf,
+        seed: u64,
+    ) -> Self {
+        Self { store, ownership, period, token_file, rng: Rng::from_seed(seed), seen: None, written: None }
+    }
+
+    pub(super) async fn run(mut self) {
+        let (ownership, name) = (Arc::clone(&self.ownership), self.store.objects.name(""));
+        loop {
+            let Some(published) = ownership.metadata() else {
+                self.seen = None;
+                tokio::time::sleep(POLL).await;
+                continue;
+            };
+            let mut round = tokio::task::spawn_blocking(move || (self.round(&published), self));
+            let ended = match tokio::time::timeout(SILENCE_MAX, &mut round).await {
+                Ok(ended) => ended,
+                Err(_) => {
+                    ownership.report(Some(format!("{name} does not answer")));
+                    round.await
+                }
+            };
+            let Ok((outcome, watcher)) = ended else { return };
+            self = watcher;
+            if let Err(failure) = &outcome
+                && !ownership.is_owner()
+            {
+                ownership.set(Standing::Barred(failure.to_string()));
+            }
+            let pause = if outcome == Ok(true) { POLL } else { self.period / 4 };
+            ownership.report(outcome.err().map(|failure| failure.to_string()));
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Returns whether it has written the marker.
+    fn round(&mut self, published: &Published) -> Result<bool, StoreFailure> {
+        let before = self.seen.take();
+        let marker = self.store.read_marker(&self.store.marker_key(&published.image.cluster_id))?;
+        let taken = fs::read_to_string(&self.token_file).ok().and_then(|token| token.parse().ok());
+        if let Some(marker) = marker.as_ref().filter(|marker| Some(marker.token) == taken) {
+            return self.replace(published, Some(marker));
+        }
+        self.ownership.check(&self.store, published, marker.as_ref())?;
+        let Some(marker) = marker else { return self.replace(published, None) };
+        let since =
+            before.filter(|(token, _)| *token == marker.token).map_or_else(Instant::now, |(_, since)| since);
+        self.seen = Some((marker.token, since));
+        let is_own = self.written == Some(marker.token);
+        let is_registered = StoreTokens::of(&published.image).store == marker.store;
+        if is_registered && (is_own || before.is_some_and(|(token, _)| token != marker.token)) {
+            self.ownership.set(Standing::Owner);
+        }
+        let patience = match (is_own, self.ownership.is_owner()) {
+            (true, false) => Duration::ZERO,
+            (true, true) => self.period,
+            (false, true) => marker.period * 3 / 2,
+            (false, false) => marker.watch(),
+        };
+        if since.elapsed() < patience { Ok(false) } else { self.replace(published, Some(&marker)) }
+    }
+
+    /// Commits a new token, and then writes it into the marker.
+    fn replace(&mut self, published: &Published, marker: Option<&Marker>) -> Result<bool, StoreFailure> {
+        let Some(cluster) = self.ownership.cluster.upgrade().filter(|_| published.leader_id >= 0) else {
+            return Ok(false);
+        };
+        if !StoreTokens::can_change(published) {
+            self.ownership.set(Standing::Owner);
+            return Ok(false);
+        }
+        let (known, token) = (StoreTokens::of(&published.image), self.rng.uuid());
+        let (store, seen) = marker.map_or((known.store, token), |marker| (marker.store, marker.token));
+        cluster.ask_controller(known.request(store, seen, token));
+        let next = Marker {
+            store: marker.map_or_else(|| self.rng.uuid(), |marker| marker.store),
+            token,
+            period: self.period,
+            tag: marker.and_then(|marker| marker.tag.clone()),
+        };
+        self.written = Some(token);
+        Ok(self.ownership.learns(token)
+            && self.store.write_marker(&self.store.marker_key(&published.image.cluster_id), &next)?)
+    }
+}
+
+fn undecided() -> StoreFailure {
+    StoreFailure::Unavailable("this broker has yet to confirm that its cluster owns the remote store".into())
+}

@@ -1,0 +1,141 @@
+//! The remote store as `ottla recover` and `--join` use it, without a running node.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+use std::time::Instant;
+
+use ottla_node::config::BrokerConfig;
+use ottla_node::metadata::MetadataImage;
+use ottla_node::metadata::store_tokens::StoreTokens;
+use ottla_node::remote::{RemoteSegment, StoreFailure};
+use ottla_protocol::Uuid;
+
+use super::layout::MANIFEST;
+use super::marker::{self, Marker, PERIOD_MIN};
+use super::{RemoteStore, with_retries};
+
+const READERS: usize = 16;
+const MANIFESTS_PER_LINE: usize = 5_000;
+
+/// The objects of a store.
+#[derive(Debug, Default)]
+pub(crate) struct Inventory {
+    /// The keys of the clusters' markers.
+    pub markers: Vec<String>,
+    pub segments: Vec<RemoteSegment>,
+    /// The manifests that describe no readable segment.
+    pub unreadable: Vec<String>,
+}
+
+/// Tells whether a node's store has a cluster's marker. An outage counts as yes.
+pub fn has_marker(config: &BrokerConfig, cluster_id: &str) -> Result<bool, String> {
+    Ok(RemoteStore::open(config)?
+        .is_some_and(|store| store.segments.read_marker(&store.marker_key(cluster_id)) != Ok(None)))
+}
+
+impl RemoteStore {
+    pub(crate) fn marker_key(&self, cluster_id: &str) -> String {
+        self.segments.marker_key(cluster_id)
+    }
+
+    pub(crate) fn name(&self, key: &str) -> String {
+        self.segments.objects.name(key)
+    }
+
+    /// Tells whether a node with this metadata, and the token of an earlier recovery, may write.
+    pub(crate) fn is_owned(
+        &self,
+        key: &str,
+        image: &MetadataImage,
+        taken: Option<Uuid>,
+    ) -> Result<bool, StoreFailure> {
+        let known = StoreTokens::of(image);
+        Ok(match self.segments.read_marker(key)? {
+            None => known.store.is_zero(),
+            Some(marker) if Some(marker.token) == taken => true,
+            Some(marker) => {
+                known.tokens.contains(&marker.token) && (known.store.is_zero() || known.store == marker.store)
+            }
+        })
+    }
+
+    /// Writes `token` into markers, after watching them for as long as a starting cluster would.
+    pub(crate) fn take(&self, keys: &[String], token: Uuid, say: &dyn Fn(&str)) -> Result<(), StoreFailure> {
+        let read = || keys.iter().map(|key| self.segments.read_marker(key)).collect::<Result<Vec<_>, _>>();
+        let in_use = || {
+            StoreFailure::Refused(format!(
+                "a running cluster still writes to {}. Stop it first",
+                self.name(self.segments.layout.prefix())
+            ))
+        };
+        let (markers, began) = (read()?, Instant::now());
+        let watch = markers.iter().flatten().map(Marker::watch).max().unwrap_or_default();
+        say(&format!("Watching the store for {} s, in case its owner still runs.", watch.as_secs()));
+        while began.elapsed() < watch {
+            thread::sleep(PERIOD_MIN);
+            if read()? != markers {
+                return Err(in_use());
+            }
+        }
+        for (key, marker) in keys.iter().zip(markers) {
+            let marker = marker.unwrap_or_default();
+            let store = if marker.store.is_zero() { token } else { marker.store };
+            if !self.segments.write_marker(key, &Marker { store, token, period: PERIOD_MIN, ..marker })? {
+                return Err(in_use());
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn inventory(&self, say: &(dyn Fn(&str) + Sync)) -> Result<Inventory, StoreFailure> {
+        let (objects, layout) = (&*self.segments.objects, &self.segments.layout);
+        let prefix = layout.prefix();
+        let mut keys = objects.list(prefix.trim_end_matches(|letter| letter != '/'))?;
+        keys.sort_unstable();
+        let is_marker = |name: &str| {
+            name.starts_with(marker::PREFIX) && !name.contains('/') && name.strip_suffix(".tmp").is_none()
+        };
+        let markers =
+            keys.iter().filter(|key| key.strip_prefix(prefix).is_some_and(is_marker)).cloned().collect();
+        // A manifest is uploaded last, and the records are deleted first.
+        let stems =
+            keys.iter().filter(|key| key.starts_with(prefix)).filter_map(|key| key.strip_suffix(MANIFEST));
+        let stems = Vec::from_iter(stems.filter(|stem| keys.binary_search(&format!("{stem}.log")).is_ok()));
+        let count = AtomicUsize::new(1);
+        let read = |stem: &&str| {
+            let done = count.fetch_add(1, Ordering::Relaxed);
+            if done.is_multiple_of(MANIFESTS_PER_LINE) {
+                say(&format!("Read {done} of {} manifests.", stems.len()));
+            }
+            with_retries(|| layout.segment(objects, stem))
+        };
+        let parts = thread::scope(|scope| {
+            let parts = stems.chunks(stems.len().div_ceil(READERS).max(1));
+            let readers = Vec::from_iter(
+                parts.map(|part| scope.spawn(|| part.iter().map(read).collect::<Result<Vec<_>, _>>())),
+            );
+            readers
+                .into_iter()
+                .map(|reader| reader.join().expect("a reader does not panic"))
+                .collect::<Result<Vec<_>, _>>()
+        })?;
+        let mut inventory = Inventory { markers, ..Inventory::default() };
+        for (stem, segment) in stems.iter().zip(parts.into_iter().flatten()) {
+            match segment {
+                Some(segment) => inventory.segments.push(segment),
+                None => inventory.unreadable.push(self.name(&format!("{stem}{MANIFEST}"))),
+            }
+        }
+        Ok(inventory)
+    }
+
+    pub(crate) fn read(
+        &self,
+        segment: &RemoteSegment,
+        positions: Range<u64>,
+    ) -> Result<Vec<u8>, StoreFailure> {
+        let (key, mut bytes) = (format!("{}.log", self.segments.layout.stem(segment)?), Vec::new());
+        self.segments.objects.get(&key, Some(positions), &mut bytes).map(|()| bytes)
+    }
+}

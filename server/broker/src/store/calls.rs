@@ -1,0 +1,61 @@
+//! Counts the file operations of a store's handle, so that another thread can see one hang.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::thread::Thread;
+
+/// The operations that one machine or syncer has begun and ended, for each disk.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Calls {
+    disks: Box<[Counters]>,
+    observer: Arc<Observer>,
+}
+
+/// The thread that reads the counters. It parks while nobody uses a disk.
+#[derive(Debug)]
+pub(crate) struct Observer {
+    pub thread: Thread,
+    pub is_parked: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct Counters {
+    begun: AtomicU64,
+    ended: AtomicU64,
+    /// The disk counts as stalled until so many operations have ended.
+    stalled_until: AtomicU64,
+}
+
+impl Calls {
+    pub(crate) fn new(disks: usize, observer: Arc<Observer>) -> Self {
+        Self { disks: (0..disks).map(|_| Counters::default()).collect(), observer }
+    }
+
+    pub(super) fn count<T>(&self, disk: usize, operation: impl FnOnce() -> T) -> T {
+        let Some(counters) = self.disks.get(disk) else { return operation() };
+        counters.begun.fetch_add(1, SeqCst);
+        if self.observer.is_parked.load(SeqCst) {
+            self.observer.thread.unpark();
+        }
+        let result = operation();
+        counters.ended.fetch_add(1, SeqCst);
+        result
+    }
+
+    /// Returns how many operations on a disk have ended, and whether another one is in progress.
+    pub(crate) fn progress(&self, disk: usize) -> (u64, bool) {
+        let ended = self.disks[disk].ended.load(SeqCst);
+        (ended, self.disks[disk].begun.load(SeqCst) > ended)
+    }
+
+    /// Marks the operation after the first `ended` ones as stalled, until it ends.
+    pub(crate) fn mark_stalled(&self, disk: usize, ended: u64) {
+        self.disks[disk].stalled_until.store(ended + 1, SeqCst);
+    }
+
+    pub(crate) fn stalled_disk(&self) -> Option<usize> {
+        self.disks.iter().position(|disk| disk.ended.load(SeqCst) < disk.stalled_until.load(SeqCst))
+    }
+}

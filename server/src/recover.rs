@@ -1,0 +1,74 @@
+//! The arguments of `ottla recover`.
+
+use std::process::ExitCode;
+
+use ottla_broker::node::recovery::{self, Options};
+
+use crate::output::say;
+use crate::serve::{Given, end, parse_server};
+
+const HELP: &str = "\
+Usage: ottla recover [FILE] [--override KEY=VALUE]... [OPTION]...
+
+Recovers a stopped node after the loss of most voters, of their addresses, of a
+last replica, or of everything but the remote store. Give the file and overrides
+that the node will start with. It prints what it has found, its plan and what
+would be lost, and changes nothing without --execute. See docs/recovery.md.
+
+  --execute                  Carries the plan out, and keeps replaced files.
+  --lost ID,...              The nodes to give up; by default all other voters.
+  --voters ID@HOST:PORT,...  The new addresses of all voters.
+  --keep-voters              Leaves the quorum as it is: the others are intact.
+  --all-topics               Takes the store's topics of other clusters too.
+";
+
+pub(crate) fn run(arguments: &[String]) -> ExitCode {
+    if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
+        return say(HELP);
+    }
+    end(parse(arguments).and_then(|(options, of_node)| {
+        let node =
+            parse_server(&of_node).map_err(|sentence| sentence.replace("ottla server", "ottla recover"))?;
+        let mut given = Given::read(node.file.as_deref(), &node.overrides)?;
+        crate::join::prepare(&mut given, None)?;
+        recovery::run(given.resolve(false)?.config, &options, &|line| _ = say(&format!("{line}\n")))
+    }))
+}
+
+/// Returns the command's own options, and the arguments that describe the node.
+fn parse(arguments: &[String]) -> Result<(Options, Vec<String>), String> {
+    let (mut options, mut of_node) = (Options::default(), Vec::new());
+    let mut rest = arguments.iter().map(String::as_str);
+    while let Some(argument) = rest.next() {
+        let (option, attached) =
+            argument.split_once('=').map_or((argument, None), |(option, value)| (option, Some(value)));
+        let mut value = || attached.or_else(|| rest.next()).ok_or_else(|| format!("{option} needs a value"));
+        match (option, attached) {
+            ("--execute", None) => options.executes = true,
+            ("--keep-voters", None) => options.keeps_voters = true,
+            ("--all-topics", None) => options.takes_all_topics = true,
+            ("--voters", _) => options.voters = Some(value()?.to_owned()),
+            ("--lost", _) => {
+                for id in value()?.split(',') {
+                    let id = id.trim().parse().map_err(|_| format!("--lost: {id:?} is no node id"))?;
+                    options.lost.get_or_insert_default().push(id);
+                }
+            }
+            // `ottla format` names its file so.
+            ("--config", _) => of_node.push(value()?.to_owned()),
+            ("--join", _) => {
+                return Err(
+                    "name the other controllers in controller.quorum.bootstrap.servers, not by --join".into(),
+                );
+            }
+            _ => of_node.push(argument.to_owned()),
+        }
+    }
+    match u8::from(options.lost.is_some())
+        + u8::from(options.voters.is_some())
+        + u8::from(options.keeps_voters)
+    {
+        0 | 1 => Ok((options, of_node)),
+        _ => Err("give only one of --lost, --voters and --keep-voters".into()),
+    }
+}

@@ -1,0 +1,69 @@
+"""Stalled disks, unreachable nodes and stuck moves, as clients and operators see them."""
+
+import contextlib
+import fcntl
+import signal
+import unittest
+from collections.abc import Iterator
+
+from harness import OTTLA, Node, address, folder, has, lacks, produce, three, until
+from stores import ALONE, QUICK, Topic
+
+
+@contextlib.contextmanager
+def stalled(node: Node, topic: str) -> Iterator[None]:
+    """Takes a lease on an index of partition 0, so that Linux blocks the node when it opens it."""
+    signal.signal(signal.SIGIO, signal.SIG_IGN)
+    with min(node.place.path.glob(f"data-{node.id}*/{topic}-0/*.timeindex")).open() as index:
+        fcntl.fcntl(index, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+        search = ["--bootstrap-server", node.broker, "--topic-partitions", f"{topic}:0", "--time", "1"]
+        node.place.start(OTTLA, "kafka-get-offsets", *search)
+        yield
+
+
+class Health(unittest.TestCase):
+    def setUp(self) -> None:
+        self.place = self.enterContext(folder())
+
+    def test_a_stalled_leader_hands_over_and_returns(self) -> None:
+        leader, other, _ = three(self.place, True, *QUICK, "ottla.log.stall.timeout.ms=2000")
+        leader.tool("topics --create --topic t --replica-assignment 1:2:3 --config segment.bytes=1048576")
+        client = {"bootstrap.servers": other.broker}
+        produce(client, "t", [bytes(500_000)] * 8)
+        leader.stop().start().ready()
+        other.tool("leader-election --election-type preferred --all-topic-partitions")
+        until("it leads", lambda: leader.partitions("t")[0].leader == 1)
+        with stalled(leader, "t"):
+            until("it leaves the ISR", lambda: sorted(other.partitions("t")[0].isrs) == [2, 3])
+            produce(client, "t", ["accepted"])
+            self.assertFalse(leader.get("/ready").ok)
+            has(other.status(), "data-1 of broker 1 has stalled")
+            has(leader.get("/metrics").text, 'ottla_health_problem{cause="stalled_disk"} 1')
+        until("it returns", lambda: len(other.partitions("t")[0].isrs) == 3)
+        lacks(leader.ready().status(), "stalled")
+
+    def test_an_unreachable_node_gets_no_replica(self) -> None:
+        first = Node(self.place, 1).configure(*QUICK, *ALONE).start().ready()
+        first.tool("topics --create --topic old --partitions 4")
+        wrong = Node(self.place, 2).configure(*QUICK, f"advertised.listeners=PLAINTEXT://{address()}")
+        self.place.start(OTTLA, "server", wrong.file, "--join", first.broker)
+        until("it is noticed", lambda: 'problem{cause="unreachable"} 1' in first.get("/metrics").text)
+        has(first.status(), "blocked", "Broker 2 does not respond", "would end the quorum")
+        first.tool("topics --create --topic new --partitions 4")
+        for topic in ("old", "new"):
+            self.assertEqual([it.replicas for it in first.partitions(topic).values()], [[1]] * 4)
+
+    def test_moves_that_wait_for_the_store_let_others_go_first(self) -> None:
+        node, *_ = three(self.place, True, *QUICK, "ottla.remote.storage=store")
+        topic = Topic([node], "1,1,1,1")
+        topic.write(1200)
+        until("all are tiered", lambda: all(int(it.stem) > 0 for it in topic.files(node)))
+        node.tool("topics --create --topic plain --replica-assignment 1")
+        store = (self.place.path / "store").rename(self.place.path / "away")
+        self.place.start(OTTLA, "replicas", "t", "2", "--bootstrap-server", node.broker)
+        until("the moves are stuck", lambda: "makes no progress" in node.status())
+        self.place.run(OTTLA, "replicas", "plain", "2", "--bootstrap-server", node.broker)
+        has(node.status(), "Tiered storage fails")
+        store.rename(self.place.path / "store")
+        until("they end", lambda: all(len(it.isrs) == 2 for it in node.partitions("t").values()))
+        topic.check()
