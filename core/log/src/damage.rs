@@ -11,9 +11,11 @@
 //! wrong.
 
 pub(crate) mod abort_checksums;
+mod abort_markers;
 pub(crate) mod base_offsets;
 mod check;
 mod gap;
+mod headers;
 mod repair;
 mod segment_list;
 #[cfg(test)]

@@ -21,7 +21,7 @@ pub enum FetchIsolation {
 /// hint is harmless: it is recognised and ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadHint {
-    offset: i64,
+    pub(crate) offset: i64,
     at: SegmentPosition,
     /// A slot of the segment's offset index at or before the position.
     slot: u32,

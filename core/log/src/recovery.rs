@@ -121,6 +121,7 @@ pub struct Recovery<S: LogStore> {
     was_stopped: bool,
     /// The segments have yet to be compared with their list, which needs the cleaner's checkpoint.
     has_unread_list: bool,
+    lost_segments: Vec<i64>,
     keeps: Keeps,
     started: Now,
 }
@@ -314,7 +315,8 @@ impl<S: LogStore> Recovery<S> {
         let first_whole = whole.iter().position(|whole| *whole).unwrap_or(usize::MAX);
         let current = unscanned.min(first_whole).min(log.segments.len().saturating_sub(1));
         Ok(Self {
-            has_unread_list: options.has_others && has_file(SEGMENT_LIST_FILE),
+            has_unread_list: has_file(SEGMENT_LIST_FILE),
+            lost_segments: Vec::new(),
             log,
             options,
             report,
@@ -379,9 +381,20 @@ impl<S: LogStore> Recovery<S> {
         }
     }
 
+    /// Returns the base offsets of the segments that are gone from a sole, compacted replica.
+    #[doc(hidden)]
+    pub fn lost_segments(&self) -> &[i64] {
+        &self.lost_segments
+    }
+
     fn mark_missing_segments(&mut self, store: &mut S) -> Result<(), LogError> {
         let missing =
             self.log.missing_segments(store, self.options.log_start_offset, self.repairable_below)?;
+        if !self.options.has_others {
+            // Nothing could repair them, and removing a bad segment is how operators get past it.
+            self.lost_segments = missing;
+            return Ok(());
+        }
         let Some(&first) = missing.first() else { return Ok(()) };
         let checked = self.checked_from.and_then(|index| self.log.segments.get(index));
         let from = checked.map_or(first, |segment| segment.base_offset.min(first));
@@ -403,6 +416,7 @@ impl<S: LogStore> Recovery<S> {
         let mut restarted =
             Self::start_tiered(store, self.started, self.options.clone(), self.log.is_tiered)?;
         restarted.set_cleaned_up_to(self.log.cleaned_up_to);
+        restarted.lost_segments = std::mem::take(&mut self.lost_segments);
         let Self { synced_end, was_stopped, keeps, .. } = *self;
         let outcomes = std::mem::take(&mut self.outcomes);
         *self = Self { outcomes, synced_end, was_stopped, keeps, has_unread_list: false, ..restarted };

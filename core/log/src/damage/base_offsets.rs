@@ -129,8 +129,7 @@ impl<F: Clone> Segment<F> {
 
 impl<S: LogStore> Log<S> {
     /// Checks the base offsets of a read at `offset`, if that lies in the log's compacted part.
-    #[doc(hidden)]
-    pub fn check_base_offsets(
+    pub(super) fn check_base_offsets(
         &self,
         store: &mut S,
         offset: i64,

@@ -260,6 +260,7 @@ impl<S: LogStore> Repair<S> {
             self.patch_bytes = self.patch_bytes.saturating_add(batch.size_in_bytes());
             patch.batches.push(batch);
         }
+        log.restore_abort_markers(store, &indexed, start..patch.rest.offsets.start, &mut patch.batches)?;
         Ok(patch.rest.offsets.start > start)
     }
 

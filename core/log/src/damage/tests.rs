@@ -563,3 +563,40 @@ fn an_abort_leaves_the_index_with_a_marker_that_the_source_has_compacted_away() 
         assert_eq!(replica.aborted().unwrap().len(), entries);
     }
 }
+
+#[test]
+fn aborted_records_keep_a_marker_that_an_earlier_release_has_compacted_away() {
+    let mut whole = Replica::of(&[data(0), marker(false), data(2), marker(true)]);
+    whole.log.expect_gaps_below(&mut whole.store, 6).unwrap();
+    let mut source = Replica::of(&[]);
+    source.log.append_as_follower(&mut source.store, now(0), i32::MAX, &whole.read(3).unwrap()).unwrap();
+    let mut replica = whole.flipped(batch_bytes() + 70, 1);
+    replica.repair(Some(&mut source));
+    assert!(!replica.log.needs_repair());
+    assert_eq!(replica.aborted(), whole.aborted());
+    assert_eq!(replica.reopened().aborted(), whole.aborted());
+}
+
+#[test]
+fn the_headers_alone_show_any_flipped_base_offset() {
+    for (index, mask, max_bytes) in
+        (0..5).flat_map(|index| [(index, 1, 1), (index, 2, 1 << 20), (index, 64, 1)])
+    {
+        let Replica { mut store, mut log } = plain().flipped(index * batch_bytes() + 7, mask);
+        let is_refused = (0..=2 * index as i64).step_by(2).any(|offset| {
+            let read = log.read(&mut store, offset, max_bytes, FetchIsolation::LogEnd, true, None);
+            read.and_then(|read| log.check_headers(&mut store, offset, &read)).is_err()
+        });
+        assert!(is_refused, "batch {index} ^ {mask}");
+    }
+}
+
+#[test]
+fn a_sole_replica_reports_a_removed_segment_and_serves_the_others() {
+    let (Replica { mut store, .. }, options) = in_five_segments();
+    store.remove(&format!("{DIR}/{:020}.log", 3)).unwrap();
+    let mut recovery = Recovery::start(&mut store, now(0), OpenLog { has_others: false, ..options }).unwrap();
+    while !recovery.step(&mut store, u64::MAX).unwrap() {}
+    assert_eq!(recovery.lost_segments(), [3]);
+    assert!(!recovery.finish(&mut store, now(0)).unwrap().0.needs_repair());
+}

@@ -12,7 +12,7 @@ use ottla_protocol::Uuid;
 
 use super::{Partition, PeerCleaning, RemoteDamage, Role, log_config, rules};
 use crate::config::{BrokerConfig, TopicConfig};
-use crate::effect::Cx;
+use crate::effect::{Cx, Effect};
 use crate::metrics::Meters;
 use crate::partition::log_dir::Told;
 use crate::partition::log_dir::{self, PartitionOffsets};
@@ -102,6 +102,12 @@ impl<S: LogStore> Opening<S> {
     /// belongs to another topic id.
     pub fn finish(self, cx: &mut Cx<'_, S, impl Told>) -> Result<Partition<S>, String> {
         let Self { id, name, log_dir, config, durable_start, syncs_first, recovery } = self;
+        for base_offset in recovery.lost_segments() {
+            cx.effects.push(Effect::Warn(format!(
+                "{name}: the segment {base_offset:020}.log is gone, and the partition has no other replica. \
+                 Its keys may show older values. Stop the node and restore the file, if you have a backup"
+            )));
+        }
         let recovered = recovery.finish(cx.store, cx.now);
         let (mut log, report) = recovered.map_err(|error| refused(cx, log_dir, &name, &error))?;
         log.doubt_saved_start(durable_start);

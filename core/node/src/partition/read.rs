@@ -135,7 +135,7 @@ impl<S: LogStore> Partition<S> {
         }
         let checked = match self.needs_check(reader, part.fetch_offset, read.size) {
             true => self.log.check_read(cx.store, part.fetch_offset, &read, reader.is_broker()),
-            false => self.log.check_base_offsets(cx.store, part.fetch_offset, &read),
+            false => self.log.check_headers(cx.store, part.fetch_offset, &read),
         };
         checked.map_err(|error| self.log_error(cx, &error))?;
         if reader.is_peer {

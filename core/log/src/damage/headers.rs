@@ -1,0 +1,63 @@
+//! Checks the offsets in a read's batch headers, which a consumer cannot check by their checksums.
+
+use std::ops::Range;
+
+use bytes::Buf;
+
+use crate::record::{BATCH_HEADER_SIZE, BatchHeader};
+use crate::{FetchDataInfo, Log, LogError, LogStore, Segment, StoreError};
+
+/// Below this size, copying a batch costs less than a further call for the next header.
+const SMALL_BATCH_BYTES: usize = 4 << 10;
+const WINDOW_BYTES: usize = 32 << 10;
+
+impl<S: LogStore> Log<S> {
+    /// Does what [`Log::check_read`] does, unless the headers show the expected offsets.
+    #[doc(hidden)]
+    pub fn check_headers(
+        &self,
+        store: &mut S,
+        offset: i64,
+        read: &FetchDataInfo<S::Slice>,
+    ) -> Result<(), LogError> {
+        let start = read.fetch_offset.at;
+        let Some(segment) = self.segment_at(start.segment_base_offset).filter(|_| read.size > 0) else {
+            return Ok(());
+        };
+        let found = segment.consecutive_offsets(store, start.position, read.size)?;
+        match read.next {
+            Some(next) if found == Some(offset..next.offset) => self.check_base_offsets(store, offset, read),
+            _ => self.check_read(store, offset, read, false),
+        }
+    }
+}
+
+impl<F: Clone> Segment<F> {
+    /// Returns the offsets of the batches in `size` bytes, if each batch follows the one before it.
+    fn consecutive_offsets<S: LogStore<File = F>>(
+        &self,
+        store: &mut S,
+        mut position: u64,
+        size: u64,
+    ) -> Result<Option<Range<i64>>, StoreError> {
+        let end = position.saturating_add(size);
+        let mut offsets: Option<Range<i64>> = None;
+        let mut window = bytes::Bytes::new();
+        let mut wanted = SMALL_BATCH_BYTES;
+        while position < end {
+            if window.len() < BATCH_HEADER_SIZE {
+                window = self.read_range(store, position..end.min(position.saturating_add(wanted as u64)))?;
+            }
+            let Ok(header) = BatchHeader::read_stored(&window) else { return Ok(None) };
+            let offsets = offsets.get_or_insert(header.base_offset..header.base_offset);
+            if std::mem::replace(&mut offsets.end, header.next_offset()) != header.base_offset {
+                return Ok(None);
+            }
+            let batch_bytes = header.size_in_bytes();
+            position = position.saturating_add(batch_bytes as u64);
+            window.advance(batch_bytes.min(window.len()));
+            wanted = if batch_bytes < SMALL_BATCH_BYTES { WINDOW_BYTES } else { BATCH_HEADER_SIZE };
+        }
+        Ok(offsets.filter(|_| position == end))
+    }
+}
