@@ -221,11 +221,16 @@ def metric(node: Node, name: str) -> float:
     return float(re.findall(rf"^\w*{name} (\S+)", node.get("/metrics").text, re.MULTILINE)[0])
 
 
-def start_kafka(node: Node) -> Node:
+def launch_kafka(node: Node) -> Node:
     """Apache Kafka takes the node's file and directory. `OTTLA_KAFKA` is its class path."""
     node.process = node.place.start(
         "java", "-Xmx1g", "-cp", os.environ["OTTLA_KAFKA"], "kafka.Kafka", node.file
     )
+    return node
+
+
+def start_kafka(node: Node) -> Node:
+    launch_kafka(node)
     where = ("127.0.0.1", int(node.broker.split(":")[1]))
     with contextlib.ExitStack() as probes:
         until("Kafka listens", lambda: node.process.poll() or probes.push(socket.create_connection(where)))

@@ -1,23 +1,14 @@
 """`cargo xtask bench --tiered`: medians of five turns, as ratios within one run."""
 
-import os
-import statistics
 import time
 from collections.abc import Callable
-from pathlib import Path
 
 from confluent_kafka import Producer
 from harness import OTTLA, Node, folder, three, until, voters
+from measuring import compare, cpu_seconds
 from stores import ALONE, LOCAL_PLUGIN, QUICK, Bucket, Topic, start_kafka
 
 SEGMENTS = "segment.bytes=67108864"
-
-
-def compare(title: str, **turns: Callable[[], float]) -> None:
-    """The first round warms up."""
-    rounds = [[turn() for turn in turns.values()] for _ in range(6)][1:]
-    one, other = (statistics.median(it) for it in zip(*rounds, strict=True))
-    print(f"{title}, {' / '.join(turns)}: {one:.4g} / {other:.4g} = {one / other:.2f}", flush=True)
 
 
 def fill(topic: Topic, megabytes: int) -> Topic:
@@ -34,11 +25,6 @@ def read(topic: Topic, clock: Callable[[], float]) -> float:
     records, began = topic.offset("latest"), clock()
     topic.tool(f"consumer-perf-test --num-records {records} --timeout 60000")
     return records / 1000 / (clock() - began)
-
-
-def cpu_seconds(node: Node) -> float:
-    fields = Path(f"/proc/{node.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def directory() -> None:

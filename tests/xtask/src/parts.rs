@@ -64,7 +64,7 @@ pub const GATE: &[Phase] = &[
         &[PROCPS, PYTHON],
         operations::gate,
     ),
-    in_python("tiered", 120, "tiered storage in a directory and in a bucket", &[PYTHON], operations::tiers),
+    in_python("tiered", 300, "tiered storage, damage, stalled disks and recovery", &[PYTHON], operations::tiers),
     in_python("parts-copies", 150, "copies by Connect equal their sources", OF_COPIES, operations::copies),
     in_python(
         "parts-values",
@@ -207,6 +207,7 @@ pub fn bench(arguments: &[&str]) -> Option<Outcome> {
         "--connectors" => &[connectors::bench],
         "--sql" => &[sql_server::bench],
         "--lake" => &[lake::bench],
+        "--disks" => &[operations::disks_bench],
         "--tiered" => &[operations::tiers_bench],
         _ => return None,
     };

@@ -89,6 +89,13 @@ pub fn tiers_bench(binary: &Path, _: &[&str]) -> Outcome {
     run(bench, tools::INSTALL_MAX)
 }
 
+pub fn disks_bench(binary: &Path, _: &[&str]) -> Outcome {
+    tools::kafka()?;
+    let mut bench = python("env", "disks_bench")?;
+    bench.env("OTTLA_BIN", binary).env("OTTLA_KAFKA", tools::folder().join("kafka-4.4.0/*"));
+    run(bench, tools::INSTALL_MAX)
+}
+
 /// Adds SeaweedFS, and Apache Kafka with `LocalTieredStorage`.
 fn with_stores(mut test: Command) -> Outcome<Command> {
     tools::kafka()?;
