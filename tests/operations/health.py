@@ -15,7 +15,8 @@ def stalled(node: Node, topic: str) -> Iterator[None]:
     """Takes a lease on an index of partition 0, so that Linux blocks the node when it opens it."""
     signal.signal(signal.SIGIO, signal.SIG_IGN)
     with min(node.place.path.glob(f"data-{node.id}*/{topic}-0/*.timeindex")).open() as index:
-        fcntl.fcntl(index, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+        node.tool("topics --create --topic filler --replica-assignment " + ",".join([str(node.id)] * 150))
+        until("the node closes the index", lambda: fcntl.fcntl(index, fcntl.F_SETLEASE, fcntl.F_RDLCK) == 0)
         search = ["--bootstrap-server", node.broker, "--topic-partitions", f"{topic}:0", "--time", "1"]
         node.place.start(OTTLA, "kafka-get-offsets", *search)
         yield
@@ -30,7 +31,8 @@ class Health(unittest.TestCase):
         leader.tool("topics --create --topic t --replica-assignment 1:2:3 --config segment.bytes=1048576")
         client = {"bootstrap.servers": other.broker}
         produce(client, "t", [bytes(500_000)] * 8)
-        leader.stop().start().ready()
+        leader.stop().process = self.place.start("prlimit", "--nofile=400", OTTLA, "server", leader.file)
+        leader.ready()
         other.tool("leader-election --election-type preferred --all-topic-partitions")
         until("it leads", lambda: leader.partitions("t")[0].leader == 1)
         with stalled(leader, "t"):

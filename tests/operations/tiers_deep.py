@@ -21,8 +21,8 @@ class Tiers(unittest.TestCase):
 
     def test_the_recoveries_of_the_manual_work_with_a_bucket(self) -> None:
         login = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "word"}
-        endpoint = f"http://127.0.0.1:{Bucket(self.place).port}"
-        with mock.patch.dict(os.environ, login, STORE="s3://box/a", AWS_ENDPOINT_URL=endpoint, OTTLA_BIN=OTTLA):
+        login["AWS_ENDPOINT_URL"] = f"http://127.0.0.1:{Bucket(self.place).port}"
+        with mock.patch.dict(os.environ, login, STORE="s3://box/a", OTTLA_BIN=OTTLA):
             manual.play(ROOT / "docs/recovery.md")
 
     def test_kills_moves_and_outages_lose_nothing(self) -> None:

@@ -64,7 +64,13 @@ pub const GATE: &[Phase] = &[
         &[PROCPS, PYTHON],
         operations::gate,
     ),
-    in_python("tiered", 300, "tiered storage, damage, stalled disks and recovery", &[PYTHON], operations::tiers),
+    in_python(
+        "tiered",
+        300,
+        "tiered storage, damage, stalled disks and recovery",
+        &[PYTHON],
+        operations::tiers,
+    ),
     in_python("parts-copies", 150, "copies by Connect equal their sources", OF_COPIES, operations::copies),
     in_python(
         "parts-values",

@@ -110,7 +110,9 @@ impl Draft<'_> {
         }
         if added > 0 {
             self.plan.has_found_more = true;
-            self.plan.actions.push(format!("Add {added} segments of the store to their partitions."));
+            self.plan
+                .actions
+                .push(format!("Add the segments that only the store knows to their partitions: {added}."));
         }
         note(
             &mut self.plan.losses,
@@ -201,7 +203,10 @@ impl Draft<'_> {
             partition: metadata_partition(id, topic.partitions.size() as i32),
         };
         topic.partitions.get(&target.partition).filter(|partition| partition.isr.contains(&me))?;
-        self.edit(target, |partition| partition.isr = vec![me]);
+        self.edit(target, |partition| {
+            partition.isr = vec![me];
+            partition.last_known_elr.fill(me);
+        });
         Some(target)
     }
 

@@ -163,7 +163,8 @@ impl<'a> Draft<'a> {
         let (mut behind, mut emptied) = (Vec::new(), Vec::new());
         for (id, name, old) in partitions(&before) {
             let is_here = self.survey.folders.contains_key(&id);
-            let new = without(old, lost, heir, |replica| replica != me || is_here);
+            let mut new = without(old, lost, heir, |replica| replica != me || is_here);
+            new.last_known_elr.retain(|_| before.features.has_eligible_leader_replicas());
             if !new.isr.iter().any(|member| old.isr.contains(member) || old.elr.contains(member))
                 && old.replicas.len() > 1
                 && (is_here || new.replicas != [me])
@@ -211,11 +212,14 @@ fn without(
         |ids: &[i32]| Vec::from_iter(ids.iter().copied().filter(|id| !lost.contains(id) && has_files(*id)));
     let replicas = Some(surviving(&old.replicas)).filter(|left| !left.is_empty()).unwrap_or(vec![heir]);
     let whole = replicas.iter().find(|id| !old.adding_replicas.contains(id)).unwrap_or(&replicas[0]);
-    let isr = [&old.isr, &old.elr].into_iter().map(|ids| surviving(ids)).find(|left| !left.is_empty());
+    let mut candidates = [&old.isr, &old.elr, &old.last_known_elr].into_iter().map(|ids| surviving(ids));
+    let isr = candidates.find(|left| !left.is_empty()).unwrap_or(vec![*whole]);
+    // Survivors that have crashed leave the ISR as they register. Then this one is elected.
+    let last_leader = if isr.contains(&old.leader) { old.leader } else { isr[0] };
     let directory =
         |id: &i32| old.directory_of(*id).filter(|_| has_files(*id)).unwrap_or(DIRECTORY_MIGRATING);
     PartitionRegistration {
-        isr: isr.unwrap_or(vec![*whole]),
+        isr,
         directories: replicas.iter().map(directory).collect(),
         replicas,
         leader: NO_LEADER,
@@ -223,7 +227,7 @@ fn without(
         removing_replicas: Vec::new(),
         adding_replicas: Vec::new(),
         elr: Vec::new(),
-        last_known_elr: Vec::new(),
+        last_known_elr: vec![last_leader],
         ..*old
     }
 }

@@ -165,7 +165,7 @@ impl Recovery<'_> {
             let findings = std::mem::replace(&mut plan, survey.give_up_replicas()).findings;
             plan.findings = findings;
         }
-        plan.findings.push(format!("The store has {} segments.", inventory.segments.len()));
+        plan.findings.push(format!("Segments in the store: {}.", inventory.segments.len()));
         if let Some(first) = inventory.unreadable.first() {
             plan.findings.push(format!(
                 "{} more cannot be used, such as that of {first}.",

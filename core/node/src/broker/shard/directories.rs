@@ -109,8 +109,9 @@ impl<S: LogStore> Shard<S> {
         let directory = if is_left { DIRECTORY_LOST } else { actual };
         // A partition that this broker gave up as its last replica has no leader. Reporting the
         // directory again makes the controller elect one. After a crash the broker is only the last
-        // known leader, which counts if its log has survived.
-        let was_last = registration.last_known_elr == [me] && self.checkpoints.has(name, id.topic_id);
+        // known leader, which counts if its log has survived, or no other replica exists.
+        let was_last = registration.last_known_elr == [me]
+            && (self.checkpoints.has(name, id.topic_id) || registration.replicas == [me]);
         let is_stuck = !is_left
             && known == Some(actual)
             && !has_lead

@@ -23,7 +23,7 @@ pub(crate) fn fragility<S: LogStore>(quorum: &Quorum<S>, now: Now, image: &Metad
         .filter(|voter| now.wall.saturating_sub(voter.last_fetch_timestamp) < SILENCE_MS)
         .count();
     let has_others = voters.len() > 1 || image.brokers().any(|broker| broker.id != quorum.key().id);
-    let advice = if running < voters.len() { "Start the others" } else { "Run three controllers" };
+    let advice = if running < voters.len() { "Start the others" } else { "Run three voters" };
     (has_others && running <= quorum.voters().majority()).then(|| {
         format!(
             "The loss of one voter would end the quorum, which runs with {running} of {}. {advice}.",
