@@ -158,6 +158,7 @@ class Directory(unittest.TestCase):
         own += [f"--override={it}" for it in ("ottla.remote.storage=other", "log.dirs=data-2", *QUICK[:4])]
         self.place.start(OTTLA, "server", f"--join={self.node.broker}", *own, "--override=node.id=2")
         until("it has joined", lambda: "nodeId=2] Kafka Server started" in self.place.log())
+        self.node.tool("configs --alter --broker-defaults --add-config confluent.balancer.enable=false")
         other.unlink()
         other.mkdir()
         until("it is barred", lambda: "this is not the cluster's store" in self.node.status())

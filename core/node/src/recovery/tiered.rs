@@ -7,10 +7,10 @@ use ottla_base::ids::TopicIdPartition;
 use ottla_base::rng::Rng;
 use ottla_base::time::Now;
 use ottla_base::tree::{BTreeMap, BTreeSet};
-use ottla_log::LogStore;
 use ottla_log::file_names::{self, LOG_SUFFIX};
 use ottla_log::log_dir_files::CLEAN_SHUTDOWN_FILE;
 use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
+use ottla_log::{LogStore, log_start};
 use ottla_protocol::records::remote::RemoteLogSegmentMetadataRecord;
 use ottla_protocol::{Bytes, Decoder, Uuid};
 
@@ -128,10 +128,12 @@ impl Draft<'_> {
     fn read_known<S: LogStore>(&self, store: &mut S) -> Result<Known, String> {
         let (mut known, compressors) = (Known::default(), Compressors::default());
         for folder in self.survey.folders.values().filter(|folder| folder.topic == METADATA_TOPIC) {
-            folders::walk(store, &folder.path, 0, |batch| {
+            let start = log_start::read(store, &folder.path, 0).map_err(|error| error.to_string())?;
+            folders::walk(store, &folder.path, start, |batch| {
                 let records =
                     batch.records(&compressors).map_err(|error| format!("{}: {error}", folder.path))?;
-                for event in records.flatten().filter_map(|record| SegmentEvent::decode(&record)) {
+                let kept = records.flatten().filter(|record| record.offset >= start);
+                for event in kept.filter_map(|record| SegmentEvent::decode(&record)) {
                     if let SegmentEvent::Added(RemoteSegment { tiered_at: Some(at), partition, .. }) = &event
                         && *at < self.survey.stored.end_offset
                     {
