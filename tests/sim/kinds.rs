@@ -77,6 +77,8 @@ pub fn world() -> Kind {
             Mutation::CheckpointOfDeletedTopicKept,
             Mutation::CompactionIgnoresAbsentReplica,
             Mutation::UploadNotVerified,
+            Mutation::JournalReusedEarly,
+            Mutation::WakeUpLost,
         ],
         seeds_per_mutation: 1_000,
         is_trimmed: true,

@@ -188,6 +188,10 @@ pub enum Mutation {
     CompactionIgnoresAbsentReplica,
     /// A segment is uploaded, and its local file deleted, without a check of the batches.
     UploadNotVerified,
+    /// A half of the journal is erased without a sync of its entries' segments.
+    JournalReusedEarly,
+    /// Of several partitions that change together, a fetch hears of only one.
+    WakeUpLost,
 }
 
 impl Mutation {

@@ -235,6 +235,25 @@ impl Session {
         }
     }
 
+    /// Adopts the leader that a response names, unless a later one is known. Returns false if it
+    /// names none, or one without a known address.
+    pub(crate) fn learn_leader(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        leader: i32,
+        leader_epoch: i32,
+    ) -> bool {
+        if !self.cluster.brokers.contains_key(&leader) {
+            return false;
+        }
+        let known = self.cluster.topics.get_mut(topic).and_then(|topic| topic.partitions.get_mut(&partition));
+        if let Some(known) = known.filter(|known| known.leader_epoch < leader_epoch) {
+            (known.leader, known.leader_epoch) = (leader, leader_epoch);
+        }
+        true
+    }
+
     /// Refreshes the metadata after the back-off, because the cached metadata led to a failure.
     pub fn refresh_after_backoff(&mut self, now: Instant) {
         self.refresh_by(now.plus_ms(self.config.retry_backoff_ms));

@@ -20,6 +20,8 @@ mod error;
 pub mod file_names;
 mod flush;
 mod index_file;
+#[doc(hidden)]
+pub mod journal;
 pub mod leader_epochs;
 pub mod list_offsets;
 mod log;

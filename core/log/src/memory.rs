@@ -111,6 +111,22 @@ impl Content {
         }
     }
 
+    fn write_at(&mut self, mut at: usize, mut bytes: &[u8]) {
+        while let Some(page) =
+            self.pages.get_mut(at / PAGE_SIZE).filter(|_| (at as u64) < self.len && !bytes.is_empty())
+        {
+            let mut written = page.to_vec();
+            let count =
+                written.iter_mut().skip(at % PAGE_SIZE).zip(bytes).fold(0_usize, |count, (old, new)| {
+                    *old = *new;
+                    count.saturating_add(1)
+                });
+            *page = written.into();
+            (at, bytes) = (at.saturating_add(count), bytes.split_at(count).1);
+        }
+        self.append(bytes);
+    }
+
     /// Cuts to `len` bytes, or adds zeros up to it.
     pub fn resize(&mut self, len: u64) {
         if len >= self.len {
@@ -375,6 +391,10 @@ impl LogStore for MemoryStore {
 
     fn read_slice(&mut self, slice: &MemorySlice) -> Result<Bytes, StoreError> {
         Ok(slice.bytes())
+    }
+
+    fn write_at(&mut self, file: &Inode, at: u64, bytes: &[u8]) -> Result<(), StoreError> {
+        self.edit(*file, |content| content.write_at(at as usize, bytes))
     }
 
     fn truncate(&mut self, file: &Inode, len: u64) -> Result<(), StoreError> {

@@ -85,6 +85,12 @@ pub trait LogStore: Debug {
         self.remove(path)
     }
 
+    /// Writes over a file's bytes from `at` on, and extends it as needed. `at` is at most its size.
+    #[doc(hidden)]
+    fn write_at(&mut self, _file: &Self::File, _at: u64, _bytes: &[u8]) -> Result<(), StoreError> {
+        Err(StoreError::Io("this store cannot overwrite a file".into()))
+    }
+
     /// Tells whether a range can be read without waiting for the disk. If not, it begins to load.
     #[doc(hidden)]
     fn prefetch(&mut self, _file: &Self::File, _range: Range<u64>) -> bool {

@@ -133,6 +133,12 @@ pub enum Waiter {
     LogDirs,
     /// The log of the znodes.
     ZooKeeper,
+    /// A log directory's journal, for the appends that wait for it.
+    #[doc(hidden)]
+    Journal(ottla_base::ids::LogDirId),
+    /// A log directory's journal, for work that must not delay those appends.
+    #[doc(hidden)]
+    JournalUpkeep(ottla_base::ids::LogDirId),
 }
 
 /// A machine that speaks to other nodes.

@@ -13,11 +13,16 @@ use super::{BatchDelivery, DeliveryError, Producer, RecordMetadata};
 use crate::assignor::TopicPartition;
 use crate::network::{Failure, Reply};
 
+/// So many attempts may follow a change of leader without the back-off, after 0, 1, 3 ms and so
+/// on. The new leader may learn of its election later than the old one.
+const QUICK_ATTEMPTS_MAX: u32 = 7;
+
 impl Producer {
     pub(super) fn take_produce_reply(&mut self, now: Instant, compressors: &Compressors, reply: &Reply) {
         let Some((leader, places)) = self.in_flight.remove(&reply.id) else { return };
         *self.requests_by_leader.or_default(leader) -= 1;
-        for (place, outcome) in self.outcomes(now, places, reply) {
+        let mut redirected = BTreeSet::new();
+        for (place, outcome) in self.outcomes(now, places, reply, &mut redirected) {
             let Some(queue) = self.queues.get_mut(&place) else { continue };
             let carried = queue
                 .batches
@@ -29,17 +34,22 @@ impl Producer {
                 Ok(base_offset) => self.deliver(now, place, index, base_offset),
                 Err(DeliveryError::Refused(ErrorCode::MessageTooLarge))
                     if queue.split(index, compressors) => {}
-                Err(error) => self.attempt_failed(now, place, index, error),
+                Err(error) => {
+                    let is_redirected = redirected.contains(&place);
+                    self.attempt_failed(now, place, index, error, is_redirected);
+                }
             }
         }
     }
 
-    /// Returns the base offset or the error of each partition of a request.
+    /// Returns the base offset or the error of each partition of a request. `redirected` gets
+    /// those whose error names their leader (KIP-951).
     fn outcomes(
         &mut self,
         now: Instant,
         places: Vec<TopicPartition>,
         reply: &Reply,
+        redirected: &mut BTreeSet<TopicPartition>,
     ) -> Vec<(TopicPartition, Result<i64, DeliveryError>)> {
         if self.config.acks == 0 && reply.body.is_ok() {
             return places.into_iter().map(|place| (place, Ok(-1))).collect();
@@ -55,6 +65,15 @@ impl Producer {
         let mut outcomes = Vec::new();
         for topic in &topics {
             for partition in &topic.partition_responses {
+                let named = &partition.current_leader;
+                if self.session.learn_leader(
+                    &topic.name,
+                    partition.index,
+                    named.leader_id,
+                    named.leader_epoch,
+                ) {
+                    redirected.insert((topic.name.clone(), partition.index));
+                }
                 let outcome = match ErrorCode::of(partition.error_code) {
                     ErrorCode::None | ErrorCode::DuplicateSequenceNumber => Ok(partition.base_offset.max(-1)),
                     error => Err(DeliveryError::Refused(error)),
@@ -79,11 +98,23 @@ impl Producer {
         self.deliveries.push(BatchDelivery { ids, topic, outcome: Ok(RecordMetadata { partition, offset }) });
     }
 
-    fn attempt_failed(&mut self, now: Instant, place: TopicPartition, index: usize, error: DeliveryError) {
+    fn attempt_failed(
+        &mut self,
+        now: Instant,
+        place: TopicPartition,
+        index: usize,
+        error: DeliveryError,
+        is_redirected: bool,
+    ) {
         let Some(queue) = self.queues.get_mut(&place) else { return };
         let Some(batch) = queue.batches.get_mut(index) else { return };
         queue.confirmed = None;
-        let retry_at = now.plus_ms(self.session.backoff_ms(batch.failed_attempts));
+        let is_quick = is_redirected && batch.failed_attempts < QUICK_ATTEMPTS_MAX;
+        let retry_at = now.plus_ms(if is_quick {
+            (1 << batch.failed_attempts) - 1
+        } else {
+            self.session.backoff_ms(batch.failed_attempts)
+        });
         batch.failed_attempts = batch.failed_attempts.saturating_add(1);
         let is_out_of_sequence = matches!(
             error,
@@ -112,7 +143,10 @@ impl Producer {
             self.session.refresh_after_backoff(now);
         }
         if (is_transient || begins_anew) && batch.retries_left > 0 {
-            (batch.retries_left, batch.not_before) = (batch.retries_left - 1, retry_at);
+            if !is_quick {
+                batch.retries_left -= 1;
+            }
+            batch.not_before = retry_at;
             if begins_anew {
                 (batch.sequence, batch.is_in_doubt, batch.is_refusal_ambiguous) = (None, false, false);
                 if is_current {

@@ -2,13 +2,14 @@
 
 use std::ops::Range;
 
-use bytes::Buf;
+use bytes::{Buf as _, Bytes};
 
 use crate::record::{BATCH_HEADER_SIZE, BatchHeader};
 use crate::{FetchDataInfo, Log, LogError, LogStore, Segment, StoreError};
 
 /// Below this size, copying a batch costs less than a further call for the next header.
 const SMALL_BATCH_BYTES: usize = 4 << 10;
+const SHORT_READ_BYTES: u64 = 16 << 10;
 const WINDOW_BYTES: usize = 32 << 10;
 
 impl<S: LogStore> Log<S> {
@@ -24,7 +25,10 @@ impl<S: LogStore> Log<S> {
         let Some(segment) = self.segment_at(start.segment_base_offset).filter(|_| read.size > 0) else {
             return Ok(());
         };
-        let found = segment.consecutive_offsets(store, start.position, read.size)?;
+        // The store may have a short slice in memory.
+        let short = read.records.as_ref().filter(|_| read.size < SHORT_READ_BYTES);
+        let window = short.map(|slice| store.read_slice(slice)).transpose()?.unwrap_or_default();
+        let found = segment.consecutive_offsets(store, start.position, read.size, window)?;
         match read.next {
             Some(next) if found == Some(offset..next.offset) => self.check_base_offsets(store, offset, read),
             _ => self.check_read(store, offset, read, false),
@@ -34,15 +38,16 @@ impl<S: LogStore> Log<S> {
 
 impl<F: Clone> Segment<F> {
     /// Returns the offsets of the batches in `size` bytes, if each batch follows the one before it.
+    /// `window` has the first of those bytes, if any are known.
     fn consecutive_offsets<S: LogStore<File = F>>(
         &self,
         store: &mut S,
         mut position: u64,
         size: u64,
+        mut window: Bytes,
     ) -> Result<Option<Range<i64>>, StoreError> {
         let end = position.saturating_add(size);
         let mut offsets: Option<Range<i64>> = None;
-        let mut window = bytes::Bytes::new();
         let mut wanted = SMALL_BATCH_BYTES;
         while position < end {
             if window.len() < BATCH_HEADER_SIZE {

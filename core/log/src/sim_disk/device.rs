@@ -11,7 +11,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_base::rng::Rng;
-use ottla_base::tree::BTreeMap;
+use ottla_base::tree::{BTreeMap, BTreeSet};
 
 use crate::memory::{Content, Inode, MemorySlice, MemoryStore, Node, PAGE_SIZE};
 use crate::store::Entry;
@@ -67,6 +67,8 @@ pub struct Device {
     durable_files: BTreeMap<u64, (u64, Content)>,
     /// The content that failed syncs should have written, by inode. Later syncs skip those pages.
     forsaken: BTreeMap<u64, Content>,
+    /// The files that were written in place, of whose pages any may reach the disk.
+    overwritten: BTreeSet<Inode>,
 }
 
 /// A sync under way on a [`Device`].
@@ -205,6 +207,11 @@ impl Device {
         let durable =
             self.durable_files.get(&inode.0).map(|(_, content)| content.clone()).unwrap_or_default();
         match self.cache.content(inode) {
+            Some(cached) if self.overwritten.contains(&inode) && cached.len() == durable.len() => {
+                let written = (0..cached.pages()).filter(|_| rng.chance(1, 2));
+                let pages = written.filter_map(|index| Some((index, cached.page(index)?.clone())));
+                pages.fold(durable, |content, (index, page)| content.with_page(index, page))
+            }
             Some(cached) => torn(&durable, cached, rng),
             None => durable,
         }
@@ -405,6 +412,11 @@ impl LogStore for Device {
 
     fn append(&mut self, file: &Inode, parts: &[IoSlice<'_>]) -> Result<(), StoreError> {
         self.cache.append(file, parts)
+    }
+
+    fn write_at(&mut self, file: &Inode, at: u64, bytes: &[u8]) -> Result<(), StoreError> {
+        self.overwritten.insert(*file);
+        self.cache.write_at(file, at, bytes)
     }
 
     fn read_at(&mut self, file: &Inode, at: u64, into: &mut [u8]) -> Result<usize, StoreError> {

@@ -410,6 +410,17 @@ impl LogStore for SimDisk {
         slot.device.append(&file.inode, parts)
     }
 
+    fn write_at(&mut self, file: &DiskFile, at: u64, bytes: &[u8]) -> Result<(), StoreError> {
+        self.burn(DiskOp::Write, |remains| {
+            _ = remains
+                .device(file.device)
+                .and_then(|device| device.write_at(&file.inode, at, &bytes[..bytes.len() / 2]));
+        });
+        let slot = self.devices.get_mut(file.device).ok_or(StoreError::NotFound)?;
+        slot.write((at + bytes.len() as u64).saturating_sub(slot.device.len_of(file.inode)))?;
+        slot.device.write_at(&file.inode, at, bytes)
+    }
+
     fn read_at(&mut self, file: &DiskFile, at: u64, into: &mut [u8]) -> Result<usize, StoreError> {
         let slot = self.devices.get_mut(file.device).ok_or(StoreError::NotFound)?;
         if let Some(Trouble::ReadFails(left)) = slot.trouble {

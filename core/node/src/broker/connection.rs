@@ -13,7 +13,7 @@ use std::sync::Arc;
 use authentication::{Around, Authentication, Verdict};
 use bytes::Bytes;
 use limits::{Limits, Weighed};
-use ottla_base::ids::ConnectionId;
+use ottla_base::ids::{ConnectionId, ShardId};
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
 use ottla_base::trace::TraceEvent;
@@ -28,8 +28,9 @@ use super::telemetry::Telemetry;
 use super::{ConnectionEvent, RequestContext, envelope, gate};
 use crate::config::BrokerConfig;
 use crate::machine::{Cx, Effect, Frame, Machine};
-use crate::metadata::Published;
+use crate::metadata::{MetadataDelta, Published};
 use crate::metrics::{Answered, OldClient};
+use crate::partition::api::DataResponse;
 use crate::security::User;
 use crate::security::realm::Realm;
 
@@ -363,6 +364,31 @@ impl<S: LogStore> Connection<S> {
         self.send_what_is_ready(cx);
     }
 
+    /// Passes a shard's report to the fetch session, and to the Fetch that is waiting.
+    fn reported(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        request: u64,
+        shard: ShardId,
+        report: handlers::fetch::Report,
+    ) {
+        if !self.sessions.reported(request, report.iter().map(|(index, _)| *index)) {
+            return;
+        }
+        let is_fetching = |first: &&InFlight<S>| matches!(&first.state, State::Waiting(pending) if matches!(**pending, Pending::Fetch(_)));
+        match self.in_flight.front().filter(is_fetching).map(|first| first.request.id) {
+            Some(id) if id == request => {
+                self.resume(cx, id, handlers::Resume::Shard(shard, DataResponse::Watched(report)))
+            }
+            Some(id) => self.resume(cx, id, handlers::Resume::Reported(report)),
+            // A client that has stopped fetching must not cost every append a report.
+            None if self.sessions.have_watches_expired(cx.now.monotonic) => {
+                handlers::fetch::unwatch(&mut self.env(cx))
+            }
+            None => {}
+        }
+    }
+
     /// Completes a request whose throttle time has arrived, and sends the responses that are ready.
     fn throttled(&mut self, cx: &mut Cx<'_, S>, request: u64, throttle_ms: i32) {
         let Some(position) = self.in_flight.iter().position(|other| other.request.id == request) else {
@@ -426,10 +452,16 @@ impl<S: LogStore> Machine<S> for Connection<S> {
             ConnectionEvent::Received(frame) => self.backlog.push_back(frame),
             ConnectionEvent::Metadata(published) => {
                 self.limits = Limits::new(&published.image.client_quotas);
+                if published.delta != MetadataDelta::default() {
+                    self.sessions.expire_watches();
+                }
                 self.published = published;
                 if let Some(request) = self.awaits_news() {
                     self.resume(cx, request, handlers::Resume::Metadata);
                 }
+            }
+            ConnectionEvent::Shard { request, shard, response: DataResponse::Watched(report) } => {
+                self.reported(cx, request, shard, report);
             }
             ConnectionEvent::Shard { request, shard, response } => {
                 self.resume(cx, request, handlers::Resume::Shard(shard, response));

@@ -2,15 +2,21 @@
 //!
 //! Sessions live with the connection that opened them; a client that reconnects is told
 //! `FETCH_SESSION_ID_NOT_FOUND` and opens another, as after an eviction.
+//!
+//! A request handles only its session's *active* partitions. One that has nothing to read becomes
+//! idle, and keeps its watch at its shard. It is active again once that watch reports a change, or
+//! a request names it. All watches are renewed after a change of the metadata, and at an interval
+//! that lets an idle follower count as caught up.
 
+use ottla_base::ids::ShardId;
 use ottla_base::rng::Rng;
+use ottla_base::small_map::SmallSet;
 use ottla_base::time::Instant;
-use ottla_base::tree::IntoTree as _;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_protocol::messages::fetch_request::{FetchRequest, FetchTopic};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
-use crate::partition::api::Bounds;
+use crate::partition::api::{Bounds, Reader};
 use crate::request::bounds::USUAL_NAME_BYTES;
 
 /// A session unused for this long may be evicted for a new one
@@ -21,8 +27,6 @@ const SESSIONS_MAX: usize = 8;
 /// The most partitions in all sessions of one connection: more than any broker leads, and few
 /// enough to keep in memory.
 const PARTITIONS_MAX: usize = 100_000;
-/// The most changed partitions that are found by linear search; for more, an index is built first.
-const CHANGES_FEW: usize = 8;
 const INVALID_SESSION_ID: i32 = 0;
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
@@ -48,24 +52,25 @@ pub struct Wanted {
     pub max_bytes: i32,
 }
 
-/// A Fetch request merged with its session: the full list of partitions to read.
-#[derive(Clone, Debug)]
+/// The session of a Fetch request.
+#[derive(Clone, Copy, Debug)]
 pub struct Resolved {
     /// The session id for the response; 0 without a session.
     pub session_id: i32,
     /// Whether unchanged partitions are left out of the response.
     pub incremental: bool,
-    /// All partitions to fetch, in order.
-    pub wanted: Vec<Wanted>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Session {
     /// Epoch that the next request must carry.
     epoch: i32,
     by_id: bool,
-    /// The session's partitions, in the order in which they are served.
-    partitions: Vec<Cached>,
+    /// The partitions by their indexes, which order them and identify them in reports.
+    partitions: BTreeMap<usize, Cached>,
+    indexes: BTreeMap<Key, usize>,
+    next_index: usize,
+    active: BTreeSet<usize>,
     last_used: Instant,
 }
 
@@ -73,21 +78,33 @@ struct Session {
 struct Cached {
     wanted: Wanted,
     /// The partition's offsets in the last response.
-    answered: Option<(Bounds, bool)>,
+    answered: Option<Bounds>,
 }
 
 /// The saved state that rolls a fetch session back when a response is not sent.
 #[derive(Clone, Debug)]
 pub struct Unanswered {
-    session_id: i32,
-    /// The session before the response; `None` if the request opened it.
-    before: Option<Session>,
+    resolved: Resolved,
+    before: Vec<(usize, Cached)>,
+}
+
+/// The owner of a connection's watches, and the conditions under which they stay valid.
+#[derive(Clone, Debug)]
+pub struct Watching {
+    pub session_id: i32,
+    pub reader: Reader,
+    /// The request that has renewed them. Reports for earlier ones are stale.
+    pub since: u64,
+    pub until: Instant,
 }
 
 /// The sessions of one connection.
 #[derive(Clone, Debug)]
 pub struct FetchSessions {
     sessions: BTreeMap<i32, Session>,
+    watching: Option<Watching>,
+    /// The shards at which the connection may have watches.
+    pub watched_shards: SmallSet<ShardId>,
     slots_max: usize,
     rng: Rng,
 }
@@ -96,10 +113,10 @@ impl FetchSessions {
     /// Creates an empty cache for `slots_max` sessions, capped at `SESSIONS_MAX`.
     pub fn new(slots_max: i32, rng: Rng) -> Self {
         let slots_max = usize::try_from(slots_max).unwrap_or(0).min(SESSIONS_MAX);
-        Self { sessions: BTreeMap::new(), slots_max, rng }
+        Self { sessions: BTreeMap::new(), watching: None, watched_shards: SmallSet::new(), slots_max, rng }
     }
 
-    /// Opens, updates or closes the request's session, and returns all partitions to fetch.
+    /// Opens, updates or closes the request's session.
     pub fn resolve(
         &mut self,
         now: Instant,
@@ -112,13 +129,12 @@ impl FetchSessions {
         if request.session_epoch == FINAL_EPOCH || request.session_epoch == INITIAL_EPOCH {
             // A full fetch closes the session that it names.
             self.sessions.remove(&request.session_id);
-            let wanted = wanted(&request.topics);
             let session_id = if request.session_epoch == FINAL_EPOCH || has_long_name {
                 INVALID_SESSION_ID
             } else {
-                self.open(now, by_id, &wanted)
+                self.open(now, by_id, wanted(&request.topics))
             };
-            return Ok(Resolved { session_id, incremental: false, wanted });
+            return Ok(Resolved { session_id, incremental: false });
         }
         let session = self.sessions.get_mut(&request.session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         if session.epoch != request.session_epoch {
@@ -129,76 +145,122 @@ impl FetchSessions {
         }
         session.epoch = if session.epoch == i32::MAX { 1 } else { session.epoch + 1 };
         session.last_used = now;
-        session.change(request, by_id);
+        session.change(request);
+        let is_empty = session.partitions.is_empty();
         if self.partitions() > PARTITIONS_MAX || has_long_name {
             self.sessions.remove(&request.session_id);
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
-        let Some(session) = self.sessions.get(&request.session_id) else {
-            return Err(ErrorCode::FetchSessionIdNotFound);
-        };
-        let resolved = Resolved {
-            session_id: request.session_id,
-            incremental: true,
-            wanted: session.partitions.iter().map(|cached| cached.wanted.clone()).collect(),
-        };
-        if session.partitions.is_empty() {
+        if is_empty {
             self.sessions.remove(&request.session_id);
-            return Ok(Resolved { session_id: INVALID_SESSION_ID, ..resolved });
         }
-        Ok(resolved)
+        Ok(Resolved {
+            session_id: if is_empty { INVALID_SESSION_ID } else { request.session_id },
+            incremental: true,
+        })
     }
 
-    /// Saves the session's state, so that the coming response can be taken back.
-    pub fn unanswered(&self, resolved: &Resolved) -> Unanswered {
-        let Resolved { session_id, incremental, .. } = *resolved;
-        Unanswered { session_id, before: self.sessions.get(&session_id).filter(|_| incremental).cloned() }
+    /// Makes all of a session's partitions active, unless its watches are still valid. Returns true
+    /// if the old watches must be ended.
+    pub fn renew_watches(&mut self, now: Instant, resolved: Resolved, next: Watching) -> bool {
+        let is_valid = |last: &Watching| {
+            last.session_id == next.session_id
+                && last.reader == next.reader
+                && now < last.until.min(next.until)
+        };
+        if resolved.incremental && self.watching.as_ref().is_some_and(is_valid) {
+            return false;
+        }
+        if let Some(session) = self.sessions.get_mut(&next.session_id) {
+            session.active.extend(session.partitions.keys());
+        }
+        self.watching = Some(next);
+        true
+    }
+
+    /// Has the next request renew the watches, and so check all permissions and leaders again.
+    pub fn expire_watches(&mut self) {
+        self.watching.iter_mut().for_each(|watching| watching.until = Instant(0));
+    }
+
+    pub fn have_watches_expired(&self, now: Instant) -> bool {
+        self.watching.as_ref().is_none_or(|watching| watching.until <= now)
+    }
+
+    /// Returns the partitions that a request has to handle, in order and with their indexes.
+    pub fn active(&self, resolved: Resolved, request: &FetchRequest) -> Vec<(usize, Wanted)> {
+        match self.sessions.get(&resolved.session_id) {
+            Some(session) => {
+                let wanted = |index: &usize| Some((*index, session.partitions.get(index)?.wanted.clone()));
+                session.active.iter().filter_map(wanted).collect()
+            }
+            None if resolved.incremental => Vec::new(),
+            None => wanted(&request.topics).into_iter().enumerate().collect(),
+        }
+    }
+
+    pub fn has_idle(&self, resolved: Resolved) -> bool {
+        self.sessions
+            .get(&resolved.session_id)
+            .is_some_and(|session| session.active.len() < session.partitions.len())
+    }
+
+    pub fn wanted(&self, resolved: Resolved, index: usize) -> Option<&Wanted> {
+        Some(&self.sessions.get(&resolved.session_id)?.partitions.get(&index)?.wanted)
+    }
+
+    pub fn set_idle(&mut self, resolved: Resolved, index: usize) {
+        if let Some(session) = self.sessions.get_mut(&resolved.session_id) {
+            session.active.remove(&index);
+        }
+    }
+
+    /// Makes the partitions of a shard's report active. Returns false if the report is stale.
+    pub fn reported(&mut self, request: u64, indexes: impl Iterator<Item = usize>) -> bool {
+        let Some(watching) = self.watching.as_ref().filter(|watching| request >= watching.since) else {
+            return false;
+        };
+        if let Some(session) = self.sessions.get_mut(&watching.session_id) {
+            session.active.extend(indexes.filter(|index| session.partitions.contains_key(index)));
+        }
+        true
+    }
+
+    /// Saves the state of some partitions, so that the coming response can be taken back.
+    pub fn unanswered(&self, resolved: Resolved, indexes: impl Iterator<Item = usize>) -> Unanswered {
+        let session = self.sessions.get(&resolved.session_id);
+        let before = indexes.filter_map(|index| Some((index, session?.partitions.get(&index)?.clone())));
+        Unanswered { resolved, before: before.collect() }
     }
 
     /// Rolls a session back for a response that is not sent. Returns the session id to send
     /// instead.
-    pub fn take_back(&mut self, Unanswered { session_id, before }: Unanswered) -> i32 {
-        match before {
-            Some(session) => {
-                self.sessions.insert(session_id, session);
-                session_id
-            }
-            None => {
-                self.sessions.remove(&session_id);
-                INVALID_SESSION_ID
-            }
-        }
+    pub fn take_back(&mut self, Unanswered { resolved, before }: Unanswered) -> i32 {
+        let Some(session) = self.sessions.get_mut(&resolved.session_id).filter(|_| resolved.incremental)
+        else {
+            self.sessions.remove(&resolved.session_id);
+            return INVALID_SESSION_ID;
+        };
+        before.into_iter().for_each(|(index, cached)| session.put(index, cached));
+        resolved.session_id
     }
 
-    /// Tells whether partition number `index` belongs in the response, and remembers its offsets.
-    ///
-    /// Partitions with records or errors always do and go to the end of the order, so that all get
-    /// their turn.
-    pub fn answers(
-        &mut self,
-        resolved: &Resolved,
-        index: usize,
-        bounds: Option<Bounds>,
-        has_news: bool,
-    ) -> bool {
-        let Some(session) = self.sessions.get_mut(&resolved.session_id) else { return true };
-        let Some(cached) = session.partitions.get_mut(index) else { return true };
-        let said = bounds.map(|bounds| (bounds, false));
-        let changed = has_news || cached.answered != said;
-        cached.answered = if bounds.is_none() { None } else { said };
-        !resolved.incremental || changed
+    /// Remembers a partition's offsets, and tells whether the client needs them.
+    pub fn update_bounds(&mut self, resolved: Resolved, index: usize, bounds: Option<Bounds>) -> bool {
+        let cached = self
+            .sessions
+            .get_mut(&resolved.session_id)
+            .and_then(|session| session.partitions.get_mut(&index));
+        cached.is_none_or(|cached| std::mem::replace(&mut cached.answered, bounds) != bounds)
     }
 
-    /// Moves partitions that were answered with records behind the others.
-    pub fn rotate(&mut self, resolved: &Resolved, with_records: &[bool]) {
-        let Some(session) = self.sessions.get_mut(&resolved.session_id) else { return };
-        if session.partitions.len() != with_records.len() {
-            return;
+    /// Moves a partition that has returned records behind the others, so that all get their turn.
+    pub fn rotate(&mut self, resolved: Resolved, index: usize) {
+        if let Some(session) = self.sessions.get_mut(&resolved.session_id)
+            && let Some(cached) = session.partitions.remove(&index)
+        {
+            session.push(cached);
         }
-        let partitions = std::mem::take(&mut session.partitions);
-        let (last, first): (Vec<_>, Vec<_>) =
-            partitions.into_iter().zip(with_records).partition(|(_, records)| **records);
-        session.partitions = first.into_iter().chain(last).map(|(cached, _)| cached).collect();
     }
 
     /// Returns the number of partitions in all sessions.
@@ -206,7 +268,7 @@ impl FetchSessions {
         self.sessions.values().map(|session| session.partitions.len()).sum()
     }
 
-    fn open(&mut self, now: Instant, by_id: bool, wanted: &[Wanted]) -> i32 {
+    fn open(&mut self, now: Instant, by_id: bool, wanted: Vec<Wanted>) -> i32 {
         if wanted.len().saturating_add(self.partitions()) > PARTITIONS_MAX {
             return INVALID_SESSION_ID;
         }
@@ -223,55 +285,60 @@ impl FetchSessions {
                 break id;
             }
         };
-        let partitions =
-            wanted.iter().map(|wanted| Cached { wanted: wanted.clone(), answered: None }).collect();
-        self.sessions.insert(id, Session { epoch: 1, by_id, partitions, last_used: now });
+        let mut session = Session { epoch: 1, by_id, last_used: now, ..Session::default() };
+        wanted.into_iter().for_each(|wanted| session.push(Cached { wanted, answered: None }));
+        self.sessions.insert(id, session);
         id
     }
 }
 
-impl Session {
-    fn change(&mut self, request: &FetchRequest, by_id: bool) {
-        let changed = wanted(&request.topics);
-        let places: Option<BTreeMap<_, _>> = (changed.len() > CHANGES_FEW).then(|| {
-            self.partitions.iter().zip(0..).map(|(cached, at)| (cached.wanted.key(by_id), at)).into_map()
-        });
-        let place = |new: &Wanted| match &places {
-            Some(places) => places.get(&new.key(by_id)).copied(),
-            None => self.partitions.iter().position(|cached| cached.wanted.key(by_id) == new.key(by_id)),
-        };
-        let found: Vec<Option<usize>> = changed.iter().map(place).collect();
-        for (new, place) in changed.into_iter().zip(found) {
-            match place.and_then(|place| self.partitions.get_mut(place)) {
-                Some(cached) => cached.wanted = new,
-                None => self.partitions.push(Cached { wanted: new, answered: None }),
-            }
-        }
-        if request.forgotten_topics_data.is_empty() {
-            return;
-        }
-        let forgotten: BTreeSet<Key<'_>> = request
-            .forgotten_topics_data
-            .iter()
-            .flat_map(|topic| {
-                let name = if by_id { "" } else { &*topic.topic };
-                let id = if by_id { topic.topic_id } else { Uuid::ZERO };
-                topic.partitions.iter().map(move |partition| (*partition, id, name))
-            })
-            .into_set();
-        self.partitions.retain(|cached| !forgotten.contains(&cached.wanted.key(by_id)));
+impl Resolved {
+    pub fn has_session(self) -> bool {
+        self.session_id != INVALID_SESSION_ID
     }
 }
 
-/// A partition's key in a session: its index, and the id or the name of its topic.
-type Key<'a> = (i32, Uuid, &'a str);
+impl Session {
+    fn change(&mut self, request: &FetchRequest) {
+        for wanted in wanted(&request.topics) {
+            let index = self.indexes.get(&wanted.key()).copied();
+            self.active.extend(index);
+            match index.and_then(|index| self.partitions.get_mut(&index)) {
+                Some(cached) => cached.wanted = wanted,
+                None => self.push(Cached { wanted, answered: None }),
+            }
+        }
+        for topic in &request.forgotten_topics_data {
+            for partition in &topic.partitions {
+                if let Some(index) = self.indexes.remove(&(*partition, topic.topic_id, topic.topic.clone())) {
+                    self.partitions.remove(&index);
+                    self.active.remove(&index);
+                }
+            }
+        }
+    }
+
+    fn push(&mut self, cached: Cached) {
+        self.put(self.next_index, cached);
+        self.next_index = self.next_index.wrapping_add(1);
+    }
+
+    fn put(&mut self, index: usize, cached: Cached) {
+        if let Some(former) = self.indexes.insert(cached.wanted.key(), index) {
+            self.partitions.remove(&former);
+            self.active.remove(&former);
+        }
+        self.partitions.insert(index, cached);
+        self.active.insert(index);
+    }
+}
+
+/// A partition's number, and its topic's id and name. Each version leaves one of those two empty.
+type Key = (i32, Uuid, Str);
 
 impl Wanted {
-    fn key(&self, by_id: bool) -> Key<'_> {
-        match by_id {
-            true => (self.partition, self.topic_id, ""),
-            false => (self.partition, Uuid::ZERO, &self.topic),
-        }
+    fn key(&self) -> Key {
+        (self.partition, self.topic_id, self.topic.clone())
     }
 }
 
@@ -308,6 +375,7 @@ mod tests {
     use ottla_protocol::messages::fetch_request::{FetchPartition, ForgottenTopic};
 
     use super::*;
+    use crate::partition::api::Isolation;
 
     const VERSION: i16 = 13;
 
@@ -326,8 +394,18 @@ mod tests {
         sessions.resolve(Instant(0), request, VERSION)
     }
 
-    fn partitions(resolved: &Resolved) -> Vec<i32> {
-        resolved.wanted.iter().map(|wanted| wanted.partition).collect()
+    fn partitions(sessions: &mut FetchSessions, request: &FetchRequest) -> Vec<i32> {
+        let resolved = resolve(sessions, request).unwrap();
+        let reader = Reader {
+            isolation: Isolation::LogEnd,
+            replica: None,
+            leader_only: false,
+            place: None,
+            is_peer: false,
+        };
+        let watching = Watching { session_id: resolved.session_id, reader, since: 1, until: Instant(1) };
+        sessions.renew_watches(Instant(0), resolved, watching);
+        sessions.active(resolved, request).iter().map(|(_, wanted)| wanted.partition).collect()
     }
 
     /// As many as there may be, each changed and each forgotten: looked up one by one that would be
@@ -339,30 +417,28 @@ mod tests {
         assert_ne!(id, INVALID_SESSION_ID);
         let mut all = request(id, 1, 0..max);
         all.topics[0].partitions.reverse();
-        assert_eq!(partitions(&resolve(&mut sessions, &all).unwrap()), (0..max).collect::<Vec<_>>());
+        assert_eq!(partitions(&mut sessions, &all), (0..max).collect::<Vec<_>>());
         let forgotten = (1..max).map(|partition| ForgottenTopic {
             topic_id: Uuid::from_u128(7),
             partitions: vec![partition],
             ..ForgottenTopic::default()
         });
         let forget = FetchRequest { forgotten_topics_data: forgotten.collect(), ..request(id, 2, 0..0) };
-        assert_eq!(partitions(&resolve(&mut sessions, &forget).unwrap()), [0]);
+        assert_eq!(partitions(&mut sessions, &forget), [0]);
     }
 
     #[test]
-    fn few_and_many_changes_come_to_the_same() {
-        for changes in [CHANGES_FEW as i32, CHANGES_FEW as i32 + 1] {
-            let mut sessions = sessions();
-            let id = resolve(&mut sessions, &request(0, 0, 0..20)).unwrap().session_id;
-            let mut change = request(id, 1, 20 - changes + 1..21);
-            for partition in &mut change.topics[0].partitions {
-                partition.fetch_offset = 5;
-            }
-            let resolved = resolve(&mut sessions, &change).unwrap();
-            assert_eq!(partitions(&resolved), (0..21).collect::<Vec<_>>());
-            let moved = resolved.wanted.iter().filter(|wanted| wanted.fetch_offset == 5).count();
-            assert_eq!(moved, changes as usize);
-        }
+    fn an_idle_partition_is_left_out_until_it_is_named_or_reported_or_its_watch_expires() {
+        let mut sessions = sessions();
+        let opened = resolve(&mut sessions, &request(0, 0, 0..5)).unwrap();
+        let next = |epoch, named| request(opened.session_id, epoch, named);
+        assert_eq!(partitions(&mut sessions, &next(1, 0..0)), [0, 1, 2, 3, 4]);
+        (1..5).for_each(|index| sessions.set_idle(opened, index));
+        sessions.rotate(opened, 0);
+        assert!(!sessions.reported(0, 1..2) && sessions.reported(1, 2..3));
+        assert_eq!(partitions(&mut sessions, &next(2, 4..6)), [2, 4, 0, 5]);
+        sessions.expire_watches();
+        assert_eq!(partitions(&mut sessions, &next(3, 0..0)), [1, 2, 3, 4, 0, 5]);
     }
 
     #[test]
@@ -372,7 +448,10 @@ mod tests {
         assert_ne!(first, INVALID_SESSION_ID);
         // Who has no session is served all the same.
         let too_many = resolve(&mut sessions, &request(0, 0, 0..2)).unwrap();
-        assert_eq!((too_many.session_id, too_many.wanted.len()), (INVALID_SESSION_ID, 2));
+        assert_eq!(
+            (too_many.has_session(), sessions.active(too_many, &request(0, 0, 0..2)).len()),
+            (false, 2)
+        );
         // One that grows too large is forgotten.
         let grown = resolve(&mut sessions, &request(first, 1, max..max + 2));
         assert_eq!(grown.unwrap_err(), ErrorCode::FetchSessionIdNotFound);

@@ -12,6 +12,7 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::arithmetic_side_effects, clippy::unwrap_used))]
 
 mod absent;
+mod journals;
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -30,12 +31,15 @@ use ottla_log::checkpoint::{
 };
 use ottla_log::file_names;
 use ottla_log::log_dir_files::{self, CLEAN_SHUTDOWN_FILE};
-use ottla_log::{LogError, LogStore, StoreError, reserve};
+use ottla_log::{LogError, LogStore, StoreError, journal, reserve};
 use ottla_protocol::Uuid;
 
 use self::absent::Absent;
+use self::journals::Replay;
+pub(super) use self::journals::remove_journal;
 use crate::broker::{LifecycleEvent, Message, ShardEvent, shard_count};
 use crate::config::{BrokerConfig, ShardMap};
+use crate::incidents::IncidentKind;
 use crate::machine::{Cx, Effect, Machine, SyncCompletion, SyncOutcome, SyncTarget, Waiter};
 use crate::metadata::{MetadataImage, Published};
 pub use crate::partition::log_dir::{LogDirState, PartitionOffsets, refused};
@@ -237,6 +241,7 @@ pub struct LogDirs<S: LogStore> {
     stop: Stop,
     /// The next step after each running sync.
     pending: SmallMap<u64, Pending<S>>,
+    replays: SmallMap<u64, Replay>,
     next_token: u64,
     /// Whether the checkpoint files list other partitions than the directories hold.
     forgotten: bool,
@@ -317,6 +322,7 @@ impl<S: LogStore> LogDirs<S> {
         let mut directories = Vec::new();
         let (mut refused, mut previous, mut is_whole) = (None, None, true);
         let (mut absent, mut forgotten) = (Vec::new(), false);
+        let mut replays = Vec::new();
         for (id, path) in (0..).zip(&config.log_dirs) {
             let mut directory = Directory {
                 path: path.clone(),
@@ -326,7 +332,13 @@ impl<S: LogStore> LogDirs<S> {
                 is_clean: true,
                 offsets: BTreeMap::new(),
             };
-            match log_dir_files::open(cx.store, path) {
+            let replayed = match journal::replay(cx.store, path) {
+                Err(refusal @ LogError::InvalidRecords(_)) => return Err(refusal),
+                replayed => {
+                    replayed.map(|replayed| replays.extend(replayed.map(|replayed| (id, path, replayed))))
+                }
+            };
+            match replayed.and_then(|()| log_dir_files::open(cx.store, path)) {
                 Ok(contents) => {
                     let found = Found { id: contents.directory_id, is_clean: contents.clean_shutdown };
                     checkpoints.directories.push(Some(found));
@@ -418,6 +430,7 @@ impl<S: LogStore> LogDirs<S> {
             serving: (0..shard_count(config)).map(ShardId).collect(),
             stop: Stop::Waiting,
             pending: SmallMap::new(),
+            replays: SmallMap::new(),
             next_token: 0,
             forgotten,
             news: SmallSet::new(),
@@ -434,6 +447,15 @@ impl<S: LogStore> LogDirs<S> {
         };
         for index in 0..log_dirs.directories.len() {
             log_dirs.look_for_room(cx, index);
+        }
+        for (id, path, replayed) in replays {
+            let sentence = format!(
+                "the journal of {path} is replayed, and has restored {} bytes",
+                replayed.restored_bytes
+            );
+            cx.effects.push(Effect::Incident(IncidentKind::Node, sentence));
+            let targets = replayed.files.into_iter().map(SyncTarget::File).collect();
+            log_dirs.sync_replay(cx, targets, Replay { directory: usize::from(id), is_removed: false });
         }
         Ok((log_dirs, checkpoints))
     }
@@ -512,6 +534,9 @@ impl<S: LogStore> LogDirs<S> {
     /// Sets stray replicas aside and sends the held checkpoints to the shards, once the metadata
     /// has the broker's registration.
     fn hand_out(&mut self, cx: &mut Cx<'_, S>) {
+        if self.is_replaying() {
+            return;
+        }
         let (node_id, epoch) = (self.node_id, self.broker_epoch);
         let is_planted = cx.traces.planted().is(Mutation::ServedBeforeRegistered);
         let is_known = |held: &mut Held| {
@@ -690,6 +715,9 @@ impl<S: LogStore> LogDirs<S> {
     }
 
     fn synced(&mut self, cx: &mut Cx<'_, S>, token: u64, outcome: SyncOutcome) {
+        if let Some(replay) = self.replays.remove(&token) {
+            return self.replay_synced(cx, replay, outcome);
+        }
         let Some(mut pending) = self.pending.remove(&token) else { return };
         let index = pending.directory;
         if let SyncOutcome::Failed(reason) = outcome {
@@ -804,6 +832,7 @@ impl<S: LogStore> LogDirs<S> {
             match self.stop {
                 Stop::Waiting => {
                     self.stop = Stop::Checkpoints;
+                    self.remove_journals(cx);
                     self.checkpoint(cx, &ALL_CHECKPOINTS);
                 }
                 Stop::Checkpoints => {

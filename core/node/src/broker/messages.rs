@@ -40,6 +40,9 @@ pub enum Message<S: LogStore> {
     Quotas(QuotasEvent),
     /// An event for the ZooKeeper server.
     ZooKeeper(ZooKeeperEvent),
+    /// An event for a log directory's journal.
+    #[doc(hidden)]
+    Journal(LogDirId, super::journal::JournalEvent<S>),
 }
 
 /// A response that either a shard or a connection may wait for.

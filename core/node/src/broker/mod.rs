@@ -14,6 +14,8 @@ mod gate;
 mod handlers;
 mod inter_broker;
 pub mod internal_topics;
+#[doc(hidden)]
+pub mod journal;
 pub mod lifecycle;
 pub mod log_dirs;
 pub mod machine;

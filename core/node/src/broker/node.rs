@@ -9,7 +9,7 @@ mod stalls;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use ottla_base::ids::{ConnectionId, ShardId, TopicPartition};
+use ottla_base::ids::{ConnectionId, LogDirId, ShardId, TopicPartition};
 use ottla_base::planted::Mutation;
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallMap;
@@ -19,6 +19,7 @@ use ottla_base::tree::BTreeMap;
 use ottla_log::{LogStore, reserve};
 
 use self::stalls::StalledShard;
+use super::journal::Journal;
 use super::loggers::Levels;
 use super::router::closed;
 pub use super::router::{announcements, linked, synced};
@@ -51,6 +52,9 @@ pub struct Node<S: LogStore> {
     pub controller: MetadataReplica<S>,
     /// The owner of the log directories' checkpoints and disk states.
     pub log_dirs: LogDirs<S>,
+    /// One for each log directory, with `ottla.log.sync=journal`.
+    #[doc(hidden)]
+    pub journals: Vec<Journal<S>>,
     /// The broker's registration, heartbeats and controlled shutdown.
     pub lifecycle: Lifecycle,
     /// The clients' usage, measured against their quotas.
@@ -105,7 +109,12 @@ impl<S: LogStore> Node<S> {
                 .set_strays_aside(cx, &mut checkpoints, &mut rng, &published.image)
                 .map_err(|error| error.to_string())?;
             warn_of_absent_folders(cx, &config, &checkpoints, &published.image);
-            found = Some(Arc::new(checkpoints));
+            if log_dirs.is_replaying() {
+                log_dirs.hold(checkpoints, rng.fork(), config.process_roles.broker);
+                log_dirs.handle(cx, LogDirsEvent::Metadata(published.clone()));
+            } else {
+                found = Some(Arc::new(checkpoints));
+            }
             if let Some(registered) = published.image.broker(config.node_id) {
                 log_dirs.handle(cx, LogDirsEvent::Registered { epoch: registered.epoch });
             }
@@ -131,11 +140,15 @@ impl<S: LogStore> Node<S> {
             .with_paths(log_dirs.paths());
         let (connections, quotas) = (BTreeMap::new(), Quotas::new(&config));
         let levels = Levels::default();
+        let journaled = (0..).map(LogDirId).zip(&config.log_dirs).filter(|_| config.has_journal());
+        let journals =
+            journaled.map(|(log_dir, path)| Journal::new(&config, log_dir, path, rng.next_u64())).collect();
         Ok(Self {
             config,
             shards,
             controller,
             log_dirs,
+            journals,
             lifecycle,
             quotas,
             zookeeper: None,
@@ -210,6 +223,11 @@ impl<S: LogStore> Node<S> {
             }
             Message::Controller(event) => self.controller.handle(cx, event),
             Message::LogDirs(event) => self.log_dirs.handle(cx, event),
+            Message::Journal(log_dir, event) => {
+                if let Some(journal) = self.journals.get_mut(usize::from(log_dir.0)) {
+                    journal.handle(cx, event);
+                }
+            }
             Message::Lifecycle(event) => self.lifecycle.handle(cx, event),
             Message::Quotas(event) => self.quotas.handle(cx, event),
             Message::ZooKeeper(event) => {

@@ -9,6 +9,7 @@ use ottla_base::ids::{ConnectionId, ShardId};
 use ottla_client::network::LinkEvent;
 use ottla_log::LogStore;
 
+use super::journal::JournalEvent;
 use super::{Answer, ConnectionEvent, LifecycleEvent, Message, QuotasEvent, ShardEvent};
 use crate::broker::log_dirs::LogDirsEvent;
 use crate::controller::{ControllerEvent, ControllerNews, ControllerResponse};
@@ -62,6 +63,8 @@ pub fn synced<S: LogStore>(completion: SyncCompletion, outcome: SyncOutcome) -> 
     match completion.waiter {
         Waiter::Controller => Message::Controller(ControllerEvent::Synced { token, outcome }),
         Waiter::Shard(id) => Message::Shard(id, ShardEvent::Synced { token, outcome }),
+        Waiter::Journal(log_dir) => Message::Journal(log_dir, JournalEvent::Committed(outcome)),
+        Waiter::JournalUpkeep(log_dir) => Message::Journal(log_dir, JournalEvent::UpkeepSynced(outcome)),
         Waiter::LogDirs => Message::LogDirs(LogDirsEvent::Synced { token, outcome }),
         Waiter::ZooKeeper => Message::ZooKeeper(ZooKeeperEvent::Synced { token, outcome }),
     }

@@ -6,6 +6,7 @@ mod directories;
 pub(super) mod fixture;
 mod health;
 mod internal_requests;
+mod journaling;
 mod moving;
 mod opening;
 mod passing_on;
@@ -19,6 +20,7 @@ mod stalls;
 mod syncing;
 mod tiering;
 mod verification;
+mod watching;
 
 use std::sync::Arc;
 
@@ -44,6 +46,7 @@ use super::acknowledgements::Acknowledgements;
 use super::cleaner::Cleaner;
 use super::coordinators::{Coordinators, GroupCoordinators, PartitionCoordinator, PartitionCoordinators};
 use super::due::Due;
+use super::journal::JournalRequest;
 use super::openings::Openings;
 use super::watches::Watches;
 use super::{Message, ShardEvent};
@@ -129,6 +132,7 @@ pub struct Shard<S: LogStore> {
     /// Syncs under way.
     syncs: SmallMap<u64, Purpose>,
     next_sync: u64,
+    journal_requests: SmallMap<LogDirId, Vec<JournalRequest<S>>>,
     chores: Chores,
     /// The summed counters of replicas that have been removed from this shard.
     retired: Meters,
@@ -146,6 +150,10 @@ enum Purpose {
     Flush(syncing::Flush),
     /// The flush of a partition that is idle.
     Rest(syncing::Flush),
+    /// An append in the journal, with the offset and generation that it reaches.
+    Journaled(TopicIdPartition, (i64, u32)),
+    /// A sync of a replica that has been removed since.
+    Abandoned(TopicIdPartition),
     /// A sync that the cleaner waits for.
     Cleaning(TopicIdPartition),
     /// A sync that the repair of a damaged segment waits for.
@@ -217,6 +225,7 @@ impl<S: LogStore> Shard<S> {
             doomed: Vec::new(),
             syncs: SmallMap::new(),
             next_sync: 0,
+            journal_requests: SmallMap::new(),
             chores,
             retired: Meters::default(),
             stalled: Vec::new(),
@@ -246,10 +255,11 @@ impl<S: LogStore> Shard<S> {
         self.partitions().map(Partition::offsets).collect()
     }
 
-    /// Updates a changed partition's deadline, and marks it for the next checkpoint.
+    /// Updates a changed partition's deadline, and marks it for its watches and the next checkpoint.
     fn mark_changed(&mut self, id: TopicIdPartition) {
         self.due.set(id, self.partitions.get(&id).and_then(|partition| partition.deadline()));
         self.touched.insert(id);
+        self.watches.mark_changed(id);
     }
 
     /// Traces partitions and groups for a new subscriber. Their number is capped, as its display
@@ -317,9 +327,7 @@ impl<S: LogStore> Shard<S> {
             self.maybe_ask_cleaners(cx, id);
             let Some(partition) = self.partitions.get_mut(&id) else { continue };
             partition.tick(cx);
-            if let Some(plan) = partition.to_sync(cx) {
-                self.begin_flush(cx, id, plan, Purpose::Flush);
-            }
+            self.flush(cx, id);
             self.mark_changed(id);
         }
         self.expire_acknowledgements(cx);
@@ -476,6 +484,8 @@ impl<S: LogStore> Machine<S> for Shard<S> {
             ShardEvent::Tick => self.tick(cx),
         }
         self.replicate(cx);
+        self.report_changes(cx);
+        self.send_journal_requests(cx);
         self.flush_links(cx);
         self.send_loads(cx);
         self.cleaner.settle_buffer(cx, self.id);

@@ -1,77 +1,87 @@
-//! Fetches that wait at a shard for bytes.
+//! The partitions of a shard that fetches are watching.
+//!
+//! A connection runs one Fetch at a time, so it has at most one watch on a partition. A fetch
+//! session leaves the watches of its idle partitions in place between its requests.
 
 use ottla_base::ids::{ConnectionId, TopicIdPartition};
 use ottla_base::tree::{BTreeMap, BTreeSet};
 
 use crate::coordinator::Token;
-use crate::partition::api::{Reader, WatchPart};
+use crate::partition::api::{Readable, Reader, WatchPart};
 
-/// The fetches that wait at one shard, which notifies them when their partitions change.
 #[derive(Clone, Debug, Default)]
 pub struct Watches {
-    by_token: BTreeMap<Token, Watch>,
-    by_partition: BTreeMap<TopicIdPartition, BTreeSet<Token>>,
+    by_connection: BTreeMap<ConnectionId, Watcher>,
+    by_partition: BTreeSet<(TopicIdPartition, ConnectionId)>,
+    /// The partitions that may have changed during the shard's current event.
+    changed: Vec<TopicIdPartition>,
 }
 
-/// The partitions that one fetch waits for at this shard, and its reader.
+/// The watches of one connection.
 #[derive(Clone, Debug)]
-pub struct Watch {
-    /// The fetch's partitions on this shard.
-    pub parts: Vec<WatchPart>,
+pub struct Watcher {
+    /// The last request that has added watches.
+    pub token: Token,
     pub reader: Reader,
+    /// Each watch with its last report.
+    pub parts: BTreeMap<TopicIdPartition, (WatchPart, Readable)>,
 }
 
 impl Watches {
-    /// Registers a waiting fetch.
-    pub fn add(&mut self, token: Token, watch: Watch) {
-        for part in &watch.parts {
-            self.by_partition.entry(part.partition).or_default().insert(token);
+    /// Adds or replaces a watch.
+    pub fn set(&mut self, token: Token, reader: &Reader, part: WatchPart, reported: Readable) {
+        let new = || Watcher { token, reader: reader.clone(), parts: BTreeMap::new() };
+        let watcher = self.by_connection.entry(token.connection).or_insert_with(new);
+        watcher.token = token;
+        let id = part.partition;
+        if watcher.parts.insert(id, (part, reported)).is_none() {
+            self.by_partition.insert((id, token.connection));
         }
-        self.by_token.insert(token, watch);
     }
 
-    pub fn into_all(self) -> impl Iterator<Item = (Token, Watch)> {
-        self.by_token.into_iter()
+    pub fn remove(&mut self, connection: ConnectionId, id: TopicIdPartition) {
+        if self.by_connection.get_mut(&connection).and_then(|watcher| watcher.parts.remove(&id)).is_some() {
+            self.by_partition.remove(&(id, connection));
+        }
     }
 
-    /// Returns the number of waiting fetches.
+    pub fn remove_connection(&mut self, connection: ConnectionId) -> Option<Watcher> {
+        let watcher = self.by_connection.remove(&connection)?;
+        for id in watcher.parts.keys() {
+            self.by_partition.remove(&(*id, connection));
+        }
+        Some(watcher)
+    }
+
+    pub fn into_all(self) -> impl Iterator<Item = Watcher> {
+        self.by_connection.into_values()
+    }
+
+    /// Returns the number of connections that watch a partition.
     pub fn len(&self) -> usize {
-        self.by_token.len()
+        self.by_connection.values().filter(|watcher| !watcher.parts.is_empty()).count()
     }
 
-    /// Removes a waiting fetch, if it is registered.
-    pub fn remove(&mut self, token: Token) {
-        let Some(watch) = self.by_token.remove(&token) else { return };
-        for part in &watch.parts {
-            if let Some(tokens) = self.by_partition.get_mut(&part.partition) {
-                tokens.remove(&token);
-                if tokens.is_empty() {
-                    self.by_partition.remove(&part.partition);
-                }
-            }
+    pub fn mark_changed(&mut self, id: TopicIdPartition) {
+        if !self.by_partition.is_empty() && self.changed.last() != Some(&id) {
+            self.changed.push(id);
         }
     }
 
-    /// Removes the waiting fetches of a connection (it has at most one).
-    pub fn remove_connection(&mut self, connection: ConnectionId) {
-        let first = Token { connection, request: 0 };
-        let last = Token { connection, request: u64::MAX };
-        let tokens: Vec<Token> = self.by_token.range(first..=last).map(|(token, _)| *token).collect();
-        for token in tokens {
-            self.remove(token);
-        }
+    pub fn pop_changed(&mut self) -> Option<TopicIdPartition> {
+        self.changed.pop()
     }
 
-    /// Returns the fetches that wait for a partition, each with its part for that partition and its
-    /// reader.
-    pub fn of(&self, partition: TopicIdPartition) -> Vec<(Token, WatchPart, Reader)> {
-        let tokens = self.by_partition.get(&partition).into_iter().flatten();
-        let mut found = Vec::new();
-        for token in tokens {
-            let Some(watch) = self.by_token.get(token) else { continue };
-            let parts = watch.parts.iter().filter(|part| part.partition == partition);
-            found.extend(parts.map(|part| (*token, part.clone(), watch.reader.clone())));
-        }
-        found
+    /// Returns the watches on a partition, each with its last report.
+    pub fn of(&self, id: TopicIdPartition) -> Vec<(Token, Reader, WatchPart, Readable)> {
+        let watch = |(_, connection): &(TopicIdPartition, ConnectionId)| {
+            let watcher = self.by_connection.get(connection)?;
+            let (part, reported) = watcher.parts.get(&id)?.clone();
+            Some((watcher.token, watcher.reader.clone(), part, reported))
+        };
+        self.by_partition
+            .range((id, ConnectionId(0))..=(id, ConnectionId(u64::MAX)))
+            .filter_map(watch)
+            .collect()
     }
 }

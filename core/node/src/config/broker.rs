@@ -94,6 +94,7 @@ config_struct! {
         ottla_broker_fast_fencing_enable: bool = "ottla.broker.fast.fencing.enable",
         ottla_log_flush_idle_ms: i64 = "ottla.log.flush.idle.ms",
         ottla_log_stall_timeout_ms: i64 = "ottla.log.stall.timeout.ms",
+        ottla_log_journal_bytes: i64 = "ottla.log.journal.bytes",
         ottla_log_reserve_bytes: i64 = "ottla.log.reserve.bytes",
         ottla_log_sync: String = "ottla.log.sync",
         ottla_remote_cache_bytes: i64 = "ottla.remote.cache.bytes",
@@ -248,7 +249,11 @@ impl BrokerConfig {
 
     /// Tells whether an acknowledgement waits until its batch is synced to disk.
     pub fn syncs_batches(&self) -> bool {
-        self.ottla_log_sync == "batch"
+        self.ottla_log_sync == "batch" || self.has_journal()
+    }
+
+    pub(crate) fn has_journal(&self) -> bool {
+        self.ottla_log_sync == "journal"
     }
 
     /// Reads settings in order, the later over the earlier. `single_node` puts the defaults of a

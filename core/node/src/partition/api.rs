@@ -16,12 +16,12 @@ pub enum DataRequest {
     /// replicas, at most `timeout_ms`. With `may_pass_on`, a broker that is shutting down may
     /// forward batches to the new leaders.
     Produce { version: i16, acks: i16, timeout_ms: i32, may_pass_on: bool, parts: Vec<ProducePart> },
-    /// Report how much is readable, now and whenever it grows, until `Unwatch` or `Read`. A
-    /// follower's watch also tells the leader its progress.
+    /// Report how much is readable, now and whenever that changes, until `Unwatch`, a `Read` or an
+    /// error. A follower's watch also tells the leader its progress.
     Watch { parts: Vec<WatchPart>, reader: Reader },
-    /// Stop watching.
+    /// Ends all of the connection's watches.
     Unwatch,
-    /// Read up to `max_bytes` over all parts, in order; ends the watch.
+    /// Read up to `max_bytes` over all parts, in order; ends their watches.
     Read { parts: Vec<WatchPart>, reader: Reader, max_bytes: u64, first_batch_whole: bool },
     /// Look up offsets by timestamp.
     ListOffsets { parts: Vec<ListOffsetsPart>, isolation: Isolation },
@@ -252,6 +252,9 @@ pub struct Readable {
     /// The records have yet to come from the remote store.
     #[doc(hidden)]
     pub is_loading: bool,
+    /// Whether a fetch has nothing to read or to tell here until the partition changes.
+    #[doc(hidden)]
+    pub is_idle: bool,
     /// The partition's offsets.
     pub bounds: Bounds,
 }

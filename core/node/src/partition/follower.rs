@@ -95,7 +95,7 @@ impl<S: LogStore> Partition<S> {
     /// failed or has a full disk, or awaits a required sync: a fetch acknowledges all records below
     /// its offset.
     pub fn fetch_position(&self) -> Option<FetchPosition> {
-        let is_following = matches!(self.role, Role::Follower) && self.failure.is_none() && self.has_room;
+        let is_following = matches!(self.role, Role::Follower) && self.writable().is_ok();
         (is_following && self.unsynced().is_none()).then(|| FetchPosition {
             fetch_offset: self.log.log_end_offset(),
             log_start_offset: self.acknowledged_start(),

@@ -3,6 +3,7 @@
 pub mod api;
 mod cleaning;
 mod follower;
+mod journaling;
 mod leader;
 pub mod log_dir;
 mod moving;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 
 pub use cleaning::NotCleaned;
 pub use follower::{Followed, LeaderData};
+use journaling::Journaling;
 pub use leader::{Follower, FollowerFetch, Leadership, ProposalContext};
 pub use moving::{Moved, Moving};
 pub use opening::{Opening, dir, rename_for_deletion};
@@ -43,6 +45,7 @@ use crate::metrics::{MeasuredReplica, Meters};
 use crate::partition::api::{ActiveProducer, Bounds};
 use crate::partition::log_dir::Told;
 use crate::partition::log_dir::{LogDirState, PartitionOffsets};
+use crate::remote::METADATA_TOPIC;
 
 /// One record of a log, as it is replayed.
 #[derive(Clone, Copy, Debug)]
@@ -95,8 +98,9 @@ pub struct Partition<S: LogStore> {
     fresh_from: i64,
     /// The log end at the last retention check, which becomes `fresh_from` at the next.
     next_fresh_from: i64,
-    /// Whether records must be synced before they are committed (`ottla.log.sync=batch`).
+    /// Whether records must be synced before they are committed (`ottla.log.sync`).
     syncs_first: bool,
+    journaling: Option<Box<Journaling>>,
     /// The log start offset as of the last completed sync.
     durable_start: i64,
     /// Whether the log directory accepts writes.
@@ -235,7 +239,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Applies a new topic configuration.
     pub fn reconfigure(&mut self, broker: &BrokerConfig, config: Arc<TopicConfig>) {
-        self.log.set_config(log_config(broker, &config, self.syncs_first, self.log.config().planted));
+        self.log.set_config(log_config(broker, &config, &self.name, self.log.config().planted));
         self.log.set_tiered(config.remote_storage_enable);
         self.rules = rules(&config);
         self.config = config;
@@ -279,7 +283,11 @@ impl<S: LogStore> Partition<S> {
     }
 
     fn writable(&self) -> Result<(), ErrorCode> {
-        if self.has_room { self.serving() } else { Err(ErrorCode::KafkaStorageError) }
+        if self.has_room && !self.awaits_release() {
+            self.serving()
+        } else {
+            Err(ErrorCode::KafkaStorageError)
+        }
     }
 
     /// Checks a client's leader epoch against the current one (KIP-320); −1 skips the check.
@@ -428,12 +436,12 @@ impl<S: LogStore> Partition<S> {
     /// Returns the files and directories to sync now, with the offset and generation to report to
     /// [`Partition::synced`]. Returns `None` if no sync is due.
     pub fn to_sync(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Option<(Vec<SyncTarget<S>>, (i64, u32))> {
-        if self.writable().is_ok() {
+        if self.has_room && self.failure.is_none() {
             // This covers a start that a truncation has moved, or that a full disk could not take.
             _ = self.save_log_start(cx);
             self.save_checksums(cx, false);
         }
-        let scope = self.log.flush_due(cx.now.monotonic).filter(|_| self.failure.is_none())?;
+        let scope = self.flush_due(cx.now.monotonic).filter(|_| self.failure.is_none())?;
         let plan = self.log.plan_flush(cx.store, cx.now, scope);
         self.planned(cx, plan)
     }
@@ -446,7 +454,7 @@ impl<S: LogStore> Partition<S> {
         plan: Result<FlushPlan<S::File>, LogError>,
     ) -> Option<(Vec<SyncTarget<S>>, (i64, u32))> {
         match plan {
-            Ok(plan) if plan.is_empty() => None,
+            Ok(plan) if plan.is_empty() && self.journaled_segment().is_none() => None,
             Ok(mut plan) => {
                 if self.log.config().planted.is(Mutation::DirectoryNotSynced) {
                     plan.directories.clear();
@@ -455,6 +463,7 @@ impl<S: LogStore> Partition<S> {
                     plan.files.clear();
                 }
                 let reached = (plan.up_to, plan.generation());
+                self.full_sync_begun(reached);
                 if self.log.config().planted.is(Mutation::RecoveryPointTooEarly) {
                     self.log.flushed_up_to(self.log.log_end_offset(), plan.generation());
                 }
@@ -478,6 +487,7 @@ impl<S: LogStore> Partition<S> {
             // from the cache.
             return false;
         }
+        self.full_sync_ended();
         self.log.flushed_up_to(up_to, generation);
         if let Err(error) = self.log.settle(cx.store) {
             self.failed(cx, &error);
@@ -489,7 +499,7 @@ impl<S: LogStore> Partition<S> {
     /// if they need not wait.
     pub fn unsynced(&self) -> Option<i64> {
         let end = self.log.log_end_offset();
-        (self.syncs_first && self.log.recovery_point() < end).then_some(end)
+        (self.syncs_first && self.durable_end() < end).then_some(end)
     }
 
     /// Returns the offset that the high watermark must reach before the appends so far are
@@ -604,8 +614,29 @@ impl<S: LogStore> Partition<S> {
     }
 }
 
+/// Local segments are deleted based on the remote metadata topic, so its records must survive a
+/// power loss with any setting.
+fn syncs_first(broker: &BrokerConfig, name: &TopicPartition) -> bool {
+    broker.syncs_batches() || name.topic == METADATA_TOPIC
+}
+
+/// `ottla recover` reads and extends the remote metadata topic without a replay.
+fn is_journaled(broker: &BrokerConfig, name: &TopicPartition) -> bool {
+    broker.has_journal() && name.topic != METADATA_TOPIC
+}
+
 /// Builds a log's settings from the broker's and the topic's configuration.
-fn log_config(broker: &BrokerConfig, config: &TopicConfig, syncs_first: bool, planted: Planted) -> LogConfig {
+fn log_config(
+    broker: &BrokerConfig,
+    config: &TopicConfig,
+    name: &TopicPartition,
+    planted: Planted,
+) -> LogConfig {
+    let (flush_messages, flush_ms) = match syncs_first(broker, name) {
+        true if is_journaled(broker, name) => (i64::MAX, i64::MAX),
+        true => (1, config.flush_ms),
+        false => (config.flush_messages, config.flush_ms),
+    };
     let bytes = |value: i32| u64::try_from(value).unwrap_or(0);
     LogConfig {
         segment_bytes: bytes(config.segment_bytes),
@@ -622,8 +653,8 @@ fn log_config(broker: &BrokerConfig, config: &TopicConfig, syncs_first: bool, pl
         max_compaction_lag_ms: config.max_compaction_lag_ms,
         delete_retention_ms: config.delete_retention_ms,
         file_delete_delay_ms: config.file_delete_delay_ms,
-        flush_messages: if syncs_first { 1 } else { config.flush_messages },
-        flush_ms: config.flush_ms,
+        flush_messages,
+        flush_ms,
         max_message_bytes: config.max_message_bytes,
         producer_id_expiration_ms: i64::from(broker.producer_id_expiration_ms),
         planted,

@@ -116,7 +116,10 @@ impl<S: LogStore> Partition<S> {
             }
             copied => copied.map_err(|error| moving.failed(cx, &error))?,
         };
-        if copied > 0 || moving.log_end_offset() < self.log.log_end_offset() {
+        if copied > 0
+            || moving.log_end_offset() < self.log.log_end_offset()
+            || self.journaled_segment().is_some()
+        {
             return Ok(Moved::Copied(copied));
         }
         let durable = if self.syncs_first { self.log.log_end_offset() } else { self.log.recovery_point() };

@@ -16,7 +16,6 @@ use crate::effect::{Cx, Effect};
 use crate::metrics::Meters;
 use crate::partition::log_dir::Told;
 use crate::partition::log_dir::{self, PartitionOffsets};
-use crate::remote::METADATA_TOPIC;
 
 /// A partition whose log is being opened. Step it until it is done.
 #[derive(Clone, Debug)]
@@ -28,6 +27,7 @@ pub struct Opening<S: LogStore> {
     /// After a kill, only the checkpoint's log start offset is known to be on the disk.
     durable_start: i64,
     syncs_first: bool,
+    is_journaled: bool,
     recovery: Recovery<S>,
 }
 
@@ -44,9 +44,8 @@ impl<S: LogStore> Opening<S> {
         has_others: bool,
     ) -> Result<Self, String> {
         let PartitionOffsets { partition: name, log_dir, cleaned_up_to, .. } = place;
-        // Local segments are deleted based on the remote metadata topic, so its records must
-        // survive a power loss.
-        let syncs_first = broker.syncs_batches() || name.topic == METADATA_TOPIC;
+        let (syncs_first, is_journaled) =
+            (super::syncs_first(broker, &name), super::is_journaled(broker, &name));
         let dir = dir(broker, log_dir, &name).ok_or("there is no log directory")?;
         let log_start_offset = match cx.traces.planted().is(Mutation::CheckpointOfDeletedTopicKept) {
             true => log_start::read(cx.store, &dir, 0).map(|saved| saved.max(place.log_start_offset)),
@@ -61,7 +60,7 @@ impl<S: LogStore> Opening<S> {
         let high_watermark = if log_start_offset < place.log_start_offset { 0 } else { place.high_watermark };
         let options = OpenLog {
             dir,
-            config: log_config(broker, &config, syncs_first, cx.traces.planted()),
+            config: log_config(broker, &config, &name, cx.traces.planted()),
             log_start_offset,
             recovery_point: place.recovery_point,
             high_watermark,
@@ -73,7 +72,7 @@ impl<S: LogStore> Opening<S> {
         recovery.keep_unsynced_damage();
         recovery.set_cleaned_up_to(cleaned_up_to);
         let durable_start = if syncs_first && !clean_shutdown { place.log_start_offset } else { i64::MAX };
-        Ok(Self { id, name, log_dir, config, durable_start, syncs_first, recovery })
+        Ok(Self { id, name, log_dir, config, durable_start, syncs_first, is_journaled, recovery })
     }
 
     /// Notes that the replica may be elected before it has fetched from a leader.
@@ -101,7 +100,7 @@ impl<S: LogStore> Opening<S> {
     /// Returns the open partition, once [`Opening::step`] has returned true. Fails if the directory
     /// belongs to another topic id.
     pub fn finish(self, cx: &mut Cx<'_, S, impl Told>) -> Result<Partition<S>, String> {
-        let Self { id, name, log_dir, config, durable_start, syncs_first, recovery } = self;
+        let Self { id, name, log_dir, config, durable_start, syncs_first, is_journaled, recovery } = self;
         for base_offset in recovery.lost_segments() {
             cx.effects.push(Effect::Warn(format!(
                 "{name}: the segment {base_offset:020}.log is gone, and the partition has no other replica. \
@@ -147,6 +146,7 @@ impl<S: LogStore> Opening<S> {
             hint: None,
             has_room: true,
             syncs_first,
+            journaling: is_journaled.then(Box::default),
             failure: None,
             meters: Meters::default(),
             peers: Vec::new(),

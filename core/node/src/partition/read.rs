@@ -34,20 +34,21 @@ impl<S: LogStore> Partition<S> {
         reader: &Reader,
     ) -> Result<Readable, ErrorCode> {
         self.may_read(part, reader.leader_only)?;
+        let nothing =
+            Readable { bytes: 0, at_once: false, is_loading: false, is_idle: false, bounds: self.bounds() };
         if self.diverging(part)?.is_some() {
-            return Ok(Readable { bytes: 0, at_once: true, is_loading: false, bounds: self.bounds() });
+            return Ok(Readable { at_once: true, ..nothing });
         }
-        let bounds = self.bounds();
         self.check_range(part.fetch_offset)?;
         if self.is_remote(part.fetch_offset) {
             let is_follower = reader.replica.is_some();
-            return Ok(Readable { bytes: 0, at_once: is_follower, is_loading: !is_follower, bounds });
+            return Ok(Readable { at_once: is_follower, is_loading: !is_follower, ..nothing });
+        }
+        if part.fetch_offset >= self.visible_end(reader.isolation) {
+            return Ok(Readable { is_idle: !self.needs_each_fetch(part, reader), ..nothing });
         }
         let bound = self.log.upper_bound(cx.store, reader.isolation.into());
         let bound = bound.map_err(|error| self.log_error(cx, &error))?;
-        if part.fetch_offset >= bound.offset {
-            return Ok(Readable { bytes: 0, at_once: false, is_loading: false, bounds });
-        }
         if part.max_bytes < 0 {
             return Err(ErrorCode::UnknownServerError);
         }
@@ -55,7 +56,25 @@ impl<S: LogStore> Partition<S> {
         let from = from.map_err(|error| self.log_error(cx, &error))?.at;
         // An older segment is full: nothing more will come to it.
         let at_once = from.segment_base_offset < bound.at.segment_base_offset;
-        Ok(Readable { bytes: self.log.bytes_between(from, bound.at), at_once, is_loading: false, bounds })
+        Ok(Readable { bytes: self.log.bytes_between(from, bound.at), at_once, ..nothing })
+    }
+
+    /// Returns the first offset that an isolation level hides.
+    pub(crate) fn visible_end(&self, isolation: Isolation) -> i64 {
+        match isolation {
+            Isolation::ReadUncommitted => self.log.high_watermark(),
+            Isolation::ReadCommitted => self.log.last_stable_offset(),
+            Isolation::LogEnd => self.log.log_end_offset(),
+        }
+    }
+
+    /// Tells whether a fetch matters even without records, as when its follower may join the ISR.
+    fn needs_each_fetch(&self, part: &WatchPart, reader: &Reader) -> bool {
+        let Some(replica) = reader.replica else {
+            return reader.is_peer || self.is_planted(Mutation::ServedBeyondHighWatermark);
+        };
+        (0..self.log.log_start_offset()).contains(&part.log_start_offset)
+            || !self.leadership().is_some_and(|leadership| leadership.isr().contains(&replica.broker))
     }
 
     /// Reads whole batches, up to the lesser of the two limits; with `first_batch_whole` one batch
@@ -208,11 +227,7 @@ impl<S: LogStore> Partition<S> {
         self.serving()?;
         self.check_epoch(part.current_leader_epoch)?;
         self.leading()?;
-        let visible = match isolation {
-            Isolation::ReadUncommitted => self.log.high_watermark(),
-            Isolation::ReadCommitted => self.log.last_stable_offset(),
-            Isolation::LogEnd => self.log.log_end_offset(),
-        };
+        let visible = self.visible_end(isolation);
         // A new leader's high watermark may still be below its predecessor's.
         let is_behind = isolation != Isolation::LogEnd
             && self.leadership().map(Leadership::epoch_start_offset) > Some(self.log.high_watermark());

@@ -129,8 +129,13 @@ impl<S: LogStore> Partition<S> {
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
     ) -> Result<Option<RepairAction<S>>, LogError> {
+        let journaled = self.journaled_segment();
         let Some(repairing) = &mut self.repairing else { return Ok(None) };
         repairing.due = Some(cx.now.monotonic.plus_ms(PAUSE_BETWEEN_STEPS_MS));
+        if repairing.segment.as_ref().is_some_and(|repair| journaled == Some(repair.base_offset())) {
+            // The repair has rolled the segment, and so its release is under way.
+            return Ok(None);
+        }
         if repairing.segment.is_none() {
             repairing.segment = Repair::start(cx.store, &mut self.log, cx.now, repairing.next_segment)?;
             repairing.asked.clear();

@@ -134,7 +134,7 @@ impl<S: LogStore> Partition<S> {
     /// if the high watermark advanced.
     pub(crate) fn commit(&mut self, cx: &mut Cx<'_, S, impl Told>) -> bool {
         let log_end_offset = self.log.log_end_offset();
-        let own_end_offset = if self.syncs_first { self.log.recovery_point() } else { log_end_offset };
+        let own_end_offset = if self.syncs_first { self.durable_end() } else { log_end_offset };
         let committed = match &self.role {
             Role::Idle | Role::Follower => return false,
             Role::Sole => own_end_offset,

@@ -129,7 +129,13 @@ impl<S: LogStore> Partition<S> {
             Poll::Ready(Ok(Some(read))) => read.bytes.len() as u64,
             Poll::Ready(Err(_)) | Poll::Pending => 0,
         };
-        Ok(Readable { bytes, at_once: bytes > 0, is_loading: read.is_pending(), bounds: self.bounds() })
+        Ok(Readable {
+            bytes,
+            at_once: bytes > 0,
+            is_loading: read.is_pending(),
+            is_idle: false,
+            bounds: self.bounds(),
+        })
     }
 
     pub(crate) fn read_remotely(

@@ -6,6 +6,7 @@
 
 pub mod alter_partition;
 pub mod assign_directories;
+pub(crate) mod bulk;
 pub mod fetcher;
 pub(crate) mod pacing;
 mod session;

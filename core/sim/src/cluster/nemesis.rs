@@ -1,6 +1,7 @@
 //! Strikes a cluster with faults, within those that Apache Kafka promises to survive.
 
 use ottla_base::rng::Rng;
+use ottla_log::sim_disk::DiskOp;
 
 use super::fault::Fault;
 use super::plan::{Feature, one_of, pick};
@@ -47,6 +48,7 @@ impl Scenario {
             }
             Absence => return self.down.is_empty() && self.kill(node, false, ABSENCE_US + lasts_us),
             PowerLossOfAll if self.shape.syncs_first => {
+                self.lose_power_in_an_operation(rng, node, lasts_us);
                 for id in self.shape.nodes() {
                     self.kill(id, true, rng.below(longest_us));
                 }
@@ -80,6 +82,21 @@ impl Scenario {
             _ => return self.operate(rng, fault).is_some(),
         }
         true
+    }
+
+    /// Lets time pass until a node is inside a file operation, and cuts its power there.
+    fn lose_power_in_an_operation(&mut self, rng: &mut Rng, id: i32, down_us: u64) {
+        let is_undisturbed = self.stopping.is_empty() && self.rolling.is_empty() && self.bad_disks.is_empty();
+        if !is_undisturbed || !self.is_up(id) || self.faults.contains_key(&Fault::SegmentDamaged) {
+            return;
+        }
+        let (operation, after) = (one_of(rng, &DiskOp::ALL), rng.below(8));
+        self.world.host_mut(id).into_iter().for_each(|host| host.store.die_at(operation, after));
+        self.pass_while_up(FAULT_MAX_US / 10, Some(id));
+        self.world.host_mut(id).into_iter().for_each(|host| _ = host.store.live_on());
+        self.weaken(id);
+        self.world.power_loss(id);
+        self.down.insert(id, self.now_us() + down_us);
     }
 
     fn disturb_network(&mut self, rng: &mut Rng, fault: Fault, node: i32) {

@@ -85,6 +85,7 @@ impl Shape {
     ) -> Vec<(Arc<BrokerConfig>, SimDisk)> {
         let directory_ids: Vec<Uuid> = self.controllers.iter().map(|_| rng.uuid()).collect();
         let mut more = self.settings(rng);
+        more.retain(|(key, _)| settings.iter().all(|(given, _)| given != key));
         more.extend(settings.iter().map(|(key, value)| (*key, (*value).to_owned())));
         let nodes = self.nodes();
         nodes

@@ -40,6 +40,8 @@ pub enum Feature {
     OlderRelease,
     /// Faults of the network last four times as long, and so pile up.
     LastingCuts,
+    /// `ottla.log.sync=journal`, with so small a journal that it is reused all the time.
+    Journal,
 }
 
 impl Feature {
@@ -60,6 +62,7 @@ impl Feature {
         Self::Growth,
         Self::OlderRelease,
         Self::LastingCuts,
+        Self::Journal,
     ];
 
     fn percent_of_runs(self) -> u64 {
@@ -135,6 +138,9 @@ impl Plan {
         if features.contains(&Feature::Shares) || features.contains(&Feature::Growth) {
             features.remove(&Feature::OlderRelease);
         }
+        if features.contains(&Feature::Growth) {
+            features.remove(&Feature::Journal);
+        }
         if !features.contains(&Feature::Copiers) {
             features.remove(&Feature::ExhaustedEpochs);
         }
@@ -142,7 +148,11 @@ impl Plan {
         let is_calm = features.contains(&Feature::Growth)
             && rng.chance(1, if preset == Preset::Growth { 3 } else { 10 });
         let density = one_of(rng, &[1, 2, 3]);
-        let mut is_drawn = |fault: &Fault| match preset.favoured_faults().contains(fault) {
+        let is_favoured = |fault: &Fault| {
+            preset.favoured_faults().contains(fault)
+                || *fault == Fault::PowerLossOfAll && features.contains(&Feature::Journal)
+        };
+        let mut is_drawn = |fault: &Fault| match is_favoured(fault) {
             true => rng.chance(2, 3),
             false => rng.chance(density * fault.weight(), 100),
         };
@@ -184,6 +194,9 @@ impl Plan {
                 ("remote.log.manager.task.interval.ms", "400"),
                 ("rlmm.config.remote.log.metadata.topic.num.partitions", "2"),
             ]);
+        }
+        if self.has(Feature::Journal) {
+            settings.extend([("ottla.log.sync", "journal"), ("ottla.log.journal.bytes", "8192")]);
         }
         if self.has(Feature::ShortExpiries) {
             settings.extend([

@@ -163,6 +163,7 @@ impl Scenario {
             plan,
         };
         run.model.producer_expiry_ms = run.plan.has(Feature::ShortExpiries).then_some(PRODUCER_EXPIRY_MS);
+        run.shape.syncs_first |= run.plan.has(Feature::Journal);
         run.set_up_nodes(Planted::new(mutation));
         run.journal.push(format!("{:?}", run.shape));
         run.await_health();
@@ -258,6 +259,11 @@ impl Scenario {
 
     /// Lets time pass, up to the first broken promise.
     pub(super) fn pass(&mut self, microseconds: u64) {
+        self.pass_while_up(microseconds, None);
+    }
+
+    /// Also ends right after the event in which `node` dies.
+    pub(super) fn pass_while_up(&mut self, microseconds: u64, node: Option<i32>) {
         let end_us = self.now_us() + microseconds;
         while self.now_us() < end_us && !self.promises.is_broken() {
             if self.now_us().is_multiple_of(POLL_US) {
@@ -266,6 +272,9 @@ impl Scenario {
             let until = Instant((self.now_us() + 1).next_multiple_of(POLL_US).min(end_us));
             loop {
                 self.follow_traces();
+                if node.is_some_and(|id| self.node(id).is_none()) {
+                    return;
+                }
                 self.harm_upload();
                 if let Some(late) = &mut self.late {
                     late.hold_back(&mut self.world, &mut self.rng);

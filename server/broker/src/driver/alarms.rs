@@ -109,8 +109,8 @@ impl<S: Durable> Driver<S> {
             Storage::Controller => &self.controller.timer,
             Storage::LogDirs => &self.log_dirs.timer,
             Storage::Lifecycle => &self.lifecycle.timer,
-            // The quota machine has no deadlines.
-            Storage::Quotas => return None,
+            // These have no deadlines.
+            Storage::Quotas | Storage::Journal(_) => return None,
             Storage::ZooKeeper => &self.zookeeper.as_ref()?.timer,
         })
     }
@@ -121,7 +121,7 @@ impl<S: Durable> Driver<S> {
             Storage::Controller => self.controller.mailbox.post(ControllerEvent::Tick),
             Storage::LogDirs => self.log_dirs.mailbox.post(LogDirsEvent::Tick),
             Storage::Lifecycle => self.lifecycle.mailbox.post(LifecycleEvent::Tick),
-            Storage::Quotas => false,
+            Storage::Quotas | Storage::Journal(_) => false,
             Storage::ZooKeeper => {
                 self.zookeeper.as_ref().is_some_and(|slot| slot.mailbox.post(ZooKeeperEvent::Tick))
             }

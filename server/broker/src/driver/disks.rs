@@ -36,6 +36,7 @@ impl<S: Durable> Driver<S> {
         let log_dirs = self.config.log_dirs.len().max(1);
         match storage {
             Storage::Shard(shard) => Some(DiskGroup::LogDir(shard % log_dirs)),
+            Storage::Journal(log_dir) => Some(DiskGroup::LogDir(log_dir)),
             Storage::Controller | Storage::ZooKeeper => Some(DiskGroup::Metadata),
             Storage::LogDirs if log_dirs > 1 => Some(DiskGroup::Checkpoints),
             Storage::LogDirs => Some(DiskGroup::LogDir(0)),

@@ -1,8 +1,10 @@
 //! Connections that the machines of this node hold to other nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use ottla_client::network::{LinkEffect, LinkEvent, LinkId, Target};
@@ -11,7 +13,6 @@ use ottla_node::config::SecurityProtocol::{SaslSsl, Ssl};
 use ottla_node::controller::ControllerEvent;
 use ottla_node::machine::LinkOwner;
 use tokio::runtime::Handle;
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::Driver;
 use crate::logging;
@@ -24,7 +25,43 @@ type Key = (LinkOwner, LinkId);
 #[derive(Debug)]
 pub(super) struct Links {
     runtime: Handle,
-    open: Arc<Mutex<BTreeMap<Key, UnboundedSender<Bytes>>>>,
+    open: Arc<Mutex<BTreeMap<Key, Arc<SendQueue>>>>,
+}
+
+#[derive(Debug, Default)]
+struct SendQueue(Mutex<Queued>);
+
+#[derive(Debug, Default)]
+struct Queued {
+    /// `None` closes the link.
+    frames: VecDeque<Option<Bytes>>,
+    waker: Option<Waker>,
+}
+
+impl SendQueue {
+    fn push(&self, frame: Option<Bytes>) {
+        let mut queued = self.lock();
+        queued.frames.push_back(frame);
+        let waker = queued.waker.take();
+        drop(queued);
+        waker.into_iter().for_each(Waker::wake);
+    }
+
+    fn poll(&self, context: &Context<'_>) -> Poll<Option<Bytes>> {
+        let mut queued = self.lock();
+        queued.waker = queued.frames.is_empty().then(|| context.waker().clone());
+        queued.frames.pop_front().map_or(Poll::Pending, Poll::Ready)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Queued> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Links {
+    fn drop(&mut self) {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner).values().for_each(|queue| queue.push(None));
+    }
 }
 
 impl Links {
@@ -38,14 +75,14 @@ impl Links {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         match effect {
             LinkEffect::Open { link, target } => {
-                let (frames, to_send) = unbounded_channel();
-                open.insert((owner, link), frames);
+                let to_send = Arc::<SendQueue>::default();
+                open.insert((owner, link), Arc::clone(&to_send));
                 let (driver, all) = (driver.clone(), Arc::clone(&self.open));
                 self.runtime.spawn(async move {
                     let Some((dialer, is_look)) = driver.upgrade().map(|it| it.dialer(owner, &target)) else {
                         return;
                     };
-                    let ended = speak((owner, link), (&target, dialer), to_send, &driver).await;
+                    let ended = speak((owner, link), (&target, dialer), &to_send, &driver).await;
                     if let Some(refusal) = ended.as_ref().err().filter(|_| !is_look).and_then(refusal) {
                         logging::warn_once(&format!("no link to {}:{}: {refusal}", target.host, target.port));
                     }
@@ -57,10 +94,12 @@ impl Links {
             }
             LinkEffect::Send { link, frame } => {
                 if let Some(frames) = open.get(&(owner, link)) {
-                    let _ = frames.send(frame);
+                    frames.push(Some(frame));
                 }
             }
-            LinkEffect::Close { link } => _ = open.remove(&(owner, link)),
+            LinkEffect::Close { link } => {
+                open.remove(&(owner, link)).iter().for_each(|queue| queue.push(None))
+            }
         }
     }
 }
@@ -78,7 +117,7 @@ fn tell<S: Durable>(driver: &Weak<Driver<S>>, owner: LinkOwner, event: LinkEvent
 async fn speak<S: Durable>(
     (owner, link): Key,
     (target, dialer): (&Target, Dialer),
-    mut frames: UnboundedReceiver<Bytes>,
+    frames: &SendQueue,
     driver: &Weak<Driver<S>>,
 ) -> io::Result<()> {
     let connected = connect(target).await;
@@ -95,17 +134,20 @@ async fn speak<S: Durable>(
     let (mut sender, mut receiver) = dialer.secure(stream, target).await?;
     let read = async {
         while let Some(frame) = receiver.next().await? {
+            // `write` is polled next anyway. A task that wakes itself wakes another thread too.
+            frames.lock().waker = None;
             tell(driver, owner, LinkEvent::Received(link, frame));
         }
         Ok(())
     };
     let write = async {
-        while let Some(frame) = frames.recv().await {
+        while let Some(frame) = poll_fn(|context| frames.poll(context)).await {
             sender.send(frame).await?;
         }
         Ok(())
     };
     tokio::select! {
+        biased;
         ended = read => ended,
         ended = write => ended,
     }

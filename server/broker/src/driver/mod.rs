@@ -43,6 +43,7 @@ use ottla_base::ids::ShardId;
 use ottla_base::trace::Traces;
 use ottla_client::network::LinkEffect;
 use ottla_log::record::compression::Compressors;
+use ottla_node::broker::journal::Journal;
 use ottla_node::broker::log_dirs::LogDirs;
 use ottla_node::broker::{
     ConnectionEvent, Identity, Lifecycle, Message, Node, Quotas, QuotasEvent, ShardEvent, router, stall,
@@ -96,6 +97,7 @@ pub struct Driver<S: Durable> {
     shards: Box<[Slot<S, TimedShard<S>>]>,
     controller: Slot<S, MetadataReplica<S>>,
     log_dirs: Slot<S, LogDirs<S>>,
+    journals: Vec<Slot<S, Journal<S>>>,
     lifecycle: Slot<S, Lifecycle>,
     quotas: Slot<S, Quotas>,
     zookeeper: Option<Slot<S, ZooKeeper<S>>>,
@@ -111,6 +113,8 @@ pub struct Driver<S: Durable> {
     remote: Option<RemoteStore>,
     /// One for each group, so that no sync queues behind those of another disk.
     syncers: Vec<Syncer<S>>,
+    /// One for each journal, whose commits must not queue behind the syncs of segments.
+    journal_syncers: Vec<Syncer<S>>,
     has_several_disks: bool,
     watchdog: Watchdog<S>,
     runtime: Handle,
@@ -177,8 +181,13 @@ impl<S: Durable> Driver<S> {
             Slot::new(TimedShard::new(shard, clock, Arc::clone(&meters), Arc::clone(&validations)), &store)
         };
         let shards = node.shards.into_iter().enumerate().map(timed).collect();
-        let start = |group| Syncer::start(runtime.clone(), group, watchdog.store_for(Caller::Syncer, &store));
-        let syncers = DiskGroup::all(&node.config).map(start).collect::<Result<_, _>>()?;
+        let mut start =
+            |group| Syncer::start(runtime.clone(), group, watchdog.store_for(Caller::Syncer, &store));
+        let syncers = DiskGroup::all(&node.config).map(&mut start).collect::<Result<_, _>>()?;
+        let journal_syncers =
+            (0..node.journals.len()).map(DiskGroup::LogDir).map(start).collect::<Result<_, _>>()?;
+        let watched = |journal| Slot::new(journal, &watchdog.store_for(Caller::LogDirs, &store));
+        let journals = node.journals.into_iter().map(watched).collect();
         let driver = Arc::new_cyclic(|this| Self {
             this: Weak::clone(this),
             config: node.config,
@@ -187,6 +196,7 @@ impl<S: Durable> Driver<S> {
             shards,
             controller: Slot::new(node.controller, &watchdog.store_for(Caller::Controller, &store)),
             log_dirs: Slot::new(node.log_dirs, &watchdog.store_for(Caller::LogDirs, &store)),
+            journals,
             lifecycle: Slot::new(node.lifecycle, &store),
             quotas: Slot::new(node.quotas, &store),
             zookeeper: node.zookeeper.map(|zookeeper| Slot::new(zookeeper, &store)),
@@ -199,6 +209,7 @@ impl<S: Durable> Driver<S> {
             links: Links::new(runtime.clone()),
             remote,
             syncers,
+            journal_syncers,
             has_several_disks: disks > 1,
             watchdog,
             runtime,
@@ -215,6 +226,12 @@ impl<S: Durable> Driver<S> {
             published: Notify::new(),
         });
         driver.watchdog.start(Arc::downgrade(&driver));
+        driver.start(asked)?;
+        Ok(driver)
+    }
+
+    /// Carries out the effects of opening the node, and wakes every machine once.
+    fn start(self: &Arc<Self>, mut asked: Effects<S>) -> Result<(), String> {
         let mut ready = Ready::default();
         // No client is admitted until the startup writes are durable, so a leader epoch that a
         // client has seen is never reused.
@@ -225,21 +242,21 @@ impl<S: Durable> Driver<S> {
                 Effect::Sync { targets, then } if then.waiter != Waiter::ZooKeeper => {
                     syncs.push((targets, then));
                 }
-                effect => driver.perform(effect, None, &mut ready),
+                effect => self.perform(effect, None, &mut ready),
             }
         }
-        let outcomes = syncer::sync_all(&driver.store, &syncs);
+        let outcomes = syncer::sync_all(&self.store, &syncs);
         for ((_, then), outcome) in syncs.iter().zip(outcomes) {
-            driver.post(router::synced(*then, outcome), &mut ready);
+            self.post(router::synced(*then, outcome), &mut ready);
         }
-        if let Some(remote) = &driver.remote {
-            remote.start(Arc::downgrade(&driver) as _, &driver.config)?;
+        if let Some(remote) = &self.remote {
+            remote.start(Arc::downgrade(self) as _, &self.config)?;
         }
-        for storage in driver.all_storage() {
-            driver.tick(storage, &mut ready);
+        for storage in self.all_storage() {
+            self.tick(storage, &mut ready);
         }
-        driver.run(ready);
-        Ok(driver)
+        self.run(ready);
+        Ok(())
     }
 
     /// Posts a message to its machine, and drives every machine that becomes ready as a result.
@@ -360,6 +377,7 @@ impl<S: Durable> Driver<S> {
                 Some(slot) => self.turn(slot, None, ready, |_| ()),
                 None => None,
             },
+            Storage::Journal(log_dir) => self.turn(&self.journals[log_dir], None, ready, |_| ()),
             Storage::Controller => self.turn(&self.controller, None, ready, |_| ()),
             Storage::LogDirs => self.turn(&self.log_dirs, None, ready, |_| ()),
             Storage::Lifecycle => self.turn(&self.lifecycle, None, ready, |_| ()),
@@ -549,6 +567,11 @@ impl<S: Durable> Driver<S> {
                     ready.storage(Storage::LogDirs);
                 }
             }
+            Message::Journal(log_dir, event) => {
+                if self.journals.get(usize::from(log_dir.0)).is_some_and(|slot| slot.mailbox.post(event)) {
+                    ready.storage(Storage::Journal(log_dir.0.into()));
+                }
+            }
             Message::Lifecycle(event) => {
                 if self.lifecycle.mailbox.post(event) {
                     ready.storage(Storage::Lifecycle);
@@ -592,6 +615,8 @@ impl<S: Durable> Driver<S> {
         let group = self.group_of(match waiter {
             Waiter::Controller | Waiter::ZooKeeper => Storage::Controller,
             Waiter::Shard(shard) => Storage::Shard(usize::from(shard.0)),
+            Waiter::Journal(log_dir) => return self.journal_syncers.get(usize::from(log_dir.0)),
+            Waiter::JournalUpkeep(log_dir) => Storage::Journal(log_dir.0.into()),
             Waiter::LogDirs => Storage::LogDirs,
         })?;
         self.syncers.iter().find(|syncer| syncer.group == group)

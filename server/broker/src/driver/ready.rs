@@ -14,6 +14,7 @@ use crate::store::Durable;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Storage {
     Shard(usize),
+    Journal(usize),
     Controller,
     LogDirs,
     Lifecycle,

@@ -9,6 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockRea
 
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::fresh::FreshAppends;
+
 /// The most buffers in one `pwritev` (IOV_MAX).
 const PARTS_MAX: usize = 1_024;
 
@@ -20,6 +22,7 @@ pub struct File(pub(super) Arc<Inner>);
 #[derive(Debug)]
 pub(super) struct Inner {
     state: Mutex<State>,
+    fresh: Mutex<FreshAppends>,
     /// The index of the store's disk that holds the file.
     pub(super) disk: usize,
     /// Whether the file was used since the descriptor cache last considered closing it.
@@ -108,11 +111,15 @@ impl Inner {
     pub(super) fn new(path: String, disk: usize) -> Self {
         let (inode, readers) = Default::default();
         let state = State { path: Some(path), open: None, inode, readers, sliced: 0..0 };
-        Self { state: Mutex::new(state), disk, used: AtomicBool::new(true) }
+        Self { state: Mutex::new(state), fresh: Mutex::default(), disk, used: AtomicBool::new(true) }
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn fresh(&self) -> MutexGuard<'_, FreshAppends> {
+        self.fresh.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Releases the descriptor, unless the file is in use. `true` if the file now holds none.
@@ -240,6 +247,13 @@ impl Open {
             }
         }
         Ok(filled)
+    }
+
+    pub(super) fn write_at(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
+        let _resizing = self.resizing();
+        self.file.write_all_at(bytes, at)?;
+        self.inode.len.fetch_max(at + bytes.len() as u64, Ordering::AcqRel);
+        Ok(())
     }
 
     pub(super) fn set_len(&self, len: u64) -> io::Result<()> {

@@ -8,6 +8,7 @@
 mod calls;
 mod error;
 mod file;
+mod fresh;
 pub mod lock;
 mod open_files;
 mod removals;
@@ -34,6 +35,7 @@ pub(crate) use calls::Observer;
 use error::store_error;
 pub use file::File;
 use file::{Inner, Open};
+use fresh::FreshCache;
 use open_files::OpenFiles;
 use ottla_log::store::{Entry, LogStore, StoreError, Volume};
 use removals::Removals;
@@ -79,6 +81,7 @@ struct Disk {
     path: String,
     /// Every logical file that is still referenced, by its current path.
     files: Mutex<BTreeMap<String, Weak<Inner>>>,
+    fresh: FreshCache,
     writeback: Writeback,
     removals: Removals,
 }
@@ -278,6 +281,7 @@ impl LogStore for FileStore {
         let create = || fs::OpenOptions::new().read(true).write(true).create_new(true).open(&path);
         let opened = self.perform("create", &path, create)?;
         let file = self.logical(path);
+        file.0.fresh().clear();
         self.shared.open.adopt(&file.0, opened);
         Ok(file)
     }
@@ -295,7 +299,10 @@ impl LogStore for FileStore {
     fn append(&mut self, file: &File, parts: &[IoSlice<'_>]) -> Result<(), StoreError> {
         let began = Instant::now();
         let append = |open: &Arc<Open>| {
-            open.append(parts).map(|bytes| self.shared.disks[file.0.disk].writeback.appended(open, bytes))
+            let (disk, range) = (&self.shared.disks[file.0.disk], open.append(parts)?);
+            disk.fresh.add(&file.0, &range, parts);
+            disk.writeback.appended(open, range);
+            Ok(())
         };
         let appended = self.perform_on("append to", file, append);
         self.appending += began.elapsed();
@@ -326,7 +333,13 @@ impl LogStore for FileStore {
         read.map_err(|error| store_error("a slice", "read", &error))
     }
 
+    fn write_at(&mut self, file: &File, at: u64, bytes: &[u8]) -> Result<(), StoreError> {
+        file.0.fresh().clear();
+        self.perform_on("write to", file, |open| open.write_at(at, bytes))
+    }
+
     fn truncate(&mut self, file: &File, len: u64) -> Result<(), StoreError> {
+        file.0.fresh().clear();
         self.counted(file.0.disk, || self.shared.open.truncate(&file.0, len))
     }
 

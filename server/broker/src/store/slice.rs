@@ -20,6 +20,8 @@ pub struct Slice {
     file: File,
     readers: Arc<Readers>,
     range: Range<u64>,
+    /// The bytes of the range, if the cache of fresh appends had them.
+    cached: Option<Bytes>,
     /// The descriptor that [`AsFd`] has lent.
     lent: OnceLock<Arc<Open>>,
 }
@@ -27,7 +29,8 @@ pub struct Slice {
 impl Slice {
     pub(super) fn new(store: Arc<Shared>, file: File, range: Range<u64>) -> Self {
         let readers = file.0.state().slice(&range);
-        Self { store, file, readers, range, lent: OnceLock::new() }
+        let cached = file.0.fresh().get(&range);
+        Self { store, file, readers, range, cached, lent: OnceLock::new() }
     }
 
     pub(super) fn disk(&self) -> usize {
@@ -63,12 +66,14 @@ impl Slice {
     /// Forgets the first `bytes`, which have been sent.
     pub fn advance(&mut self, bytes: u64) {
         self.range.start = self.range.end.min(self.range.start.saturating_add(bytes));
+        self.cached = None;
     }
 
     /// Tells whether the first byte is in the page cache. Returns `true` if that is unknown.
     pub fn is_resident(&self) -> bool {
         // An error shows again where the slice is read.
         self.is_empty()
+            || self.cached.is_some()
             || self.open().map_or(true, |open| system::is_cached(open.file().as_fd(), self.range.start))
     }
 
@@ -88,6 +93,9 @@ impl Slice {
 
     /// Reads the whole slice into memory.
     pub fn read(&self) -> io::Result<Bytes> {
+        if let Some(cached) = &self.cached {
+            return Ok(cached.clone());
+        }
         let len = usize::try_from(self.len()).map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))?;
         let mut bytes = BytesMut::zeroed(len);
         self.read_into(&mut bytes)?;

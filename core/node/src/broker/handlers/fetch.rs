@@ -1,12 +1,13 @@
 //! Fetch: reads batches, waiting for `min.bytes` up to `max.wait` (KIP-74, 227, 320, 516).
 //!
-//! The limits apply to the whole request, so the connection owns it: it watches every partition at
-//! its shard until Kafka's completion cases hold, then reads in request order within the remaining
-//! `max.bytes`. The first batch is always whole.
+//! The limits apply to the whole request, so the connection owns it: it watches the partitions at
+//! their shards until Kafka's completion cases hold, then reads in request order within the
+//! remaining `max.bytes`. The first batch is always whole. An idle partition of a session joins the
+//! request only if its shard reports a change.
 
 use bytes::Bytes;
 use ottla_base::ids::{ShardId, TopicIdPartition};
-use ottla_base::small_map::{SmallMap, SmallSet};
+use ottla_base::small_map::SmallSet;
 use ottla_base::time::Instant;
 use ottla_log::LogStore;
 use ottla_protocol::messages::fetch_request::{FetchRequest, FetchTopic};
@@ -22,10 +23,11 @@ use crate::authorizer::{Access, Operation, Resource};
 use crate::broker::api;
 use crate::broker::current_leaders::CurrentLeaders;
 use crate::broker::fan_out::{FanOut, held_here, held_here_by_id};
-use crate::broker::fetch_sessions::{Resolved, Wanted};
+use crate::broker::fetch_sessions::{Resolved, Wanted, Watching};
 use crate::broker::quotas::Windows;
 use crate::broker::request::Request;
 use crate::broker::{Message, ShardEvent};
+use crate::coordinator::Token;
 use crate::metadata::quotas::QuotaKind;
 use crate::partition::api::{
     DataRequest, DataResponse, Fetched, Isolation, Place, Readable, Reader, Replica, Tiered, WatchPart,
@@ -36,6 +38,11 @@ use crate::replication::fetcher::{PEER_REPLICA_ID, is_client_id};
 const CURRENT_LEADER_VERSION: i16 = 16;
 /// The first version whose clients know KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR_VERSION: i16 = 6;
+/// How often a session renews its watches within `replica.lag.time.max.ms`.
+const RENEWALS_PER_LAG_TIME: i64 = 4;
+
+/// What a shard has found at watched partitions, each with its index.
+pub type Report = Vec<(usize, Result<Readable, ErrorCode>)>;
 
 /// A Fetch request that waits for records to become readable, or to be read.
 #[derive(Clone, Debug)]
@@ -47,12 +54,15 @@ pub struct PendingFetch<S: LogStore> {
     deadline: Instant,
     /// The earliest end of the wait for a fetch that only waits for remote records.
     remote_deadline: Instant,
+    /// In the order of their indexes.
     parts: Vec<PartState<S>>,
     phase: FetchStage,
 }
 
 #[derive(Clone, Debug)]
 struct PartState<S: LogStore> {
+    index: usize,
+    wanted: Wanted,
     id: Option<TopicIdPartition>,
     seen: Option<Result<Readable, ErrorCode>>,
     read: Option<Result<Fetched<S>, ErrorCode>>,
@@ -61,7 +71,7 @@ struct PartState<S: LogStore> {
 #[derive(Clone, Debug)]
 enum FetchStage {
     /// The wait for every shard's first report, and then for enough readable bytes.
-    Watching { unheard: SmallSet<ShardId>, shards: SmallSet<ShardId> },
+    Watching { unheard: SmallSet<ShardId> },
     /// A read from all shards at once, because everything fits within the limits.
     ReadingAll { unread: usize },
     /// Reads one shard's run of partitions at a time, within the remaining byte budget.
@@ -71,7 +81,7 @@ enum FetchStage {
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: FetchRequest = request.decode(body)?;
     let now = env.cx.now.monotonic;
-    let mut resolved = match env.sessions.resolve(now, &asked, request.version) {
+    let resolved = match env.sessions.resolve(now, &asked, request.version) {
         Ok(resolved) => resolved,
         Err(error) => {
             let response = FetchResponse { error_code: error.code(), ..FetchResponse::default() };
@@ -80,32 +90,30 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             return Ok(if replica.is_some() { Outcome::Exempt(frame) } else { Outcome::Reply(frame) });
         }
     };
-    // A negative limit for the request is applied to its first partition.
-    if let Some(first) = resolved.wanted.first_mut().filter(|_| asked.max_bytes < 0) {
-        first.max_bytes = asked.max_bytes;
-    }
     let isolation = match asked.isolation_level {
         0 => Isolation::ReadUncommitted,
         1 => Isolation::ReadCommitted,
         _ => return Ok(Outcome::Reply(request.respond(&fail(&asked, request.version), []))),
     };
     let reader = reader(env, request, &asked, isolation);
-    let access = Some(env.access(&request.context)).filter(|access| !access.is_unlimited());
-    let locate = |wanted: &Wanted| match request.version {
-        _ if access.is_some_and(|access| is_forbidden(access, &reader, wanted, request.version)) => {
-            Err(ErrorCode::TopicAuthorizationFailed)
-        }
-        13.. => held_here_by_id(env.image(), env.config, wanted.topic_id, wanted.partition),
-        _ => held_here(env.image(), env.config, &wanted.topic, wanted.partition),
+    let valid_ms =
+        if asked.max_bytes < 0 { 0 } else { env.config.replica_lag_time_max_ms / RENEWALS_PER_LAG_TIME };
+    let watching = Watching {
+        session_id: resolved.session_id,
+        reader: reader.clone(),
+        since: request.id,
+        until: now.plus_ms(valid_ms),
     };
-    let parts: Vec<PartState<S>> = resolved
-        .wanted
-        .iter()
-        .map(|wanted| match locate(wanted) {
-            Ok(id) => PartState { id: Some(id), seen: None, read: None },
-            Err(error) => PartState { id: None, seen: None, read: Some(Err(error)) },
-        })
-        .collect();
+    if env.sessions.renew_watches(now, resolved, watching) {
+        unwatch(env);
+    }
+    let active = env.sessions.active(resolved, &asked).into_iter();
+    let mut parts =
+        Vec::from_iter(active.map(|(index, wanted)| PartState::new(env, request, &reader, index, wanted)));
+    // A negative limit for the request is applied to its first partition.
+    if let Some(first) = parts.first_mut().filter(|_| asked.max_bytes < 0) {
+        first.wanted.max_bytes = asked.max_bytes;
+    }
     // An unknown partition does not end the wait: its result will be the same later.
     let refused = parts.iter().any(|part| matches!(part.read, Some(Err(ErrorCode::NotLeaderOrFollower))));
     let quota = if reader.is_broker() { i32::MAX } else { bytes_max(env, request) };
@@ -125,28 +133,66 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         parts,
         phase: FetchStage::ReadingAll { unread: 0 },
     };
-    let mut fan_out = FanOut::over(env.config, env.shards);
-    for index in 0..partial.parts.len() {
-        if let Some(part) = partial.watch_part(index) {
-            fan_out.add(part.partition, part);
-        }
-    }
-    if fan_out.is_empty() {
+    let fan_out = partial.unread(FanOut::over(env.config, env.shards));
+    if fan_out.is_empty() && !env.sessions.has_idle(resolved) {
         return Ok(partial.finish(env, request));
     }
     let token = env.token(request);
-    let mut shards = SmallSet::new();
+    let mut unheard = SmallSet::new();
     for (shard, parts) in fan_out.into_parts() {
-        shards.insert(shard);
+        unheard.insert(shard);
+        env.sessions.watched_shards.insert(shard);
         let request = DataRequest::Watch { parts, reader: partial.reader.clone() };
         env.cx.effects.tell(Message::Shard(shard, ShardEvent::Data { token, request }));
     }
-    partial.phase = FetchStage::Watching { unheard: shards.clone(), shards };
-    Ok(Outcome::Wait(Box::new(Pending::Fetch(partial))))
+    partial.phase = FetchStage::Watching { unheard };
+    Ok(partial.read_or_wait(env, request))
 }
 
-/// Tells whether the ACLs forbid reading a partition. Every Fetch checks its whole session, so that
-/// a revoked permission takes effect.
+/// Ends all of the connection's watches.
+pub fn unwatch<S: LogStore>(env: &mut Env<'_, '_, S>) {
+    let token = Token { connection: env.connection, request: 0 };
+    for shard in std::mem::take(&mut env.sessions.watched_shards) {
+        env.cx.effects.tell(Message::Shard(shard, ShardEvent::Data { token, request: DataRequest::Unwatch }));
+    }
+}
+
+impl<S: LogStore> PartState<S> {
+    fn new(env: &Env<'_, '_, S>, request: &Request, reader: &Reader, index: usize, wanted: Wanted) -> Self {
+        let access = env.access(&request.context);
+        let located = match request.version {
+            _ if !access.is_unlimited() && is_forbidden(access, reader, &wanted, request.version) => {
+                Err(ErrorCode::TopicAuthorizationFailed)
+            }
+            13.. => held_here_by_id(env.image(), env.config, wanted.topic_id, wanted.partition),
+            _ => held_here(env.image(), env.config, &wanted.topic, wanted.partition),
+        };
+        Self { index, wanted, id: located.ok(), seen: None, read: located.err().map(Err) }
+    }
+
+    /// Returns the part for its shard, unless it has its result already.
+    fn unread(&self) -> Option<WatchPart> {
+        Some(WatchPart {
+            index: self.index,
+            partition: self.id.filter(|_| self.read.is_none())?,
+            fetch_offset: self.wanted.fetch_offset,
+            current_leader_epoch: self.wanted.current_leader_epoch,
+            last_fetched_epoch: self.wanted.last_fetched_epoch,
+            log_start_offset: self.wanted.log_start_offset,
+            max_bytes: i64::from(self.wanted.max_bytes),
+        })
+    }
+
+    fn available_bytes(&self) -> u64 {
+        self.seen.and_then(Result::ok).map_or(0, |readable| readable.bytes)
+    }
+
+    /// Returns the bytes that the partition can contribute within its own limit.
+    fn allowed_bytes(&self) -> u64 {
+        self.available_bytes().min(u64::try_from(self.wanted.max_bytes).unwrap_or(0))
+    }
+}
+
 fn is_forbidden(access: Access<'_>, reader: &Reader, wanted: &Wanted, version: i16) -> bool {
     let name = match version {
         _ if reader.is_broker() => return !access.allows(Operation::ClusterAction, Resource::Cluster),
@@ -207,33 +253,24 @@ pub fn resume<S: LogStore>(
     event: Resume<S>,
 ) -> Handled<S> {
     match event {
-        Resume::Shard(shard, DataResponse::Watched(seen)) => {
-            for (index, seen) in seen {
-                if let Some(part) = partial.parts.get_mut(index) {
-                    part.seen = Some(seen);
-                }
-            }
-            if let FetchStage::Watching { unheard, .. } = &mut partial.phase {
+        Resume::Shard(shard, DataResponse::Watched(report)) => {
+            if let FetchStage::Watching { unheard } = &mut partial.phase {
                 unheard.remove(&shard);
             }
+            partial.take_report(env, request, report);
         }
+        Resume::Reported(report) => partial.take_report(env, request, report),
         Resume::Shard(_, DataResponse::Read(read)) => return Ok(partial.take_read(env, request, read)),
         _ => {}
     }
-    let late = env.cx.now.monotonic >= partial.end_of_wait();
-    match &partial.phase {
-        FetchStage::Watching { unheard, .. } if unheard.is_empty() && (late || partial.enough()) => {
-            Ok(partial.start_reading(env, request))
-        }
-        _ => Ok(Outcome::Wait(Box::new(Pending::Fetch(partial)))),
-    }
+    Ok(partial.read_or_wait(env, request))
 }
 
 impl<S: LogStore> PendingFetch<S> {
     /// Returns the time at which the wait for bytes ends; `None` until all shards have reported,
     /// and while reading.
     pub fn deadline(&self) -> Option<Instant> {
-        matches!(&self.phase, FetchStage::Watching { unheard, .. } if unheard.is_empty())
+        matches!(&self.phase, FetchStage::Watching { unheard } if unheard.is_empty())
             .then(|| self.end_of_wait())
     }
 
@@ -246,28 +283,44 @@ impl<S: LogStore> PendingFetch<S> {
         seen().any(|it| it.is_loading) && seen().all(|it| it.bytes == 0)
     }
 
-    fn watch_part(&self, index: usize) -> Option<WatchPart> {
-        let partition = self.parts.get(index)?.id?;
-        let wanted = self.resolved.wanted.get(index)?;
-        Some(WatchPart {
-            index,
-            partition,
-            fetch_offset: wanted.fetch_offset,
-            current_leader_epoch: wanted.current_leader_epoch,
-            last_fetched_epoch: wanted.last_fetched_epoch,
-            log_start_offset: wanted.log_start_offset,
-            max_bytes: i64::from(wanted.max_bytes),
-        })
+    fn position_of(&self, index: usize) -> Result<usize, usize> {
+        self.parts.binary_search_by_key(&index, |part| part.index)
     }
 
-    /// Returns the bytes that a partition can contribute, at most its own limit.
-    fn readable(&self, index: usize) -> u64 {
-        let seen = self.parts.get(index).and_then(|part| part.seen.as_ref());
-        let limit =
-            self.resolved.wanted.get(index).map_or(0, |wanted| u64::try_from(wanted.max_bytes).unwrap_or(0));
-        match seen {
-            Some(Ok(readable)) => readable.bytes.min(limit),
-            _ => 0,
+    fn unread<'a>(&self, mut fan_out: FanOut<'a, WatchPart>) -> FanOut<'a, WatchPart> {
+        self.parts.iter().filter_map(PartState::unread).for_each(|part| fan_out.add(part.partition, part));
+        fan_out
+    }
+
+    fn allowed_bytes(&self) -> u64 {
+        self.parts.iter().map(PartState::allowed_bytes).fold(0, u64::saturating_add)
+    }
+
+    fn take_report(&mut self, env: &Env<'_, '_, S>, request: &Request, report: Report) {
+        let FetchStage::Watching { .. } = self.phase else { return };
+        let mut woken = Vec::new();
+        for (index, seen) in report {
+            if let Some(part) = self.position_of(index).ok().and_then(|position| self.parts.get_mut(position))
+            {
+                part.seen = Some(seen);
+            } else if let Some(wanted) = env.sessions.wanted(self.resolved, index) {
+                let part = PartState::new(env, request, &self.reader, index, wanted.clone());
+                woken.push(PartState { seen: Some(seen), ..part });
+            }
+        }
+        if !woken.is_empty() {
+            self.parts.extend(woken.into_iter().rev());
+            self.parts.sort_by_key(|part| part.index);
+            self.parts.dedup_by_key(|part| part.index);
+        }
+    }
+
+    fn read_or_wait(self, env: &mut Env<'_, '_, S>, request: &Request) -> Outcome<S> {
+        match self.deadline() {
+            Some(deadline) if env.cx.now.monotonic >= deadline || self.enough() => {
+                self.start_reading(env, request)
+            }
+            _ => Outcome::Wait(Box::new(Pending::Fetch(self))),
         }
     }
 
@@ -278,51 +331,38 @@ impl<S: LogStore> PendingFetch<S> {
             Some(Err(_)) => true,
             None => false,
         };
-        self.parts.iter().any(at_once)
-            || (0..self.parts.len()).map(|index| self.readable(index)).fold(0, u64::saturating_add)
-                >= self.min_bytes.max(self.is_loading().into())
+        self.parts.iter().any(at_once) || self.allowed_bytes() >= self.min_bytes.max(self.is_loading().into())
     }
 
     fn start_reading(mut self, env: &mut Env<'_, '_, S>, request: &Request) -> Outcome<S> {
-        let FetchStage::Watching { shards, .. } = &self.phase else {
-            return self.go_on_in_order(env, request);
-        };
-        let shards = shards.clone();
-        for part in &mut self.parts {
-            if let Some(Err(error)) = part.seen {
-                part.read = Some(Err(error));
+        if !self.resolved.has_session() {
+            unwatch(env);
+        }
+        for part in self.parts.iter_mut().filter(|part| part.read.is_none()) {
+            match part.seen {
+                Some(Err(error)) => part.read = Some(Err(error)),
+                Some(Ok(Readable { is_idle: true, bounds, .. })) => {
+                    let aborted = (self.reader.isolation == Isolation::ReadCommitted).then(Vec::new);
+                    part.read = Some(Ok(Fetched { aborted, ..Fetched::nothing(bounds) }));
+                    env.sessions.set_idle(self.resolved, part.index);
+                }
+                _ => {}
             }
         }
-        let all = (0..self.parts.len()).map(|index| self.readable(index)).fold(0, u64::saturating_add);
-        let oversized = |index| {
-            let seen = self.parts.get(index).and_then(|part: &PartState<S>| part.seen.as_ref());
-            matches!(seen, Some(Ok(readable)) if readable.bytes > self.readable(index))
-        };
         // Only the first batch of the whole response may exceed its limits, so order matters where
         // one might.
-        if all > self.max_bytes || (0..self.parts.len()).any(oversized) {
-            for shard in shards {
-                let event = ShardEvent::Data { token: env.token(request), request: DataRequest::Unwatch };
-                env.cx.effects.tell(Message::Shard(shard, event));
-            }
+        let is_oversized = |part: &PartState<S>| part.available_bytes() > part.allowed_bytes();
+        if self.allowed_bytes() > self.max_bytes || self.parts.iter().any(is_oversized) {
             self.phase = FetchStage::ReadingInOrder { next: 0, left: self.max_bytes };
             return self.go_on_in_order(env, request);
         }
-        let mut fan_out: SmallMap<ShardId, Vec<WatchPart>> =
-            shards.iter().map(|shard| (*shard, Vec::new())).collect();
-        for index in 0..self.parts.len() {
-            if self.parts.get(index).is_some_and(|part| part.read.is_some()) {
-                continue;
-            }
-            if let Some(part) = self.watch_part(index) {
-                fan_out.or_default(env.shard_of(part.partition)).push(part);
-            }
-        }
-        self.phase = FetchStage::ReadingAll { unread: fan_out.len() };
-        for (shard, parts) in fan_out {
+        let mut unread = 0;
+        for (shard, parts) in self.unread(FanOut::over(env.config, env.shards)).into_parts() {
             self.read(env, request, shard, parts, self.max_bytes, false);
+            unread += 1;
         }
-        Outcome::Wait(Box::new(Pending::Fetch(self)))
+        self.phase = FetchStage::ReadingAll { unread };
+        if unread == 0 { self.finish(env, request) } else { Outcome::Wait(Box::new(Pending::Fetch(self))) }
     }
 
     fn read(
@@ -346,8 +386,7 @@ impl<S: LogStore> PendingFetch<S> {
         let mut run: Vec<WatchPart> = Vec::new();
         let mut after = next;
         while after < self.parts.len() {
-            let unread = self.parts.get(after).is_some_and(|part| part.read.is_none());
-            if let Some(part) = unread.then(|| self.watch_part(after)).flatten() {
+            if let Some(part) = self.parts.get(after).and_then(PartState::unread) {
                 let shard = env.shard_of(part.partition);
                 if run.first().is_some_and(|first| env.shard_of(first.partition) != shard) {
                     break;
@@ -374,7 +413,8 @@ impl<S: LogStore> PendingFetch<S> {
         let mut bytes = 0_u64;
         for (index, read) in read {
             bytes = bytes.saturating_add(read.as_ref().map_or(0, Fetched::size));
-            if let Some(part) = self.parts.get_mut(index) {
+            if let Some(part) = self.position_of(index).ok().and_then(|position| self.parts.get_mut(position))
+            {
                 part.read = Some(read);
             }
         }
@@ -399,13 +439,15 @@ impl<S: LogStore> PendingFetch<S> {
         let Self { resolved, parts, reader, .. } = self;
         let quotas = &env.image().client_quotas;
         let is_limited = quotas.is_limited(QuotaKind::Fetch) || quotas.is_limited(QuotaKind::Request);
-        let unanswered = is_limited.then(|| env.sessions.unanswered(&resolved));
+        let unanswered =
+            is_limited.then(|| env.sessions.unanswered(resolved, parts.iter().map(|part| part.index)));
         let mut response = FetchResponse { session_id: resolved.session_id, ..FetchResponse::default() };
         let mut slices = Vec::new();
-        let mut with_records = Vec::with_capacity(parts.len());
+        let to_convert = api::is_of_old_consumers(request.api, request.version)
+            .then(|| Vec::from_iter(parts.iter().map(|part| part.wanted.clone())));
         let mut leaders = CurrentLeaders::default();
-        for (index, (part, wanted)) in parts.into_iter().zip(&resolved.wanted).enumerate() {
-            let read = part.read.unwrap_or(Err(ErrorCode::NotLeaderOrFollower));
+        for PartState { index, wanted, id, read, .. } in parts {
+            let read = read.unwrap_or(Err(ErrorCode::NotLeaderOrFollower));
             let bounds = match &read {
                 Ok(fetched) => Some(fetched.bounds),
                 Err(_) => None,
@@ -425,12 +467,14 @@ impl<S: LogStore> PendingFetch<S> {
                 }
                 Err(_) => true,
             };
-            with_records.push(has_records);
-            if !env.sessions.answers(&resolved, index, bounds, has_news) {
+            if !env.sessions.update_bounds(resolved, index, bounds) && !has_news {
                 continue;
             }
+            if has_records {
+                env.sessions.rotate(resolved, index);
+            }
             let error = read.as_ref().err().copied();
-            let is_known = part.id.is_some() || error == Some(ErrorCode::NotLeaderOrFollower);
+            let is_known = id.is_some() || error == Some(ErrorCode::NotLeaderOrFollower);
             let mut data = partition_data(wanted.partition, is_known, read, &mut slices);
             if request.version >= CURRENT_LEADER_VERSION
                 && matches!(error, Some(ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch))
@@ -451,16 +495,15 @@ impl<S: LogStore> PendingFetch<S> {
                 }),
             }
         }
-        env.sessions.rotate(&resolved, &with_records);
         response.node_endpoints = leaders
             .endpoints(env.image(), &request.context.listener)
             .map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
             .collect();
-        if api::is_of_old_consumers(request.api, request.version) {
+        if let Some(wanted) = to_convert {
             let (version, bytes_max) =
                 (request.version, usize::try_from(self.max_bytes).unwrap_or(usize::MAX));
             let slices = std::mem::take(&mut slices);
-            old_consumers::down_convert_all(env, version, &resolved.wanted, bytes_max, &mut response, slices);
+            old_consumers::down_convert_all(env, version, &wanted, bytes_max, &mut response, slices);
         }
         if request.version < STORAGE_ERROR_VERSION {
             hide_storage_errors(&mut response);

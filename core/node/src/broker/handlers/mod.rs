@@ -15,7 +15,7 @@ mod describe_producers;
 mod describe_topic_partitions;
 mod describe_user_scram_credentials;
 mod ensemble;
-mod fetch;
+pub mod fetch;
 mod find_coordinator;
 mod forward;
 mod group;
@@ -153,6 +153,8 @@ pub enum Pending<S: LogStore> {
 pub enum Resume<S: LogStore> {
     /// A shard's response.
     Shard(ShardId, DataResponse<S>),
+    /// A report of the watches that an earlier Fetch has left.
+    Reported(fetch::Report),
     /// A group coordinator's response.
     Group(GroupResponse),
     /// A response from a transaction or share coordinator, or from a share partition.

@@ -58,6 +58,11 @@ impl<S: LogStore> Moves<S> {
         self.under_way.contains_key(&id)
     }
 
+    /// Tells whether a move is under way, or its last rename is not durable yet.
+    pub(super) fn is_unsettled(&self, id: TopicIdPartition) -> bool {
+        self.is_under_way(id) || self.left.contains_key(&id)
+    }
+
     /// Lists the moves that are not waiting for a sync, each with the time of its next step.
     fn waiting(&self) -> impl Iterator<Item = (Instant, TopicIdPartition)> {
         let waiting = self.under_way.iter().filter(|(_, it)| it.syncing.is_none());
@@ -101,6 +106,7 @@ impl<S: LogStore> Shard<S> {
             Ok(copy) => {
                 let begun = Move { copy, due: cx.now.monotonic, syncing: None };
                 self.moves.under_way.insert(id, begun);
+                self.flush(cx, id);
                 Ok(())
             }
             Err(reason) => {

@@ -140,6 +140,9 @@ impl<S: LogStore> Shard<S> {
             });
             match created {
                 Ok(mut partition) => {
+                    if self.has_abandoned_syncs(id) {
+                        partition.inherit_entries();
+                    }
                     self.cleaner.configured(cx, &mut partition);
                     self.partitions.insert(id, Box::new(partition));
                     self.not_created.remove(&id);
@@ -164,6 +167,7 @@ impl<S: LogStore> Shard<S> {
         let known = match self.partitions.remove(&id) {
             Some(partition) => {
                 self.retired.add(partition.meters());
+                self.abandon_syncs(&partition);
                 let (dir, delay) = (partition.log().dir().to_owned(), partition.file_delete_delay_ms());
                 Some((partition.name().clone(), partition.log_dir(), dir, delay))
             }
@@ -187,7 +191,8 @@ impl<S: LogStore> Shard<S> {
         Arc::make_mut(&mut self.checkpoints).forget(&name);
         self.refuse_unsynced(cx, id, error);
         self.shares.unload(cx, id);
-        for (token, part, _) in self.watches.of(id) {
+        for (token, _, part, _) in self.watches.of(id) {
+            self.watches.remove(token.connection, id);
             self.reply(cx, token, DataResponse::Watched(vec![(part.index, Err(error))]));
         }
         if let Some(coordinators) = self.coordinators.beside::<S>(&name.topic) {

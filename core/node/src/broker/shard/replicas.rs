@@ -23,6 +23,7 @@ use crate::machine::{Cx, Effect, LinkOwner};
 use crate::metadata::{MetadataImage, PartitionRegistration, Published};
 use crate::partition::api::{Reader, Replica, WatchPart};
 use crate::partition::{Followed, LeaderData};
+use crate::replication::bulk::BulkReplicas;
 use crate::replication::fetcher::{
     FETCH_VERSIONS, LIST_OFFSETS_VERSIONS, LeaderEnd, ReplicaIdentity, client_id,
 };
@@ -35,16 +36,22 @@ struct Source {
     broker: i32,
     /// The directory's position in the broker's registration.
     directory: usize,
+    is_bulk: bool,
 }
 
 impl Source {
-    fn of(image: &MetadataImage, partition: &PartitionRegistration) -> Option<Self> {
+    fn of(image: &MetadataImage, partition: &PartitionRegistration, is_bulk: bool) -> Option<Self> {
         let broker = Some(partition.leader).filter(|leader| *leader >= 0)?;
         let mut all = image.broker(broker).into_iter().flat_map(|leader| &leader.directories);
         Some(Self {
             broker,
             directory: all.position(|id| Some(*id) == partition.directory(broker)).unwrap_or(0),
+            is_bulk,
         })
+    }
+
+    fn link(self) -> usize {
+        2 * self.directory + usize::from(self.is_bulk)
     }
 }
 
@@ -56,6 +63,7 @@ pub(super) struct Replicas {
     pub(super) passed_on: PassedOn,
     pub(super) inter_broker: InterBrokerSender,
     sources: BTreeMap<TopicIdPartition, Source>,
+    bulk: BulkReplicas,
     pub(super) network: Network,
     links: Vec<LinkEffect>,
     proposals: Vec<IsrProposal>,
@@ -72,6 +80,7 @@ impl Replicas {
             passed_on: PassedOn::default(),
             inter_broker: InterBrokerSender::default(),
             sources: BTreeMap::new(),
+            bulk: BulkReplicas::default(),
             network: Network::new(client_id(node_id, shard)),
             links: Vec::new(),
             proposals: Vec::new(),
@@ -97,6 +106,16 @@ impl Replicas {
         if let Some(source) = source {
             self.sources.insert(id, source);
             self.fetchers.or_default(source).add(id);
+        } else {
+            self.bulk.remove(id);
+        }
+    }
+
+    /// Moves a replica between its leader's two fetchers, if a response of `bytes` calls for that.
+    fn sort_by_size(&mut self, now: Instant, id: TopicIdPartition, bytes: usize) {
+        if self.bulk.record(now, id, bytes) {
+            let is_bulk = self.bulk.contains(id);
+            self.copy(id, self.sources.get(&id).map(|source| Source { is_bulk, ..*source }));
         }
     }
 
@@ -195,6 +214,7 @@ impl<S: LogStore> Shard<S> {
             let Some(partition) = self.partitions.get_mut(&id) else { continue };
             let answer = outcome.as_ref().map_err(|error| *error);
             let has_committed = partition.isr_answered(cx, partition_epoch, answer);
+            self.watches.mark_changed(id);
             self.replicas.proposals.extend(partition.take_proposal());
             if has_committed {
                 self.committed(cx, id);
@@ -264,7 +284,7 @@ impl<S: LogStore> Shard<S> {
             }
         } else {
             let is_new_epoch = partition.become_follower(cx, registration);
-            let source = Source::of(image, registration);
+            let source = Source::of(image, registration, self.replicas.bulk.contains(id));
             if partition.is_follower() && (is_new_epoch || was_leader) {
                 self.step_down(cx, image, id, source);
             } else if self.replicas.sources.get(&id).is_some_and(|before| Some(*before) != source) {
@@ -291,7 +311,6 @@ impl<S: LogStore> Shard<S> {
         }
         self.shares.unload(cx, id);
         self.hand_over(cx, image, id);
-        self.tell_watchers(cx, id, |_| true);
         self.replicas.copy(id, source);
         self.send_answers(cx);
     }
@@ -399,7 +418,7 @@ impl<S: LogStore> Shard<S> {
             if let Some(request) = fetcher.next_fetch(now, config, me, position) {
                 let request = replicas.network.send_on_link(
                     now,
-                    (&target, fetcher.lane(), source.directory),
+                    (&target, fetcher.lane(), source.link()),
                     FETCH_VERSIONS,
                     request,
                     timeout_ms,
@@ -415,7 +434,7 @@ impl<S: LogStore> Shard<S> {
                 Some((partition.name().clone(), partition.leader_epoch()))
             };
             if let Some((request, ids)) = fetcher.next_lookup(me, name) {
-                let link = (&target, Lane::Data, source.directory);
+                let link = (&target, Lane::Data, source.link());
                 let request = replicas.network.send_on_link(
                     now,
                     link,
@@ -533,15 +552,15 @@ impl<S: LogStore> Shard<S> {
             );
         }
         match followed {
-            Followed::On { has_committed } => {
+            Followed::On { .. } => {
                 fetcher.went_well(id);
-                if partition.unsynced().is_some() {
+                self.replicas.sort_by_size(now, id, data.records.len());
+                if partition.unsynced().is_some()
+                    && let Some(fetcher) = self.replicas.fetcher_of(id)
+                {
                     fetcher.await_sync(id, now.plus_ms(self.config.replica_fetch_wait_max_ms.into()));
                 }
                 self.flush(cx, id);
-                if has_committed {
-                    self.tell_watchers(cx, id, |_| true);
-                }
                 self.acknowledge_handed_over(cx, id);
             }
             Followed::Again => fetcher.pause(now, id, pause_ms),

@@ -8,15 +8,13 @@ use ottla_protocol::ErrorCode;
 use super::{Purpose, Shard};
 use crate::broker::acknowledgements::{Awaited, Until};
 use crate::broker::log_dirs::LogDirState;
-use crate::broker::watches::Watch;
 use crate::broker::{Answer, ConnectionEvent, Message};
 use crate::coordinator::Token;
 use crate::machine::Cx;
 use crate::partition;
 use crate::partition::api::{
-    Acks, DataRequest, DataResponse, DescribedLog, DescribedLogs, EpochPart, Fetched, Isolation,
-    ListOffsetsPart, MarkerPart, MovePart, Part, ProduceError, ProducePart, Produced, Readable, Reader,
-    WatchPart,
+    Acks, DataRequest, DataResponse, DescribedLog, DescribedLogs, EpochPart, Fetched, ListOffsetsPart,
+    MarkerPart, MovePart, Part, ProduceError, ProducePart, Produced, Reader, WatchPart,
 };
 
 impl<S: LogStore> Shard<S> {
@@ -29,8 +27,8 @@ impl<S: LogStore> Shard<S> {
                 let acks = Acks { required: acks, timeout_ms, may_pass_on };
                 return self.produce(cx, token, (version, acks), parts, Vec::new(), &mut std::iter::empty());
             }
-            DataRequest::Watch { parts, reader } => return self.watch(cx, token, parts, reader),
-            DataRequest::Unwatch => return self.watches.remove(token),
+            DataRequest::Watch { parts, reader } => return self.watch(cx, token, parts, &reader),
+            DataRequest::Unwatch => return self.unwatch(token.connection),
             DataRequest::Read { parts, reader, max_bytes, first_batch_whole } => {
                 self.read(cx, token, (&parts, &reader), max_bytes, first_batch_whole)
             }
@@ -119,9 +117,9 @@ impl<S: LogStore> Shard<S> {
         mut left: u64,
         mut first_batch_whole: bool,
     ) -> DataResponse<S> {
-        self.watches.remove(token);
         let mut read = Vec::with_capacity(parts.len());
         for part in parts {
+            self.watches.remove(token.connection, part.partition);
             let elsewhere = self.elsewhere(cx, part, reader);
             let is_held_back = self.is_held_back(cx.now.monotonic, part.partition, reader);
             let fetched = match self.partitions.get_mut(&part.partition) {
@@ -299,29 +297,6 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Reports how much is readable, now and as it grows. A follower's fetch first updates that
-    /// follower's progress.
-    fn watch(&mut self, cx: &mut Cx<'_, S>, token: Token, parts: Vec<WatchPart>, reader: Reader) {
-        let mut seen = Vec::with_capacity(parts.len());
-        let mut committed = Vec::new();
-        for part in &parts {
-            let fetched = match reader.replica {
-                Some(replica) => self.follower_fetched(cx, part, replica),
-                None => Ok(false),
-            };
-            let answer = fetched.and_then(|has_committed| {
-                committed.extend(has_committed.then_some(part.partition));
-                self.readable(cx, part, &reader)
-            });
-            seen.push((part.index, answer));
-        }
-        self.watches.add(token, Watch { parts, reader });
-        self.reply(cx, token, DataResponse::Watched(seen));
-        for id in committed {
-            self.committed(cx, id);
-        }
-    }
-
     pub(super) fn reply(&self, cx: &mut Cx<'_, S>, token: Token, response: DataResponse<S>) {
         if token.connection.shard().is_some()
             && let Some(answer) = answer_to_shard(cx, &response)
@@ -330,47 +305,6 @@ impl<S: LogStore> Shard<S> {
         }
         let event = ConnectionEvent::Shard { request: token.request, shard: self.id, response };
         cx.effects.tell(Message::Connection(token.connection, event));
-    }
-
-    fn readable(
-        &mut self,
-        cx: &mut Cx<'_, S>,
-        part: &WatchPart,
-        reader: &Reader,
-    ) -> Result<Readable, ErrorCode> {
-        let is_elsewhere = self.elsewhere(cx, part, reader).is_some();
-        let absent = self.absent(part.partition);
-        let partition = self.partitions.get_mut(&part.partition).ok_or(absent)?;
-        let mut readable = match partition.readable(cx, part, reader) {
-            Ok(readable) => readable,
-            Err(error) => {
-                self.notice_damage(part.partition);
-                return Err(error);
-            }
-        };
-        if readable.is_loading && !is_elsewhere {
-            readable = partition.readable_remotely(cx, self.tiering.remote(part.partition), part, reader)?;
-        }
-        if self.is_held_back(cx.now.monotonic, part.partition, reader) {
-            readable.bytes = 0;
-        }
-        Ok(Readable { at_once: readable.at_once || is_elsewhere, ..readable })
-    }
-
-    /// Reports the readable bytes to the fetches that wait on a partition and whose reader
-    /// `concerns` accepts.
-    pub(super) fn tell_watchers(
-        &mut self,
-        cx: &mut Cx<'_, S>,
-        id: TopicIdPartition,
-        concerns: impl Fn(&Reader) -> bool,
-    ) {
-        for (token, part, reader) in self.watches.of(id) {
-            if concerns(&reader) {
-                let seen = self.readable(cx, &part, &reader);
-                self.reply(cx, token, DataResponse::Watched(vec![(part.index, seen)]));
-            }
-        }
     }
 
     /// Wakes the waiting requests and syncs closed segments, after an append.
@@ -387,7 +321,6 @@ impl<S: LogStore> Shard<S> {
         for (token, response) in self.acknowledgements.reached(id, Until::Committed, high_watermark, error) {
             self.reply(cx, token, response);
         }
-        self.tell_watchers(cx, id, |reader| has_committed || reader.isolation == Isolation::LogEnd);
         if has_committed {
             self.shares.wake(cx, id);
         }
@@ -399,8 +332,12 @@ impl<S: LogStore> Shard<S> {
     /// wait for a sync.
     pub(super) fn flush(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let Some(partition) = self.partitions.get_mut(&id) else { return };
+        partition.bypass_journal(self.moves.is_unsettled(id));
         if let Some(plan) = partition.to_sync(cx) {
             self.begin_flush(cx, id, plan, Purpose::Flush);
+        } else if let Some((append, reached)) = partition.to_journal(cx) {
+            let log_dir = partition.log_dir();
+            self.journal(log_dir, id, Some(append), Purpose::Journaled(id, reached));
         } else if partition.failure().is_some() {
             self.refuse_unsynced(cx, id, ErrorCode::KafkaStorageError);
         }

@@ -30,9 +30,10 @@ impl<S: LogStore> Shard<S> {
 
     /// Ends all waiting fetches, since the reads that end them may have been refused.
     pub(super) fn end_watches(&mut self, cx: &mut Cx<'_, S>) {
-        for (token, watch) in std::mem::take(&mut self.watches).into_all() {
-            let errors = watch.parts.iter().map(|part| (part.index, Err(ErrorCode::NotLeaderOrFollower)));
-            self.reply(cx, token, DataResponse::Watched(errors.collect()));
+        for watcher in std::mem::take(&mut self.watches).into_all() {
+            let errors =
+                watcher.parts.values().map(|(part, _)| (part.index, Err(ErrorCode::NotLeaderOrFollower)));
+            self.reply(cx, watcher.token, DataResponse::Watched(errors.collect()));
         }
     }
 

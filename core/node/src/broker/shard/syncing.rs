@@ -16,10 +16,12 @@ use crate::partition::Partition;
 /// The state of a log that a sync under way makes durable.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Flush {
-    partition: TopicIdPartition,
+    pub partition: TopicIdPartition,
     /// The next recovery point, and the log's generation.
     reached: (i64, u32),
     log_start_offset: i64,
+    /// Whether the files are synced, and this is the release of the log's entries in the journal.
+    is_release: bool,
 }
 
 impl<S: LogStore> Shard<S> {
@@ -32,23 +34,34 @@ impl<S: LogStore> Shard<S> {
         purpose: fn(Flush) -> Purpose,
     ) {
         let log_start_offset = self.partitions.get(&id).map_or(0, |partition| partition.log().saved_start());
-        self.sync(cx, targets, purpose(Flush { partition: id, reached, log_start_offset }));
+        self.sync(
+            cx,
+            targets,
+            purpose(Flush { partition: id, reached, log_start_offset, is_release: false }),
+        );
     }
 
     fn end_flush(&mut self, cx: &mut Cx<'_, S>, flush: Flush, outcome: &SyncOutcome) {
-        if let (Some(partition), SyncOutcome::Done) = (self.partitions.get_mut(&flush.partition), outcome) {
+        let id = flush.partition;
+        self.made_durable(cx, id, outcome, |partition, cx| {
             partition.start_synced(flush.log_start_offset);
+            partition.synced(cx, flush.reached)
+        });
+        self.acknowledge_deletions(cx, id);
+        if self.partitions.get_mut(&id).is_some_and(|partition| partition.take_deferred_flush()) {
+            self.flush(cx, id);
         }
-        self.flushed(cx, flush.partition, flush.reached, outcome);
-        self.acknowledge_deletions(cx, flush.partition);
     }
 
     pub(super) fn sync(&mut self, cx: &mut Cx<'_, S>, targets: Vec<SyncTarget<S>>, purpose: Purpose) {
+        cx.effects.push(Effect::Sync { targets, then: self.completion_of(purpose) });
+    }
+
+    pub(super) fn completion_of(&mut self, purpose: Purpose) -> SyncCompletion {
         let token = self.next_sync;
         self.next_sync += 1;
         self.syncs.insert(token, purpose);
-        cx.effects
-            .push(Effect::Sync { targets, then: SyncCompletion { waiter: Waiter::Shard(self.id), token } });
+        SyncCompletion { waiter: Waiter::Shard(self.id), token }
     }
 
     /// Starts a clean shutdown: syncs all partitions, then reports their final offsets to the
@@ -82,8 +95,19 @@ impl<S: LogStore> Shard<S> {
     }
 
     pub(super) fn synced(&mut self, cx: &mut Cx<'_, S>, token: u64, outcome: &SyncOutcome) {
-        let Some(purpose) = self.syncs.remove(&token) else { return };
+        let Some(mut purpose) = self.syncs.remove(&token) else { return };
+        if let (Purpose::Flush(flush) | Purpose::Rest(flush), SyncOutcome::Done) = (&mut purpose, outcome)
+            && let Some(partition) = self.partitions.get(&flush.partition)
+            && partition.journaled_segment().is_some()
+            && partition.failure().is_none()
+            && !std::mem::replace(&mut flush.is_release, true)
+        {
+            return self.journal(partition.log_dir(), partition.id(), None, purpose);
+        }
         match purpose {
+            Purpose::Journaled(id, reached) => {
+                self.made_durable(cx, id, outcome, |partition, cx| partition.journaled(cx, reached));
+            }
             Purpose::Flush(flush) => self.end_flush(cx, flush, outcome),
             Purpose::Rest(flush) => {
                 self.rests -= 1;
@@ -102,12 +126,16 @@ impl<S: LogStore> Shard<S> {
                     let id = partition.id();
                     let log_start_offset = partition.log().saved_start();
                     self.partitions.insert(id, partition);
-                    self.end_flush(cx, Flush { partition: id, reached, log_start_offset }, outcome);
+                    self.end_flush(
+                        cx,
+                        Flush { partition: id, reached, log_start_offset, is_release: false },
+                        outcome,
+                    );
                     self.opened(cx, id);
                 }
                 self.sync_opened(cx);
             }
-            Purpose::Opening(_) => {}
+            Purpose::Opening(_) | Purpose::Abandoned(_) => {}
             Purpose::Repair(id) => self.repair_synced(cx, id, outcome),
             Purpose::Moving(id, reached) => self.copy_synced(cx, id, token, reached, outcome),
             Purpose::Moved(id) => self.moved(cx, id, outcome),
@@ -115,18 +143,19 @@ impl<S: LogStore> Shard<S> {
         self.stopped_when_synced(cx);
     }
 
-    pub(super) fn flushed(
+    /// Completes a sync of records. `record` tells the partition, and returns whether it commits.
+    fn made_durable(
         &mut self,
         cx: &mut Cx<'_, S>,
         id: TopicIdPartition,
-        reached: (i64, u32),
         outcome: &SyncOutcome,
+        record: impl FnOnce(&mut Partition<S>, &mut Cx<'_, S>) -> bool,
     ) {
         let Some(partition) = self.partitions.get_mut(&id) else { return };
         match outcome {
             SyncOutcome::Done => {
-                let has_committed = partition.synced(cx, reached);
-                let (up_to, is_follower) = (partition.recovery_point(), partition.is_follower());
+                let has_committed = record(partition, cx);
+                let (up_to, is_follower) = (partition.durable_end(), partition.is_follower());
                 let acknowledged = self.acknowledgements.reached(id, Until::Durable, up_to, None);
                 if has_committed {
                     self.committed(cx, id);

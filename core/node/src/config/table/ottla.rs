@@ -47,6 +47,8 @@ keys! { KEYS: Broker, internal = false;
     /// How long a partition is idle before it is synced to disk. A synced partition needs no
     /// recovery after a crash.
     "ottla.log.flush.idle.ms" Long = "60000", AtLeast(1), Low, ReadOnly, Honoured;
+    /// The size of each log directory's journal, with `ottla.log.sync=journal`.
+    "ottla.log.journal.bytes" Long = "67108864", Between(8_192, 1 << 30), Low, ReadOnly, Honoured;
     /// Log directories (by `directory.id`) and partitions (`orders-1`) whose files are lost for
     /// good. Their replicas start empty. A node that refuses to start prints the value to set.
     /// `*` stands for all missing replicas that no other broker has.
@@ -58,8 +60,9 @@ keys! { KEYS: Broker, internal = false;
     /// its leaderships.
     "ottla.log.stall.timeout.ms" Long = "5000", Between(500, 86_400_000), Medium, ReadOnly, Honoured;
     /// Whether acknowledged records are on disk. `none` relies on replication; `batch` makes
-    /// acknowledgements and readers wait for a sync that concurrent appends share.
-    "ottla.log.sync" String = "none", OneOf(&["none", "batch"]), Medium, ReadOnly, Honoured;
+    /// acknowledgements and readers wait for a sync that concurrent appends share. With `journal`
+    /// all partitions of a log directory share one sync.
+    "ottla.log.sync" String = "none", OneOf(&["none", "batch", "journal"]), Medium, ReadOnly, Honoured;
     /// Memory for records that are read from tiered storage. The shards have equal shares.
     "ottla.remote.cache.bytes" Long = "268435456", AtLeast(1), Low, ReadOnly, Honoured;
     /// Turns tiered storage on: `s3://BUCKET/PREFIX`, or a directory that all brokers share.

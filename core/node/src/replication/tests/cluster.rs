@@ -453,7 +453,7 @@ impl Cluster {
                 Message::Lifecycle(LifecycleEvent::Placed(_, directory)) => self.placed.push((id, directory)),
                 Message::Controller(_) | Message::LogDirs(_) | Message::Lifecycle(_) | Message::Quotas(_) => {
                 }
-                Message::ZooKeeper(_) => {}
+                Message::ZooKeeper(_) | Message::Journal(..) => {}
             }
             for effect in effects.drain() {
                 match effect {

@@ -22,6 +22,7 @@ const MAX_WAIT_MS: i32 = 500;
 /// What a shard says of a partition without records.
 const NOTHING: Readable = Readable {
     is_loading: false,
+    is_idle: true,
     bytes: 0,
     at_once: false,
     bounds: Bounds { log_start_offset: 0, high_watermark: 0, last_stable_offset: 0 },
@@ -123,9 +124,6 @@ fn old_clients_hear_of_no_storage_error() {
     for (version, expected) in [(4, 6), (5, 6), (6, 56), (11, 56)] {
         let mut world = World::new();
         assert_eq!(world.fetch(version, &["t"]), None);
-        assert_eq!(world.seen(version, Err(ErrorCode::KafkaStorageError)), None);
-        let response = DataResponse::Read(Vec::new());
-        let read = ConnectionEvent::Shard { request: 0, shard: ShardId(0), response };
-        assert_eq!(world.tell(0, version, read), Some(vec![expected]), "{version}");
+        assert_eq!(world.seen(version, Err(ErrorCode::KafkaStorageError)), Some(vec![expected]), "{version}");
     }
 }

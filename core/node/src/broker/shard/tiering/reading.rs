@@ -40,7 +40,7 @@ impl<S: LogStore> Shard<S> {
             self.look_up(cx, lookup);
         }
         for id in waiting {
-            self.tell_watchers(cx, id, |reader| reader.replica.is_none());
+            self.watches.mark_changed(id);
             self.shares.wake(cx, id);
             self.restore(cx, id);
             self.continue_after_tier(cx, id);

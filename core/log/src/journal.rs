@@ -1,0 +1,251 @@
+//! The journal of a log directory: one file whose sync makes appends to many segments durable.
+//!
+//! The file is written in full before its first use, so a sync changes no metadata. After a header
+//! it has two halves, which are filled in turn with frames. Before a half is used again, the
+//! segments of its entries are synced and its first frame is erased.
+//!
+//! | part | fields, all big-endian |
+//! |---|---|
+//! | header, 4 KiB | `OTTLAJ`, the version (2 bytes), a salt (8) |
+//! | frame | CRC-32C of salt, generation and entries (4), generation (8), length (4), entries |
+//! | entry | topic id (16), partition (4), segment (8), position (8), length (4), batches |
+//!
+//! Each use of a half has the next generation, so older frames behind its end do not count. The
+//! salt keeps a record's bytes from passing for a frame. An entry without batches is a *release*:
+//! it voids its partition's earlier entries, whose segment may then be truncated or rewritten.
+
+mod replay;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::arithmetic_side_effects)]
+mod tests;
+
+use std::io::IoSlice;
+
+use bytes::{Buf as _, BufMut as _, Bytes};
+use ottla_base::ids::TopicIdPartition;
+use ottla_base::tree::BTreeMap;
+use ottla_protocol::Uuid;
+
+pub use self::replay::{Replayed, replay};
+use crate::crc::{CrcAlgorithm, Digest};
+use crate::{Log, LogError, LogStore, SegmentPosition, StoreError};
+
+const SIGNATURE: [u8; 8] = *b"OTTLAJ\0\x01";
+const HEADER_BYTES: u64 = 4 << 10;
+const FRAME_HEADER_BYTES: usize = 16;
+const ENTRY_HEADER_BYTES: usize = 40;
+/// The zeros that one call of [`Writer::grow`] writes.
+const GROWTH_BYTES: u64 = 2 << 20;
+/// A larger append takes longer to write twice than its segment takes to sync.
+const APPEND_BYTES_MAX: u64 = 512 << 10;
+
+/// Returns the path of a log directory's journal.
+pub fn path(log_dir: &str) -> String {
+    format!("{log_dir}/.ottla_journal")
+}
+
+/// Batches that were appended to a segment, or none for a release.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Entry {
+    pub partition: TopicIdPartition,
+    pub at: SegmentPosition,
+    pub batches: Bytes,
+}
+
+/// The bytes at the end of a log's active segment that are not durable yet.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Append<S: LogStore> {
+    pub file: S::File,
+    pub at: SegmentPosition,
+    pub size: u64,
+    slice: S::Slice,
+}
+
+/// The writing end of a journal. It never syncs: its owner does.
+#[derive(Clone, Debug)]
+pub struct Writer<F> {
+    file: F,
+    salt: u64,
+    half_bytes: u64,
+    generation: u64,
+    /// The bytes of the current half that are written.
+    used: u64,
+    frame: Vec<u8>,
+}
+
+impl<S: LogStore> Log<S> {
+    /// Tells whether the bytes after `synced` are all that a sync of this log would have to cover.
+    #[doc(hidden)]
+    pub fn has_only_grown_since(&self, synced: SegmentPosition) -> bool {
+        let has_other_changes =
+            self.directory_changed || self.epochs_changed || self.epochs_unwritten.is_some();
+        !has_other_changes
+            && synced.position > 0
+            && self.active().is_some_and(|active| active.base_offset == synced.segment_base_offset)
+    }
+
+    #[doc(hidden)]
+    pub fn appended_since(&self, store: &mut S, at: SegmentPosition) -> Result<Append<S>, LogError> {
+        let segment = self.segment_at(at.segment_base_offset).ok_or(StoreError::NotFound)?;
+        let slice = store.slice(&segment.log, at.position..segment.size)?;
+        Ok(Append { file: segment.log.clone(), at, size: segment.size.saturating_sub(at.position), slice })
+    }
+}
+
+impl<F> Writer<F> {
+    /// Creates a journal with room for `bytes`. Call [`Writer::grow`] until it is complete.
+    pub fn create<S: LogStore<File = F>>(
+        store: &mut S,
+        log_dir: &str,
+        bytes: u64,
+        salt: u64,
+    ) -> Result<Self, StoreError> {
+        let file = store.create(&path(log_dir))?;
+        let mut header = [SIGNATURE, salt.to_be_bytes()].concat();
+        header.resize(HEADER_BYTES as usize, 0);
+        store.append(&file, &[IoSlice::new(&header)])?;
+        let half_bytes = (bytes / 2).next_multiple_of(HEADER_BYTES);
+        Ok(Self { file, salt, half_bytes, generation: 0, used: 0, frame: vec![0; FRAME_HEADER_BYTES] })
+    }
+
+    /// Adds zeros to the file. Returns false if it had its full size already.
+    pub fn grow<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, StoreError> {
+        let size = self.start_of(1).saturating_add(self.half_bytes);
+        let missing = size.saturating_sub(store.len(&self.file)?).min(GROWTH_BYTES);
+        // A larger write would get large folios, each of which a small frame dirties as a whole.
+        let zeros = [0; HEADER_BYTES as usize];
+        for _ in 0..missing / HEADER_BYTES {
+            store.append(&self.file, &[IoSlice::new(&zeros)])?;
+        }
+        Ok(missing > 0)
+    }
+
+    pub fn file(&self) -> &F {
+        &self.file
+    }
+
+    /// Tells whether an append of this size is worth an entry.
+    pub fn accepts(&self, size: u64) -> bool {
+        size <= APPEND_BYTES_MAX.min(self.half_bytes / 2)
+    }
+
+    /// Tells whether the current half has room for a further entry with so many bytes of batches.
+    pub fn has_room(&self, size: u64) -> bool {
+        let frame_bytes = self.frame.len().saturating_add(ENTRY_HEADER_BYTES) as u64;
+        self.used.saturating_add(frame_bytes).saturating_add(size) <= self.half_bytes
+    }
+
+    /// Adds an append, or a release for `None`, to the next frame.
+    pub fn add<S: LogStore<File = F>>(
+        &mut self,
+        store: &mut S,
+        partition: TopicIdPartition,
+        append: Option<&Append<S>>,
+    ) -> Result<(), StoreError> {
+        let batches = append.map(|append| store.read_slice(&append.slice)).transpose()?.unwrap_or_default();
+        self.frame.put_slice(&partition.topic_id.0);
+        self.frame.put_i32(partition.partition);
+        self.frame.put_i64(append.map_or(0, |append| append.at.segment_base_offset));
+        self.frame.put_u64(append.map_or(0, |append| append.at.position));
+        self.frame.put_u32(batches.len() as u32);
+        self.frame.put_slice(&batches);
+        Ok(())
+    }
+
+    /// Writes the frame. Returns false if it has no entries.
+    pub fn write<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<bool, StoreError> {
+        let mut frame = std::mem::replace(&mut self.frame, vec![0; FRAME_HEADER_BYTES]);
+        let (mut header, entries) = frame.split_at_mut(FRAME_HEADER_BYTES);
+        if entries.is_empty() {
+            return Ok(false);
+        }
+        header.put_u32(checksum(self.salt, self.generation, entries));
+        header.put_u64(self.generation);
+        header.put_u32(entries.len() as u32);
+        store.write_at(&self.file, self.start_of(self.generation).saturating_add(self.used), &frame)?;
+        self.used = self.used.saturating_add(frame.len() as u64);
+        Ok(true)
+    }
+
+    /// Goes on in the other half, whose erasure must be durable. So must all frames so far.
+    pub fn switch_halves(&mut self) {
+        self.generation = self.generation.wrapping_add(1);
+        self.used = 0;
+    }
+
+    /// Voids the entries of the half that is not in use. Their segments must be synced.
+    pub fn erase_other_half<S: LogStore<File = F>>(&self, store: &mut S) -> Result<(), StoreError> {
+        store.write_at(&self.file, self.start_of(self.generation.wrapping_add(1)), &[0; FRAME_HEADER_BYTES])
+    }
+
+    fn start_of(&self, generation: u64) -> u64 {
+        HEADER_BYTES.saturating_add(self.half_bytes.saturating_mul(generation % 2))
+    }
+}
+
+/// Returns each partition's entries after its last release, in order. Returns `None` for a file of
+/// another format or version.
+pub fn read(mut file: Bytes) -> Option<BTreeMap<TopicIdPartition, Vec<Entry>>> {
+    let mut live = BTreeMap::<_, Vec<_>>::new();
+    // A journal is used only once its header is synced.
+    let Some(mut header) =
+        take(&mut file, HEADER_BYTES as usize).filter(|header| !header.starts_with(&[0; 8]))
+    else {
+        return Some(live);
+    };
+    take(&mut header, SIGNATURE.len()).filter(|signature| **signature == SIGNATURE)?;
+    let salt = header.get_u64();
+    let mut halves = [file.split_to(file.len() / 2), file].map(|half| frames(half, salt));
+    halves.sort_by_key(|frames| frames.first().map(|(generation, _)| *generation));
+    for (_, mut entries) in halves.into_iter().flatten() {
+        while !entries.is_empty() {
+            let entry = next_entry(&mut entries)?;
+            if entry.batches.is_empty() {
+                live.remove(&entry.partition);
+            } else {
+                live.entry(entry.partition).or_default().push(entry);
+            }
+        }
+    }
+    Some(live)
+}
+
+/// Returns a half's frames with their generation, up to the first that is torn or older.
+fn frames(mut half: Bytes, salt: u64) -> Vec<(u64, Bytes)> {
+    let mut first = None;
+    let next = || {
+        let mut header = take(&mut half, FRAME_HEADER_BYTES)?;
+        let (stored, generation) = (header.get_u32(), header.get_u64());
+        let entries = take(&mut half, header.get_u32() as usize).filter(|entries| !entries.is_empty())?;
+        let is_valid =
+            *first.get_or_insert(generation) == generation && checksum(salt, generation, &entries) == stored;
+        is_valid.then_some((generation, entries))
+    };
+    std::iter::from_fn(next).collect()
+}
+
+fn next_entry(entries: &mut Bytes) -> Option<Entry> {
+    let mut header = take(entries, ENTRY_HEADER_BYTES)?;
+    Some(Entry {
+        partition: TopicIdPartition {
+            topic_id: Uuid(header.get_u128().to_be_bytes()),
+            partition: header.get_i32(),
+        },
+        at: SegmentPosition { segment_base_offset: header.get_i64(), position: header.get_u64() },
+        batches: take(entries, header.get_u32() as usize)?,
+    })
+}
+
+fn take(bytes: &mut Bytes, len: usize) -> Option<Bytes> {
+    (len <= bytes.len()).then(|| bytes.split_to(len))
+}
+
+fn checksum(salt: u64, generation: u64, entries: &[u8]) -> u32 {
+    let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
+    for part in [&salt.to_be_bytes(), &generation.to_be_bytes(), entries] {
+        digest.update(part);
+    }
+    digest.finalize() as u32
+}

@@ -1,0 +1,167 @@
+//! Writes a journal's entries back into their segments, before the logs are recovered.
+//!
+//! A partition releases its entries before other batches can take their place. So a valid batch
+//! that contradicts an entry was written by another program, and the replay then changes nothing.
+
+use bytes::Bytes;
+use ottla_base::ids::TopicIdPartition;
+use ottla_base::tree::BTreeMap;
+
+use super::Entry;
+use crate::file_names::{self, DirName, LOG_SUFFIX};
+use crate::log_dir_files::CLEAN_SHUTDOWN_FILE;
+use crate::log_file::LogFile;
+use crate::record::{BatchHeader, batch_views};
+use crate::{LogError, LogStore, StoreError, partition_metadata};
+
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Replayed<F> {
+    /// The segments that must be synced before the journal is removed.
+    pub files: Vec<F>,
+    pub restored_bytes: u64,
+}
+
+/// Replays the journal of a log directory. Returns `None` if it has none.
+///
+/// Errors: [`LogError::InvalidRecords`] with a sentence for the operator, [`LogError::Store`].
+pub fn replay<S: LogStore>(store: &mut S, log_dir: &str) -> Result<Option<Replayed<S::File>>, LogError> {
+    let path = super::path(log_dir);
+    let bytes = match store.read(&path) {
+        Err(StoreError::NotFound) => return Ok(None),
+        bytes => bytes?,
+    };
+    let live = super::read(bytes.into()).ok_or_else(|| {
+        LogError::InvalidRecords(format!(
+            "{path} is damaged or of a later version. Start that version, and stop it cleanly. \
+             Removing the file may lose acknowledged records"
+        ))
+    })?;
+    let folders = store.list(log_dir)?;
+    let was_stopped = folders.iter().any(|file| file.name == CLEAN_SHUTDOWN_FILE);
+    let (mut files, mut writes) = (Vec::new(), Vec::new());
+    for folder in folders.iter().filter(|folder| folder.is_dir) {
+        let DirName::Partition { partition, .. } = DirName::parse(&folder.name) else { continue };
+        let dir = format!("{log_dir}/{}", folder.name);
+        let topic_id = match partition_metadata::read(store, &dir) {
+            Err(error @ LogError::Store(_)) => return Err(error),
+            // The partition's own opening reports an unreadable id.
+            read => read.ok().flatten(),
+        };
+        let entries = topic_id.and_then(|topic_id| live.get(&TopicIdPartition { topic_id, partition }));
+        let Some(segment) = Journaled::open(store, &dir, entries.map_or(&[], Vec::as_slice))? else {
+            continue;
+        };
+        let lost = segment.lost_entries(store)?;
+        if !lost.is_empty() && (was_stopped || segment.is_contradicted(store)?) {
+            return Err(LogError::InvalidRecords(format!(
+                "another program has changed {} since the journal {path} was written. To keep the logs as they \
+                 are, move the journal away: the acknowledged records that only it holds are then lost",
+                segment.path
+            )));
+        }
+        writes.extend(
+            lost.into_iter()
+                .filter(|entry| segment.ends_after(entry))
+                .map(|entry| (segment.file.clone(), entry)),
+        );
+        files.push(segment.file);
+    }
+    let mut restored_bytes = 0_u64;
+    for (file, entry) in writes {
+        // A file that ends earlier was being truncated, or has lost an unacknowledged append.
+        if entry.at.position <= store.len(&file)? {
+            store.write_at(&file, entry.at.position, &entry.batches)?;
+            restored_bytes = restored_bytes.saturating_add(entry.batches.len() as u64);
+        }
+    }
+    Ok(Some(Replayed { files, restored_bytes }))
+}
+
+/// The segment of a partition's entries. There is only one, since a roll ends in a release.
+struct Journaled<'a, F> {
+    path: String,
+    file: F,
+    entries: &'a [Entry],
+    /// The base offset and the size of each later segment.
+    later: Vec<(i64, u64)>,
+}
+
+impl<'a, F: Clone> Journaled<'a, F> {
+    /// Returns `None` without entries, or if retention or a truncation has removed the segment.
+    fn open<S: LogStore<File = F>>(
+        store: &mut S,
+        dir: &str,
+        entries: &'a [Entry],
+    ) -> Result<Option<Self>, StoreError> {
+        let Some(base_offset) = entries.first().map(|first| first.at.segment_base_offset) else {
+            return Ok(None);
+        };
+        let path = format!("{dir}/{}", file_names::with_offset(base_offset, LOG_SUFFIX));
+        let file = match store.open(&path) {
+            Err(StoreError::NotFound) => return Ok(None),
+            file => file?,
+        };
+        let listed = store.list(dir)?.into_iter();
+        let segments =
+            listed.filter_map(|file| Some((file_names::offset_of(&file.name, LOG_SUFFIX)?, file.len)));
+        Ok(Some(Self {
+            path,
+            file,
+            entries,
+            later: segments.filter(|(base, _)| *base > base_offset).collect(),
+        }))
+    }
+
+    fn lost_entries<S: LogStore<File = F>>(&self, store: &mut S) -> Result<Vec<&'a Entry>, StoreError> {
+        let (mut lost, mut stored) = (Vec::new(), Vec::new());
+        for entry in self.entries {
+            stored.resize(entry.batches.len(), 0);
+            if store.read_at(&self.file, entry.at.position, &mut stored)? < stored.len()
+                || stored != entry.batches
+            {
+                lost.push(entry);
+            }
+        }
+        Ok(lost)
+    }
+
+    fn ends_after(&self, entry: &Entry) -> bool {
+        self.later.iter().all(|(base_offset, _)| end_offset(&entry.batches) <= *base_offset)
+    }
+
+    /// Tells whether other batches have the entries' positions or offsets.
+    fn is_contradicted<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, LogError> {
+        let end = self.entries.last().map_or(0, |last| end_offset(&last.batches));
+        if self.later.iter().any(|(base_offset, size)| *base_offset < end && *size > 0) {
+            return Ok(true);
+        }
+        let mut journaled = BTreeMap::<u64, BatchHeader>::new();
+        for entry in self.entries {
+            let mut position = entry.at.position;
+            for batch in batch_views(&entry.batches).map_while(Result::ok) {
+                journaled.insert(position, *batch.header());
+                position = position.saturating_add(batch.bytes().len() as u64);
+            }
+        }
+        let mut file = LogFile::open(store, &self.path)?;
+        loop {
+            let (position, batch) = match file.next(store) {
+                Ok(Some(next)) => next,
+                Err(error @ LogError::Store(_)) => return Err(error),
+                Ok(None) | Err(_) => return Ok(false),
+            };
+            let differs = journaled.range(..file.position()).next_back().is_some_and(|(start, own)| {
+                start.saturating_add(own.size_in_bytes() as u64) > position
+                    && (*start, own.crc) != (position, batch.crc)
+            });
+            if differs && batch.check_crc().is_ok() {
+                return Ok(true);
+            }
+        }
+    }
+}
+
+fn end_offset(batches: &Bytes) -> i64 {
+    batch_views(batches).map_while(Result::ok).last().map_or(0, |last| last.next_offset())
+}

@@ -1,0 +1,202 @@
+//! [`Journal`]: the group commit of one log directory, with `ottla.log.sync=journal`.
+//!
+//! Shards append to their segments, and then send the new bytes here. All that arrives during one
+//! sync shares the next. An append that is large, or comes before the journal's file is ready, has
+//! its own segment synced instead. The journal's upkeep has syncs of its own, in the background.
+
+use std::collections::VecDeque;
+
+use ottla_base::ids::{LogDirId, TopicIdPartition};
+use ottla_base::planted::Mutation;
+use ottla_base::time::Instant;
+use ottla_base::tree::BTreeMap;
+use ottla_log::journal::{self, Append, Writer};
+use ottla_log::{LogStore, StoreError};
+
+use super::{log_dirs, router};
+use crate::config::BrokerConfig;
+use crate::machine::{Cx, Effect, Machine, SyncCompletion, SyncOutcome, SyncTarget, Waiter};
+
+/// The pause after the disk has had no room for the file.
+const RETRY_MS: i64 = 600_000;
+
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum JournalEvent<S: LogStore> {
+    Requests(Vec<JournalRequest<S>>),
+    Committed(SyncOutcome),
+    UpkeepSynced(SyncOutcome),
+}
+
+/// Asks for an append to be made durable, or without one for the partition's release.
+#[derive(Clone, Debug)]
+pub struct JournalRequest<S: LogStore> {
+    pub(super) partition: TopicIdPartition,
+    pub(super) append: Option<Append<S>>,
+    pub(super) then: SyncCompletion,
+}
+
+#[derive(Clone, Debug)]
+pub struct Journal<S: LogStore> {
+    log_dir: LogDirId,
+    dir: String,
+    bytes: u64,
+    salt: u64,
+    writer: Option<Writer<S::File>>,
+    upkeep: Upkeep,
+    /// The segments that have entries in the current half.
+    segments: BTreeMap<TopicIdPartition, S::File>,
+    queue: VecDeque<JournalRequest<S>>,
+    /// The requests that the running sync completes.
+    committing: Vec<SyncCompletion>,
+    failure: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Upkeep {
+    /// The first request from this time on creates the file.
+    Absent(Instant),
+    Growing,
+    /// The other half is free.
+    Done,
+    SyncingSegments,
+    Erasing,
+}
+
+impl<S: LogStore> Journal<S> {
+    pub(super) fn new(config: &BrokerConfig, log_dir: LogDirId, dir: &str, salt: u64) -> Self {
+        Self {
+            log_dir,
+            dir: dir.to_owned(),
+            bytes: config.ottla_log_journal_bytes.unsigned_abs(),
+            salt,
+            writer: None,
+            upkeep: Upkeep::Absent(Instant(0)),
+            segments: BTreeMap::new(),
+            queue: VecDeque::new(),
+            committing: Vec::new(),
+            failure: None,
+        }
+    }
+
+    fn try_handle(&mut self, cx: &mut Cx<'_, S>, event: JournalEvent<S>) -> Result<(), StoreError> {
+        match event {
+            JournalEvent::Requests(requests) => self.queue.extend(requests),
+            JournalEvent::Committed(SyncOutcome::Failed(reason))
+            | JournalEvent::UpkeepSynced(SyncOutcome::Failed(reason)) => return Err(StoreError::Io(reason)),
+            JournalEvent::Committed(_) => {
+                self.committing
+                    .drain(..)
+                    .for_each(|then| cx.effects.tell(router::synced(then, SyncOutcome::Done)));
+            }
+            JournalEvent::UpkeepSynced(_) if self.failure.is_some() => {}
+            JournalEvent::UpkeepSynced(_) => self.continue_upkeep(cx)?,
+        }
+        if self.failure.is_some() || self.queue.is_empty() || !self.committing.is_empty() {
+            return Ok(());
+        }
+        if matches!(self.upkeep, Upkeep::Absent(from) if from <= cx.now.monotonic) {
+            self.continue_upkeep(cx)?;
+        }
+        self.commit(cx)
+    }
+
+    /// Writes as many requests as fit, and starts their sync. The others wait for a free half.
+    fn commit(&mut self, cx: &mut Cx<'_, S>) -> Result<(), StoreError> {
+        let mut writer = self.writer.as_mut().filter(|_| self.upkeep != Upkeep::Growing);
+        let mut targets = Vec::new();
+        while let Some(JournalRequest { partition, append, then }) = self.queue.front() {
+            let size = append.as_ref().map_or(0, |append| append.size);
+            let segment = append.as_ref().map(|append| append.file.clone());
+            if let Some(writer) = writer.as_mut().filter(|writer| writer.accepts(size)) {
+                if !writer.has_room(size) {
+                    if self.upkeep != Upkeep::Done || !self.committing.is_empty() {
+                        break;
+                    }
+                    writer.switch_halves();
+                    self.upkeep = Upkeep::SyncingSegments;
+                    let is_skipped = cx.traces.planted().is(Mutation::JournalReusedEarly);
+                    let segments = std::mem::take(&mut self.segments).into_values().filter(|_| !is_skipped);
+                    sync(cx, Waiter::JournalUpkeep(self.log_dir), segments.map(SyncTarget::File).collect());
+                }
+                writer.add(cx.store, *partition, append.as_ref())?;
+                self.segments.extend(segment.map(|file| (*partition, file)));
+            } else {
+                targets.extend(segment.map(SyncTarget::File));
+            }
+            self.committing.push(*then);
+            self.queue.pop_front();
+        }
+        if let Some(writer) = writer
+            && writer.write(cx.store)?
+        {
+            targets.push(SyncTarget::File(writer.file().clone()));
+        }
+        if !self.committing.is_empty() {
+            sync(cx, Waiter::Journal(self.log_dir), targets);
+        }
+        Ok(())
+    }
+
+    fn continue_upkeep(&mut self, cx: &mut Cx<'_, S>) -> Result<(), StoreError> {
+        match self.step_upkeep(cx) {
+            Err(StoreError::NoSpace) if self.upkeep == Upkeep::Growing => {
+                (self.writer, self.upkeep) = (None, Upkeep::Absent(cx.now.monotonic.plus_ms(RETRY_MS)));
+                let sentence =
+                    format!("{} has no room for its journal, so each segment is synced by itself", self.dir);
+                cx.effects.push(Effect::Warn(sentence));
+                log_dirs::remove_journal(cx.store, &self.dir)
+            }
+            // A clean stop has removed the file.
+            Err(StoreError::NotFound) if self.queue.is_empty() => Ok(()),
+            stepped => stepped,
+        }
+    }
+
+    fn step_upkeep(&mut self, cx: &mut Cx<'_, S>) -> Result<(), StoreError> {
+        let mut targets = Vec::new();
+        match (self.upkeep, &self.writer) {
+            (_, None) => {
+                self.upkeep = Upkeep::Growing;
+                self.writer = Some(Writer::create(cx.store, &self.dir, self.bytes, self.salt)?);
+                targets.push(SyncTarget::Directory(self.dir.clone()));
+            }
+            (Upkeep::Growing, Some(writer)) if writer.grow(cx.store)? => {}
+            (Upkeep::SyncingSegments, Some(writer)) => {
+                writer.erase_other_half(cx.store)?;
+                self.upkeep = Upkeep::Erasing;
+            }
+            _ => {
+                self.upkeep = Upkeep::Done;
+                return Ok(());
+            }
+        }
+        targets.extend(self.writer.iter().map(|writer| SyncTarget::File(writer.file().clone())));
+        sync(cx, Waiter::JournalUpkeep(self.log_dir), targets);
+        Ok(())
+    }
+}
+
+impl<S: LogStore> Machine<S> for Journal<S> {
+    type Event = JournalEvent<S>;
+
+    fn handle(&mut self, cx: &mut Cx<'_, S>, event: JournalEvent<S>) {
+        if let Err(error) = self.try_handle(cx, event) {
+            let reason = self.failure.get_or_insert_with(|| format!("{}: {error}", journal::path(&self.dir)));
+            log_dirs::refused(cx, self.log_dir, &StoreError::Io(reason.clone()));
+        }
+        if let Some(reason) = &self.failure {
+            for then in self.committing.drain(..).chain(self.queue.drain(..).map(|request| request.then)) {
+                cx.effects.tell(router::synced(then, SyncOutcome::Failed(reason.clone())));
+            }
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        None
+    }
+}
+
+fn sync<S: LogStore>(cx: &mut Cx<'_, S>, waiter: Waiter, targets: Vec<SyncTarget<S>>) {
+    cx.effects.push(Effect::Sync { targets, then: SyncCompletion { waiter, token: 0 } });
+}

@@ -1,0 +1,63 @@
+//! Replays and removes the journals that a start finds, before any log is opened.
+
+use ottla_log::{LogStore, StoreError, journal};
+
+use super::LogDirs;
+use crate::machine::{Cx, Effect, SyncCompletion, SyncOutcome, SyncTarget, Waiter};
+
+/// The directory whose replay waits for a sync.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Replay {
+    pub directory: usize,
+    /// The first sync is of the segments, and the second of the journal's removal.
+    pub is_removed: bool,
+}
+
+pub(crate) fn remove_journal<S: LogStore>(store: &mut S, dir: &str) -> Result<(), StoreError> {
+    match store.remove(&journal::path(dir)) {
+        Err(StoreError::NotFound) => Ok(()),
+        removed => removed,
+    }
+}
+
+impl<S: LogStore> LogDirs<S> {
+    /// Tells whether a journal is still on the disk, so that no log may change yet.
+    pub(crate) fn is_replaying(&self) -> bool {
+        !self.replays.is_empty()
+    }
+
+    pub(super) fn sync_replay(&mut self, cx: &mut Cx<'_, S>, targets: Vec<SyncTarget<S>>, replay: Replay) {
+        let token = self.next_token;
+        self.next_token = token.wrapping_add(1);
+        self.replays.insert(token, replay);
+        cx.effects.push(Effect::Sync { targets, then: SyncCompletion { waiter: Waiter::LogDirs, token } });
+    }
+
+    pub(super) fn replay_synced(&mut self, cx: &mut Cx<'_, S>, replay: Replay, outcome: SyncOutcome) {
+        let Some(path) = self.directories.get(replay.directory).map(|directory| directory.path.clone())
+        else {
+            return;
+        };
+        match outcome {
+            SyncOutcome::Failed(reason) => self.fail(cx, replay.directory, &reason),
+            SyncOutcome::Done if replay.is_removed => {}
+            SyncOutcome::Done => match remove_journal(cx.store, &path) {
+                Ok(()) => self.sync_replay(
+                    cx,
+                    vec![SyncTarget::Directory(path)],
+                    Replay { is_removed: true, ..replay },
+                ),
+                Err(error) => self.fail(cx, replay.directory, &error.to_string()),
+            },
+        }
+        self.hand_out(cx);
+    }
+
+    /// Removes the journals of the directories whose logs were all synced for a stop.
+    pub(super) fn remove_journals(&mut self, cx: &mut Cx<'_, S>) {
+        let is_needed = self.held.is_some();
+        for directory in self.directories.iter_mut().filter(|directory| directory.is_online() && !is_needed) {
+            directory.is_clean = directory.is_clean && remove_journal(cx.store, &directory.path).is_ok();
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! A shard's requests to the journals of its log directories.
+
+use ottla_base::ids::{LogDirId, TopicIdPartition};
+use ottla_log::LogStore;
+use ottla_log::journal::Append;
+
+use super::{Purpose, Shard};
+use crate::broker::Message;
+use crate::broker::journal::{JournalEvent, JournalRequest};
+use crate::machine::Cx;
+use crate::partition::Partition;
+
+impl<S: LogStore> Shard<S> {
+    /// Queues an append for the journal, or a release for `None`.
+    pub(super) fn journal(
+        &mut self,
+        log_dir: LogDirId,
+        partition: TopicIdPartition,
+        append: Option<Append<S>>,
+        purpose: Purpose,
+    ) {
+        let then = self.completion_of(purpose);
+        self.journal_requests.or_default(log_dir).push(JournalRequest { partition, append, then });
+    }
+
+    /// Sends the requests of the current event together, so that they share a sync.
+    pub(super) fn send_journal_requests(&mut self, cx: &mut Cx<'_, S>) {
+        for (log_dir, requests) in std::mem::take(&mut self.journal_requests) {
+            cx.effects.tell(Message::Journal(log_dir, JournalEvent::Requests(requests)));
+        }
+    }
+
+    /// Keeps a removed replica's syncs and entries from counting for a later one.
+    pub(super) fn abandon_syncs(&mut self, partition: &Partition<S>) {
+        let id = partition.id();
+        for purpose in self.syncs.values_mut() {
+            match *purpose {
+                Purpose::Flush(flush) if flush.partition == id => {}
+                Purpose::Rest(flush) if flush.partition == id => self.rests -= 1,
+                Purpose::Journaled(journaled, _) if journaled == id => {}
+                _ => continue,
+            }
+            *purpose = Purpose::Abandoned(id);
+        }
+        if partition.journaled_segment().is_some() {
+            self.journal(partition.log_dir(), id, None, Purpose::Abandoned(id));
+        }
+    }
+
+    pub(super) fn has_abandoned_syncs(&self, id: TopicIdPartition) -> bool {
+        self.syncs
+            .values()
+            .any(|purpose| matches!(purpose, Purpose::Abandoned(abandoned) if *abandoned == id))
+    }
+}

@@ -1,0 +1,110 @@
+//! Tells fetches how much they could read, at first and after each change.
+
+use ottla_base::ids::ConnectionId;
+use ottla_base::planted::Mutation;
+use ottla_base::small_map::SmallMap;
+use ottla_log::LogStore;
+use ottla_protocol::ErrorCode;
+
+use super::Shard;
+use crate::coordinator::Token;
+use crate::machine::Cx;
+use crate::partition::api::{DataResponse, Readable, Reader, WatchPart};
+
+impl<S: LogStore> Shard<S> {
+    /// Adds watches, and sends their first report. A follower's fetch first updates its progress.
+    pub(super) fn watch(&mut self, cx: &mut Cx<'_, S>, token: Token, parts: Vec<WatchPart>, reader: &Reader) {
+        let mut report = Vec::with_capacity(parts.len());
+        let mut committed = Vec::new();
+        for part in parts {
+            let fetched = match reader.replica {
+                Some(replica) => self.follower_fetched(cx, &part, replica),
+                None => Ok(false),
+            };
+            let seen = fetched.and_then(|has_committed| {
+                committed.extend(has_committed.then_some(part.partition));
+                self.readable(cx, &part, reader)
+            });
+            report.push((part.index, seen));
+            self.update_watch(token, reader, part, seen);
+        }
+        self.reply(cx, token, DataResponse::Watched(report));
+        for id in committed {
+            self.committed(cx, id);
+        }
+    }
+
+    pub(super) fn unwatch(&mut self, connection: ConnectionId) {
+        let Some(watcher) = self.watches.remove_connection(connection) else { return };
+        let has_records = |part: &WatchPart| {
+            let partition =
+                self.partitions.get(&part.partition).filter(|partition| partition.failure().is_none());
+            partition
+                .is_some_and(|partition| part.fetch_offset < partition.visible_end(watcher.reader.isolation))
+        };
+        debug_assert!(
+            !watcher.parts.values().any(|(part, reported)| reported.is_idle && has_records(part)),
+            "every event that makes records readable reports them to the partition's watches"
+        );
+    }
+
+    /// Sends each connection one report of what the current event has changed for its watches.
+    pub(super) fn report_changes(&mut self, cx: &mut Cx<'_, S>) {
+        let mut reports = SmallMap::<Token, Vec<_>>::new();
+        while let Some(id) = self.watches.pop_changed() {
+            for (token, reader, part, reported) in self.watches.of(id) {
+                let seen = self.readable(cx, &part, &reader);
+                let is_lost = cx.traces.planted().is(Mutation::WakeUpLost) && reports.contains_key(&token);
+                if seen != Ok(reported) && !is_lost {
+                    reports.or_default(token).push((part.index, seen));
+                    self.update_watch(token, &reader, part, seen);
+                }
+            }
+        }
+        for (token, report) in reports {
+            self.reply(cx, token, DataResponse::Watched(report));
+        }
+    }
+
+    fn update_watch(
+        &mut self,
+        token: Token,
+        reader: &Reader,
+        part: WatchPart,
+        seen: Result<Readable, ErrorCode>,
+    ) {
+        match seen {
+            Ok(readable) => self.watches.set(token, reader, part, readable),
+            Err(_) => self.watches.remove(token.connection, part.partition),
+        }
+    }
+
+    fn readable(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        part: &WatchPart,
+        reader: &Reader,
+    ) -> Result<Readable, ErrorCode> {
+        let is_elsewhere = self.elsewhere(cx, part, reader).is_some();
+        let Some(partition) = self.partitions.get_mut(&part.partition) else {
+            return Err(self.absent(part.partition));
+        };
+        let mut readable = match partition.readable(cx, part, reader) {
+            Ok(readable) => readable,
+            Err(error) => {
+                self.notice_damage(part.partition);
+                return Err(error);
+            }
+        };
+        if is_elsewhere {
+            return Ok(Readable { at_once: true, is_idle: false, ..readable });
+        }
+        if readable.is_loading {
+            readable = partition.readable_remotely(cx, self.tiering.remote(part.partition), part, reader)?;
+        }
+        if readable.bytes > 0 && self.is_held_back(cx.now.monotonic, part.partition, reader) {
+            readable.bytes = 0;
+        }
+        Ok(readable)
+    }
+}

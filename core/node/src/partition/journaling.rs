@@ -1,0 +1,132 @@
+//! Decides whether a partition's changes go to the journal, or need a sync of its own files.
+//!
+//! The journal takes only appends that extend a synced segment. Any other change, such as a roll or
+//! a new leader epoch, is a full sync, which ends with the release of the partition's entries. The
+//! recovery point moves only then, so the cleaner never rewrites a segment that has entries. After
+//! a truncation the log takes no appends until that release, and repairs and moves wait for it.
+
+use ottla_base::time::Instant;
+use ottla_log::journal::Append;
+use ottla_log::{FlushScope, LogOffsetMetadata, LogStore, SegmentPosition};
+
+use super::Partition;
+use super::log_dir::Told;
+use crate::effect::Cx;
+
+/// Each `u32` is the log's generation, which a truncation changes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Journaling {
+    /// The log's end as of its last full sync or entry, whether or not that has completed.
+    submitted: Option<(LogOffsetMetadata, u32)>,
+    /// The offset below which the journal has made the records durable.
+    durable: (i64, u32),
+    /// The base offset of the segment whose entries are not released yet.
+    unreleased: Option<(i64, u32)>,
+    /// The full syncs under way, which no entry may overtake.
+    syncs: u32,
+    has_deferred_flush: bool,
+    is_bypassed: bool,
+}
+
+impl<S: LogStore> Partition<S> {
+    /// Returns the offset below which no power loss can take records.
+    pub(crate) fn durable_end(&self) -> i64 {
+        let journaled = self.journaling.as_ref().map(|journaling| journaling.durable);
+        self.if_current(journaled).unwrap_or(0).max(self.log.recovery_point())
+    }
+
+    /// Returns the base offset of the segment that has entries in the journal.
+    pub(crate) fn journaled_segment(&self) -> Option<i64> {
+        Some(self.journaling.as_ref()?.unreleased?.0)
+    }
+
+    /// Tells whether new records could contradict entries from before a truncation.
+    pub(super) fn awaits_release(&self) -> bool {
+        let unreleased = self.journaling.as_ref().and_then(|journaling| journaling.unreleased);
+        unreleased.is_some() && self.if_current(unreleased).is_none()
+    }
+
+    /// Notes that the journal may have entries of an earlier replica of this partition.
+    pub(crate) fn inherit_entries(&mut self) {
+        if let Some(journaling) = &mut self.journaling {
+            journaling.unreleased = Some((0, self.log.generation().wrapping_sub(1)));
+        }
+    }
+
+    /// A replica that changes its log directory changes its journal too, so it uses none meanwhile.
+    pub(crate) fn bypass_journal(&mut self, is_bypassed: bool) {
+        self.journaling.iter_mut().for_each(|journaling| journaling.is_bypassed = is_bypassed);
+    }
+
+    /// Returns the scope of the sync of the partition's own files that is due, if any.
+    pub(super) fn flush_due(&mut self, now: Instant) -> Option<FlushScope> {
+        let due = self.log.flush_due(now);
+        let Some(journaling) = &mut self.journaling else { return due };
+        if journaling.syncs > 0 {
+            journaling.has_deferred_flush = true;
+            return None;
+        }
+        let needs_release =
+            journaling.is_bypassed && journaling.unreleased.is_some() || self.awaits_release();
+        let is_due = due.is_some() || needs_release || self.has_unsubmitted() && self.next_entry().is_none();
+        is_due.then_some(FlushScope::All)
+    }
+
+    /// Returns the append for the journal, if any, with the offset and generation that it reaches.
+    /// Call it after [`Partition::to_sync`].
+    pub(crate) fn to_journal(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Option<(Append<S>, (i64, u32))> {
+        let at = self.next_entry().filter(|_| self.has_unsubmitted() && self.failure.is_none())?;
+        let append =
+            self.log.appended_since(cx.store, at).inspect_err(|error| self.failed(cx, error)).ok()?;
+        let (end, generation) = (self.log.log_end_offset_metadata(), self.log.generation());
+        let journaling = self.journaling.as_mut()?;
+        journaling.submitted = Some((end, generation));
+        journaling.unreleased = Some((at.segment_base_offset, generation));
+        Some((append, (end.offset, generation)))
+    }
+
+    /// Records that an append is durable. Returns true if the high watermark advanced.
+    pub(crate) fn journaled(&mut self, cx: &mut Cx<'_, S, impl Told>, reached: (i64, u32)) -> bool {
+        let Some(journaling) = self.journaling.as_mut().filter(|_| self.failure.is_none()) else {
+            return false;
+        };
+        journaling.durable = reached;
+        self.commit(cx)
+    }
+
+    pub(super) fn full_sync_begun(&mut self, (up_to, generation): (i64, u32)) {
+        let Some(journaling) = &mut self.journaling else { return };
+        let end = self.log.log_end_offset_metadata();
+        journaling.syncs = journaling.syncs.saturating_add(1);
+        journaling.submitted = (up_to == end.offset).then_some((end, generation));
+    }
+
+    pub(super) fn full_sync_ended(&mut self) {
+        let Some(journaling) = &mut self.journaling else { return };
+        journaling.syncs = journaling.syncs.saturating_sub(1);
+        journaling.unreleased = None;
+    }
+
+    /// Tells whether a flush was put off for a full sync, once.
+    pub(crate) fn take_deferred_flush(&mut self) -> bool {
+        self.journaling.as_mut().is_some_and(|journaling| std::mem::take(&mut journaling.has_deferred_flush))
+    }
+
+    fn submitted(&self) -> Option<LogOffsetMetadata> {
+        self.if_current(self.journaling.as_ref()?.submitted)
+    }
+
+    fn has_unsubmitted(&self) -> bool {
+        self.submitted().map_or(self.log.recovery_point(), |end| end.offset) < self.log.log_end_offset()
+    }
+
+    /// Returns where the next entry would begin; `None` if the journal cannot take one now.
+    fn next_entry(&self) -> Option<SegmentPosition> {
+        self.journaling.as_ref().filter(|journaling| journaling.syncs == 0 && !journaling.is_bypassed)?;
+        Some(self.submitted()?.at).filter(|at| self.log.has_only_grown_since(*at))
+    }
+
+    fn if_current<T>(&self, value: Option<(T, u32)>) -> Option<T> {
+        value.filter(|(_, generation)| *generation == self.log.generation()).map(|(value, _)| value)
+    }
+}
