@@ -378,12 +378,12 @@ impl<S: LogStore> Connection<S> {
         let is_fetching = |first: &&InFlight<S>| matches!(&first.state, State::Waiting(pending) if matches!(**pending, Pending::Fetch(_)));
         match self.in_flight.front().filter(is_fetching).map(|first| first.request.id) {
             Some(id) if id == request => {
-                self.resume(cx, id, handlers::Resume::Shard(shard, DataResponse::Watched(report)))
+                self.resume(cx, id, handlers::Resume::Shard(shard, DataResponse::Watched(report)));
             }
             Some(id) => self.resume(cx, id, handlers::Resume::Reported(report)),
             // A client that has stopped fetching must not cost every append a report.
             None if self.sessions.have_watches_expired(cx.now.monotonic) => {
-                handlers::fetch::unwatch(&mut self.env(cx))
+                handlers::fetch::unwatch(&mut self.env(cx));
             }
             None => {}
         }

@@ -74,7 +74,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Returns the append for the journal, if any, with the offset and generation that it reaches.
     /// Call it after [`Partition::to_sync`].
-    pub(crate) fn to_journal(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Option<(Append<S>, (i64, u32))> {
+    pub(crate) fn next_append(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Option<(Append<S>, (i64, u32))> {
         let at = self.next_entry().filter(|_| self.has_unsubmitted() && self.failure.is_none())?;
         let append =
             self.log.appended_since(cx.store, at).inspect_err(|error| self.failed(cx, error)).ok()?;

@@ -98,7 +98,7 @@ impl Links {
                 }
             }
             LinkEffect::Close { link } => {
-                open.remove(&(owner, link)).iter().for_each(|queue| queue.push(None))
+                open.remove(&(owner, link)).iter().for_each(|queue| queue.push(None));
             }
         }
     }

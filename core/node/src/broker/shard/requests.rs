@@ -335,7 +335,7 @@ impl<S: LogStore> Shard<S> {
         partition.bypass_journal(self.moves.is_unsettled(id));
         if let Some(plan) = partition.to_sync(cx) {
             self.begin_flush(cx, id, plan, Purpose::Flush);
-        } else if let Some((append, reached)) = partition.to_journal(cx) {
+        } else if let Some((append, reached)) = partition.next_append(cx) {
             let log_dir = partition.log_dir();
             self.journal(log_dir, id, Some(append), Purpose::Journaled(id, reached));
         } else if partition.failure().is_some() {
