@@ -10,10 +10,9 @@ from pathlib import Path
 
 from confluent_kafka import Producer
 from harness import Folder, Node, folder, until, voters
-from measuring import compare, cpu_seconds
+from measuring import ROLES, compare, cpu_seconds
 from stores import ALONE, launch_kafka, start_kafka
 
-ROLES = ["process.roles=broker,controller", "controller.listener.names=CONTROLLER"]
 HANG_S = 30
 
 

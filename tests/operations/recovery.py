@@ -5,7 +5,8 @@ import signal
 import subprocess
 import unittest
 
-from harness import OTTLA, Node, folder, has, lacks, servers, three, until
+from confluent_kafka import Producer
+from harness import OTTLA, PATIENCE_S, Node, folder, has, lacks, produce, servers, three, until
 from stores import ALONE, QUICK, Topic
 
 SETTINGS = [*QUICK, "ottla.remote.storage=store"]
@@ -13,6 +14,70 @@ SETTINGS = [*QUICK, "ottla.remote.storage=store"]
 
 def recover(node: Node, *options: str, code: int = 0) -> str:
     return node.place.run(OTTLA, "recover", node.file, *options, code=code)
+
+
+def commit(topic: Topic, key: bytes) -> None:
+    """Commits a record that fills a segment, so that its marker is not tiered."""
+    producer = Producer({**topic.client, "transactional.id": "x", "message.max.bytes": 2_000_000})
+    producer.init_transactions(PATIENCE_S)
+    producer.begin_transaction()
+    producer.produce(topic.name, key * 1_048_480, key * 8)
+    producer.commit_transaction(PATIENCE_S)
+
+
+def keys(topic: Topic) -> bytes:
+    return b"".join(key[:1] for _, _, key in topic.records())
+
+
+class Backup(unittest.TestCase):
+    """A backup has the record a, and the store has b, c and d too."""
+
+    def setUp(self) -> None:
+        place = self.enterContext(folder())
+        self.data, self.backup = place.path / "data-1", place.path / "backup"
+        self.node = Node(place, 1).configure(*SETTINGS, *ALONE).start().ready()
+        self.topic = Topic([self.node], "1", "retention.bytes=2500000")
+        self.tier(b"a")
+        self.node.stop()
+        shutil.copytree(self.data, self.backup)
+        self.node.start().ready()
+        self.topic.alter("retention.bytes=-1")
+        self.tier(b"b", b"c", b"d")
+        self.lose(to_backup=True)
+
+    def tier(self, *more: bytes) -> None:
+        for key in more:
+            commit(self.topic, key)
+        last = max(offset for offset, _, _ in self.topic.records(isolation="uncommitted"))
+        until("it is tiered", lambda: self.topic.offset("latest-tiered") == last)
+
+    def lose(self, to_backup: bool) -> None:
+        self.node.stop(signal.SIGKILL)
+        shutil.rmtree(self.data)
+        if to_backup:
+            shutil.copytree(self.backup, self.data)
+
+    def restart(self, *options: str) -> None:
+        recover(self.node, "--execute", *options)
+        self.node.start().ready()
+
+    def test_it_keeps_every_commit_of_the_store_when_restored_twice(self) -> None:
+        self.restart()
+        self.tier(b"e")
+        self.lose(to_backup=True)
+        self.restart()
+        self.tier(b"f")
+        self.assertEqual(keys(self.topic), b"abcdef")
+
+    def test_two_histories_are_never_mixed(self) -> None:
+        self.node.start().ready()
+        commit(self.topic, b"x")
+        self.node.stop()
+        self.restart("--keep-voters")
+        self.tier()
+        self.lose(to_backup=False)
+        self.restart()
+        self.assertEqual(keys(self.topic), b"ax")
 
 
 class Recovery(unittest.TestCase):
@@ -64,6 +129,29 @@ class Recovery(unittest.TestCase):
             node.start().ready()
         until("all have a replica", lambda: len(nodes[0].partitions("t")[0].isrs) == 3)
         topic.check()
+
+    def test_a_follower_keeps_what_a_stale_leader_lacks(self) -> None:
+        stale, follower, lost = three(self.place, True, *QUICK)
+        stale.tool("topics --create --topic t --replica-assignment 1:2:3")
+        produce({"bootstrap.servers": stale.broker}, "t", ["shared"])
+        stale.stop(signal.SIGKILL)
+        produce({"bootstrap.servers": follower.broker}, "t", ["acknowledged"])
+        for node in (follower, lost):
+            node.stop(signal.SIGKILL)
+        has(recover(stale, "--lost", "3", "--execute"), "only another survivor")
+        for node in (stale, follower):
+            node.start().ready()
+        until("it warns", lambda: "may have been acknowledged" in self.place.log())
+        self.assertIn(b"acknowledged", next(self.place.path.glob("data-2/t-0.*-stray/*.log")).read_bytes())
+
+    def test_a_second_disk_outlives_the_metadata(self) -> None:
+        node = Node(self.place, 1).configure(*QUICK, *ALONE, "log.dirs=second", "metadata.log.dir=data-1")
+        has(recover(node, code=1), "has no metadata")
+        produce({"bootstrap.servers": node.start().ready().broker}, "t", ["kept"])
+        node.stop()
+        shutil.rmtree(self.data)
+        recover(node, "--execute")
+        has(node.start().ready().tool("console-consumer --topic t --from-beginning --max-messages 1"), "kept")
 
     def test_the_copy_of_a_voter_does_not_take_its_address(self) -> None:
         nodes = three(self.place, False, *QUICK)

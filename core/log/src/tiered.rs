@@ -96,6 +96,20 @@ impl<S: LogStore> Log<S> {
         })
     }
 
+    /// Lists the producers with a committed transaction that is open at the base offset `offset`,
+    /// which must not be above the last stable offset.
+    pub fn committed_after(&mut self, store: &mut S, offset: i64) -> Result<Vec<i64>, LogError> {
+        let state = self.producers_at(store, offset)?;
+        let open = state.producers().filter(|(_, entry)| entry.current_txn_first_offset.is_some());
+        let mut ids = Vec::from_iter(open.map(|(id, _)| id));
+        if !ids.is_empty() {
+            let aborted =
+                self.aborted_between(store, self.segment_index(offset).unwrap_or(0), offset, offset)?;
+            ids.retain(|id| aborted.iter().all(|transaction| transaction.producer_id != *id));
+        }
+        Ok(ids)
+    }
+
     /// Returns the end of the segments that local retention no longer covers. It does not cover
     /// damage that no replica can repair, since an earlier upload may have those records.
     pub fn locally_expired_end(&self, now: Now, retention: Retention) -> i64 {

@@ -1,14 +1,19 @@
 //! Truncates a log's end, for a follower with records that its leader lacks.
 
+use std::io::IoSlice;
+
 use ottla_base::planted::Mutation;
 use ottla_base::time::Now;
 
 use super::error::LogError;
+use super::file_names::{LOG_SUFFIX, with_offset};
 use super::log::Log;
 use super::producer_state::ProducerState;
 use super::recovery;
 use super::segment::Segment;
 use super::store::{LogStore, StoreError};
+
+const COPY_BYTES: usize = 1 << 20;
 
 impl<S: LogStore> Log<S> {
     /// Drops the records from `offset` on, and those that share a batch with it. Returns false if
@@ -46,6 +51,23 @@ impl<S: LogStore> Log<S> {
         }
         self.around_damage(store, Self::reload_producers)?;
         Ok(true)
+    }
+
+    /// Copies the records that a truncation to `offset` would drop into the new folder `dir`. A few
+    /// earlier ones may be among them.
+    #[doc(hidden)]
+    pub fn copy_from(&self, store: &mut S, offset: i64, dir: &str) -> Result<(), LogError> {
+        store.create_dir(dir)?;
+        for segment in self.segments.iter().skip(self.segment_index(offset).unwrap_or(0)) {
+            let copy = store.create(&format!("{dir}/{}", with_offset(segment.base_offset, LOG_SUFFIX)))?;
+            for start in (segment.position_before(store, offset)?..segment.size).step_by(COPY_BYTES) {
+                let part =
+                    segment.slice(store, start..segment.size.min(start.saturating_add(COPY_BYTES as u64)))?;
+                let bytes = store.read_slice(&part)?;
+                store.append(&copy, &[IoSlice::new(&bytes)])?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns `offset`, or the start of the damage that holds it. Reads all the headers that the

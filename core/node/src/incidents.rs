@@ -157,7 +157,7 @@ impl PartitionChange<'_> {
             Some(broker) if broker.in_controlled_shutdown => "is shutting down",
             Some(broker) if broker.fenced => "is fenced",
             Some(broker) if directory.is_some_and(|directory| !broker.has_online_directory(directory)) => {
-                "has a full or failed disk, or a damaged log"
+                "has a full, stalled or failed disk, or a damaged log"
             }
             Some(_) => return None,
         })

@@ -22,6 +22,7 @@ use crate::metadata::MetadataImage;
 use crate::quorum::format::{configured_voters, own_voter};
 use crate::quorum::raft::{Peer, VoterSet};
 use crate::quorum::{StoredMetadata, Voter, log_dirs, metadata_dir};
+use crate::remote::RemoteSegment;
 
 /// The most partitions or topics that one sentence names.
 const NAMED_MAX: usize = 20;
@@ -46,6 +47,8 @@ pub struct Plan {
     pub losses: Vec<String>,
     pub afterwards: Vec<String>,
     pub steps: Vec<Step>,
+    /// The segments whose offsets this node has used for other records.
+    pub abandoned: Vec<RemoteSegment>,
     /// Whether the next start may create the missing replicas that no other broker has.
     pub gives_up_replicas: bool,
     /// Whether the node's files or the store hold records that its metadata does not know.

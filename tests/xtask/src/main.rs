@@ -54,6 +54,8 @@ cargo xtask <command>
   bench --registry | --connect | --sql | --lake | --tiered
                         a registry's start; Connect beside Java's worker (alone: --worker, --connectors); SQL beside
                         DuckDB and Flink; the lake beside Iceberg's sink in Java's worker
+  bench --cluster [--beside BINARY] [--rounds N] [--only WORDS] [--ottla-only] [--override KEY=VALUE]
+                        keyed records on three nodes with up to 3,000 partitions, beside Apache Kafka
   bench --disks         a hung disk, compaction, and a start among many segments, beside Apache Kafka
   bench --partitions N [--ottla-only]
                         starts, stops and kills a node with so many partitions, beside Apache Kafka

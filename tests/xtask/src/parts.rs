@@ -213,6 +213,7 @@ pub fn bench(arguments: &[&str]) -> Option<Outcome> {
         "--connectors" => &[connectors::bench],
         "--sql" => &[sql_server::bench],
         "--lake" => &[lake::bench],
+        "--cluster" => &[operations::cluster_bench],
         "--disks" => &[operations::disks_bench],
         "--tiered" => &[operations::tiers_bench],
         _ => return None,

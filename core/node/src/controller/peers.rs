@@ -319,8 +319,8 @@ pub(super) fn tell_of_another_cluster(traces: &mut Traces, config: &BrokerConfig
     };
     if error_code == ErrorCode::InconsistentClusterId.code() {
         let reason = format!(
-            "{}/meta.properties: a controller has another cluster.id. All nodes of a cluster are formatted \
-             with one --cluster-id (INCONSISTENT_CLUSTER_ID)",
+            "{}/meta.properties: a controller has another cluster.id, or ottla recover has given this \
+             node up. All nodes of a cluster are formatted with one --cluster-id (INCONSISTENT_CLUSTER_ID)",
             config.metadata_log_dir
         );
         traces.fault(TraceEvent::NodeRefused { reason });

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use ottla_base::time::Timestamp;
 use ottla_protocol::records::metadata::ProducerIdsRecord;
 
 use super::{MetadataImage, MetadataRecord, goals};
@@ -10,6 +11,11 @@ use super::{MetadataImage, MetadataRecord, goals};
 pub(crate) const EPOCH_JUMP: i32 = 1_000;
 pub(crate) const ID_JUMP: i64 = 1_000_000_000;
 const KEY: &str = "ottla.balancer.v1.recovered";
+const FIRST_PRODUCER_ID_KEY: &str = "ottla.balancer.v1.first.producer.id";
+/// The start of 2026, from which the clock's share of a jump is counted.
+const CLOCK_BASE: Timestamp = 1_767_225_600_000;
+const CLOCK_SECONDS_MAX: i64 = 1 << 30;
+const IDS_PER_SECOND: i64 = 1_000_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Recovered {
@@ -38,17 +44,32 @@ impl Recovered {
     }
 }
 
-/// Returns the records by which all partitions' epochs and the producer ids jump ahead.
-pub(crate) fn jumps(image: &MetadataImage) -> Vec<MetadataRecord> {
+/// Returns the first producer id after the last jump. Partitions may know later epochs of the ids
+/// below it than their transaction coordinator does.
+pub(crate) fn first_producer_id(image: &MetadataImage) -> i64 {
+    goals::setting(image, FIRST_PRODUCER_ID_KEY).and_then(|id| id.parse().ok()).unwrap_or(0)
+}
+
+/// Tells whether a jump lies between two leader epochs.
+pub(crate) fn has_jumped(from: i32, to: i32) -> bool {
+    to.saturating_sub(from) >= EPOCH_JUMP
+}
+
+/// Returns the records by which all partitions' epochs and the producer ids jump ahead. The clock
+/// keeps two recoveries from one backup apart.
+pub(crate) fn jumps(image: &MetadataImage, now: Timestamp) -> Vec<MetadataRecord> {
+    let seconds = (now.saturating_sub(CLOCK_BASE) / 1_000).clamp(0, CLOCK_SECONDS_MAX);
     let mut records = Vec::new();
     for record in image.to_records() {
         if let MetadataRecord::Partition(mut partition) = record {
-            partition.leader_epoch = partition.leader_epoch.saturating_add(EPOCH_JUMP);
+            partition.leader_epoch = partition.leader_epoch.saturating_add(EPOCH_JUMP).max(seconds as i32);
             partition.partition_epoch = partition.partition_epoch.saturating_add(EPOCH_JUMP);
             records.push(MetadataRecord::Partition(partition));
         }
     }
-    let next_producer_id = image.next_producer_id.unwrap_or(0).saturating_add(ID_JUMP);
+    let next_producer_id =
+        image.next_producer_id.unwrap_or(0).saturating_add(ID_JUMP + seconds * IDS_PER_SECOND);
+    records.extend(goals::change(image, FIRST_PRODUCER_ID_KEY, &next_producer_id.to_string()));
     records.push(ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id }.into());
     records
 }

@@ -16,13 +16,16 @@
 
 use bytes::Bytes;
 use ottla_base::planted::Mutation;
+use ottla_log::file_names::stray_dir;
 use ottla_log::{LogError, LogStore};
 use ottla_protocol::ErrorCode;
+use ottla_protocol::Uuid;
 
 use super::{Partition, Role};
 use crate::effect::{Cx, Effect};
 use crate::incidents::IncidentKind;
 use crate::metadata::PartitionRegistration;
+use crate::metadata::recovered::has_jumped;
 use crate::metrics::count;
 use crate::partition::log_dir::Told;
 use crate::replication::FetchPosition;
@@ -217,8 +220,31 @@ impl<S: LogStore> Partition<S> {
             );
             cx.effects.push(Effect::Incident(IncidentKind::Truncation, sentence));
         }
-        let truncated = self.log.truncate_to(cx.store, cx.now, offset);
+        let truncated = self
+            .keep_after_recovery(cx, offset)
+            .and_then(|()| self.log.truncate_to(cx.store, cx.now, offset));
         self.shortened(cx, truncated.map(|_| ()))
+    }
+
+    /// Keeps a copy of the records from `offset` on, if they are from before `ottla recover`. Stale
+    /// metadata may have elected a leader that lacks acknowledged records.
+    fn keep_after_recovery(&self, cx: &mut Cx<'_, S, impl Told>, offset: i64) -> Result<(), LogError> {
+        let epoch = self.log.leader_epochs().epoch_for_offset(offset.max(self.log.log_start_offset()));
+        if offset >= self.log.log_end_offset()
+            || !epoch.is_some_and(|epoch| has_jumped(epoch, self.leader_epoch))
+        {
+            return Ok(());
+        }
+        let unique =
+            Uuid::from_u128(u128::from(cx.now.wall.unsigned_abs()) << 64 | u128::from(offset.unsigned_abs()));
+        let log_dir = self.log.dir().trim_end_matches(|letter| letter != '/');
+        let dir = format!("{log_dir}{}", stray_dir(&self.name.topic, self.id.partition, unique));
+        self.log.copy_from(cx.store, offset, &dir)?;
+        cx.effects.push(Effect::Warn(format!(
+            "{}: the leader after ottla recover lacks the records from offset {offset} on. They may have been acknowledged, and are kept in {dir}",
+            self.name
+        )));
+        Ok(())
     }
 
     /// Empties the log and restarts it at `offset`, the leader's log start offset. Returns false if

@@ -268,7 +268,8 @@ impl<S: LogStore> Partition<S> {
         }
         // Their markers were among the lost records, and no coordinator will send them again.
         for open in self.producers().into_iter().filter(|producer| producer.current_txn_start_offset >= 0) {
-            let marker = EndTxnMarker { is_commit: false, coordinator_epoch: open.coordinator_epoch };
+            let is_commit = last.committed_later.contains(&open.producer_id);
+            let marker = EndTxnMarker { is_commit, coordinator_epoch: open.coordinator_epoch };
             _ = self.append(
                 cx,
                 &marker.batch(open.producer_id, open.producer_epoch, cx.now.wall, self.leader_epoch),
@@ -442,6 +443,11 @@ impl<S: LogStore> Partition<S> {
             // Records from before Kafka 0.11 have none, and Apache Kafka needs one.
             epochs.assign(0, offsets.start);
         }
+        let committed_later = self
+            .log
+            .committed_after(cx.store, offsets.end)
+            .inspect_err(|error| self.failed(cx, error))
+            .ok()?;
         let lost_offsets = self.lost_offsets(&offsets);
         let segment = RemoteSegment {
             id,
@@ -452,6 +458,7 @@ impl<S: LogStore> Partition<S> {
             max_timestamp,
             epochs,
             custom_metadata: None,
+            committed_later,
             has_aborts: !files.indexes[Index::Aborts as usize].is_empty(),
             state: State::CopyStarted,
             producers_at_start: producers.map(Box::new),

@@ -279,7 +279,7 @@ pub(crate) fn first_records<S: LogStore, M>(
         if state.image().next_producer_id.unwrap_or(0)
             < MovedVoters::read(cx.store, &metadata_dir(config))?.producer_id_min
         {
-            records.extend(crate::metadata::recovered::jumps(state.image()));
+            records.extend(crate::metadata::recovered::jumps(state.image(), cx.now.wall));
         }
         return Ok((state.image().features.metadata_version(), records));
     }

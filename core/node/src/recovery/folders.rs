@@ -20,6 +20,8 @@ pub(super) struct Folder {
     pub path: String,
     /// The last leader epoch in its checkpoint.
     pub epoch: i32,
+    /// The base offset of its first segment.
+    pub start_offset: i64,
 }
 
 /// Where the last sound batch of a log ends.
@@ -63,12 +65,25 @@ pub(super) fn list<S: LogStore>(
                 .lines()
                 .filter_map(|line| line.split_once(' ')?.0.parse().ok())
                 .max();
-            let folder =
-                Folder { topic: topic.into(), log_dir: log_dir.clone(), path, epoch: epoch.unwrap_or(0) };
+            let start_offset = base_offsets(store, &path)?.first().copied().unwrap_or(0);
+            let folder = Folder {
+                topic: topic.into(),
+                log_dir: log_dir.clone(),
+                path,
+                epoch: epoch.unwrap_or(0),
+                start_offset,
+            };
             folders.insert(TopicIdPartition { topic_id, partition }, folder);
         }
     }
     Ok(folders)
+}
+
+fn base_offsets<S: LogStore>(store: &mut S, dir: &str) -> Result<Vec<i64>, String> {
+    Ok(entries(store, dir)?
+        .iter()
+        .filter_map(|entry| file_names::offset_of(&entry.name, LOG_SUFFIX))
+        .collect())
 }
 
 /// Passes each sound batch to `visit`, from the segment that holds the offset `from` on.
@@ -78,9 +93,7 @@ pub(super) fn walk<S: LogStore>(
     from: i64,
     mut visit: impl FnMut(&Batch) -> Result<(), String>,
 ) -> Result<End, String> {
-    let bases = Vec::from_iter(
-        entries(store, dir)?.iter().filter_map(|entry| file_names::offset_of(&entry.name, LOG_SUFFIX)),
-    );
+    let bases = base_offsets(store, dir)?;
     let mut end = End::default();
     for &base in &bases[bases.partition_point(|base| *base <= from).saturating_sub(1)..] {
         let path = join(dir, &file_names::with_offset(base, LOG_SUFFIX));

@@ -64,15 +64,33 @@ impl Survey<'_> {
                 old.id, new.host, new.port, old.host, old.port
             ));
         }
+        self.plan_jump(store, moves, &mut plan)?;
+        plan.afterwards.push("Never start the nodes at the old addresses again.".into());
+        Ok(plan)
+    }
+
+    /// Plans for a backup of all nodes that is restored at their old addresses.
+    pub fn restore_voters<S: LogStore>(&self, store: &mut S) -> Result<Plan, String> {
+        let mut plan = self.give_up_replicas();
+        let earlier = MovedVoters::read(store, &metadata_dir(self.config)).unwrap_or_default();
+        self.plan_jump(store, earlier.moves, &mut plan).map(|()| plan)
+    }
+
+    fn plan_jump<S: LogStore>(
+        &self,
+        store: &mut S,
+        moves: Vec<(Peer, Peer)>,
+        plan: &mut Plan,
+    ) -> Result<(), String> {
         plan.actions.push("Let epochs and producer ids jump ahead at the first election.".into());
-        plan.losses.push("If these files are a backup: all that was written after it.".into());
-        plan.afterwards.push("Run this command on every voter, and then start them together. Never start the nodes at the old addresses again.".into());
+        plan.losses.push("If these files are a backup: all that was written after it, even if the store has it, and all that the backup's retention deletes.".into());
+        plan.afterwards.push("Run this command on every voter, and then start them together.".into());
         let moved =
             MovedVoters { producer_id_min: self.image().next_producer_id.unwrap_or(0) + ID_JUMP / 2, moves };
         for dir in self.quorum_dirs(store)? {
             plan.steps.push(Step::Write(join(&dir, MovedVoters::FILE), moved.to_string().into()));
         }
-        Ok(plan)
+        Ok(())
     }
 
     /// Plans a snapshot that makes this node the only voter. Its epoch and offset are far ahead, so
@@ -96,7 +114,7 @@ impl Survey<'_> {
             draft.adopt_segments(store, now, rng, bucket)?;
         }
         self.plan_missing(&draft.image, &mut draft.plan);
-        draft.apply(jumps(&draft.image));
+        draft.apply(jumps(&draft.image, now.wall));
 
         let epochs = dirs.iter().filter_map(|dir| {
             let state = store.read(&join(dir, quorum_state::FILE)).ok()?;
@@ -135,7 +153,10 @@ impl Survey<'_> {
 
     fn check_lost(&self, lost: &[i32]) -> Result<(), String> {
         if !self.config.process_roles.controller {
-            return Err("this node cannot vote. Recover a controller, or add controller to process.roles and give it a listener".into());
+            return Err(format!(
+                "{} This node cannot vote. Recover a controller, or add controller to process.roles and give it a listener",
+                self.describe().findings.concat()
+            ));
         }
         let retired = Recovered::of(self.image()).unwrap_or_default().retired;
         match lost.iter().find(|id| **id == self.own.id || !self.is_known(**id) && !retired.contains(id)) {
@@ -153,6 +174,13 @@ impl Survey<'_> {
             true => "Any change of topics, settings, users and ACLs that this node has not received.".into(),
             false => "The settings of topics, users, ACLs, and all records that are neither on this disk nor in the store.".into(),
         });
+        note(
+            &mut plan.losses,
+            "The records that only another survivor has, if its metadata is newer. To compare, run this command without --execute on these brokers",
+            &Vec::from_iter(
+                self.image().brokers().map(|broker| broker.id).filter(|id| *id != me && !lost.contains(id)),
+            ),
+        );
         plan.afterwards.push(format!("Start node {me}, and then any other survivors. Do not recover a second node: that would split the cluster."));
         note(
             &mut plan.afterwards,

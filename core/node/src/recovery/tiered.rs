@@ -10,14 +10,15 @@ use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_log::file_names::{self, LOG_SUFFIX};
 use ottla_log::log_dir_files::CLEAN_SHUTDOWN_FILE;
 use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
-use ottla_log::{LogStore, log_start};
+use ottla_log::{LogStore, Retention, log_start};
 use ottla_protocol::records::remote::RemoteLogSegmentMetadataRecord;
 use ottla_protocol::{Bytes, Decoder, Uuid};
 
 use super::folders::{self, Folder};
 use super::topics::Draft;
-use super::{Step, note};
-use crate::metadata::recovered::EPOCH_JUMP;
+use super::{Step, Survey, note};
+use crate::config::TopicConfig;
+use crate::metadata::recovered::{EPOCH_JUMP, has_jumped};
 use crate::quorum::join;
 use crate::remote::log::RemoteLog;
 use crate::remote::segment::{self, State, metadata_partition};
@@ -32,7 +33,11 @@ const DAY_MS: &str = "86400000";
 pub struct Bucket<'a> {
     segments: BTreeMap<TopicIdPartition, Vec<&'a RemoteSegment>>,
     /// Whether topics that the metadata does not know are this cluster's too.
-    owns_all: bool,
+    pub owns_all: bool,
+    /// Whether the store's marker is newer than this node's metadata.
+    pub is_newer: bool,
+    /// For each topic, the place of its last upload among all.
+    last_uploads: BTreeMap<Uuid, usize>,
     read: ReadRecords<'a>,
 }
 
@@ -47,10 +52,13 @@ struct Known {
 }
 
 impl<'a> Bucket<'a> {
-    pub fn new(all: &'a [RemoteSegment], owns_all: bool, read: ReadRecords<'a>) -> Self {
+    /// Takes the segments in the order of their uploads.
+    pub fn new(all: &'a [RemoteSegment], read: ReadRecords<'a>) -> Self {
         let mut segments = BTreeMap::<_, Vec<_>>::new();
         all.iter().for_each(|segment| segments.entry(segment.partition).or_default().push(segment));
-        Self { segments, owns_all, read }
+        let mut last_uploads = BTreeMap::new();
+        last_uploads.extend(all.iter().map(|segment| segment.partition.topic_id).zip(0..));
+        Self { segments, owns_all: false, is_newer: false, last_uploads, read }
     }
 }
 
@@ -69,6 +77,21 @@ pub fn segment_of(record: RemoteLogSegmentMetadataRecord) -> Option<RemoteSegmen
     is_valid.then_some(segment)
 }
 
+impl Survey<'_> {
+    /// Lists the segments whose offsets this node has used for other records.
+    pub fn diverging_segments<S: LogStore>(
+        &self,
+        store: &mut S,
+        now: Now,
+        rng: &mut Rng,
+        bucket: &Bucket<'_>,
+    ) -> Result<Vec<RemoteSegment>, String> {
+        let mut draft = Draft::new(self)?;
+        draft.adopt_segments(store, now, rng, bucket)?;
+        Ok(draft.plan.abandoned)
+    }
+}
+
 impl Draft<'_> {
     pub(super) fn adopt_segments<S: LogStore>(
         &mut self,
@@ -80,7 +103,7 @@ impl Draft<'_> {
         let mut known = self.read_known(store)?;
         self.adopt_topics(bucket, &known);
         let mut events = BTreeMap::<_, Vec<_>>::new();
-        let (mut added, mut left_out) = (0, Vec::new());
+        let (mut added, mut left_out, mut lifted) = (0, Vec::new(), Vec::new());
         for (id, segments) in &bucket.segments {
             if !self.image.is_tiered(id.topic_id) {
                 continue;
@@ -88,13 +111,19 @@ impl Draft<'_> {
             let epoch = segments.iter().map(|segment| last_epoch(segment)).max().unwrap_or(0);
             self.edit(*id, |partition| partition.leader_epoch = partition.leader_epoch.max(epoch));
             let log = known.logs.remove(id).unwrap_or_default();
-            let new = Vec::from_iter(
+            let mut new = Vec::from_iter(
                 segments.iter().copied().filter(|segment| log.state_of(segment) < Some(State::CopyFinished)),
             );
+            if bucket.is_newer && self.lift_retention(segments, now) {
+                lifted.push(&segments[0].topic);
+            }
             let Some(target) = self.lead_metadata_of(*id, rng) else { continue };
             if !self.follows_local_records(store, rng, bucket, &new)? {
                 left_out.push(format!("{}-{}", new[0].topic, id.partition));
-                continue;
+                let start = self.survey.folders.get(id).map_or(0, |folder| folder.start_offset);
+                self.plan
+                    .abandoned
+                    .extend(new.extract_if(.., |segment| segment.offsets.end > start).cloned());
             }
             added += new.len();
             let first = segments.iter().map(|segment| segment.offsets.start).min().unwrap_or(0);
@@ -113,7 +142,16 @@ impl Draft<'_> {
             self.plan
                 .actions
                 .push(format!("Add the segments that only the store knows to their partitions: {added}."));
+            self.plan
+                .afterwards
+                .push("Repeat any kafka-delete-records: the store knows only of whole segments.".into());
         }
+        note(
+            &mut self.plan.actions,
+            "Lift the retention of these topics, which may be outdated and would delete segments",
+            &lifted,
+        );
+        note(&mut self.plan.afterwards, "Set retention.ms and retention.bytes again for", &lifted);
         note(
             &mut self.plan.losses,
             "The newer segments of these partitions, whose offsets this node has used for other records",
@@ -123,6 +161,27 @@ impl Draft<'_> {
             .iter()
             .filter(|(_, events)| !events.is_empty())
             .try_for_each(|(id, events)| self.append(store, now, *id, events))
+    }
+
+    /// Lets a topic keep all its records, if its retention would delete a partition's segments.
+    fn lift_retention(&mut self, segments: &[&RemoteSegment], now: Now) -> bool {
+        let name = &segments[0].topic;
+        let own = self.image.topic_configs(name);
+        let config = TopicConfig::new(
+            self.survey.config,
+            own.iter().map(|(key, value)| (key.as_str(), value.as_str())),
+        );
+        let retention = Retention { ms: config.retention_ms, bytes: config.retention_bytes };
+        let mut is_expired = retention.expiry(segments.iter().map(|segment| segment.size).sum());
+        if !segments.iter().any(|segment| is_expired(0, now.wall.saturating_sub(segment.max_timestamp))) {
+            return false;
+        }
+        let local = config.local_retention();
+        for (unit, local) in [("ms", local.ms), ("bytes", local.bytes)] {
+            self.set(name, &format!("retention.{unit}"), "-1");
+            self.set(name, &format!("local.retention.{unit}"), &local.to_string());
+        }
+        true
     }
 
     fn read_known<S: LogStore>(&self, store: &mut S) -> Result<Known, String> {
@@ -151,9 +210,7 @@ impl Draft<'_> {
         let (mut adopted, mut foreign, mut namesakes) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         let mut partitions = Vec::from_iter(&bucket.segments);
         // Of two topics with one name, the later one gets it.
-        partitions.sort_by_cached_key(|(_, segments)| {
-            Reverse(segments.iter().map(|segment| segment.max_timestamp).max())
-        });
+        partitions.sort_by_key(|(id, _)| Reverse(bucket.last_uploads.get(&id.topic_id)));
         for (id, segments) in partitions {
             let (name, is_tiered) = (&segments[0].topic, self.image.is_tiered(id.topic_id));
             if !is_tiered && known.topics.contains(&id.topic_id) {
@@ -189,7 +246,7 @@ impl Draft<'_> {
         );
         note(
             &mut self.plan.findings,
-            "The store has segments of other topics with these names, which stay unread",
+            "The store has segments of other topics with these names. To read them, delete the topic and recover again",
             &namesakes,
         );
     }
@@ -226,7 +283,9 @@ impl Draft<'_> {
             return Ok(true);
         };
         let id = last.partition;
-        let Some(Folder { topic, log_dir, path, .. }) = self.survey.folders.get(&id) else { return Ok(true) };
+        let Some(Folder { topic, log_dir, path, epoch, .. }) = self.survey.folders.get(&id) else {
+            return Ok(true);
+        };
         let starts = BTreeMap::from_iter(new.iter().map(|segment| (segment.offsets.start, *segment)));
         let mut shared: Option<(&RemoteSegment, u64, Bytes)> = None;
         let end = folders::walk(store, path, starts.keys().next().copied().unwrap_or(0), |batch| {
@@ -244,11 +303,16 @@ impl Draft<'_> {
                 return Ok(false);
             }
         }
+        if end.offset >= last.offsets.end {
+            return Ok(true);
+        } else if end.epoch > last_epoch(last) || has_jumped(last_epoch(last), *epoch) {
+            return Ok(false);
+        }
         let is_sole = self
             .image
             .partition(id.topic_id, id.partition)
             .is_some_and(|state| state.replicas == [self.survey.own.id]);
-        if is_sole && end.offset < last.offsets.end && end.epoch <= last_epoch(last) {
+        if is_sole {
             let aside = join(log_dir, &file_names::stray_dir(topic, id.partition, rng.uuid()));
             self.plan.actions.push(format!(
                 "Continue at offset {}, after the tiered end, and rename {path} to -stray: it ends at {}.",

@@ -15,6 +15,7 @@ use ottla_protocol::{Decoder, Encoder, Message, Str, Uuid};
 const HEADER: &[u8] = b"ottla.segment.v1";
 /// The header with the start and end of each range of `lost_offsets`.
 const LOST_HEADER: &[u8] = b"ottla.lost.v1";
+const COMMITTED_HEADER: &[u8] = b"ottla.committed.v1";
 /// The beginnings of values: the frame's version, the record's type and its version.
 const ADDED: [u8; 3] = [1, 0, 0];
 const UPDATED: [u8; 3] = [1, 1, 0];
@@ -31,6 +32,9 @@ pub struct RemoteSegment {
     pub epochs: LeaderEpochs,
     /// A storage plugin's own note.
     pub custom_metadata: Option<Bytes>,
+    /// The producers whose transaction is open at the segment's end, and was committed after it.
+    #[doc(hidden)]
+    pub committed_later: Vec<i64>,
     pub(crate) has_aborts: bool,
     pub(crate) state: State,
     /// The offsets that are deleted, or damaged on all replicas. A check tolerates damage there.
@@ -76,6 +80,8 @@ impl SegmentEvent {
                 let mut segment = added(Message::decode(&mut body, 0).ok()?, header(HEADER))?;
                 let mut lost = header(LOST_HEADER);
                 segment.lost_offsets.extend(std::iter::from_fn(|| Some(lost.i64().ok()?..lost.i64().ok()?)));
+                let mut committed = header(COMMITTED_HEADER);
+                segment.committed_later.extend(std::iter::from_fn(|| committed.i64().ok()));
                 Some(Self::Added(segment))
             }
             UPDATED => {
@@ -122,6 +128,7 @@ pub(crate) fn added(
         has_aborts: !record.txn_index_empty,
         state: State::CopyStarted,
         lost_offsets: Vec::new(),
+        committed_later: Vec::new(),
         producers_at_start: None,
         tiered_at: header.i64().ok(),
         checksums: Vec::from_iter(std::iter::from_fn(|| header.u32().ok())).try_into().ok(),
@@ -167,8 +174,10 @@ impl RemoteSegment {
         header.extend(self.checksums.into_iter().flatten().flat_map(u32::to_be_bytes));
         let bounds = self.lost_offsets.iter().flat_map(|offsets| [offsets.start, offsets.end]);
         let lost = Vec::from_iter(bounds.flat_map(i64::to_be_bytes));
+        let committed = Vec::from_iter(self.committed_later.iter().flat_map(|id| id.to_be_bytes()));
         let mut headers = vec![(HEADER, Some(&header[..]))];
         headers.extend((!lost.is_empty()).then_some((LOST_HEADER, Some(&lost[..]))));
+        headers.extend((!committed.is_empty()).then_some((COMMITTED_HEADER, Some(&committed[..]))));
         batch.append(now_ms, None, value!(ADDED, record).as_deref(), &headers);
     }
 }

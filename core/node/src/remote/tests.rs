@@ -48,6 +48,7 @@ fn segment(id: usize, offsets: Range<i64>, entries: &[(i32, i64)]) -> RemoteSegm
         custom_metadata: None,
         has_aborts: false,
         lost_offsets: Vec::new(),
+        committed_later: Vec::new(),
         producers_at_start: None,
         state: State::CopyFinished,
         tiered_at: Some(7),

@@ -15,6 +15,8 @@ use super::Driver;
 use crate::store::{Calls, Durable, Observer};
 
 const CHECK_MS: i64 = 50;
+/// An operation is slow after so long. Many slow ones add up to a stall.
+const SLOW_MS: i64 = 500;
 /// A sync that no acknowledgement waits for may write gigabytes, so it gets so many timeouts.
 const SYNC_TIMEOUTS: i64 = 6;
 /// After so long the other voters are about to elect a controller, which then probes this node.
@@ -44,6 +46,8 @@ pub(super) struct Watchdog<S: Durable> {
 struct Progress {
     ended: u64,
     waited_ms: Option<i64>,
+    /// The time in slow operations, less the time outside them.
+    slow_ms: i64,
 }
 
 impl<S: Durable> Watchdog<S> {
@@ -86,9 +90,11 @@ impl<S: Durable> Watchdog<S> {
         let (mut is_active, mut is_controller_stuck) = (false, false);
         for (((caller, calls), disk), seen) in all.zip(seen) {
             let (ended, is_waiting) = calls.progress(disk);
-            is_active |= is_waiting || ended != seen.ended;
+            is_active |= is_waiting || ended != seen.ended || seen.slow_ms > 0;
             let waited_ms = seen.waited_ms.filter(|_| ended == seen.ended).map_or(0, |ms| ms + CHECK_MS);
-            *seen = Progress { ended, waited_ms: is_waiting.then_some(waited_ms) };
+            let is_slow = waited_ms >= SLOW_MS && matches!(caller, Caller::Shard(_));
+            let slow_ms = (seen.slow_ms + if is_slow { CHECK_MS } else { -CHECK_MS }).max(0);
+            *seen = Progress { ended, waited_ms: is_waiting.then_some(waited_ms), slow_ms };
             if waited_ms == CHECK_MS {
                 driver.dispatcher.watch_sockets();
             }
@@ -96,12 +102,15 @@ impl<S: Durable> Watchdog<S> {
             let is_in_background = *caller == Caller::Syncer && !driver.config.syncs_batches();
             let timeouts = if is_in_background { SYNC_TIMEOUTS } else { 1 };
             let overdue_ms = waited_ms - timeouts * driver.config.ottla_log_stall_timeout_ms;
-            if overdue_ms >= 0 && overdue_ms % REPEAT_MS < CHECK_MS {
+            let is_overdue = overdue_ms >= 0 && overdue_ms % REPEAT_MS < CHECK_MS;
+            if is_overdue {
                 calls.mark_stalled(disk, ended);
-                let (caller, reporter) = (*caller, Arc::clone(driver));
-                driver
-                    .runtime
-                    .spawn_blocking(move || reporter.stalled(caller, disk, waited_ms, overdue_ms < CHECK_MS));
+            }
+            if is_overdue || slow_ms >= driver.config.ottla_log_stall_timeout_ms {
+                seen.slow_ms -= REPEAT_MS;
+                let (caller, reporter, is_new) =
+                    (*caller, Arc::clone(driver), (0..CHECK_MS).contains(&overdue_ms));
+                driver.runtime.spawn_blocking(move || reporter.stalled(caller, disk, waited_ms, is_new));
             }
         }
         self.is_controller_stuck.store(is_controller_stuck, SeqCst);

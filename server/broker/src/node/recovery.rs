@@ -8,7 +8,7 @@ use ottla_base::rng::Rng;
 use ottla_node::config::BrokerConfig;
 use ottla_node::quorum::{self, FirstVoters, FormatOptions};
 use ottla_node::recovery::{Bucket, Plan, Step, Survey};
-use ottla_node::remote::{RemoteSegment, StoreFailure};
+use ottla_node::remote::{METADATA_TOPIC, RemoteSegment, StoreFailure};
 
 use super::{joining, membership};
 use crate::driver::Clock;
@@ -119,19 +119,47 @@ impl Recovery<'_> {
                 self.markers = vec![key.clone()];
             }
         }
-        let mut plan = if options.keeps_voters {
-            survey.give_up_replicas()
-        } else if changes_voters && options.lost.is_none() {
-            survey.move_voters(store, options.voters.as_deref())?
+        let mut plan = if options.keeps_voters || changes_voters && options.lost.is_none() {
+            self.plan_all_voters(store, &survey)?
         } else {
             self.plan_sole_voter(store, &survey, marker)?
         };
-        if !survey.has_metadata() {
+        if !self.config.process_roles.broker && survey.image().topic(METADATA_TOPIC).is_some() {
+            plan.findings.push("Only brokers use the remote store. To take it, run this command with --keep-voters on a broker.".into());
+        }
+        if !survey.has_metadata() && (plan.actions.is_empty() || options.keeps_voters) {
+            return Err(format!(
+                "{} has no metadata. Check log.dirs, and name the other controllers in controller.quorum.bootstrap.servers, or the store in ottla.remote.storage",
+                self.config.metadata_log_dir
+            ));
+        } else if !survey.has_metadata() {
             self.format = Some(format_options(cluster_id, FirstVoters::Standalone));
         }
         for name in self.remote.iter().flat_map(|remote| self.markers.iter().map(|key| remote.name(key))) {
             plan.actions
                 .push(format!("Take the store by its marker {name}. Its former owner can then only read."));
+        }
+        Ok(plan)
+    }
+
+    fn plan_all_voters(&mut self, store: &mut FileStore, survey: &Survey<'_>) -> Result<Plan, String> {
+        let mut plan = if !self.options.keeps_voters {
+            survey.move_voters(store, self.options.voters.as_deref())?
+        } else if self.markers.is_empty() && self.config.process_roles.broker {
+            survey.give_up_replicas()
+        } else {
+            survey.restore_voters(store)?
+        };
+        let Some(remote) = self.remote.as_ref().filter(|_| !self.markers.is_empty()) else { return Ok(plan) };
+        match remote.inventory(self.say) {
+            Ok(inventory) => {
+                let read =
+                    |segment: &RemoteSegment, positions| remote.read(segment, positions).map_err(of_store);
+                let bucket = Bucket::new(&inventory.segments, &read);
+                plan.abandoned =
+                    survey.diverging_segments(store, Clock::start().now(), &mut self.rng, &bucket)?;
+            }
+            Err(failure) => plan.findings.push(format!("The store's segments are not compared: {failure}.")),
         }
         Ok(plan)
     }
@@ -157,7 +185,9 @@ impl Recovery<'_> {
         let others = Vec::from_iter(inventory.markers.iter().filter(|key| **key != marker).cloned());
         let takes_all = self.options.takes_all_topics || !survey.has_metadata();
         let read = |segment: &RemoteSegment, positions| remote.read(segment, positions).map_err(of_store);
-        let bucket = Bucket::new(&inventory.segments, takes_all || others.is_empty(), &read);
+        let mut bucket = Bucket::new(&inventory.segments, &read);
+        bucket.owns_all = takes_all || others.is_empty();
+        bucket.is_newer = !remote.is_owned(&marker, survey.image(), None).map_err(of_store)?;
         let mut plan = survey.vote_alone(store, now, &mut self.rng, &lost, Some(&bucket))?;
         if is_needed || plan.has_found_more {
             self.markers = others.into_iter().filter(|_| takes_all).chain([marker]).collect();
@@ -207,6 +237,7 @@ impl Recovery<'_> {
         if let Some(remote) = self.remote.as_ref().filter(|_| !self.markers.is_empty()) {
             let token = self.rng.uuid();
             remote.take(&self.markers, token, self.say).map_err(|failure| failure.to_string())?;
+            plan.abandoned.iter().try_for_each(|segment| remote.abandon(segment)).map_err(of_store)?;
             note(TOKEN_FILE, token.to_string())?;
         }
         let replaces_files = plan.steps.iter().any(|step| matches!(step, Step::Keep(_)));
@@ -214,7 +245,13 @@ impl Recovery<'_> {
             note(files::UNFINISHED, String::new())?;
         }
         if let Some(format) = self.format.take() {
-            super::format::write(config, &format, self.rng.next_u64()).map_err(|error| error.to_string())?;
+            let mut new_disks = config.clone();
+            if format.voters == FirstVoters::Standalone {
+                // Formatting refuses partitions without metadata, which the next steps write.
+                new_disks.log_dirs.retain(|dir| !Path::new(dir).join("meta.properties").exists());
+            }
+            super::format::write(&new_disks, &format, self.rng.next_u64())
+                .map_err(|error| error.to_string())?;
             // The snapshot names the directory's id, which exists only now.
             plan = self.plan()?;
         }

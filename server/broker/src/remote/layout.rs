@@ -12,9 +12,12 @@ use ottla_protocol::{Decoder, Str};
 use serde_json::{Value, json};
 
 use super::Objects;
+use crate::driver::Clock;
 
 const INDEXES: &str = ".indexes";
 pub(super) const MANIFEST: &str = ".rsm-manifest";
+/// A field in the part of a manifest that Aiven's plugin writes but does not read.
+const COMMITTED: &str = "ottla.committed.v1";
 /// The names of the indexes in a manifest, in the order of [`Index`].
 const MANIFEST_NAMES: [&str; 5] = ["offset", "timestamp", "producerSnapshot", "leaderEpoch", "transaction"];
 const FILE_SUFFIXES: [&str; 5] =
@@ -82,7 +85,7 @@ impl Layout {
         let RemoteSegment { id, topic, partition, offsets, size, .. } = segment;
         let epochs =
             BTreeMap::from_iter(segment.epochs.entries().iter().map(|it| (it.epoch, it.start_offset)));
-        let manifest = json!({
+        let mut manifest = json!({
             "version": "1",
             "chunkIndex": {
                 "type": "fixed",
@@ -104,9 +107,13 @@ impl Layout {
                 "startOffset": offsets.start,
                 "endOffset": offsets.end - 1,
                 "maxTimestampMs": segment.max_timestamp,
+                "eventTimestampMs": Clock::start().now().wall,
                 "segmentLeaderEpochs": epochs,
             },
         });
+        if !segment.committed_later.is_empty() {
+            manifest["remoteLogSegmentMetadata"][COMMITTED] = json!(segment.committed_later);
+        }
         vec![(INDEXES, indexes.concat().into()), (MANIFEST, manifest.to_string().into())]
     }
 
@@ -137,17 +144,25 @@ impl Layout {
         Ok((format!("{stem}{INDEXES}"), Some(range)))
     }
 
-    /// Reads a segment's metadata from its manifest; `None` if a broker could not read the segment.
+    /// Reads the time of a segment's upload, or 0, and its metadata from its manifest; `None` if a
+    /// broker could not read the segment.
     pub(super) fn segment(
         &self,
         objects: &dyn Objects,
         stem: &str,
-    ) -> Result<Option<RemoteSegment>, StoreFailure> {
+    ) -> Result<Option<(i64, RemoteSegment)>, StoreFailure> {
         let (name, manifest) = manifest(objects, stem)?;
         let segment =
             described(&manifest).and_then(segment_of).filter(|_| transformation(&name, &manifest).is_none());
-        Ok(segment.filter(|segment| {
+        let segment = segment.filter(|segment| {
             self.stem(segment).is_ok_and(|own| own.trim_start_matches('/') == stem.trim_start_matches('/'))
+        });
+        let metadata = &manifest["remoteLogSegmentMetadata"];
+        Ok(segment.map(|mut segment| {
+            segment
+                .committed_later
+                .extend(metadata[COMMITTED].as_array().into_iter().flatten().filter_map(Value::as_i64));
+            (metadata["eventTimestampMs"].as_i64().unwrap_or(0), segment)
         }))
     }
 

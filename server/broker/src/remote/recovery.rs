@@ -15,6 +15,8 @@ use super::layout::MANIFEST;
 use super::marker::{self, Marker, PERIOD_MIN};
 use super::{RemoteStore, with_retries};
 
+/// The suffix of an object that keeps a segment out of all recoveries.
+const ABANDONED: &str = ".ottla-abandoned-v1";
 const READERS: usize = 16;
 const MANIFESTS_PER_LINE: usize = 5_000;
 
@@ -23,6 +25,7 @@ const MANIFESTS_PER_LINE: usize = 5_000;
 pub(crate) struct Inventory {
     /// The keys of the clusters' markers.
     pub markers: Vec<String>,
+    /// In the order of their uploads.
     pub segments: Vec<RemoteSegment>,
     /// The manifests that describe no readable segment.
     pub unreadable: Vec<String>,
@@ -101,7 +104,8 @@ impl RemoteStore {
         // A manifest is uploaded last, and the records are deleted first.
         let stems =
             keys.iter().filter(|key| key.starts_with(prefix)).filter_map(|key| key.strip_suffix(MANIFEST));
-        let stems = Vec::from_iter(stems.filter(|stem| keys.binary_search(&format!("{stem}.log")).is_ok()));
+        let has = |stem: &str, suffix| keys.binary_search(&format!("{stem}{suffix}")).is_ok();
+        let stems = Vec::from_iter(stems.filter(|stem| has(stem, ".log") && !has(stem, ABANDONED)));
         let count = AtomicUsize::new(1);
         let read = |stem: &&str| {
             let done = count.fetch_add(1, Ordering::Relaxed);
@@ -121,13 +125,23 @@ impl RemoteStore {
                 .collect::<Result<Vec<_>, _>>()
         })?;
         let mut inventory = Inventory { markers, ..Inventory::default() };
-        for (stem, segment) in stems.iter().zip(parts.into_iter().flatten()) {
+        let mut found = Vec::from_iter(stems.iter().zip(parts.into_iter().flatten()));
+        found.sort_by_key(|(_, read)| {
+            read.as_ref().map(|(uploaded_at, segment)| (*uploaded_at, segment.max_timestamp))
+        });
+        for (stem, segment) in found {
             match segment {
-                Some(segment) => inventory.segments.push(segment),
+                Some((_, segment)) => inventory.segments.push(segment),
                 None => inventory.unreadable.push(self.name(&format!("{stem}{MANIFEST}"))),
             }
         }
         Ok(inventory)
+    }
+
+    pub(crate) fn abandon(&self, segment: &RemoteSegment) -> Result<(), StoreFailure> {
+        let key = format!("{}{ABANDONED}", self.segments.layout.stem(segment)?);
+        let reason = "The cluster has used this segment's offsets for other records.\n";
+        with_retries(|| self.segments.objects.put(&key, &mut std::iter::once(Ok(reason.into()))))
     }
 
     pub(crate) fn read(

@@ -90,10 +90,21 @@ pub fn tiers_bench(binary: &Path, _: &[&str]) -> Outcome {
 }
 
 pub fn disks_bench(binary: &Path, _: &[&str]) -> Outcome {
-    tools::kafka()?;
-    let mut bench = python("env", "disks_bench")?;
-    bench.env("OTTLA_BIN", binary).env("OTTLA_KAFKA", tools::folder().join("kafka-4.4.0/*"));
+    run(beside_kafka("disks_bench", binary)?, tools::INSTALL_MAX)
+}
+
+pub fn cluster_bench(binary: &Path, arguments: &[&str]) -> Outcome {
+    tools::franz_go("tests/bench/load/keyed.go")?;
+    let mut bench = beside_kafka("cluster_bench", binary)?;
+    bench.args(arguments).env("OTTLA_KEYED", tools::folder().join("keyed.go/debug/client"));
     run(bench, tools::INSTALL_MAX)
+}
+
+fn beside_kafka(module: &str, binary: &Path) -> Outcome<Command> {
+    tools::kafka()?;
+    let mut bench = python("env", module)?;
+    bench.env("OTTLA_BIN", binary).env("OTTLA_KAFKA", tools::folder().join("kafka-4.4.0/*"));
+    Ok(bench)
 }
 
 /// Adds SeaweedFS, and Apache Kafka with `LocalTieredStorage`.

@@ -17,10 +17,14 @@ use crate::coordinator::transaction::{
 };
 use crate::metadata::Published;
 use crate::metadata::features::TRANSACTION_VERSION;
+use crate::metadata::recovered::first_producer_id;
 
 impl PartitionCoordinator for TransactionCoordinator {
     fn configured(config: &BrokerConfig, published: &Arc<Published>, planted: Planted) -> Self {
-        Self::new(config, published.image.features().level(TRANSACTION_VERSION), planted)
+        let mut coordinator =
+            Self::new(config, published.image.features().level(TRANSACTION_VERSION), planted);
+        coordinator.first_producer_id = first_producer_id(&published.image);
+        coordinator
     }
 
     fn encode(record: &TransactionRecord) -> Result<(Bytes, Option<Bytes>), EncodeError> {
@@ -49,5 +53,6 @@ impl PartitionCoordinator for TransactionCoordinator {
 
     fn metadata_changed(&mut self, _: Instant, published: &Arc<Published>) {
         self.cluster_version = published.image.features().level(TRANSACTION_VERSION);
+        self.first_producer_id = first_producer_id(&published.image);
     }
 }

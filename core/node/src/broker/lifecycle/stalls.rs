@@ -101,7 +101,7 @@ impl Lifecycle {
             self.stalls.due = Some(now);
             self.announce_stalls(cx);
             cx.effects.push(Effect::Warn(format!(
-                "the log directory {path} has stalled: a file operation has taken more than {timeout_ms} ms \
+                "the log directory {path} has stalled: file operations have taken more than {timeout_ms} ms \
                  (ottla.log.stall.timeout.ms). Its replicas leave their ISRs where enough others are in sync"
             )));
         }

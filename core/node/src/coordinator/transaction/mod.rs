@@ -57,6 +57,8 @@ pub struct TransactionCoordinator {
     id_expiration_ms: i64,
     /// The cluster's `transaction.version`.
     pub cluster_version: i16,
+    /// Producers with a lower id are from before `ottla recover`, and get a new one.
+    pub(crate) first_producer_id: i64,
     planted: Planted,
     sessions: BTreeMap<Str, Session>,
     timers: Timers<Str>,
@@ -86,6 +88,7 @@ impl TransactionCoordinator {
             marker_wait_ms: config.add_partitions_to_txn_retry_backoff_max_ms.into(),
             id_expiration_ms: config.transactional_id_expiration_ms.into(),
             cluster_version,
+            first_producer_id: 0,
             planted,
             sessions: BTreeMap::new(),
             timers: Timers::default(),
@@ -114,6 +117,7 @@ impl TransactionCoordinator {
             session: &mut session,
             now: cx.now.wall,
             cluster_version: self.cluster_version,
+            first_producer_id: self.first_producer_id,
             planted: self.planted,
         };
         let advanced = self.answer_first(cx.now.monotonic, &mut turn).or_else(|given_up_at| {
@@ -211,7 +215,7 @@ impl TransactionCoordinator {
     }
 
     fn record(&mut self, turn: &Turn<'_>, transaction: Option<Transaction>) -> TransactionRecord {
-        if let Some(known) = turn.transaction {
+        if let Some(known) = turn.transaction.filter(|known| known.producer.id >= self.first_producer_id) {
             known.debug_assert_followed_by(transaction.as_ref());
         }
         let id = turn.id;

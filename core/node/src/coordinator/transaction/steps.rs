@@ -19,6 +19,7 @@ pub(super) struct Turn<'a> {
     pub now: Timestamp,
     /// The cluster's `transaction.version`.
     pub cluster_version: i16,
+    pub first_producer_id: i64,
     pub planted: Planted,
 }
 
@@ -85,7 +86,9 @@ impl Turn<'_> {
                 return Ok((Some(self.fence(known)?), retry));
             }
             _ if !is_owner => (known.producer, known.last_epoch),
-            _ if known.is_exhausted() => (Producer { id: self.new_producer_id()?, epoch: 0 }, epoch),
+            _ if known.is_exhausted() || known.producer.id < self.first_producer_id => {
+                (Producer { id: self.new_producer_id()?, epoch: 0 }, epoch)
+            }
             _ => (known.producer.bumped(), epoch),
         };
         goes_on(Transaction {

@@ -31,6 +31,7 @@ fn told(state: TransactionState, id: &str, step: Step) -> [Vec<ErrorCode>; 2] {
         marker_wait_ms: 100,
         id_expiration_ms: 1_000,
         cluster_version: EPOCH_BUMP_VERSION,
+        first_producer_id: 0,
         planted: Planted::default(),
         sessions: BTreeMap::new(),
         timers: Timers::default(),
