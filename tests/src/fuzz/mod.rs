@@ -8,6 +8,7 @@ mod arguments;
 mod batches;
 mod broker;
 mod fill;
+mod journal;
 mod messages;
 mod patterns;
 mod properties;
@@ -30,6 +31,7 @@ pub const ENTRIES: &[Entry] = &[
     ("messages", messages::run),
     ("batches", batches::run),
     ("recovery", recovery::run),
+    ("journal", journal::run),
     ("remote", remote::run),
     ("requests", requests::run),
     ("controller", requests::run_controller),

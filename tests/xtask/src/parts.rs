@@ -67,7 +67,7 @@ pub const GATE: &[Phase] = &[
     in_python(
         "tiered",
         300,
-        "tiered storage, damage, stalled disks and recovery",
+        "tiered storage, damage, stalled disks, recovery and the journal",
         &[PYTHON],
         operations::tiers,
     ),

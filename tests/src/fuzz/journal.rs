@@ -1,0 +1,46 @@
+//! Any bytes as a log directory's journal. A replay writes no more than the entries, or refuses.
+
+use crc_fast::{CrcAlgorithm, checksum};
+use ottla_core::log::{LogStore as _, MemoryStore, journal, partition_metadata};
+use ottla_protocol::Uuid;
+
+use super::Choices;
+
+const DIR: &str = "data/t-0";
+const SEGMENT: &str = "data/t-0/00000000000000000000.log";
+const TOPIC_ID: Uuid = Uuid([7; 16]);
+const PAGE_BYTES: usize = 4 << 10;
+
+pub fn run(input: &[u8]) {
+    let mut choices = Choices(input);
+    let mut file = b"OTTLAJ\0\x01".to_vec();
+    for half in 1..=2 {
+        file.resize(half * PAGE_BYTES, 0);
+        (0..choices.below(4)).for_each(|_| file.extend(frame(&mut choices)));
+    }
+    file.resize(3 * PAGE_BYTES, 0);
+    let mut store = MemoryStore::default();
+    store.create_dir(DIR).expect("memory");
+    partition_metadata::write(&mut store, DIR, TOPIC_ID).expect("memory");
+    let before = choices.bytes(100);
+    store.write_replacing(SEGMENT, before).expect("memory");
+    store.write_replacing(&journal::path("data"), &choices.changed(&file)).expect("memory");
+
+    let replayed = journal::replay(&mut store, "data");
+    let after = store.read(SEGMENT).expect("the segment stays");
+    let restored_bytes = replayed.ok().flatten().map_or(0, |replayed| replayed.restored_bytes as usize);
+    assert!(restored_bytes > 0 || after == before, "a refusal changes nothing");
+    assert!((before.len()..=before.len() + restored_bytes).contains(&after.len()), "a replay leaves no hole");
+}
+
+/// Returns a frame of any entries, with a valid checksum for the salt 0.
+fn frame(choices: &mut Choices<'_>) -> Vec<u8> {
+    let (generation, position, size) = (choices.below(3) as u64, choices.number::<1>(), choices.below(100));
+    let batches = choices.bytes(size);
+    let length = |bytes: &[u8]| (bytes.len() as u32).to_be_bytes();
+    let entry = [&TOPIC_ID.0[..], &[0; 12], &position.to_be_bytes(), &length(batches), batches].concat();
+    let entries = if choices.one_in(4) { choices.changed(&entry) } else { entry };
+    let covered = [&[0; 8], &generation.to_be_bytes(), &entries[..]].concat();
+    let crc = checksum(CrcAlgorithm::Crc32Iscsi, &covered) as u32;
+    [&crc.to_be_bytes()[..], &generation.to_be_bytes(), &length(&entries), &entries].concat()
+}
