@@ -31,8 +31,10 @@ class Health(unittest.TestCase):
         leader.tool("topics --create --topic t --replica-assignment 1:2:3 --config segment.bytes=1048576")
         client = {"bootstrap.servers": other.broker}
         produce(client, "t", [bytes(500_000)] * 8)
-        leader.stop().process = self.place.start("prlimit", "--nofile=400", OTTLA, "server", leader.file)
+        leader.stop()
+        leader.process = self.place.start("prlimit", "--nofile=400", OTTLA, "server", leader.file)
         leader.ready()
+        until("it is in sync", lambda: len(other.partitions("t")[0].isrs) == 3)
         other.tool("leader-election --election-type preferred --all-topic-partitions")
         until("it leads", lambda: leader.partitions("t")[0].leader == 1)
         with stalled(leader, "t"):
