@@ -146,7 +146,7 @@ impl RemoteStore {
             ownership,
             round.clamp(PERIOD_MIN, PERIOD_MAX),
             token_file,
-            crate::node::seed()?,
+            ottla_link::process::seed().map_err(|error| format!("no randomness: {error}"))?,
         );
         if let Some(runtime) = &self.runtime {
             runtime.spawn(watcher.run());

@@ -39,7 +39,6 @@ use self::journals::Replay;
 pub(super) use self::journals::remove_journal;
 use crate::broker::{LifecycleEvent, Message, ShardEvent, shard_count};
 use crate::config::{BrokerConfig, ShardMap};
-use crate::incidents::IncidentKind;
 use crate::machine::{Cx, Effect, Machine, SyncCompletion, SyncOutcome, SyncTarget, Waiter};
 use crate::metadata::{MetadataImage, Published};
 pub use crate::partition::log_dir::{LogDirState, PartitionOffsets, refused};
@@ -334,9 +333,7 @@ impl<S: LogStore> LogDirs<S> {
             };
             let replayed = match journal::replay(cx.store, path) {
                 Err(refusal @ LogError::InvalidRecords(_)) => return Err(refusal),
-                replayed => {
-                    replayed.map(|replayed| replays.extend(replayed.map(|replayed| (id, path, replayed))))
-                }
+                read => read.map(|replayed| replays.extend(Some(id).zip(replayed))),
             };
             match replayed.and_then(|()| log_dir_files::open(cx.store, path)) {
                 Ok(contents) => {
@@ -448,14 +445,8 @@ impl<S: LogStore> LogDirs<S> {
         for index in 0..log_dirs.directories.len() {
             log_dirs.look_for_room(cx, index);
         }
-        for (id, path, replayed) in replays {
-            let sentence = format!(
-                "the journal of {path} is replayed, and has restored {} bytes",
-                replayed.restored_bytes
-            );
-            cx.effects.push(Effect::Incident(IncidentKind::Node, sentence));
-            let targets = replayed.files.into_iter().map(SyncTarget::File).collect();
-            log_dirs.sync_replay(cx, targets, Replay { directory: usize::from(id), is_removed: false });
+        for (id, replayed) in replays {
+            log_dirs.replayed(cx, usize::from(id), replayed);
         }
         Ok((log_dirs, checkpoints))
     }

@@ -255,7 +255,7 @@ impl<S: LogStore> Shard<S> {
         self.partitions().map(Partition::offsets).collect()
     }
 
-    /// Updates a changed partition's deadline, and marks it for its watches and the next checkpoint.
+    /// Updates a partition's deadline, and marks it for its watches and the next checkpoint.
     fn mark_changed(&mut self, id: TopicIdPartition) {
         self.due.set(id, self.partitions.get(&id).and_then(|partition| partition.deadline()));
         self.touched.insert(id);

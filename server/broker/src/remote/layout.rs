@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
 use ottla_node::recovery::segment_of;
@@ -12,7 +13,6 @@ use ottla_protocol::{Decoder, Str};
 use serde_json::{Value, json};
 
 use super::Objects;
-use crate::driver::Clock;
 
 const INDEXES: &str = ".indexes";
 pub(super) const MANIFEST: &str = ".rsm-manifest";
@@ -107,7 +107,7 @@ impl Layout {
                 "startOffset": offsets.start,
                 "endOffset": offsets.end - 1,
                 "maxTimestampMs": segment.max_timestamp,
-                "eventTimestampMs": Clock::start().now().wall,
+                "eventTimestampMs": UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
                 "segmentLeaderEpochs": epochs,
             },
         });

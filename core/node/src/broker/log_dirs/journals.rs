@@ -3,14 +3,15 @@
 use ottla_log::{LogStore, StoreError, journal};
 
 use super::LogDirs;
+use crate::incidents::IncidentKind;
 use crate::machine::{Cx, Effect, SyncCompletion, SyncOutcome, SyncTarget, Waiter};
 
 /// The directory whose replay waits for a sync.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Replay {
-    pub directory: usize,
+    directory: usize,
     /// The first sync is of the segments, and the second of the journal's removal.
-    pub is_removed: bool,
+    is_removed: bool,
 }
 
 pub(crate) fn remove_journal<S: LogStore>(store: &mut S, dir: &str) -> Result<(), StoreError> {
@@ -26,7 +27,21 @@ impl<S: LogStore> LogDirs<S> {
         !self.replays.is_empty()
     }
 
-    pub(super) fn sync_replay(&mut self, cx: &mut Cx<'_, S>, targets: Vec<SyncTarget<S>>, replay: Replay) {
+    pub(super) fn replayed(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        directory: usize,
+        replayed: journal::Replayed<S::File>,
+    ) {
+        let path = self.directories.get(directory).map_or("", |directory| directory.path.as_str());
+        let sentence =
+            format!("the journal of {path} is replayed, and has restored {} bytes", replayed.restored_bytes);
+        cx.effects.push(Effect::Incident(IncidentKind::Node, sentence));
+        let targets = replayed.files.into_iter().map(SyncTarget::File).collect();
+        self.sync_replay(cx, targets, Replay { directory, is_removed: false });
+    }
+
+    fn sync_replay(&mut self, cx: &mut Cx<'_, S>, targets: Vec<SyncTarget<S>>, replay: Replay) {
         let token = self.next_token;
         self.next_token = token.wrapping_add(1);
         self.replays.insert(token, replay);
