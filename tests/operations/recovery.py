@@ -69,6 +69,10 @@ class Backup(unittest.TestCase):
         self.tier(b"f")
         self.assertEqual(keys(self.topic), b"abcdef")
 
+    def test_its_retention_is_lifted_for_all_voters_too(self) -> None:
+        self.restart("--keep-voters")
+        has(self.node.tool("configs --describe --topic t"), " retention.bytes=-1")
+
     def test_two_histories_are_never_mixed(self) -> None:
         self.node.start().ready()
         commit(self.topic, b"x")

@@ -60,15 +60,16 @@ pub fn run(config: BrokerConfig, started: Instant) -> Result<(), String> {
 /// connect. The result of `start` is dropped before the node stops, so the clients that it has
 /// started can exit cleanly.
 #[doc(hidden)]
-pub fn run_with(config: BrokerConfig, started: Instant, start: Start<'_>) -> Result<(), String> {
+pub fn run_with(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> Result<(), String> {
     system::keep_few_heaps();
     logging::end_on_panic();
     metrics::begin();
     ottla_part::process::raise_descriptor_limit();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let shards = usize::from(ottla_node::broker::shard_count(&config));
+    let shards = ottla_node::broker::shard_count_on(cores, &config);
+    config.ottla_shards = shards.into();
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads((shards + 2).max(cores) + SPARE_WORKERS)
+        .worker_threads((usize::from(shards) + 2).max(cores) + SPARE_WORKERS)
         .thread_name("ottla")
         .enable_all()
         .build()

@@ -23,6 +23,7 @@ use ottla_log::LogStore;
 use ottla_protocol::{ApiKey, Encoder, ErrorCode, Struct, Value};
 
 use self::refusal::Denied;
+pub use self::refusal::fill_refusal;
 use super::authorizer::{Access, Operation, Resource};
 use super::handlers::{self, Env, Handled, Outcome};
 use super::request::Request;

@@ -33,7 +33,7 @@ mod watches;
 
 pub use connection::{Connection, Peer};
 #[doc(hidden)]
-pub use gate::denial_sentence;
+pub use gate::{denial_sentence, fill_refusal};
 pub use lifecycle::{Identity, Lifecycle, LifecycleEvent};
 pub use messages::{Answer, ConnectionEvent, Message, ShardEvent};
 pub use node::Node;
@@ -44,11 +44,19 @@ pub use crate::partition::api as data;
 pub use crate::request::{RequestContext, context, envelope};
 pub use crate::{authorizer, loggers};
 
-/// The number of shards when `ottla.shards=0`.
+/// The number of shards when `ottla.shards=0`, on a machine with at least as many cores.
 const SHARDS_DEFAULT: u16 = 8;
 
 /// Returns the node's number of shards: `ottla.shards`, or the default.
 pub fn shard_count(config: &crate::config::BrokerConfig) -> u16 {
-    let default = || SHARDS_DEFAULT.next_multiple_of(config.log_dirs.len().clamp(1, 1_024) as u16);
+    shard_count_on(usize::MAX, config)
+}
+
+/// Returns the number of shards on a machine with `cores`. Each shard fetches by itself, so shards
+/// beyond the cores would only multiply the requests.
+#[doc(hidden)]
+pub fn shard_count_on(cores: usize, config: &crate::config::BrokerConfig) -> u16 {
+    let useful = cores.clamp(1, SHARDS_DEFAULT.into()) as u16;
+    let default = || useful.next_multiple_of(config.log_dirs.len().clamp(1, 1_024) as u16);
     u16::try_from(config.ottla_shards).ok().filter(|count| *count > 0).unwrap_or_else(default)
 }

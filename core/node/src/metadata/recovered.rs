@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use ottla_base::time::Timestamp;
-use ottla_protocol::records::metadata::ProducerIdsRecord;
+use ottla_protocol::records::metadata::{ConfigRecord, ProducerIdsRecord};
 
-use super::{MetadataImage, MetadataRecord, goals};
+use super::{ConfigResourceType, MetadataImage, MetadataRecord, goals};
 
 /// Clients and replicas may have seen later epochs, offsets and ids than the metadata that is left.
 pub(crate) const EPOCH_JUMP: i32 = 1_000;
@@ -72,4 +72,10 @@ pub(crate) fn jumps(image: &MetadataImage, now: Timestamp) -> Vec<MetadataRecord
     records.extend(goals::change(image, FIRST_PRODUCER_ID_KEY, &next_producer_id.to_string()));
     records.push(ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id }.into());
     records
+}
+
+pub(crate) fn topic_setting(topic: &str, key: &str, value: &str) -> MetadataRecord {
+    let resource_type = ConfigResourceType::Topic.code();
+    ConfigRecord { resource_type, resource_name: topic.into(), name: key.into(), value: Some(value.into()) }
+        .into()
 }

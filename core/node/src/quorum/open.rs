@@ -20,6 +20,7 @@ use super::raft::{MovedVoters, Quorum, QuorumConfig, QuorumCx, QuorumEffect, Quo
 use super::{METADATA_DIR, METADATA_TOPIC, ToSync, join, metadata_dir, records};
 use crate::config::BrokerConfig;
 use crate::effect::{Cx, SyncTarget};
+use crate::metadata::recovered::{jumps, topic_setting};
 use crate::metadata::{ConfigResourceType, MetadataImage, MetadataState, MetadataVersion, ReplayError};
 
 /// Bytes of the log that are replayed at a time.
@@ -276,10 +277,11 @@ pub(crate) fn first_records<S: LogStore, M>(
         records.push(AbortTransactionRecord { reason }.into());
     }
     if state.image().features.metadata_version.is_some() {
-        if state.image().next_producer_id.unwrap_or(0)
-            < MovedVoters::read(cx.store, &metadata_dir(config))?.producer_id_min
-        {
-            records.extend(crate::metadata::recovered::jumps(state.image(), cx.now.wall));
+        let moved = MovedVoters::read(cx.store, &metadata_dir(config))?;
+        if state.image().next_producer_id.unwrap_or(0) < moved.producer_id_min {
+            let settings = moved.settings.iter().filter(|[topic, ..]| state.image().topic(topic).is_some());
+            records.extend(settings.map(|[topic, key, value]| topic_setting(topic, key, value)));
+            records.extend(jumps(state.image(), cx.now.wall));
         }
         return Ok((state.image().features.metadata_version(), records));
     }

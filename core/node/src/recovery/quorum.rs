@@ -83,10 +83,13 @@ impl Survey<'_> {
         plan: &mut Plan,
     ) -> Result<(), String> {
         plan.actions.push("Let epochs and producer ids jump ahead at the first election.".into());
-        plan.losses.push("If these files are a backup: all that was written after it, even if the store has it, and all that the backup's retention deletes.".into());
+        plan.losses.push("If these files are a backup: all that was written after it, even if the store has it, and the local records that the backup's retention deletes.".into());
         plan.afterwards.push("Run this command on every voter, and then start them together.".into());
-        let moved =
-            MovedVoters { producer_id_min: self.image().next_producer_id.unwrap_or(0) + ID_JUMP / 2, moves };
+        let moved = MovedVoters {
+            producer_id_min: self.image().next_producer_id.unwrap_or(0) + ID_JUMP / 2,
+            moves,
+            settings: Vec::new(),
+        };
         for dir in self.quorum_dirs(store)? {
             plan.steps.push(Step::Write(join(&dir, MovedVoters::FILE), moved.to_string().into()));
         }

@@ -16,10 +16,11 @@ use ottla_protocol::{Bytes, Decoder, Uuid};
 
 use super::folders::{self, Folder};
 use super::topics::Draft;
-use super::{Step, Survey, note};
+use super::{Plan, Step, Survey, note};
 use crate::config::TopicConfig;
 use crate::metadata::recovered::{EPOCH_JUMP, has_jumped};
 use crate::quorum::join;
+use crate::quorum::raft::MovedVoters;
 use crate::remote::log::RemoteLog;
 use crate::remote::segment::{self, State, metadata_partition};
 use crate::remote::{METADATA_TOPIC, RemoteSegment, SegmentEvent};
@@ -78,17 +79,36 @@ pub fn segment_of(record: RemoteLogSegmentMetadataRecord) -> Option<RemoteSegmen
 }
 
 impl Survey<'_> {
-    /// Lists the segments whose offsets this node has used for other records.
-    pub fn diverging_segments<S: LogStore>(
+    /// Completes a plan that keeps all voters and takes the store: it abandons the segments whose
+    /// offsets this node has used for other records, and lifts a backup's retention.
+    pub fn protect_segments<S: LogStore>(
         &self,
         store: &mut S,
         now: Now,
         rng: &mut Rng,
         bucket: &Bucket<'_>,
-    ) -> Result<Vec<RemoteSegment>, String> {
+        plan: &mut Plan,
+    ) -> Result<(), String> {
         let mut draft = Draft::new(self)?;
         draft.adopt_segments(store, now, rng, bucket)?;
-        Ok(draft.plan.abandoned)
+        plan.abandoned = draft.plan.abandoned;
+        if !self.config.process_roles.controller {
+            note(
+                &mut plan.afterwards,
+                "The retention may be outdated, and would delete segments. Start only the controllers, and check it with kafka-configs --bootstrap-controller for",
+                &topics_of(&draft.lifted),
+            );
+            return Ok(());
+        }
+        explain_lifted(plan, &draft.lifted);
+        for step in &mut plan.steps {
+            if let Step::Write(path, text) = step
+                && path.ends_with(MovedVoters::FILE)
+            {
+                text.extend(MovedVoters::lines_of(&draft.lifted).bytes());
+            }
+        }
+        Ok(())
     }
 }
 
@@ -103,7 +123,7 @@ impl Draft<'_> {
         let mut known = self.read_known(store)?;
         self.adopt_topics(bucket, &known);
         let mut events = BTreeMap::<_, Vec<_>>::new();
-        let (mut added, mut left_out, mut lifted) = (0, Vec::new(), Vec::new());
+        let (mut added, mut left_out) = (0, Vec::new());
         for (id, segments) in &bucket.segments {
             if !self.image.is_tiered(id.topic_id) {
                 continue;
@@ -114,8 +134,8 @@ impl Draft<'_> {
             let mut new = Vec::from_iter(
                 segments.iter().copied().filter(|segment| log.state_of(segment) < Some(State::CopyFinished)),
             );
-            if bucket.is_newer && self.lift_retention(segments, now) {
-                lifted.push(&segments[0].topic);
+            if bucket.is_newer {
+                self.lift_retention(segments, now);
             }
             let Some(target) = self.lead_metadata_of(*id, rng) else { continue };
             if !self.follows_local_records(store, rng, bucket, &new)? {
@@ -126,6 +146,11 @@ impl Draft<'_> {
                     .extend(new.extract_if(.., |segment| segment.offsets.end > start).cloned());
             }
             added += new.len();
+            // A stop can come between an upload and its record. The next start repeats the upload.
+            let local_start = self.survey.folders.get(id).map_or(i64::MAX, |folder| folder.start_offset);
+            self.plan.has_found_more |= new
+                .iter()
+                .any(|segment| log.state_of(segment).is_none() || segment.offsets.start < local_start);
             let first = segments.iter().map(|segment| segment.offsets.start).min().unwrap_or(0);
             let expired = log
                 .segments
@@ -138,7 +163,6 @@ impl Draft<'_> {
             events.extend(expired.map(|copy| (copy.clone(), State::DeleteStarted)));
         }
         if added > 0 {
-            self.plan.has_found_more = true;
             self.plan
                 .actions
                 .push(format!("Add the segments that only the store knows to their partitions: {added}."));
@@ -146,12 +170,7 @@ impl Draft<'_> {
                 .afterwards
                 .push("Repeat any kafka-delete-records: the store knows only of whole segments.".into());
         }
-        note(
-            &mut self.plan.actions,
-            "Lift the retention of these topics, which may be outdated and would delete segments",
-            &lifted,
-        );
-        note(&mut self.plan.afterwards, "Set retention.ms and retention.bytes again for", &lifted);
+        explain_lifted(&mut self.plan, &self.lifted);
         note(
             &mut self.plan.losses,
             "The newer segments of these partitions, whose offsets this node has used for other records",
@@ -164,24 +183,27 @@ impl Draft<'_> {
     }
 
     /// Lets a topic keep all its records, if its retention would delete a partition's segments.
-    fn lift_retention(&mut self, segments: &[&RemoteSegment], now: Now) -> bool {
+    fn lift_retention(&mut self, segments: &[&RemoteSegment], now: Now) {
         let name = &segments[0].topic;
         let own = self.image.topic_configs(name);
         let config = TopicConfig::new(
-            self.survey.config,
+            &self.image.in_force(self.survey.config),
             own.iter().map(|(key, value)| (key.as_str(), value.as_str())),
         );
         let retention = Retention { ms: config.retention_ms, bytes: config.retention_bytes };
         let mut is_expired = retention.expiry(segments.iter().map(|segment| segment.size).sum());
         if !segments.iter().any(|segment| is_expired(0, now.wall.saturating_sub(segment.max_timestamp))) {
-            return false;
+            return;
         }
         let local = config.local_retention();
         for (unit, local) in [("ms", local.ms), ("bytes", local.bytes)] {
-            self.set(name, &format!("retention.{unit}"), "-1");
-            self.set(name, &format!("local.retention.{unit}"), &local.to_string());
+            for (key, value) in
+                [(format!("retention.{unit}"), -1), (format!("local.retention.{unit}"), local)]
+            {
+                self.set(name, &key, &value.to_string());
+                self.lifted.push([name.to_string(), key, value.to_string()]);
+            }
         }
-        true
     }
 
     fn read_known<S: LogStore>(&self, store: &mut S) -> Result<Known, String> {
@@ -372,4 +394,18 @@ impl Draft<'_> {
 
 fn last_epoch(segment: &RemoteSegment) -> i32 {
     segment.epochs.latest().map_or(0, |entry| entry.epoch)
+}
+
+fn explain_lifted(plan: &mut Plan, settings: &[[String; 3]]) {
+    let topics = topics_of(settings);
+    note(
+        &mut plan.actions,
+        "Lift the retention of these topics, which may be outdated and would delete segments",
+        &topics,
+    );
+    note(&mut plan.afterwards, "Set retention.ms and retention.bytes again for", &topics);
+}
+
+fn topics_of(settings: &[[String; 3]]) -> Vec<&String> {
+    Vec::from_iter(BTreeSet::from_iter(settings.iter().map(|[topic, ..]| topic)))
 }

@@ -1,14 +1,15 @@
 //! The topics and replicas of recovered metadata.
 
 use ottla_base::ids::TopicIdPartition;
-use ottla_protocol::records::metadata::{ConfigRecord, PartitionRecord, TopicRecord};
+use ottla_protocol::records::metadata::{PartitionRecord, TopicRecord};
 use ottla_protocol::{Str, Uuid};
 
 use super::{Plan, Survey, note};
 use crate::broker::internal_topics;
 use crate::metadata::goals::{self, Goals};
+use crate::metadata::recovered::topic_setting;
 use crate::metadata::topics::{DIRECTORY_MIGRATING, NO_LEADER};
-use crate::metadata::{ConfigResourceType, MetadataImage, MetadataRecord, PartitionRegistration};
+use crate::metadata::{MetadataImage, MetadataRecord, PartitionRegistration};
 use crate::quorum::FormatOptions;
 use crate::quorum::format::bootstrap_records;
 use crate::quorum::open::cluster_min_insync_replicas;
@@ -22,6 +23,8 @@ pub(super) struct Draft<'a> {
     pub survey: &'a Survey<'a>,
     pub image: MetadataImage,
     pub plan: Plan,
+    /// The topic, key and value of each setting that lifts a retention.
+    pub lifted: Vec<[String; 3]>,
 }
 
 impl Survey<'_> {
@@ -55,7 +58,8 @@ impl Survey<'_> {
 
 impl<'a> Draft<'a> {
     pub fn new(survey: &'a Survey<'a>) -> Result<Self, String> {
-        let mut draft = Self { survey, image: survey.image().clone(), plan: survey.describe() };
+        let mut draft =
+            Self { survey, image: survey.image().clone(), plan: survey.describe(), lifted: Vec::new() };
         if !survey.has_metadata() {
             draft
                 .apply(bootstrap_records(&FormatOptions::default(), 1).map_err(|error| error.to_string())?.1);
@@ -71,14 +75,7 @@ impl<'a> Draft<'a> {
     }
 
     pub fn set(&mut self, topic: &Str, key: &str, value: &str) {
-        let (resource_type, resource_name) = (ConfigResourceType::Topic.code(), topic.clone());
-        self.apply([ConfigRecord {
-            resource_type,
-            resource_name,
-            name: key.into(),
-            value: Some(value.into()),
-        }
-        .into()]);
+        self.apply([topic_setting(topic, key, value)]);
     }
 
     pub fn edit(&mut self, id: TopicIdPartition, edit: impl FnOnce(&mut PartitionRegistration)) {

@@ -155,9 +155,9 @@ impl Recovery<'_> {
             Ok(inventory) => {
                 let read =
                     |segment: &RemoteSegment, positions| remote.read(segment, positions).map_err(of_store);
-                let bucket = Bucket::new(&inventory.segments, &read);
-                plan.abandoned =
-                    survey.diverging_segments(store, Clock::start().now(), &mut self.rng, &bucket)?;
+                let mut bucket = Bucket::new(&inventory.segments, &read);
+                bucket.is_newer = true;
+                survey.protect_segments(store, Clock::start().now(), &mut self.rng, &bucket, &mut plan)?;
             }
             Err(failure) => plan.findings.push(format!("The store's segments are not compared: {failure}.")),
         }

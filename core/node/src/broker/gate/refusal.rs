@@ -137,6 +137,11 @@ impl Denied {
     }
 }
 
+/// Turns an empty response into the refusal of a whole request.
+pub fn fill_refusal(response: &mut dyn Struct, request: &dyn Struct, version: i16, error: ErrorCode) {
+    Denied::new(error).spoken().fill(response, Ref::Struct(request), version);
+}
+
 /// Tells whether a response has a top-level error code that is set.
 pub fn has_failed(answer: &dyn Struct) -> bool {
     let at = answer.schema().fields.iter().position(|field| ERRORS.contains(&field.name));

@@ -41,7 +41,7 @@ const STORAGE_ERROR_VERSION: i16 = 6;
 /// How often a session renews its watches within `replica.lag.time.max.ms`.
 const RENEWALS_PER_LAG_TIME: i64 = 4;
 
-/// What a shard has found at watched partitions, each with its index.
+/// The readable bytes or the error of watched partitions, each with its index in the session.
 pub type Report = Vec<(usize, Result<Readable, ErrorCode>)>;
 
 /// A Fetch request that waits for records to become readable, or to be read.

@@ -67,8 +67,8 @@ keys! { KEYS: Broker, internal = false;
     "ottla.remote.cache.bytes" Long = "268435456", AtLeast(1), Low, ReadOnly, Honoured;
     /// Turns tiered storage on: `s3://BUCKET/PREFIX`, or a directory that all brokers share.
     "ottla.remote.storage" String = "", Any, Medium, ReadOnly, Honoured;
-    /// The number of shards among which a node divides its partitions; 0 means 8, or the next
-    /// multiple of the number of log directories.
+    /// The number of shards among which a node divides its partitions; 0 means one for each core
+    /// up to 8, or the next multiple of the number of log directories.
     "ottla.shards" Int = "0", Between(0, 1024), Medium, ReadOnly, Honoured;
     /// The four letter words that are answered (`4lw.commands.whitelist` of ZooKeeper); `*` for
     /// all.

@@ -16,6 +16,8 @@ pub(crate) struct MovedVoters {
     pub producer_id_min: i64,
     /// Each voter at its old address and at its new one.
     pub moves: Vec<(Peer, Peer)>,
+    /// The topic, key and value of each setting that the first leader makes with the jump.
+    pub settings: Vec<[String; 3]>,
 }
 
 impl MovedVoters {
@@ -54,17 +56,22 @@ impl MovedVoters {
         let peer = |id: &str, host: &str, port: &str| {
             Some(Peer { id: id.parse().ok()?, host: host.into(), port: port.parse().ok()? })
         };
-        let entry = |line: &str| {
-            let [id, old_host, old_port, host, port] = Vec::from_iter(line.split(' '))[..] else {
-                return None;
-            };
-            peer(id, old_host, old_port).zip(peer(id, host, port))
-        };
         let mut lines = text.lines();
-        Some(Self {
-            producer_id_min: lines.next()?.parse().ok()?,
-            moves: lines.map(entry).collect::<Option<_>>()?,
-        })
+        let mut parsed = Self { producer_id_min: lines.next()?.parse().ok()?, ..Self::default() };
+        for line in lines {
+            match Vec::from_iter(line.split(' '))[..] {
+                [id, old_host, old_port, host, port] => {
+                    parsed.moves.push((peer(id, old_host, old_port)?, peer(id, host, port)?));
+                }
+                [topic, key, value] => parsed.settings.push([topic, key, value].map(str::to_owned)),
+                _ => return None,
+            }
+        }
+        Some(parsed)
+    }
+
+    pub fn lines_of(settings: &[[String; 3]]) -> String {
+        settings.iter().map(|setting| setting.join(" ") + "\n").collect()
     }
 }
 
@@ -73,6 +80,7 @@ impl fmt::Display for MovedVoters {
         writeln!(f, "{}", self.producer_id_min)?;
         self.moves.iter().try_for_each(|(old, new)| {
             writeln!(f, "{} {} {} {} {}", old.id, old.host, old.port, new.host, new.port)
-        })
+        })?;
+        f.write_str(&Self::lines_of(&self.settings))
     }
 }
