@@ -10,7 +10,10 @@ use ottla_tools::{BALANCER_COMMANDS, CHECK};
 use crate::help::HELP;
 use crate::output::{refuse, say};
 use crate::serve::serve;
-use crate::{certs, container, demo, format, install, keys, lag, parts, recover, scripts, tools, up};
+use crate::{
+    certs, completions, container, demo, format, install, keys, lag, parts, recover, scripts, testing, tools,
+    up,
+};
 
 /// Runs the command that the arguments name. The first argument is the program's name.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -32,6 +35,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     match arguments.split_first() {
         Some((command, rest)) if command == "up" => up::run(rest),
         Some((command, rest)) if command == "server" => serve(rest, false, Instant::now()),
+        Some((command, rest)) if command == "test" => testing::run(rest),
+        Some((command, rest)) if command == "completions" => completions::run(rest),
         Some((command, rest)) if command == "lag" => parts::run(&lag::LAG, rest),
         Some((command, rest)) if command == "console" => parts::run(&lag::CONSOLE, rest),
         Some((command, rest)) if command == "demo" => parts::run(&demo::DEMO, rest),

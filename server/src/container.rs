@@ -21,7 +21,7 @@ use ottla_node::security::Keys;
 use ottla_tools::STORAGE;
 
 use self::variables::Variables;
-use crate::output::refuse;
+use crate::output::{refuse, say};
 use crate::scripts::{KAFKA_START, ZOOKEEPER_START};
 use crate::serve;
 use crate::tools;
@@ -43,6 +43,8 @@ const MOUNTED: [&str; 3] = [
     "/bitnami/kafka/config/server.properties",
     "/opt/bitnami/kafka/config/server.properties",
 ];
+/// The argument that prints the properties, for the image's `/etc/confluent/docker/configure`.
+const PRINT: &str = "--print-properties";
 /// The properties file generated from the environment variables.
 const FILE: &str = "from-environment.properties";
 /// The default cluster id, as in Apache Kafka's image. It is fixed so that all nodes agree.
@@ -66,6 +68,7 @@ pub fn run(command: &[String]) -> ExitCode {
     let is_zookeeper = match script {
         "" | KAFKA_START => variables.are_of_zookeeper(),
         ZOOKEEPER_START => true,
+        PRINT => return say(&broker_properties(&variables, false).unwrap_or_default()),
         _ => return execute(command),
     };
     let (file, rest) = file_and_rest(command.get(1..).unwrap_or_default());
@@ -79,7 +82,7 @@ pub fn run(command: &[String]) -> ExitCode {
     own.iter().for_each(|text| variables.lay_over(text));
     let properties = match is_zookeeper {
         true => variables.zookeeper_properties(volumes::data_directory()),
-        false => variables.broker_properties(own.is_some(), volumes::data_directory()),
+        false => broker_properties(&variables, own.is_some()),
     };
     variables.ignored().iter().for_each(|sentence| eprintln!("{sentence}"));
     let Some(properties) = properties.or(is_mounted.then(String::new)) else {
@@ -104,6 +107,12 @@ pub fn run(command: &[String]) -> ExitCode {
         eprintln!("{}: lines 1 to {own_lines} are those of {own_path}", path.display());
     }
     start(&variables, &path, rest, is_zookeeper)
+}
+
+fn broker_properties(variables: &Variables, has_file: bool) -> Option<String> {
+    // Testcontainers runs ZooKeeper in the broker's container, with a directory of its own.
+    let is_taken = |path: &str| path.contains("zookeeper") && variables.has_local_zookeeper();
+    variables.broker_properties(has_file, volumes::data_directory().filter(|path| !is_taken(path)))
 }
 
 /// Splits a start script's arguments into its file and the rest. `-daemon` is ignored, since a

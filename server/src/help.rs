@@ -1,13 +1,13 @@
-//! The texts of `--help` for the binary and for its two servers.
+//! The texts of `--help` for the binary and for its servers.
 
 pub(crate) const HELP: &str = "\
 Ottla: Kafka in one binary. Usage: ottla COMMAND [--help], or ottla --version
 
   up [FILE]             Runs a node with a registry, Connect, SQL and the lake.
   server [FILE]         Runs a node alone. With --join, it joins a cluster.
+  test [-- COMMAND]     Runs a temporary cluster for a test suite.
   console               Serves the console for any Kafka cluster.
   demo                  Sends sample orders through a running `ottla up`.
-
   sql [QUERY]           Queries topics in SQL.
   lake                  Keeps topics as Iceberg tables.
   lag                   Shows which consumer groups are behind, and why.
@@ -20,9 +20,9 @@ Ottla: Kafka in one binary. Usage: ottla COMMAND [--help], or ottla --version
   format                Formats log directories.
   check DIR             Looks for damage in a log directory.
   recover [FILE]        Recovers from lost voters, addresses or disks.
-
   tools                 Lists Kafka's scripts: `ottla kafka-topics` and others.
   install-tools DIR     Creates DIR/bin and DIR/config as Kafka's archive has.
+  completions SHELL     Prints the completions for bash, zsh or fish.
   entrypoint COMMAND    Runs COMMAND in a container, configured by KAFKA_*.
 ";
 
@@ -47,9 +47,31 @@ asks for logins, each part gets a user and its ACLs.
 kafka-server-start and zookeeper-server-start also take -daemon before FILE.
 ";
 
+pub(crate) const TEST: &str = "\
+Usage: ottla test [OPTION]... [-- COMMAND...]
+
+Runs a temporary cluster on free ports, then COMMAND, and exits with its code.
+COMMAND gets KAFKA_BOOTSTRAP_SERVERS, SPRING_KAFKA_BOOTSTRAP_SERVERS,
+SCHEMA_REGISTRY_URL, OTTLA_CONFIG, and OTTLA_CONTROL_URL for faults.
+Without COMMAND it prints the addresses as a line of JSON, and runs until
+Ctrl-C, the end of its parent, or the end of a pipe on its standard input.
+
+  --nodes COUNT              The number of nodes, from 1 (the default) to 9.
+  --with PART                Also runs registry, connect, sql or lake.
+  --topic NAME[:PARTITIONS]  Creates a topic.
+  --user NAME:PASSWORD       Requires a login by SASL, and adds this user.
+  --rule KEY=VALUE,...       Begins with a fault: one of error=NAME,
+                             lose_response and delay_ms=MS, for the requests
+                             that api, topic, client_id and count choose.
+  --override KEY=VALUE       Sets a key of the nodes, or PART.KEY of a part.
+  --keep                     Keeps the directory with the data and the logs.
+
+Options may be repeated. docs/testing.md in the manual describes the faults.
+";
+
 #[test]
 fn each_text_fits_one_screen() {
-    for text in [HELP, SERVERS] {
+    for text in [HELP, SERVERS, TEST] {
         assert!(text.lines().count() < 24 && text.lines().all(|line| line.len() <= 80), "{text}");
     }
 }

@@ -3,9 +3,12 @@
 //! A node's sockets, files and threads are in `ottla_broker`.
 
 pub mod certs;
+mod child;
 pub mod classes;
 pub mod cli;
+mod completions;
 pub mod container;
+mod default_cluster;
 pub mod demo;
 pub mod format;
 mod help;
@@ -16,6 +19,7 @@ pub mod keys;
 mod lag;
 mod output;
 mod parts;
+mod port;
 mod recover;
 mod released;
 #[cfg(feature = "s3")]
@@ -24,6 +28,7 @@ pub mod scripts;
 mod serve;
 #[cfg(feature = "streams")]
 mod streams_demos;
+mod testing;
 pub mod tools;
 mod up;
 

@@ -1,23 +1,12 @@
 //! The parts: their servers, and the commands of those that this binary was built with.
 
 use std::process::ExitCode;
-use std::time::Duration;
 
 use ottla_link::command::Command;
 use ottla_part::{Row, Support, Table};
 
 use crate::output::{refuse, say};
-
-/// The environment variable that marks a child of `ottla up`, which exits when its standard input
-/// closes.
-pub(crate) const IS_CHILD: &str = "OTTLA_CHILD_OF_UP";
-/// The value of `IS_CHILD` if the first line of standard input is an [`Inherited`], as JSON.
-pub(crate) const HAS_SETTINGS: &str = "2";
-/// The settings that `ottla up` passes to a part: each key with its value and origin, and the
-/// [routes](ottla_link::link::set_routes) to the node.
-pub(crate) type Inherited = (Vec<[String; 3]>, Vec<[(String, u16); 2]>);
-/// A part has this long to stop cleanly.
-pub(crate) const STOP_MAX: Duration = Duration::from_secs(10);
+use crate::{child, default_cluster};
 
 const COMMANDS: &[&[Command]] = &[
     #[cfg(feature = "registry")]
@@ -104,17 +93,15 @@ pub(crate) fn run(command: &Command, arguments: &[String]) -> ExitCode {
         let keys = tables().find(|table| table.commands.contains(&command.name)).map(help_on_keys);
         return say(&format!("{}\n{}", command.help.trim_end(), keys.unwrap_or_default()));
     }
-    if let Some(version) = std::env::var_os(IS_CHILD) {
-        if version == HAS_SETTINGS && inherit().is_none() {
-            return refuse("ottla up has ended before it gave this part its settings");
-        }
-        std::thread::spawn(end_with_parent);
+    if child::is_child() && child::become_part().is_none() {
+        return refuse("ottla up has ended before it gave this part its settings");
     }
     if command.name == LAKE.command {
         // Its writers move between threads, and each would keep the buffers of a commit.
         ottla_broker::memory::keep_few_heaps();
     }
-    let ended = ottla_http::logging::start().and_then(|()| (command.run)(arguments));
+    let ended = ottla_http::logging::start()
+        .and_then(|()| (command.run)(&default_cluster::of_part(command.name, arguments)?));
     ended.map_or_else(|sentence| refuse(&sentence), |()| ExitCode::SUCCESS)
 }
 
@@ -128,22 +115,6 @@ fn help_on_keys(table: &Table) -> String {
         "\nKeys and their defaults; `ottla config --scope {}` adds the allowed values:\n\n{keys}",
         table.name
     )
-}
-
-fn inherit() -> Option<()> {
-    let (settings, routes): Inherited = serde_json::from_str(&std::io::stdin().lines().next()?.ok()?).ok()?;
-    ottla_part::options::inherit(settings);
-    ottla_link::link::set_routes(routes);
-    Some(())
-}
-
-/// Shuts the part down when standard input closes, which on every system also happens if the parent
-/// is killed.
-fn end_with_parent() {
-    _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-    ottla_part::process::request_shutdown();
-    std::thread::sleep(STOP_MAX);
-    std::process::exit(1);
 }
 
 #[cfg(test)]

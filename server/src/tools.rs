@@ -86,6 +86,10 @@ pub fn is_tool(name: &str) -> bool {
 /// Runs a tool to its end.
 pub fn run(name: &str, arguments: &[String]) -> ExitCode {
     let name = name.strip_suffix(".sh").unwrap_or(name);
+    let arguments = &match crate::default_cluster::of_tool(name, arguments) {
+        Ok(arguments) => arguments,
+        Err(sentence) => return crate::output::refuse(&sentence),
+    };
     #[cfg(feature = "registry")]
     if let Some(ended) = schemas::run(name, arguments) {
         return ended;

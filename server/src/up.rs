@@ -1,6 +1,6 @@
 //! `ottla up`: a node and every part.
 
-mod children;
+pub(crate) mod children;
 mod logins;
 mod plan;
 
@@ -15,8 +15,9 @@ use ottla_node::quorum::other_controllers;
 use ottla_node::security::Keys;
 use ottla_part::options::Overrides;
 
-use self::children::Children;
+use self::children::{Children, Event};
 use self::logins::Login;
+use crate::child::Launcher;
 use crate::help::SERVERS;
 use crate::output::say;
 use crate::parts::{self, PARTS, Part};
@@ -26,7 +27,7 @@ use crate::serve::{Given, end};
 const BROKER: &str = "broker.";
 /// The settings that turn the initial rebalance delay off on a single machine, as in Kafka's sample
 /// file.
-const NO_DELAYS: [(&str, &str); 2] =
+pub(crate) const NO_DELAYS: [(&str, &str); 2] =
     [("group.initial.rebalance.delay.ms", "0"), ("group.streams.initial.rebalance.delay.ms", "0")];
 /// The environment variable that names another binary for the parts, which need not exist yet.
 const PARTS_BINARY: &str = "OTTLA_PARTS";
@@ -45,9 +46,10 @@ struct Arguments {
 }
 
 /// A part to run.
-struct Wanted {
-    part: &'static Part,
-    keys: Keys,
+#[derive(Clone)]
+pub(crate) struct Wanted {
+    pub part: &'static Part,
+    pub keys: Keys,
     /// The part's generated login, or `None` if the node requires none or the user has given one.
     login: Option<Login>,
 }
@@ -66,16 +68,41 @@ fn serve(arguments: &Arguments, started: Instant) -> Result<(), String> {
     let (mut given, mut wanted) = read(arguments)?;
     let other_binary = std::env::var_os(PARTS_BINARY).map(PathBuf::from);
     wanted.retain(|it| other_binary.is_some() || parts::command(it.part.command).is_some());
-    let binary = other_binary.map_or_else(std::env::current_exe, Ok);
-    let binary = binary.map_err(|error| format!("this program cannot find itself: {error}"))?;
+    let mut launcher = Launcher::of_this_binary()?;
+    launcher.binary = other_binary.unwrap_or(launcher.binary);
     let config = given.admit(false)?;
     let listener =
         plan::listener(&config, given.file.is_some()).map(|it| it.name.clone()).unwrap_or_default();
     logins::draw(&config, &listener, &mut wanted, &mut given)?;
     let start = |config: &BrokerConfig, console: &Parts| {
-        Box::new(Children::start(&binary, config, plan::complete(config, &listener, console, wanted))) as _
+        wanted.retain(|wanted| wanted.can_connect(config, &listener));
+        Box::new(Children::start(launcher, config, &listener, wanted, |part| {
+            reporter(part.name, console.clone())
+        })) as _
     };
     node::run_with(given.resolve(false)?.config, started, Box::new(start))
+}
+
+/// Tells the user and the console about a part, and keeps the node from being ready before it.
+fn reporter(name: &'static str, console: Parts) -> impl FnMut(Event) {
+    let mut hold = Some(console.hold_ready());
+    move |event| match event {
+        Event::PortBusy(address) => eprintln!(
+            "The part {name} is skipped: {address} is taken. It starts once that is free; or choose another port with \
+             --override {name}.listeners=http://127.0.0.1:PORT."
+        ),
+        Event::Placed(url) => console.add_started(name, &url),
+        Event::Unbuilt | Event::Ready => drop(hold.take()),
+        Event::Late => {
+            if hold.take().is_some() {
+                eprintln!("The part {name} is not ready, and the node no longer waits for it.");
+            }
+        }
+        Event::Exited(reason, backoff) => {
+            eprintln!("The part {name} has ended ({reason}), and starts again in {backoff:?}.");
+            drop(hold.take());
+        }
+    }
 }
 
 /// Returns the node's settings, and the parts to run with their settings.
@@ -83,18 +110,7 @@ fn read(
     Arguments { without, overrides, file, join, .. }: &Arguments,
 ) -> Result<(Given, Vec<Wanted>), String> {
     let mut given = Given::read(file.as_deref(), &overrides.settings)?;
-    let mut wanted = Vec::from(PARTS.map(|part| Wanted { part, keys: Keys::default(), login: None }));
-    for (name, setting) in std::mem::take(&mut given.settings) {
-        let (first, rest) = name.split_once('.').unwrap_or_default();
-        match wanted.iter_mut().find(|it| it.part.name == first) {
-            Some(Wanted { keys, .. }) => keys.set(rest, &setting.value, &setting.origin.to_string()),
-            None => {
-                // Some of the node's own keys begin with its name, as `broker.rack` does.
-                let own = name.strip_prefix(BROKER).filter(|_| key(Scope::Broker, &name).is_none());
-                given.settings.push((own.unwrap_or(&name).to_owned(), setting));
-            }
-        }
-    }
+    let mut wanted = take_parts(&mut given);
     wanted.retain(|it| without.iter().all(|name| name != it.part.name));
     crate::join::prepare(&mut given, join.as_deref())?;
     let mut config = given.resolve(false)?.config;
@@ -108,7 +124,24 @@ fn read(
     Ok((given, wanted))
 }
 
-fn built_in(key: &str, value: &str) -> (String, Setting) {
+/// Returns all parts, and moves the settings that begin with a part's name to it.
+pub(crate) fn take_parts(given: &mut Given) -> Vec<Wanted> {
+    let mut wanted = Vec::from(PARTS.map(|part| Wanted { part, keys: Keys::default(), login: None }));
+    for (name, setting) in std::mem::take(&mut given.settings) {
+        let (first, rest) = name.split_once('.').unwrap_or_default();
+        match wanted.iter_mut().find(|it| it.part.name == first) {
+            Some(Wanted { keys, .. }) => keys.set(rest, &setting.value, &setting.origin.to_string()),
+            None => {
+                // Some of the node's own keys begin with its name, as `broker.rack` does.
+                let own = name.strip_prefix(BROKER).filter(|_| key(Scope::Broker, &name).is_none());
+                given.settings.push((own.unwrap_or(&name).to_owned(), setting));
+            }
+        }
+    }
+    wanted
+}
+
+pub(crate) fn built_in(key: &str, value: &str) -> (String, Setting) {
     (key.to_owned(), Setting { value: value.to_owned(), origin: Origin::SingleNode })
 }
 

@@ -20,7 +20,7 @@ use super::client_config::admin;
 use super::failure::{Refusal, refusal};
 use super::options::{Manual, OptionSpec, Options, flag, value};
 use super::runner::{Next, Runner, Steps};
-use super::{Environment, Exit, Output, ToolCx};
+use super::{Environment, Exit, Output, ToolCx, json_output};
 
 /// The versions of all three requests.
 const VERSIONS: (i16, i16) = (1, 3);
@@ -87,12 +87,13 @@ struct Change {
 struct List {
     patterns: Vec<Pattern>,
     principals: Vec<String>,
+    is_json: bool,
 }
 
 /// Reads the arguments.
 pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let wrong = |message: String| MANUAL.usage(&message);
-    let mut options = MANUAL.read(arguments, wrong)?;
+    let mut options = MANUAL.read_listing(arguments)?;
     options
         .give_zookeeper(options.pairs("authorizer-properties").map_err(wrong)?.remove("zookeeper.connect"));
     check(&options).map_err(wrong)?;
@@ -106,7 +107,10 @@ pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, 
     if options.has("list") {
         let patterns = wanted::patterns(&options).map_err(refused)?;
         let principals = wanted::principals(&options, "principal").map_err(refused)?;
-        return Ok(Runner::of(admin, List { patterns, principals }));
+        return Ok(Runner::of(
+            admin,
+            List { patterns, principals, is_json: json_output::is_wanted(&options) },
+        ));
     }
     let action = match options.has("add") {
         true => Action::Add,
@@ -218,6 +222,10 @@ fn lines<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> String {
 }
 
 impl Steps for List {
+    fn prints_json(&self) -> bool {
+        self.is_json
+    }
+
     fn ask(&mut self, now: Instant, admin: &mut Admin) {
         if self.patterns.is_empty() {
             return describe(now, admin, &Pattern::EVERY);
@@ -227,6 +235,16 @@ impl Steps for List {
 
     fn answered(&mut self, cx: &mut ToolCx<'_>, _admin: &Admin, replies: &[Reply]) -> Result<Next, Refusal> {
         let found = described(replies)?;
+        if self.is_json {
+            let is_meant = |entry: &&Entry| {
+                self.principals.is_empty() || self.principals.iter().any(|wanted| entry.principal == *wanted)
+            };
+            let acls = found.iter().flat_map(|(pattern, entries)| {
+                entries.iter().filter(is_meant).map(|entry| entry.to_json(pattern))
+            });
+            cx.output.stdout += &json_output::listing(acls);
+            return Ok(Next::Exit(0));
+        }
         let current = |principal: Option<&String>| {
             let mut text = String::new();
             for (pattern, entries) in found.iter() {

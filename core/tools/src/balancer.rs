@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use ottla_base::json::Json;
 use ottla_base::time::Instant;
 use ottla_client::balancer::{ABSENT, Node, NodeVersions, Order, Report, State};
 use ottla_client::health::BrokerHealth;
@@ -12,6 +13,7 @@ use ottla_protocol::messages::{AlterPartitionReassignmentsResponse, ListPartitio
 use super::admin::Admin;
 use super::client_config::admin_session;
 use super::failure::{Refusal, refusal};
+use super::json_output::{self, OUTPUT, null, object, string, word};
 use super::options::{self, OptionSpec, Options, flag, value};
 use super::runner::{Next, Runner, Steps};
 use super::{Environment, Exit, Output, ToolCx};
@@ -30,7 +32,7 @@ static COMMON: [OptionSpec; 3] = [
     value("command-config", "file", "A properties file for the admin client."),
     flag("help", "Prints this."),
 ];
-static WAIT: [OptionSpec; 1] = [flag("wait", "Waits until the cluster is balanced.")];
+static STATUS: [OptionSpec; 2] = [flag("wait", "Waits until the cluster is balanced."), OUTPUT[0]];
 static CANCEL: [OptionSpec; 1] = [flag("cancel", "Lets the node stay, or come back.")];
 static CONFLUENT: [OptionSpec; 3] = [
     value("broker-id", "id", "The broker."),
@@ -43,6 +45,7 @@ struct Balancing {
     order: Option<Order>,
     is_accepted: bool,
     waits: bool,
+    is_json: bool,
     progress: String,
     blocked_since: Option<Instant>,
     /// The report to print, once the brokers have told of their problems.
@@ -53,7 +56,7 @@ struct Balancing {
 pub fn start(name: &str, arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let (usage, own): (_, &[_]) = match name {
         "status" => {
-            ("ottla status\nSays whether the cluster is balanced, moving or blocked, and why.", &WAIT)
+            ("ottla status\nSays whether the cluster is balanced, moving or blocked, and why.", &STATUS)
         }
         "remove" => (
             "ottla remove NODE\nMoves the node's replicas and its vote to others, and unregisters it.",
@@ -65,9 +68,9 @@ pub fn start(name: &str, arguments: &[String], environment: &Environment) -> Res
     let (specs, usage) = ([&COMMON[..], own], format!("USAGE: {usage}"));
     let (mut words, mut named) = (Vec::new(), Vec::<String>::new());
     for argument in arguments {
-        let is_value = named
-            .last()
-            .is_some_and(|it| ["--bootstrap-server", "--command-config", "--broker-id"].contains(&&**it));
+        let is_value = named.last().is_some_and(|it| {
+            ["--bootstrap-server", "--command-config", "--broker-id", "--output"].contains(&&**it)
+        });
         if is_value || argument.starts_with("--") {
             named.push(argument.clone());
         } else {
@@ -84,6 +87,7 @@ pub fn start(name: &str, arguments: &[String], environment: &Environment) -> Res
     } else if !options.has("bootstrap-server") {
         options.give("bootstrap-server", "localhost:9092".into());
     }
+    json_output::check(&options, true).map_err(|message| Exit::error(&message))?;
     let number =
         |text: &str| text.parse().map_err(|_| Exit::usage(&specs, &format!("{text} is no number.\n{usage}")));
     let order = match (name, &words[..], options.value("broker-id")) {
@@ -96,7 +100,12 @@ pub fn start(name: &str, arguments: &[String], environment: &Environment) -> Res
     };
     Ok(Runner::new(
         admin_session(&options, environment)?,
-        Balancing { order, waits: options.has("wait"), ..Balancing::default() },
+        Balancing {
+            order,
+            waits: options.has("wait"),
+            is_json: json_output::is_wanted(&options),
+            ..Balancing::default()
+        },
     ))
 }
 
@@ -119,8 +128,10 @@ impl Steps for Balancing {
             for response in replies.iter().filter_map(|reply| reply.decode().ok()) {
                 BrokerHealth::add_to(&mut report, &response);
             }
-            cx.output.stdout +=
-                &(headline(&report) + &reasons(&report) + &table(&report.nodes, &self.versions));
+            cx.output.stdout += &match self.is_json {
+                true => format!("{}\n", to_json(&report, &self.versions)),
+                false => headline(&report) + &reasons(&report) + &table(&report.nodes, &self.versions),
+            };
             return Ok(Next::Exit(0));
         }
         let is_of_order = self.order.is_some() && !self.is_accepted;
@@ -162,7 +173,8 @@ impl Steps for Balancing {
 
 impl Balancing {
     fn show(&mut self, cx: &mut ToolCx<'_>, report: &Report) -> Result<Next, Refusal> {
-        let (now, out) = (cx.now.monotonic, &mut cx.output.stdout);
+        let now = cx.now.monotonic;
+        let out = if self.is_json { &mut cx.output.stderr } else { &mut cx.output.stdout };
         let mut finish = |text: String| {
             *out += &text;
             Ok(Next::Exit(0))
@@ -218,6 +230,32 @@ fn table(nodes: &[Node], versions: &NodeVersions) -> String {
         _ = writeln!(text, "  {:<width$}  {}", address(node), versions.of(*id).unwrap_or("unknown"));
     }
     text
+}
+
+fn to_json(report: &Report, versions: &NodeVersions) -> Json {
+    let reasons = report
+        .reasons
+        .iter()
+        .map(|(cause, message)| object([("cause", string(cause)), ("message", string(message))]));
+    let nodes = report.nodes.iter().map(|node| {
+        object([
+            ("id", word(node.id)),
+            ("state", string(&node.state)),
+            ("voter", word(!node.voter.is_empty())),
+            ("replicas", word(node.replicas)),
+            ("leaders", word(node.leaders)),
+            ("address", string(address(node))),
+            ("version", versions.of(node.id).map_or_else(null, string)),
+        ])
+    });
+    object([
+        ("cluster_id", string(&report.cluster_id)),
+        ("state", string(report.state.name())),
+        ("moves", word(report.moves)),
+        ("bytes_left", word(report.bytes_left)),
+        ("reasons", Json::List(reasons.collect())),
+        ("nodes", Json::List(nodes.collect())),
+    ])
 }
 
 fn address(node: &Node) -> &str {

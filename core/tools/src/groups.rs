@@ -11,7 +11,7 @@ use super::failure::{Refusal, refusal};
 use super::options::{BOOTSTRAP, Manual, OptionSpec, flag, value};
 use super::runner::{Next, Runner, Steps};
 use super::table::capitalized;
-use super::{Environment, Exit, Output, ToolCx};
+use super::{Environment, Exit, Output, ToolCx, json_output};
 
 const MANUAL: Manual = Manual { about: "This tool helps to list groups of all types.", specs: &SPECS };
 
@@ -33,6 +33,7 @@ struct Groups {
     protocol: Option<String>,
     /// `--consumer`, `--share` or `--streams`.
     filter: Option<&'static str>,
+    is_json: bool,
 }
 
 /// Reads the arguments.
@@ -41,7 +42,7 @@ pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, 
     if arguments.is_empty() {
         return Err(wrong("Missing required option(s) [bootstrap-server]"));
     }
-    let options = MANUAL.read(arguments, |message| wrong(&message))?;
+    let options = MANUAL.read_listing(arguments)?;
     if !options.has("bootstrap-server") {
         return Err(wrong("Missing required option(s) [bootstrap-server]"));
     }
@@ -64,7 +65,7 @@ pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, 
     }
     let protocol = options.value("protocol").map(str::to_owned);
     let filter = options.only(&["consumer", "share", "streams"]);
-    let steps = Groups { kind, protocol, filter };
+    let steps = Groups { kind, protocol, filter, is_json: json_output::is_wanted(&options) };
     Ok(Runner::new(admin_session(&options, environment)?, steps))
 }
 
@@ -124,6 +125,10 @@ impl Steps for Groups {
     fn answered(&mut self, cx: &mut ToolCx<'_>, _admin: &Admin, replies: &[Reply]) -> Result<Next, Refusal> {
         let Some(groups) = listed(replies)? else { return Ok(Next::Again) };
         let shown = groups.iter().filter(|[_, kind, protocol, _]| self.shows(kind, protocol));
+        if self.is_json {
+            cx.output.stdout += &json_output::listing(shown.map(json_output::group));
+            return Ok(Next::Exit(0));
+        }
         let rows: Vec<[String; 3]> = shown
             .map(|[group, kind, protocol, _]| [group.to_string(), capitalized(kind), protocol.to_string()])
             .collect();
@@ -134,6 +139,10 @@ impl Steps for Groups {
             out.push_str(&format!("{group:<width$} {kind:<width$} {protocol:<width$} \n"));
         }
         Ok(Next::Exit(0))
+    }
+
+    fn prints_json(&self) -> bool {
+        self.is_json
     }
 
     fn refused(&self, output: &mut Output, refusal: Refusal) -> i32 {

@@ -26,6 +26,7 @@ pub mod failure;
 mod features;
 mod get_offsets;
 mod groups;
+mod json_output;
 mod leader_election;
 mod load;
 mod log_dirs;

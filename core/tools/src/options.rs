@@ -5,8 +5,8 @@ use ottla_base::small_map::SmallMap;
 use ottla_client::Target;
 use ottla_protocol::Uuid;
 
-use super::Exit;
 use super::admin::zookeeper_addresses;
+use super::{Exit, json_output};
 
 /// Whether an option takes a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -176,10 +176,27 @@ impl Manual {
     /// Parses the arguments. `--help`, `--version` or no arguments end the tool, and `unread` turns
     /// a parse error into an exit.
     pub fn read(&self, arguments: &[String], unread: impl Fn(String) -> Exit) -> Result<Options, Exit> {
-        let mut options = Options::parse(&[self.specs, &COMMON], arguments).map_err(unread)?;
+        self.read_with(&[], arguments, unread)
+    }
+
+    /// Parses the arguments of a tool whose `--list` also takes `--output json`.
+    pub(crate) fn read_listing(&self, arguments: &[String]) -> Result<Options, Exit> {
+        let options = self.read_with(&json_output::OUTPUT, arguments, |message| self.usage(&message))?;
+        json_output::check(&options, options.has("list")).map_err(|message| Exit::error(&message))?;
+        Ok(options)
+    }
+
+    fn read_with(
+        &self,
+        more: &'static [OptionSpec],
+        arguments: &[String],
+        unread: impl Fn(String) -> Exit,
+    ) -> Result<Options, Exit> {
+        let specs = [self.specs, &COMMON, more];
+        let mut options = Options::parse(&specs, arguments).map_err(unread)?;
         options.give_zookeeper(options.value(ZOOKEEPER.name).map(str::to_owned));
         if arguments.is_empty() || options.has("help") {
-            return Err(self.usage(self.about));
+            return Err(Exit::usage(&specs, self.about));
         }
         if options.has("version") {
             return Err(Exit::version());

@@ -43,6 +43,11 @@ pub trait Steps: Debug + Send + Sync + Boxed {
         Next::Proceed
     }
 
+    /// Tells whether standard output is JSON. An error then goes to standard error, with code 1.
+    fn prints_json(&self) -> bool {
+        false
+    }
+
     /// Says why it cannot go on: its exit code.
     fn refused(&self, output: &mut Output, refusal: Refusal) -> i32 {
         output.stderr.push_str(&refusal.executed().complaint());
@@ -142,7 +147,7 @@ impl Runner {
                     Turn::Answers(replies) => self.steps.answered(cx, &self.admin, &replies),
                     Turn::GaveUp(reason) => Err(self.admin.gave_up(reason)),
                 };
-                outcome.unwrap_or_else(|refusal| Next::Exit(self.steps.refused(cx.output, refusal)))
+                outcome.unwrap_or_else(|refusal| Next::Exit(self.refused(cx.output, refusal)))
             };
             match next {
                 Next::Proceed => self.admin.proceed(now),
@@ -152,6 +157,14 @@ impl Runner {
                 Next::Exit(code) => self.admin.exit(code),
             }
         }
+    }
+
+    fn refused(&self, output: &mut Output, refusal: Refusal) -> i32 {
+        if !self.steps.prints_json() {
+            return self.steps.refused(output, refusal);
+        }
+        output.stderr.push_str(&format!("ERROR {refusal}\n"));
+        1
     }
 
     pub(crate) fn admin(&self) -> &Admin {

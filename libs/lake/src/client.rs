@@ -77,11 +77,14 @@ struct Connection {
     password: Option<String>,
     #[arg(long, value_name = "FILE")]
     command_config: Option<String>,
+    #[arg(long, value_parser = ["table", "json"], default_value = "table")]
+    output: String,
 }
 
 struct Client {
     endpoint: Endpoint,
     authorization: Option<String>,
+    prints_json: bool,
 }
 
 /// `None` if the arguments are those of the server.
@@ -126,13 +129,14 @@ fn topic_name(word: &str) -> Result<String, &'static str> {
 }
 
 impl Client {
-    fn new(Connection { url, user, password, command_config }: Connection) -> Result<Self, String> {
+    fn new(Connection { url, user, password, command_config, output }: Connection) -> Result<Self, String> {
         let keys = command_config.as_deref().map(read_keys).transpose()?.unwrap_or_default();
         let login = user.zip(password).map(|(user, password)| format!("{user}:{password}"));
         let login = login.or_else(|| keys.get("basic.auth.user.info").map(str::to_owned));
         Ok(Self {
             endpoint: Endpoint::new(&url, &keys).map_err(|why| format!("--url: {why}"))?,
             authorization: login.map(|login| format!("Basic {}", BASE64_STANDARD.encode(login))),
+            prints_json: output == "json",
         })
     }
 
@@ -159,6 +163,7 @@ impl Client {
         let outcome = match &*text(&table["state"]) {
             "waiting" => return Err(format!("{name} is added, and its writer waits: {why}")),
             "stopped" => return Err(format!("{name} has stopped after {rows} rows: {why}")),
+            _ if self.prints_json => return Ok(shown(&table.to_string())),
             "running" if *errors == 0 => format!("{name} has {rows} rows, and follows the topic."),
             "running" => format!(
                 "{name} has {rows} rows, and follows the topic. {} has {errors} bad records.",
@@ -178,7 +183,7 @@ impl Client {
     async fn list(&self, as_json: bool) -> Result<String, String> {
         let answer = self.call(Method::GET, "/tables", String::new()).await?;
         Ok(match answer["tables"].as_array().map_or(&[][..], Vec::as_slice) {
-            _ if as_json => shown(&answer.to_string()),
+            _ if as_json || self.prints_json => shown(&answer.to_string()),
             [] => "There are no tables: `ottla lake add TOPIC` makes one.".to_owned(),
             tables => listing(tables),
         })
@@ -187,7 +192,7 @@ impl Client {
     async fn remove(&self, topic: &str, purges: bool) -> Result<String, String> {
         let answer =
             self.call(Method::DELETE, &format!("/tables/{topic}?purge={purges}"), String::new()).await?;
-        Ok(text(&answer["message"]))
+        Ok(if self.prints_json { shown(&answer.to_string()) } else { text(&answer["message"]) })
     }
 }
 

@@ -23,7 +23,7 @@ pub(crate) const HELP: &str = "\
 ottla lake [FILE] [--override KEY=VALUE]...
 ottla lake add TOPIC [--mode M] [--commit-ms N] [--partition-by P] [--errors E] [--no-wait]
     [--keep all|latest] [--columns LIST] [--retention-ms N] [--logical-types B] [--adopt]
-ottla lake list [--json]
+ottla lake list
 ottla lake remove TOPIC [--purge]
 
 Writes topics to Iceberg tables, and serves those by Iceberg's REST catalog.
@@ -31,7 +31,7 @@ Writes topics to Iceberg tables, and serves those by Iceberg's REST catalog.
 add     makes a table of all that a topic holds, and waits until it has caught up
 list    shows each table's rows, files, lag and last error
 remove  stops writing a table, which stays readable; --purge also deletes it
-These three take --url URL (http://localhost:8181), --user NAME --password SECRET, and
+These three take --url URL (http://localhost:8181), --user NAME --password SECRET, --output json, and
 --command-config FILE with basic.auth.user.info=NAME:SECRET and the keys ssl.*.";
 
 const COMMIT_MS: std::ops::RangeInclusive<u64> = 100..=86_400_000;

@@ -23,6 +23,7 @@ use crate::process;
 /// While a broker answers, a request waits this long for the start. Scripts call a part as soon as
 /// its port is open.
 const START_WAIT_MAX: Duration = Duration::from_secs(30);
+const READY_POLL: Duration = Duration::from_millis(20);
 
 /// Listeners that answer. Dropping it closes them and their connections.
 #[derive(Debug)]
@@ -88,6 +89,15 @@ impl Http {
         phase.send_replace(Phase::Serving(routes.route("/health", health).with_state(())));
         // The other brokers are learnt while the first one is still there.
         drop(brokers.check());
+        if let Some(report) = process::ON_READY.get() {
+            let shared = Arc::clone(&self.shared);
+            tokio::spawn(async move {
+                while !ready(State(Arc::clone(&shared))).await.status().is_success() {
+                    tokio::time::sleep(READY_POLL).await;
+                }
+                report();
+            });
+        }
         let outcome = work.await;
         phase.send_replace(Phase::Stopping);
         outcome

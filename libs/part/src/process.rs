@@ -1,6 +1,6 @@
 //! A part's process: its runtime, its shutdown and its own metrics.
 
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use ottla_link::process::now_ms;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -15,6 +15,9 @@ use crate::Metrics;
 const STACK_BYTES: usize = 16 << 20;
 
 static IS_SHUTTING_DOWN: LazyLock<watch::Sender<bool>> = LazyLock::new(watch::Sender::default);
+/// Called once `/ready` has succeeded. A supervisor's child sets it before it starts.
+#[doc(hidden)]
+pub static ON_READY: OnceLock<fn()> = OnceLock::new();
 static STARTED_MS: LazyLock<i64> = LazyLock::new(now_ms);
 
 /// Runs a server's work to its end. The first Ctrl-C or SIGTERM asks for a [`shutdown`], and a

@@ -118,6 +118,7 @@ pub(crate) async fn serve_probes(
 
 fn router(web: Web, console: Option<Arc<Console>>) -> Router {
     let lag = console.as_ref().map(|console| Arc::clone(&console.lag));
+    let starting = console.as_ref().map(|console| console.parts.starting.clone()).unwrap_or_default();
     Router::new()
         .route("/kafka/{node}", any(kafka))
         .route("/events", any(events))
@@ -130,7 +131,7 @@ fn router(web: Web, console: Option<Arc<Console>>) -> Router {
         .merge(console.map(console::routes).unwrap_or_default())
         .fallback(page::serve)
         .layer(middleware::from_fn_with_state(web.clone(), login::check))
-        .route("/ready", get(ready))
+        .route("/ready", get(async move |State(web): State<Web>| ready(&web, starting.is_closed())))
         .layer(middleware::from_fn_with_state(web.clone(), check_host))
         // Health probes may use any host name.
         .route("/health", get(async || "ok\n"))
@@ -138,9 +139,10 @@ fn router(web: Web, console: Option<Arc<Console>>) -> Router {
         .with_state(web)
 }
 
-async fn ready(State(web): State<Web>) -> Response<Body> {
+fn ready(web: &Web, have_parts_started: bool) -> Response<Body> {
     match web.metered.is_ready() {
-        true => plain(StatusCode::OK, "ready\n"),
+        true if have_parts_started => plain(StatusCode::OK, "ready\n"),
+        true => plain(StatusCode::SERVICE_UNAVAILABLE, "not now: the parts are starting\n"),
         false => plain(
             StatusCode::SERVICE_UNAVAILABLE,
             "not now: the broker is fenced, is stopping, waits for a disk, or has not caught up with its leaders\n",

@@ -206,9 +206,16 @@ async fn live(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> R
             }
         });
     }
-    announce(&config, &addresses, &pages, &console.parts, started);
-
-    let signal = signals.next_or_removal(&driver).await;
+    let announcement = async {
+        console.parts.starting.closed().await;
+        announce(&config, &addresses, &pages, &console.parts, started);
+        std::future::pending().await
+    };
+    let signal = tokio::select! {
+        biased;
+        never = announcement => never,
+        signal = signals.next_or_removal(&driver) => signal,
+    };
     tracing::info!(target: "kafka.server", signal, "stopping");
     end_at_once_on_the_next(signals);
     console.lag.stop();
@@ -277,15 +284,17 @@ pub fn seed() -> Result<u64, String> {
 
 /// Completes the advertised listeners with the ports that the system chose and this machine's name.
 fn advertise(config: &mut BrokerConfig, bound: &[KafkaListener]) {
-    for advertised in &mut config.advertised_listeners {
+    for advertised in
+        config.advertised_listeners.iter_mut().chain(&mut config.advertised_controller_listeners)
+    {
         let address =
             bound.iter().find(|listener| listener.name() == advertised.name).map(KafkaListener::address);
         if let (0, Some(Ok(address))) = (advertised.port, address) {
             advertised.port = address.port();
         }
-        if advertised.host.is_empty() {
-            advertised.host = machine_name();
-        }
+    }
+    for advertised in config.advertised_listeners.iter_mut().filter(|advertised| advertised.host.is_empty()) {
+        advertised.host = machine_name();
     }
 }
 
@@ -410,7 +419,10 @@ fn announce(config: &BrokerConfig, kafka: &[String], pages: &[String], parts: &P
     parts.started().for_each(|(name, url)| line(name, std::slice::from_ref(url)));
     line("data", &config.log_dirs);
     line("ready", &[format!("after {} ms", started.elapsed().as_millis())]);
-    // Scripts that start a broker wait for these words.
+    // Scripts and Testcontainers wait for these words of Apache Kafka.
+    if config.process_roles.broker {
+        tracing::info!(target: "kafka.server", "[KafkaServer id={}] started. Transitioning from RECOVERY to RUNNING.", config.node_id);
+    }
     block.push_str(&format!("[KafkaRaftServer nodeId={}] Kafka Server started\n", config.node_id));
     // A closed pipe is the reader's choice.
     let _ = std::io::stdout().write_all(block.as_bytes());

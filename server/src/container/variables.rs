@@ -225,6 +225,10 @@ impl Variables {
         !self.in_force("zookeeper.connect").is_empty() && self.in_force("process.roles").is_empty()
     }
 
+    pub fn has_local_zookeeper(&self) -> bool {
+        self.in_force("zookeeper.connect").starts_with("localhost:")
+    }
+
     pub fn cluster_id(&self) -> Option<&str> {
         self.first_of(&["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID"])
     }

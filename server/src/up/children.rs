@@ -1,10 +1,9 @@
 //! The processes of the parts, which are restarted when they exit and stopped with the node.
 
-use std::io::Write as _;
-use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::io::{Read as _, Write as _};
+use std::net::{Shutdown, TcpListener, ToSocketAddrs as _};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -12,24 +11,80 @@ use ottla_base::backoff::Backoff;
 use ottla_node::config::BrokerConfig;
 
 use super::{Wanted, logins, plan};
-use crate::parts::{HAS_SETTINGS, IS_CHILD, Inherited, STOP_MAX};
+use crate::child::{Child, Inherited, Launcher, STOP_MAX};
+use crate::parts::{CONNECT, Part, REGISTRY, SQL};
+use crate::port::ReservedPort;
 
 const POLL: Duration = Duration::from_millis(200);
+const QUICK_POLL: Duration = Duration::from_millis(10);
 const RESTART_BACKOFF: Backoff = Backoff::from_ms(1_000, 60_000);
+/// How long a part's start is waited for. It may need brokers that wait for this node in turn.
+pub(crate) const START_MAX: Duration = Duration::from_secs(60);
+/// How long a default port is waited for: until the parts of a killed node have exited.
+const DEFAULT_PORT_WAIT: Duration = Duration::from_secs(STOP_MAX.as_secs() + 2);
 
 /// The supervisor threads of the parts. Dropping it stops the parts, and waits for them.
 #[derive(Debug)]
-pub(super) struct Children(Vec<(Sender<()>, JoinHandle<()>)>);
+pub(crate) struct Children(Vec<(Sender<()>, JoinHandle<()>)>);
+
+/// A step in the life of a part.
+pub(crate) enum Event {
+    /// Another process has this address, which is tried again.
+    PortBusy(String),
+    /// The part will listen at this URL.
+    Placed(String),
+    /// The part's binary does not exist yet.
+    Unbuilt,
+    Ready,
+    /// The part is not ready in time.
+    Late,
+    /// The part has exited for this reason, and starts again after the pause.
+    Exited(String, Duration),
+}
+
+/// The state that the supervisors share.
+struct Shared {
+    launcher: Launcher,
+    node: BrokerConfig,
+    listener: String,
+    places: Vec<Place>,
+}
+
+/// A part's URL, once its port is free. Until then nobody is sent there, since the port may lead to
+/// the part of another cluster.
+struct Place {
+    part: &'static Part,
+    url: OnceLock<String>,
+    deadline: Instant,
+}
 
 impl Children {
-    pub(super) fn start(binary: &Path, node: &BrokerConfig, parts: Vec<Wanted>) -> Self {
+    /// Starts the parts as clients of one of the node's listeners.
+    pub(crate) fn start<R: FnMut(Event) + Send + 'static>(
+        launcher: Launcher,
+        node: &BrokerConfig,
+        listener: &str,
+        parts: Vec<Wanted>,
+        reporter: impl Fn(&'static Part) -> R,
+    ) -> Self {
         ottla_link::link::set_routes(plan::routes(node));
-        let start = |wanted| {
+        let places = parts.iter().map(|Wanted { part, keys, .. }| {
+            let wait = if keys.get("listeners").is_some() { START_MAX } else { DEFAULT_PORT_WAIT };
+            Place { part, url: OnceLock::new(), deadline: Instant::now() + wait }
+        });
+        let shared = Arc::new(Shared {
+            launcher,
+            node: node.clone(),
+            listener: listener.to_owned(),
+            places: places.collect(),
+        });
+        let start = |(index, wanted): (usize, Wanted)| {
             let (running, stopped) = mpsc::channel();
-            let supervisor = Supervisor { binary: binary.to_owned(), node: node.clone(), wanted, stopped };
-            (running, thread::spawn(move || _ = supervisor.run()))
+            let report = Box::new(reporter(wanted.part));
+            let mut supervisor = Supervisor { shared: Arc::clone(&shared), wanted, report, stopped };
+            (running, thread::spawn(move || _ = supervisor.run(index)))
         };
-        Self(parts.into_iter().map(start).collect())
+        Self(parts.into_iter().enumerate().map(start).collect())
     }
 }
 
@@ -41,75 +96,140 @@ impl Drop for Children {
 }
 
 struct Supervisor {
-    binary: PathBuf,
-    node: BrokerConfig,
+    shared: Arc<Shared>,
     wanted: Wanted,
+    report: Box<dyn FnMut(Event) + Send>,
     /// A channel whose sender is dropped when the node stops.
     stopped: Receiver<()>,
 }
 
 impl Supervisor {
     /// Runs the part, and restarts it whenever it exits. Returns only when the node stops.
-    fn run(&self) -> Option<()> {
-        while !self.binary.exists() {
+    fn run(&mut self, index: usize) -> Option<()> {
+        let (shared, _reserved) = (Arc::clone(&self.shared), self.reserve_port());
+        self.wait_for_port(&shared.places[index])?;
+        while !shared.launcher.binary.exists() {
+            (self.report)(Event::Unbuilt);
             self.pause(POLL)?;
+        }
+        while self
+            .peers()
+            .iter()
+            .flatten()
+            .any(|peer| peer.url.get().is_none() && Instant::now() < peer.deadline)
+        {
+            self.pause(QUICK_POLL)?;
         }
         let mut failures = 0;
         loop {
-            let started = Instant::now();
-            let reason = match self.spawn() {
-                Ok(child) => self.watch(child)?,
+            let (started, peers) = (Instant::now(), self.urls_of_peers());
+            let reason = match self.spawn(&peers) {
+                Ok(mut child) => {
+                    let reason = self.watch(&mut child, &peers);
+                    stop(child);
+                    reason?
+                }
                 Err(reason) => reason,
             };
             if RESTART_BACKOFF.has_recovered(started.elapsed()) {
                 failures = 0;
             }
             let backoff = RESTART_BACKOFF.count_failure(&mut failures);
-            eprintln!(
-                "The part {} has ended ({reason}), and starts again in {backoff:?}.",
-                self.wanted.part.name
-            );
+            (self.report)(Event::Exited(reason, backoff));
             self.pause(backoff)?;
         }
     }
 
-    /// Starts the part's process. The settings go through its standard input, since any user can
-    /// list arguments.
-    fn spawn(&self) -> Result<Child, String> {
-        logins::register(&self.node, &self.wanted)?;
-        let Wanted { part, keys, .. } = &self.wanted;
+    /// Replaces port 0 in the part's first listener, so that it has one URL through all restarts.
+    fn reserve_port(&mut self) -> Option<ReservedPort> {
+        let listeners = self.wanted.keys.list("listeners");
+        let without_port = listeners.first()?.trim_end_matches('/').strip_suffix(":0")?;
+        let port = ReservedPort::new(authority(&self.wanted.url()).to_socket_addrs().ok()?.next()?).ok()?;
+        let first = format!("{without_port}:{}", port.address.port());
+        let listeners = [&[&*first], &listeners[1..]].concat().join(",");
+        self.wanted.keys.set("listeners", &listeners, "ottla up");
+        Some(port)
+    }
+
+    fn wait_for_port(&mut self, place: &Place) -> Option<()> {
+        let url = self.wanted.url();
+        let is_busy = || {
+            TcpListener::bind(authority(&url))
+                .is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
+        };
+        if is_busy() {
+            (self.report)(Event::PortBusy(authority(&url).to_owned()));
+            while is_busy() {
+                if Instant::now() >= place.deadline {
+                    (self.report)(Event::Late);
+                }
+                self.pause(POLL)?;
+            }
+        }
+        _ = place.url.set(url.clone());
+        (self.report)(Event::Placed(url));
+        Some(())
+    }
+
+    /// Returns the registry and Connect, as far as they run and this part calls them.
+    fn peers(&self) -> [Option<&Place>; 2] {
+        let find = |part| self.shared.places.iter().find(|place| place.part == part);
+        [find(&REGISTRY), find(&CONNECT).filter(|_| *self.wanted.part == SQL)]
+    }
+
+    fn urls_of_peers(&self) -> [Option<String>; 2] {
+        self.peers().map(|peer| peer?.url.get().cloned())
+    }
+
+    fn spawn(&self, peers: &[Option<String>; 2]) -> Result<Child, String> {
+        let Shared { launcher, node, listener, .. } = &*self.shared;
+        let mut wanted = self.wanted.clone();
+        wanted.complete(node, listener, peers);
+        logins::register(node, &wanted)?;
+        let Wanted { part, keys, .. } = &wanted;
         let settings = keys
             .iter()
             .map(|(key, value)| [key, value, keys.origin(key).unwrap_or_default()].map(str::to_owned));
-        let inherited: Inherited = (settings.collect(), plan::routes(&self.node));
-        let mut command = Command::new(&self.binary);
-        // A Ctrl-C reaches only the node, which stops the parts while it still serves them.
-        command.arg(part.command).env(IS_CHILD, HAS_SETTINGS).stdin(Stdio::piped()).process_group(0);
-        let mut child = command.spawn().map_err(|error| error.to_string())?;
+        let inherited: Inherited = (settings.collect(), plan::routes(node));
+        let mut child = launcher.spawn(part.name, &[part.command]).map_err(|error| error.to_string())?;
         // A child that cannot read them has exited, and its status says why.
-        _ = child.stdin.as_mut().map(|input| writeln!(input, "{}", serde_json::json!(inherited)));
+        _ = child.socket.write_all(format!("{}\n", serde_json::json!(inherited)).as_bytes());
+        child.socket.set_nonblocking(true).map_err(|error| error.to_string())?;
         Ok(child)
     }
 
-    /// Waits for the child to exit, and returns its status. If the node stops first, stops the
-    /// child and returns `None`.
-    fn watch(&self, mut child: Child) -> Option<String> {
-        while self.pause(POLL).is_some() {
-            if let Ok(Some(status)) = child.try_wait() {
+    /// Waits until the child needs a restart, and returns why, or `None` if the node stops first.
+    fn watch(&mut self, child: &mut Child, peers: &[Option<String>; 2]) -> Option<String> {
+        let (started, mut poll) = (Instant::now(), QUICK_POLL);
+        loop {
+            self.pause(poll)?;
+            if let Ok(Some(status)) = child.process.try_wait() {
                 return Some(status.to_string());
+            } else if self.urls_of_peers() != *peers {
+                return Some("to use a part that has got its port".into());
+            }
+            let is_ready = matches!(child.socket.read(&mut [0]), Ok(1));
+            if is_ready || poll == QUICK_POLL && started.elapsed() > START_MAX {
+                poll = POLL;
+                (self.report)(if is_ready { Event::Ready } else { Event::Late });
             }
         }
-        drop(child.stdin.take());
-        let asked = Instant::now();
-        while matches!(child.try_wait(), Ok(None)) && asked.elapsed() < STOP_MAX {
-            thread::sleep(Duration::from_millis(10));
-        }
-        _ = (child.kill(), child.wait());
-        None
     }
 
     /// Sleeps for `duration`. Returns `None` if the node stops meanwhile.
     fn pause(&self, duration: Duration) -> Option<()> {
         (self.stopped.recv_timeout(duration) == Err(RecvTimeoutError::Timeout)).then_some(())
     }
+}
+
+fn stop(mut child: Child) {
+    _ = child.socket.shutdown(Shutdown::Write);
+    let asked = Instant::now();
+    while matches!(child.process.try_wait(), Ok(None)) && asked.elapsed() < STOP_MAX {
+        thread::sleep(QUICK_POLL);
+    }
+}
+
+fn authority(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_, address)| address.trim_end_matches('/'))
 }

@@ -18,6 +18,7 @@ use crate::tools;
 
 const SUPER_USERS: &str = "super.users";
 
+#[derive(Clone)]
 pub(super) struct Login {
     /// The user name. It includes the node's id, since each node generates its own passwords.
     user: String,

@@ -1,15 +1,12 @@
 //! The settings that connect the parts of `ottla up` to their node and to each other.
 
-use std::net::TcpListener;
-
-use ottla_broker::http::parts::Parts;
 use ottla_link::tls::CLIENT_AUTH;
 use ottla_node::config::{BrokerConfig, Listener, SecurityProtocol, is_wildcard};
 use ottla_node::security::Keys;
 
 use super::Wanted;
 use super::logins::Login;
-use crate::parts::{CONNECT, LAKE, REGISTRY, SQL};
+use crate::parts::{CONNECT, LAKE, SQL};
 
 /// The default address of SQL's PostgreSQL listener. Port 5432 is left to PostgreSQL itself.
 const POSTGRES: &str = "127.0.0.1:5433";
@@ -49,68 +46,6 @@ pub(super) fn address(node: &BrokerConfig, listener: &str) -> Option<String> {
     Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }
 
-/// Returns the parts that can start, with all their settings. The user's settings take precedence.
-pub(super) fn complete(
-    node: &BrokerConfig,
-    listener: &str,
-    console: &Parts,
-    wanted: Vec<Wanted>,
-) -> Vec<Wanted> {
-    let Some(broker) = address(node, listener) else { return Vec::new() };
-    let (protocol, of_listener) =
-        (node.security_protocol(listener), Keys::of_node(&node.settings).of_listener(listener));
-    let data = node.log_dirs.first().map_or("data", |data| data.trim_end_matches('/'));
-    let (mut planned, mut registry, mut connect) = (Vec::new(), None, None);
-    for mut wanted in wanted {
-        let has_way = !protocol.has_sasl() && !needs_certificate(node, listener)
-            || wanted.login.is_some()
-            || wanted.has_own_login();
-        let no_login =
-            || format!("the listener {listener} takes no password, and the part has no security.protocol");
-        let url = match if has_way { wanted.free_url() } else { Err(no_login()) } {
-            Ok(url) => url,
-            Err(reason) => {
-                eprintln!("The part {} is skipped: {reason}.", wanted.part.name);
-                continue;
-            }
-        };
-        console.add_started(wanted.part.name, &url);
-        wanted.lead_to_brokers(&broker, node, listener, &of_listener);
-        if url.starts_with("https") && wanted.keys.iter().all(|(key, _)| !key.starts_with(KEY_STORE)) {
-            wanted.copy("listeners.https.", &of_listener, &[KEY_STORE, TRUST_STORE]);
-        }
-        match *wanted.part {
-            REGISTRY => registry = Some(url),
-            CONNECT => {
-                for converter in ["key.converter", "value.converter"] {
-                    let registry = registry.as_deref().filter(|_| wanted.keys.get(converter).is_some());
-                    wanted.lead_to_registry(&format!("{converter}."), registry, &of_listener);
-                }
-                wanted.lead_to_registry("ottla.connect.", registry.as_deref(), &of_listener);
-                connect = Some(url);
-            }
-            SQL => {
-                wanted.keys.set_default("ksql.streams.state.dir", &format!("{data}-sql"));
-                wanted.open_postgres();
-                wanted.lead_to_registry("ksql.", registry.as_deref(), &of_listener);
-                if let Some(url) =
-                    connect.as_ref().filter(|_| wanted.keys.written("ksql.connect.url").is_none())
-                {
-                    wanted.keys.set_default("ksql.connect.url", url);
-                    wanted.copy("ksql.connect.", &of_listener, &[TRUST_STORE]);
-                }
-            }
-            LAKE => {
-                wanted.keys.set_default("warehouse", &format!("{data}-lake"));
-                wanted.lead_to_registry("", registry.as_deref(), &of_listener);
-            }
-            _ => {}
-        }
-        planned.push(wanted);
-    }
-    planned
-}
-
 /// Tells whether a listener requires client certificates. One with SASL does so only if its own
 /// prefixed key says so (KIP-684).
 fn needs_certificate(node: &BrokerConfig, listener: &str) -> bool {
@@ -121,6 +56,60 @@ fn needs_certificate(node: &BrokerConfig, listener: &str) -> bool {
 }
 
 impl Wanted {
+    /// Tells whether the part can log in at the listener, and says so if it cannot.
+    pub(super) fn can_connect(&self, node: &BrokerConfig, listener: &str) -> bool {
+        let needs_login = node.security_protocol(listener).has_sasl() || needs_certificate(node, listener);
+        if needs_login && self.login.is_none() && !self.has_own_login() {
+            eprintln!(
+                "The part {} is skipped: the listener {listener} takes no password, and the part has no security.protocol.",
+                self.part.name
+            );
+            return false;
+        }
+        address(node, listener).is_some()
+    }
+
+    /// Adds the settings that lead to the node and to other parts. The user's take precedence.
+    pub(super) fn complete(
+        &mut self,
+        node: &BrokerConfig,
+        listener: &str,
+        [registry, connect]: &[Option<String>; 2],
+    ) {
+        let broker = address(node, listener).unwrap_or_default();
+        let of_listener = Keys::of_node(&node.settings).of_listener(listener);
+        let data = node.log_dirs.first().map_or("data", |data| data.trim_end_matches('/'));
+        self.lead_to_brokers(&broker, node, listener, &of_listener);
+        if self.url().starts_with("https") && self.keys.iter().all(|(key, _)| !key.starts_with(KEY_STORE)) {
+            self.copy("listeners.https.", &of_listener, &[KEY_STORE, TRUST_STORE]);
+        }
+        match *self.part {
+            CONNECT => {
+                for converter in ["key.converter", "value.converter"] {
+                    let registry = registry.as_deref().filter(|_| self.keys.get(converter).is_some());
+                    self.lead_to_registry(&format!("{converter}."), registry, &of_listener);
+                }
+                self.lead_to_registry("ottla.connect.", registry.as_deref(), &of_listener);
+            }
+            SQL => {
+                self.keys.set_default("ksql.streams.state.dir", &format!("{data}-sql"));
+                self.open_postgres();
+                self.lead_to_registry("ksql.", registry.as_deref(), &of_listener);
+                if let Some(url) =
+                    connect.as_ref().filter(|_| self.keys.written("ksql.connect.url").is_none())
+                {
+                    self.keys.set_default("ksql.connect.url", url);
+                    self.copy("ksql.connect.", &of_listener, &[TRUST_STORE]);
+                }
+            }
+            LAKE => {
+                self.keys.set_default("warehouse", &format!("{data}-lake"));
+                self.lead_to_registry("", registry.as_deref(), &of_listener);
+            }
+            _ => {}
+        }
+    }
+
     pub(super) fn has_own_login(&self) -> bool {
         self.keys.iter().any(|(key, _)| {
             key == self.client_key("security.protocol") || key == "ksql.streams.security.protocol"
@@ -132,19 +121,11 @@ impl Wanted {
         self.part.bootstrap_key.replace("bootstrap.servers", key)
     }
 
-    /// Returns the URL of the part's first listener, or an error if its port is taken.
-    fn free_url(&self) -> Result<String, String> {
+    /// Returns the URL of the part's first listener, as this machine reaches it.
+    pub(crate) fn url(&self) -> String {
         let default = format!("http://127.0.0.1:{}", self.part.port);
         let url = self.keys.list("listeners").first().copied().unwrap_or(&default);
-        let url = url.replace("://:", "://127.0.0.1:").replace("://0.0.0.0:", "://127.0.0.1:");
-        let address = url.split_once("://").map_or(&*url, |(_, address)| address.trim_end_matches('/'));
-        match TcpListener::bind(address) {
-            Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => Err(format!(
-                "{address} is taken; choose another with --override {}.listeners=http://127.0.0.1:PORT",
-                self.part.name
-            )),
-            _ => Ok(url),
-        }
+        url.replace("://:", "://127.0.0.1:").replace("://0.0.0.0:", "://127.0.0.1:")
     }
 
     /// Enables SQL's PostgreSQL listener. One that the user has configured keeps the default

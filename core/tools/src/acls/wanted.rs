@@ -2,12 +2,14 @@
 
 use std::fmt;
 
+use ottla_base::json::Json;
 use ottla_base::small_map::SmallMap;
 use ottla_node::broker::authorizer::{CLUSTER_OPERATIONS, GROUP_OPERATIONS, TOPIC_OPERATIONS};
 use ottla_node::metadata::acls::{OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES, named};
 use ottla_protocol::Str;
 
 use crate::failure::Refusal;
+use crate::json_output::{object, string};
 use crate::options::Options;
 
 /// Of any type, operation and permission.
@@ -81,6 +83,20 @@ pub struct Entry {
     pub host: Str,
     pub operation: i8,
     pub permission_type: i8,
+}
+
+impl Entry {
+    pub fn to_json(&self, pattern: &Pattern) -> Json {
+        object([
+            ("resource_type", string(named(&RESOURCE_TYPES, pattern.resource_type))),
+            ("name", string(pattern.name.as_deref().unwrap_or_default())),
+            ("pattern_type", string(named(&PATTERN_TYPES, pattern.pattern_type))),
+            ("principal", string(&self.principal)),
+            ("host", string(&self.host)),
+            ("operation", string(named(&OPERATIONS, self.operation))),
+            ("permission_type", string(named(&PERMISSION_TYPES, self.permission_type))),
+        ])
+    }
 }
 
 impl fmt::Display for Entry {

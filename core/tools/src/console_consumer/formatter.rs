@@ -1,12 +1,14 @@
 //! How records are printed: Kafka's `DefaultMessageFormatter` and its siblings.
 
 use bytes::Bytes;
+use ottla_base::json::Json;
 use ottla_client::ConsumerRecord;
 use ottla_node::config::text;
 
 use super::deserializer::Deserializer;
 use super::records;
 use crate::client_config::Properties;
+use crate::json_output::{self, null, object, string, word};
 
 /// Where Kafka has its formatters, and where it had them.
 const PACKAGES: [&str; 6] = [
@@ -38,6 +40,8 @@ fn known(class: &str) -> Option<&str> {
 /// A formatter with its settings.
 #[derive(Clone, Debug, Default)]
 pub struct Formatter {
+    /// Prints each record whole, as a line of JSON.
+    pub is_json: bool,
     /// Print nothing.
     silent: bool,
     /// In the place of all that follows.
@@ -82,6 +86,7 @@ impl Formatter {
             None => "header.deserializer",
         };
         Ok(Self {
+            is_json: false,
             silent: name == "NoOpMessageFormatter",
             show: records::show(name),
             takes_bytes,
@@ -117,6 +122,10 @@ impl Formatter {
         out: &mut String,
     ) -> Result<(), String> {
         if self.silent {
+            return Ok(());
+        }
+        if self.is_json {
+            *out += &format!("{}\n", self.to_json(record)?);
             return Ok(());
         }
         if let Some(show) = self.show {
@@ -160,6 +169,30 @@ impl Formatter {
             out.push_str(&self.line_separator);
         }
         Ok(())
+    }
+
+    fn to_json(&self, record: &ConsumerRecord) -> Result<Json, String> {
+        let field = |deserializer: &Deserializer, bytes: &Option<Bytes>| match bytes {
+            Some(bytes) => deserializer
+                .read(bytes)
+                .map(|text| text.map_or_else(|| json_output::bytes(bytes), Json::Text)),
+            None => Ok(null()),
+        };
+        let headers = record.headers.iter().map(|(key, value)| {
+            Ok(object([
+                ("key", json_output::bytes(key)),
+                ("value", field(&self.headers_deserializer, value)?),
+            ]))
+        });
+        Ok(object([
+            ("topic", string(&record.topic)),
+            ("partition", word(record.partition)),
+            ("offset", word(record.offset)),
+            ("timestamp", word(record.timestamp)),
+            ("key", field(&self.key_deserializer, &record.key)?),
+            ("value", field(&self.value_deserializer, &record.value)?),
+            ("headers", Json::List(headers.collect::<Result<_, String>>()?)),
+        ]))
     }
 
     fn headers(&self, record: &ConsumerRecord) -> Result<String, String> {

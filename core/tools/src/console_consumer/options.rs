@@ -5,6 +5,7 @@ use ottla_client::{ConsumerConfig, GroupProtocol};
 
 use super::formatter::Formatter;
 use crate::client_config::Properties;
+use crate::json_output::{self, OUTPUT};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::pattern::Pattern;
 use crate::reader::Source;
@@ -70,8 +71,8 @@ const ABOUT: &str = "This tool helps to read data from Kafka topics and outputs 
 impl Command {
     /// Understands the arguments.
     pub fn parse(arguments: &[String], environment: &Environment, rng: &mut Rng) -> Result<Self, Exit> {
-        let usage = |message: String| Exit::usage(&[&SPECS], &message);
-        let options = Options::parse(&[&SPECS], arguments).map_err(usage)?;
+        let usage = |message: String| Exit::usage(&[&SPECS, &OUTPUT], &message);
+        let options = Options::parse(&[&SPECS, &OUTPUT], arguments).map_err(usage)?;
         if options.has("help") {
             return Err(usage(ABOUT.into()));
         }
@@ -90,7 +91,7 @@ impl Command {
         }
         let (formatter, formatter_properties) =
             formatter(&options, environment).map_err(|error| Exit::error(&error))?;
-        let warning = |(old, new): (&str, &str)| match options.has(old) {
+        let warning = |(old, new): (&str, &str)| match options.has(old) && !json_output::is_wanted(&options) {
             true => format!(
                 "Option --{old} is deprecated and will be removed in a future version. Use --{new} instead.\n"
             ),
@@ -188,7 +189,11 @@ pub(super) fn formatter(
     let mut properties = Properties::gather(options, environment, &["formatter-config"], &pairs)?;
     properties.set("key.deserializer", options.value("key-deserializer"));
     properties.set("value.deserializer", options.value("value-deserializer"));
-    Ok((Formatter::new(options.value("formatter"), &properties, environment.takes_bytes)?, properties))
+    json_output::check(options, true)?;
+    options.exclude("output", &["formatter"])?;
+    let mut formatter = Formatter::new(options.value("formatter"), &properties, environment.takes_bytes)?;
+    formatter.is_json = json_output::is_wanted(options);
+    Ok((formatter, properties))
 }
 
 #[cfg(test)]

@@ -30,13 +30,14 @@ use super::failure::{Refusal, refusal};
 use super::groups::{ask_groups, coordinator, listed};
 use super::runner::{Next, Runner, Steps};
 use super::table::{Column, capitalized, columns};
-use super::{Environment, Exit, Output, ToolCx};
+use super::{Environment, Exit, Output, ToolCx, json_output};
 
 /// The tool at work.
 #[derive(Clone, Debug)]
 struct ConsumerGroups {
     command: Command,
     step: Step,
+    is_json: bool,
     /// Groups that remain to be described, deleted or reset, the next one first.
     groups: Vec<Str>,
     /// Groups that could not be deleted, and why.
@@ -82,6 +83,7 @@ pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, 
     let steps = ConsumerGroups {
         command,
         step,
+        is_json: json_output::is_wanted(&options),
         groups,
         refused: Vec::new(),
         deleted: Vec::new(),
@@ -156,6 +158,10 @@ impl Steps for ConsumerGroups {
         })
     }
 
+    fn prints_json(&self) -> bool {
+        self.is_json
+    }
+
     fn refused(&self, output: &mut Output, refusal: Refusal) -> i32 {
         let exit = match refusal.class.ends_with(".IllegalArgumentException") {
             true => scope::usage(&refusal.message),
@@ -169,31 +175,32 @@ impl Steps for ConsumerGroups {
 
 impl ConsumerGroups {
     fn listed(&mut self, cx: &mut ToolCx<'_>, replies: &[Reply]) -> Result<After, Refusal> {
-        let Some(groups) = listed(replies)? else { return Ok(After::Again) };
-        let mut listed: Vec<(Str, Str, Str)> = Vec::new();
-        for [group, kind, protocol, state] in groups {
-            if matches!(&*protocol, "consumer" | "") && !matches!(&*kind, "share" | "streams") {
-                listed.push((group, kind, state));
-            }
-        }
+        let Some(mut listed) = listed(replies)? else { return Ok(After::Again) };
+        listed.retain(|[_, kind, protocol, _]| {
+            matches!(&**protocol, "consumer" | "") && !matches!(&**kind, "share" | "streams")
+        });
         if self.command.action != Action::List {
             listed.sort_unstable();
-            self.groups = listed.into_iter().map(|(group, ..)| group).collect();
+            self.groups = listed.into_iter().map(|[group, ..]| group).collect();
             return Ok(After::Group);
         }
         let wanted = |filter: &Option<Vec<String>>, value: &Str| {
             let chosen = filter.as_deref().unwrap_or_default();
             chosen.is_empty() || chosen.iter().any(|one| one.eq_ignore_ascii_case(value))
         };
-        listed.retain(|(_, kind, state)| {
+        listed.retain(|[_, kind, _, state]| {
             wanted(&self.command.types, kind) && wanted(&self.command.states, state)
         });
-        let (types, states) = (self.command.types.is_some(), self.command.states.is_some());
-        if !types && !states {
-            listed.iter().for_each(|(group, ..)| cx.output.stdout.push_str(&format!("{group}\n")));
+        if self.is_json {
+            cx.output.stdout += &json_output::listing(listed.iter().map(json_output::group));
             return Ok(After::Exit);
         }
-        let width = listed.iter().map(|(group, ..)| group.chars().count()).max().unwrap_or(0).max(15) + 10;
+        let (types, states) = (self.command.types.is_some(), self.command.states.is_some());
+        if !types && !states {
+            listed.iter().for_each(|[group, ..]| cx.output.stdout.push_str(&format!("{group}\n")));
+            return Ok(After::Exit);
+        }
+        let width = listed.iter().map(|[group, ..]| group.chars().count()).max().unwrap_or(0).max(15) + 10;
         let row = |group: &str, kind: &str, state: &str| {
             let mut cells = vec![group.to_owned()];
             cells.extend(types.then(|| kind.to_owned()));
@@ -201,7 +208,7 @@ impl ConsumerGroups {
             cells
         };
         let mut rows = vec![row("GROUP", "TYPE", "STATE")];
-        rows.extend(listed.iter().map(|(group, kind, state)| row(group, &capitalized(kind), state)));
+        rows.extend(listed.iter().map(|[group, kind, _, state]| row(group, &capitalized(kind), state)));
         let layout = [Column::Fixed(width), Column::Fixed(20), Column::Fixed(20)];
         cx.output.stdout.push_str(&columns(&layout, &rows));
         Ok(After::Exit)

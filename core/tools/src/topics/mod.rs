@@ -23,6 +23,7 @@ use self::options::{Action, Command};
 use super::admin::{Admin, Needs, Turn};
 use super::configs::resources::{TOPIC, altered, ask_alter};
 use super::failure::{Refusal, refusal};
+use super::json_output::{listing, object, string, word};
 use super::{Environment, Exit, ToolCx, ToolEvent};
 
 /// How long the brokers may take to apply what was asked, in ms.
@@ -113,7 +114,11 @@ impl TopicsTool {
     }
 
     fn fail(&mut self, cx: &mut ToolCx<'_>, refusal: &Refusal) {
-        cx.output.stdout.push_str(&format!("Error while executing topic command : {}\n", refusal.message));
+        if !self.command.is_json {
+            cx.output
+                .stdout
+                .push_str(&format!("Error while executing topic command : {}\n", refusal.message));
+        }
         cx.output.stderr.push_str(&format!("ERROR {refusal}\n"));
         self.admin.exit(1);
     }
@@ -223,7 +228,13 @@ impl TopicsTool {
                 return Err(Refusal::new("IllegalArgumentException", message));
             }
         }
-        if known.is_empty() {
+        if self.command.is_json {
+            let topics = known
+                .iter()
+                .map(|(name, count)| object([("topic", string(name)), ("partitions", word(count))]));
+            cx.output.stdout += &listing(topics);
+            return Ok(Next::Exit);
+        } else if known.is_empty() {
             return Ok(Next::Exit);
         }
         match self.command.action {

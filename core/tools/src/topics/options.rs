@@ -8,6 +8,7 @@ use ottla_protocol::{Str, Uuid};
 use crate::admin::CLIENT_ID;
 use crate::client_config::Properties;
 use crate::failure::Refusal;
+use crate::json_output::{self, OUTPUT};
 use crate::options::{OptionSpec, Options, flag, parsed_id, value};
 use crate::pattern::Pattern;
 use crate::{Environment, Exit, addresses};
@@ -55,6 +56,7 @@ pub struct Command {
     pub only: Option<Only>,
     pub partitions_per_response: i32,
     pub warns_of_collisions: bool,
+    pub is_json: bool,
 }
 
 const ABOUT: &str = "This tool helps to create, delete, describe, or change a topic.";
@@ -133,9 +135,9 @@ const ACTIONS: [(&str, Action); 5] = [
 impl Command {
     /// Understands the arguments.
     pub fn parse(arguments: &[String], environment: &Environment) -> Result<Self, Exit> {
-        let usage = |message: String| Exit::usage(&[&SPECS], &message);
-        let mut options =
-            Options::parse(&[&SPECS, &OTHER_SPECS], arguments).map_err(|error| Exit::error(&error))?;
+        let usage = |message: String| Exit::usage(&[&SPECS, &OUTPUT], &message);
+        let mut options = Options::parse(&[&SPECS, &OTHER_SPECS, &OUTPUT], arguments)
+            .map_err(|error| Exit::error(&error))?;
         options.give_zookeeper(options.value("zookeeper").map(str::to_owned));
         if options.has("help") {
             return Err(usage(ABOUT.into()));
@@ -154,6 +156,7 @@ impl Command {
         let bootstrap =
             addresses(servers.ok_or_else(|| Exit::error("--bootstrap-server must be specified"))?)?;
         check(*action, &options).map_err(usage)?;
+        json_output::check(&options, *action == Action::List).map_err(|message| Exit::error(&message))?;
         session(&options, environment)
             .and_then(|session| Self::understand(*action, SessionConfig { bootstrap, ..session }, &options))
             .map_err(|reason| Exit::refused("Error while executing topic command : ", &reason))
@@ -200,6 +203,7 @@ impl Command {
             only: FILTERS.iter().find(|(name, _)| options.has(name)).map(|(_, only)| *only),
             partitions_per_response: per_response.unwrap_or(2_000),
             warns_of_collisions: topic.is_some_and(|name| name.contains(['.', '_'])),
+            is_json: json_output::is_wanted(options),
             topics,
         })
     }

@@ -80,7 +80,8 @@ impl Brokers {
 fn warn_of_unknown(keys: &Keys) {
     let is_registrys =
         |key: &str| ["schema.registry.", "basic.auth.", "bearer.auth."].iter().any(|it| key.starts_with(it));
-    for (key, _) in keys.iter().filter(|(key, _)| !is_registrys(key)) {
+    let is_parts = |key: &str| key.starts_with("ottla.") && key.ends_with(".url");
+    for (key, _) in keys.iter().filter(|(key, _)| !is_registrys(key) && !is_parts(key)) {
         let origin = keys.origin(key).unwrap_or_default();
         Config::default().set(key, "").warnings().iter().for_each(|it| notice(&format!("{origin}: {it}")));
     }

@@ -2,9 +2,6 @@
 //!
 //! A part is reached only at the URL that a key names or that `ottla up` has started it on. It
 //! checks the client's login itself.
-//!
-//! A part is reached only at the URL that a key names or that `ottla up` has started it on. It
-//! judges the visitor's login itself.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -20,7 +17,7 @@ use ottla_link::http_client::exchange;
 use ottla_node::security::Keys;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use super::console::{Console, Error};
@@ -53,15 +50,17 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 const PASSED_ON: [&str; 4] = ["accept", "authorization", "content-type", "ottla-notices"];
 
 /// The URLs of the registry, Connect, the SQL server and the lake, for the console's proxy.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Parts {
     /// Each part's endpoint, in the order of [`PARTS`].
-    endpoints: [OnceLock<Endpoint>; PARTS.len()],
+    endpoints: Arc<[OnceLock<Endpoint>; PARTS.len()]>,
     /// The listeners that `ottla up` has started, in the same order.
-    listeners: [OnceLock<String>; PARTS.len()],
+    listeners: Arc<[OnceLock<String>; PARTS.len()]>,
     /// The settings with the trust store for the parts' certificates.
     keys: Keys,
-    bodies: Bodies,
+    bodies: Arc<Bodies>,
+    /// Has a receiver for each part whose start the node waits for.
+    pub(crate) starting: watch::Sender<()>,
 }
 
 impl Parts {
@@ -77,7 +76,18 @@ impl Parts {
                 _ = endpoint.set(Endpoint::parse(url, &keys).map_err(|sentence| keys.blame(key, sentence))?);
             }
         }
-        Ok(Self { endpoints, listeners: Default::default(), keys, bodies: Bodies::default() })
+        Ok(Self {
+            endpoints: Arc::new(endpoints),
+            listeners: Arc::default(),
+            keys,
+            bodies: Arc::default(),
+            starting: watch::Sender::default(),
+        })
+    }
+
+    /// Keeps the node from reporting that it is ready, until the result is dropped.
+    pub fn hold_ready(&self) -> watch::Receiver<()> {
+        self.starting.subscribe()
     }
 
     /// Registers the listener of a part that `ottla up` starts. A configured URL takes precedence.
@@ -92,11 +102,11 @@ impl Parts {
 
     /// Returns the name and the listener of each part that `ottla up` starts.
     pub(crate) fn started(&self) -> impl Iterator<Item = (&'static str, &String)> {
-        PARTS.iter().zip(&self.listeners).filter_map(|((name, ..), url)| Some((*name, url.get()?)))
+        PARTS.iter().zip(&*self.listeners).filter_map(|((name, ..), url)| Some((*name, url.get()?)))
     }
 
     pub(super) fn describe(&self) -> Value {
-        let described = PARTS.into_iter().zip(&self.endpoints).map(|((name, key, command), endpoint)| {
+        let described = PARTS.into_iter().zip(&*self.endpoints).map(|((name, key, command), endpoint)| {
             // A path may be a secret.
             let url = endpoint.get().map(|it| format!("{}://{it:?}", it.url.scheme_str().unwrap_or("http")));
             (name, json!({ "configured": url.is_some(), "url": url, "command": command, "key": key }))
@@ -105,7 +115,7 @@ impl Parts {
     }
 
     fn find(&self, name: &str) -> Option<(&'static str, &'static str, &OnceLock<Endpoint>)> {
-        let mut all = PARTS.into_iter().zip(&self.endpoints);
+        let mut all = PARTS.into_iter().zip(&*self.endpoints);
         all.find(|((own, ..), _)| *own == name).map(|((_, key, command), endpoint)| (key, command, endpoint))
     }
 }

@@ -1,0 +1,60 @@
+//! `--output json`, which Kafka's own tools lack.
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use ottla_base::json::Json;
+use ottla_protocol::Str;
+
+use crate::options::{OptionSpec, Options, value};
+
+/// It is parsed after a tool's other options, so that it takes no short form from them.
+pub static OUTPUT: [OptionSpec; 1] = [value("output", "format", "table, which is the default, or json.")];
+
+pub fn is_wanted(options: &Options) -> bool {
+    options.value("output") == Some("json")
+}
+
+/// Checks the option. `applies` is false for a command that has a JSON form only with `--list`.
+pub fn check(options: &Options, applies: bool) -> Result<(), String> {
+    match options.value("output") {
+        Some("json") if !applies => Err("--output json goes only with --list.".into()),
+        None | Some("json" | "table" | "text") => Ok(()),
+        Some(other) => Err(format!("--output {other}: it is table or json.")),
+    }
+}
+
+pub fn object<const N: usize>(members: [(&str, Json); N]) -> Json {
+    Json::Object(members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
+}
+
+pub fn string(text: &str) -> Json {
+    Json::Text(text.to_owned())
+}
+
+/// Returns a number or a Boolean.
+pub fn word(value: impl std::fmt::Display) -> Json {
+    Json::Word(format!("{value}"))
+}
+
+pub fn null() -> Json {
+    word("null")
+}
+
+/// Returns a string, or `{"base64": …}` if the bytes are not UTF-8.
+pub fn bytes(bytes: &[u8]) -> Json {
+    str::from_utf8(bytes)
+        .map_or_else(|_| object([("base64", Json::Text(BASE64_STANDARD.encode(bytes)))]), string)
+}
+
+/// Returns an array on one line.
+pub fn listing(items: impl Iterator<Item = Json>) -> String {
+    format!("{}\n", Json::List(items.collect()))
+}
+
+pub fn group([id, kind, protocol, state]: &[Str; 4]) -> Json {
+    object([
+        ("group", string(id)),
+        ("type", string(kind)),
+        ("protocol", string(protocol)),
+        ("state", string(state)),
+    ])
+}

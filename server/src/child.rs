@@ -1,0 +1,106 @@
+//! The processes that `ottla up` and `ottla test` start, from both sides.
+//!
+//! A child's standard input is a socket to its parent. A part reads its settings there, since any
+//! user can list arguments, and writes a byte when it is ready. Every child exits when the socket
+//! closes, which on every system also happens if the parent is killed.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+/// The environment variable that marks a child.
+const IS_CHILD: &str = "OTTLA_CHILD_OF_UP";
+/// The value of `IS_CHILD` if a part's first line of input is an [`Inherited`], as JSON.
+const HAS_SETTINGS: &str = "2";
+/// A part has this long to stop cleanly.
+pub(crate) const STOP_MAX: Duration = Duration::from_secs(10);
+
+/// The settings of a part: each key with its value and origin, and the
+/// [routes](ottla_link::link::set_routes) to the node.
+pub(crate) type Inherited = (Vec<[String; 3]>, Vec<[(String, u16); 2]>);
+
+/// How children are started.
+#[derive(Clone, Debug)]
+pub(crate) struct Launcher {
+    pub binary: PathBuf,
+    /// With 0, each child gets its own group. Either way a Ctrl-C reaches only the parent, which
+    /// chooses the order of the stops.
+    pub process_group: i32,
+    /// The place of the children's logs and temporary files. Without one they use the parent's.
+    pub directory: Option<PathBuf>,
+}
+
+/// A running child. Dropping it kills the process.
+#[derive(Debug)]
+pub(crate) struct Child {
+    pub process: std::process::Child,
+    pub socket: UnixStream,
+}
+
+impl Launcher {
+    pub(crate) fn of_this_binary() -> Result<Self, String> {
+        let binary =
+            std::env::current_exe().map_err(|error| format!("this program cannot find itself: {error}"))?;
+        Ok(Self { binary, process_group: 0, directory: None })
+    }
+
+    pub(crate) fn spawn(&self, name: &str, arguments: &[&str]) -> io::Result<Child> {
+        let (socket, input) = UnixStream::pair()?;
+        let mut command = Command::new(&self.binary);
+        command.args(arguments).env(IS_CHILD, HAS_SETTINGS).stdin(OwnedFd::from(input));
+        if let Some(directory) = &self.directory {
+            let log =
+                File::options().create(true).append(true).open(directory.join(format!("{name}.log")))?;
+            command.stdout(log.try_clone()?).stderr(log).env("TMPDIR", directory);
+        }
+        Ok(Child { process: command.process_group(self.process_group).spawn()?, socket })
+    }
+
+    /// Adds the last lines of a child's log to the message of its failure.
+    pub(crate) fn explain(&self, name: &str, failure: &str) -> String {
+        const LINES: usize = 5;
+        let log = self
+            .directory
+            .as_ref()
+            .and_then(|directory| std::fs::read(directory.join(format!("{name}.log"))).ok());
+        let log = String::from_utf8_lossy(log.as_deref().unwrap_or_default());
+        let last = log.lines().skip(log.lines().count().saturating_sub(LINES));
+        [name, ": ", failure].into_iter().chain(last.flat_map(|line| ["\n  ", line])).collect()
+    }
+}
+
+impl Drop for Child {
+    fn drop(&mut self) {
+        _ = (self.process.kill(), self.process.wait());
+    }
+}
+
+pub(crate) fn is_child() -> bool {
+    std::env::var_os(IS_CHILD).is_some()
+}
+
+/// Makes this process a supervised part. Returns `None` if the parent has sent no settings.
+pub(crate) fn become_part() -> Option<()> {
+    if std::env::var_os(IS_CHILD)? == HAS_SETTINGS {
+        let (settings, routes): Inherited = serde_json::from_str(&io::stdin().lines().next()?.ok()?).ok()?;
+        ottla_part::options::inherit(settings);
+        ottla_link::link::set_routes(routes);
+    }
+    _ = ottla_part::process::ON_READY.set(|| _ = rustix::io::write(io::stdin(), b"\n"));
+    std::thread::spawn(|| {
+        wait_for_end_of_input();
+        ottla_part::process::request_shutdown();
+        std::thread::sleep(STOP_MAX);
+        std::process::exit(1);
+    });
+    Some(())
+}
+
+pub(crate) fn wait_for_end_of_input() {
+    _ = io::copy(&mut io::stdin(), &mut io::sink());
+}

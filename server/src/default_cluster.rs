@@ -1,0 +1,137 @@
+//! `OTTLA_CONFIG`: the client properties of the cluster that a command without an address uses.
+//!
+//! The file becomes the options that the user would otherwise type. A command with any address of
+//! its own gets nothing from it, so the file's login never goes to another cluster.
+
+use ottla_link::command::read_keys;
+use ottla_tools::{DUMP_LOG, STORAGE, ZOOKEEPER_SHELL};
+
+pub(crate) const VARIABLE: &str = "OTTLA_CONFIG";
+const BOOTSTRAP: &str = "bootstrap.servers";
+const REGISTRY: &str = "schema.registry.url";
+const CONFIG_OPTION: &str = "--command-config";
+
+/// Completes the arguments of one of Kafka's tools.
+pub(crate) fn of_tool(tool: &str, arguments: &[String]) -> Result<Vec<String>, String> {
+    let mut addresses =
+        vec!["bootstrap-server", "bootstrap-controller", "zookeeper", "authorizer-properties"];
+    let mut files =
+        vec!["command-config", "producer.config", "consumer.config", "consumer-config", "admin.config"];
+    match tool {
+        DUMP_LOG | STORAGE | ZOOKEEPER_SHELL => return Ok(arguments.to_vec()),
+        "kafka-e2e-latency" if has_positional(arguments) => return Ok(arguments.to_vec()),
+        "kafka-cluster" => {
+            addresses.push("C");
+            files.extend(["config", "c"]);
+        }
+        // Elsewhere this option lists the ids of brokers.
+        _ if tool.ends_with("producer") || tool == "kafka-get-offsets" => addresses.push("broker-list"),
+        _ => {}
+    }
+    let added = options_for_brokers(tool, arguments, &addresses, &files)?;
+    // Only this tool takes its address after its subcommand.
+    Ok(if tool == "kafka-cluster" { [arguments, &added].concat() } else { [&added, arguments].concat() })
+}
+
+/// Completes the arguments of a part's command. Those of a server stay as they are.
+pub(crate) fn of_part(command: &str, arguments: &[String]) -> Result<Vec<String>, String> {
+    Ok(match (command, arguments) {
+        ("console" | "ksql", _) if has_positional(arguments) => arguments.to_vec(),
+        ("lag" | "console" | "sql", _) => {
+            [&options_for_brokers(command, arguments, &["bootstrap-server"], &["command-config"])?, arguments]
+                .concat()
+        }
+        ("demo", _) => with_url("ottla.console.url", "--url=", CONFIG_OPTION, arguments)?,
+        ("ksql", _) => with_url("ottla.sql.url", "", "--config-file", arguments)?,
+        ("lake", [verb, rest @ ..]) if ["add", "list", "remove"].contains(&verb.as_str()) => {
+            [vec![verb.clone()], with_url("ottla.lake.url", "--url=", CONFIG_OPTION, rest)?].concat()
+        }
+        _ => arguments.to_vec(),
+    })
+}
+
+fn options_for_brokers(
+    tool: &str,
+    arguments: &[String],
+    addresses: &[&str],
+    files: &[&str],
+) -> Result<Vec<String>, String> {
+    let names_cluster = |argument: &String| {
+        let name = option_name(argument);
+        addresses
+            .iter()
+            .chain(&["help", "version"])
+            .any(|option| !name.is_empty() && option.starts_with(name) && name != "authorizer")
+            || argument.contains("bootstrap.servers=")
+    };
+    let Some(path) = path().filter(|_| !arguments.iter().any(names_cluster)) else { return Ok(Vec::new()) };
+    let own_file = value_of(arguments, files);
+    if own_file.is_some_and(|file| read_keys(file).is_ok_and(|keys| keys.get(BOOTSTRAP).is_some())) {
+        return Ok(Vec::new());
+    }
+    let mut added = vec!["--bootstrap-server".to_owned(), address(&path, BOOTSTRAP)?];
+    let has_schemas = tool.contains("-console-") && !tool.starts_with("kafka-console-");
+    let names_registry = arguments.iter().any(|argument| argument.contains(REGISTRY))
+        || value_of(arguments, &["reader-config", "formatter-config"]).is_some();
+    if has_schemas && !names_registry {
+        address(&path, REGISTRY)?;
+        added.push(format!(
+            "--{}-config={path}",
+            if tool.ends_with("producer") { "reader" } else { "formatter" }
+        ));
+    }
+    added.extend(own_file.is_none().then(|| format!("{CONFIG_OPTION}={path}")));
+    Ok(added)
+}
+
+fn with_url(
+    key: &str,
+    url_option: &str,
+    file_option: &str,
+    arguments: &[String],
+) -> Result<Vec<String>, String> {
+    match path().filter(|_| value_of(arguments, &["url"]).is_none()) {
+        // The last of a repeated option holds, so the command's own file replaces this one.
+        Some(path) => Ok([
+            &[format!("{url_option}{}", address(&path, key)?), format!("{file_option}={path}")],
+            arguments,
+        ]
+        .concat()),
+        None => Ok(arguments.to_vec()),
+    }
+}
+
+fn path() -> Option<String> {
+    std::env::var_os(VARIABLE).filter(|path| !path.is_empty()).map(|path| path.to_string_lossy().into_owned())
+}
+
+/// Fails if the file lacks the key: the usual default would be the address of another cluster.
+fn address(path: &str, key: &str) -> Result<String, String> {
+    let keys = read_keys(path).map_err(|error| format!("{VARIABLE}={error}"))?;
+    keys.get(key)
+        .map(str::to_owned)
+        .ok_or_else(|| format!("{VARIABLE}={path} has no {key}: add it, or give this command an address"))
+}
+
+/// Returns the name in `--name` or `--name=value`, and an empty one for any other argument.
+fn option_name(argument: &str) -> &str {
+    argument
+        .strip_prefix('-')
+        .and_then(|rest| rest.trim_start_matches('-').split('=').next())
+        .unwrap_or_default()
+}
+
+fn value_of<'a>(arguments: &'a [String], options: &[&str]) -> Option<&'a str> {
+    let index = arguments.iter().rposition(|argument| options.contains(&option_name(argument)))?;
+    arguments[index].split_once('=').map(|(_, value)| value).or(arguments.get(index + 1).map(String::as_str))
+}
+
+/// Tells whether an argument belongs to no option, for a command whose options all take a value.
+fn has_positional(arguments: &[String]) -> bool {
+    match arguments {
+        [] => false,
+        [first, ..] if !first.starts_with('-') => true,
+        [first, rest @ ..] if first.contains('=') => has_positional(rest),
+        _ => has_positional(arguments.get(2..).unwrap_or_default()),
+    }
+}

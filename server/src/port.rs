@@ -1,0 +1,29 @@
+//! Ports that the system chooses, for servers that start later or more than once.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+
+use tokio::net::TcpSocket;
+
+/// A port that is bound, but not listened at. Linux gives it to nobody who asks for any port, and
+/// refuses connections to it until a server binds it by its number.
+#[derive(Debug)]
+pub(crate) struct ReservedPort {
+    pub address: SocketAddr,
+    /// Other systems would refuse that server too, so there the port is only known to be free.
+    _socket: Option<TcpSocket>,
+}
+
+impl ReservedPort {
+    pub(crate) fn on_loopback() -> Result<Self, String> {
+        Self::new((Ipv4Addr::LOCALHOST, 0).into()).map_err(|error| format!("no port is free: {error}"))
+    }
+
+    pub(crate) fn new(address: SocketAddr) -> io::Result<Self> {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        socket.bind(address)?;
+        // Set after the choice, so that the port is not one that another reservation has.
+        socket.set_reuseaddr(true)?;
+        Ok(Self { address: socket.local_addr()?, _socket: cfg!(target_os = "linux").then_some(socket) })
+    }
+}

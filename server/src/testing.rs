@@ -1,0 +1,181 @@
+//! `ottla test`: a temporary cluster for a test suite, with faults.
+//!
+//! The nodes and parts are children of this process. Clients reach each node through a proxy in
+//! this process, which applies the rules, so a broker has no code for faults. Nodes and parts use
+//! another listener among themselves, which no rule affects.
+
+mod cleanup;
+mod cluster;
+mod command;
+mod control;
+mod errors;
+mod options;
+mod proxy;
+mod requests;
+mod rules;
+mod settings;
+
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Instant;
+
+use ottla_link::providers::property_line;
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+use tokio::sync::mpsc;
+
+use self::cleanup::Workspace;
+use self::cluster::Cluster;
+use self::command::Stops;
+use self::options::Options;
+use self::rules::Rules;
+use self::settings::Plan;
+use crate::child::{self, Launcher};
+use crate::output::{refuse, say};
+use crate::up::children::{Children, Event};
+
+/// The first arguments of the children that are not parts.
+const NODE: &str = "node";
+const CLEANUP: &str = "cleanup";
+
+pub(crate) fn run(arguments: &[String]) -> ExitCode {
+    let mut own = arguments.iter().take_while(|argument| *argument != "--");
+    if own.any(|argument| argument == "--help" || argument == "-h") {
+        return say(crate::help::TEST);
+    }
+    let outcome = match arguments {
+        [role, file] if role == NODE && child::is_child() => return run_node(file),
+        [role, directory] if role == CLEANUP && child::is_child() => {
+            block_on(async { cleanup::run(directory) })
+        }
+        _ => Options::read(arguments).and_then(|options| block_on(supervise(&options))),
+    };
+    outcome.unwrap_or_else(|sentence| refuse(&sentence))
+}
+
+fn block_on(work: impl Future<Output = Result<ExitCode, String>>) -> Result<ExitCode, String> {
+    ottla_part::process::runtime(&mut tokio::runtime::Builder::new_current_thread())?.block_on(work)
+}
+
+fn run_node(file: &String) -> ExitCode {
+    std::thread::spawn(|| {
+        child::wait_for_end_of_input();
+        std::process::exit(1);
+    });
+    crate::serve::serve(std::slice::from_ref(file), false, Instant::now())
+}
+
+async fn supervise(options: &Options) -> Result<ExitCode, String> {
+    ottla_part::process::raise_descriptor_limit();
+    let mut stops = Stops::listen(options.command.is_empty())?;
+    let workspace = Workspace::create(options.keep)?;
+    let plan = Plan::new(options, &workspace.path)?;
+    let cluster = Arc::new(Cluster::new(workspace.launcher.clone(), plan, Rules::new(&options.rules)));
+    let mut parts = None;
+    let outcome = async {
+        let addresses = tokio::select! {
+            addresses = start(options, &workspace, &cluster, &mut parts) => addresses?,
+            signal = stops.next() => return Ok(command::code_of(signal.as_raw())),
+        };
+        if !options.command.is_empty() {
+            return command::run(&options.command, &addresses, &workspace, &mut stops).await;
+        }
+        say(&format!("{addresses}\n"));
+        stops.next().await;
+        Ok(ExitCode::SUCCESS)
+    };
+    let outcome = outcome.await;
+    workspace.kill_children();
+    cluster.reap();
+    drop(parts);
+    outcome
+}
+
+/// Starts everything, and returns the addresses once it all responds.
+async fn start(
+    options: &Options,
+    workspace: &Workspace,
+    cluster: &Arc<Cluster>,
+    parts: &mut Option<Children>,
+) -> Result<Value, String> {
+    let plan = &cluster.plan;
+    cluster.start_all(&options.topics).await?;
+    start_parts(&workspace.launcher, plan, parts).await?;
+
+    let bootstrap = plan.addresses(|ports| &ports.proxy);
+    let config = format!("{}/client.properties", workspace.path);
+    let mut addresses = json!({
+        "bootstrap": bootstrap,
+        "control": format!("http://{}", plan.control.address),
+        "console": format!("http://{}/console/", plan.ports[0].http.address),
+        "config": config,
+        "directory": workspace.path,
+        "registry": null,
+    });
+    for (name, url) in &plan.urls {
+        addresses[name] = url.as_str().into();
+    }
+    std::fs::write(&config, client_properties(options, &addresses))
+        .map_err(|error| format!("{config}: {error}"))?;
+    let listener = TcpListener::bind(plan.control.address)
+        .await
+        .map_err(|error| format!("the control port: {error}"))?;
+    tokio::spawn(
+        axum::serve(listener, control::routes(Arc::clone(cluster), addresses.clone())).into_future(),
+    );
+    Ok(addresses)
+}
+
+async fn start_parts(launcher: &Launcher, plan: &Plan, parts: &mut Option<Children>) -> Result<(), String> {
+    let (sender, mut events) = mpsc::unbounded_channel();
+    *parts = Some(Children::start(
+        launcher.clone(),
+        &plan.configs[0],
+        settings::INTERNAL,
+        plan.parts.clone(),
+        |part| {
+            let sender = sender.clone();
+            move |event| _ = sender.send((part.name, event))
+        },
+    ));
+    let mut starting = plan.parts.len();
+    while starting > 0
+        && let Some((name, event)) = events.recv().await
+    {
+        match event {
+            Event::Placed(_) => {}
+            Event::Ready => starting -= 1,
+            Event::PortBusy(address) => return Err(format!("{name}: {address} is taken")),
+            Event::Exited(reason, _) => {
+                return Err(launcher.explain(name, &format!("it cannot start ({reason})")));
+            }
+            Event::Late | Event::Unbuilt => return Err(launcher.explain(name, "it has not become ready")),
+        }
+    }
+    Ok(())
+}
+
+/// Returns the file for `OTTLA_CONFIG`, with the login of the first user.
+fn client_properties(options: &Options, addresses: &Value) -> String {
+    let keys = [
+        ("bootstrap", "bootstrap.servers"),
+        ("registry", "schema.registry.url"),
+        ("console", "ottla.console.url"),
+        ("sql", "ottla.sql.url"),
+        ("lake", "ottla.lake.url"),
+    ];
+    let mut text: String =
+        keys.iter().filter_map(|(name, key)| Some(property_line(key, addresses[name].as_str()?))).collect();
+    if let Some(user) = options.users.first() {
+        let jaas = format!(
+            "{} username=\"{}\" password={};",
+            settings::PLAIN_MODULE,
+            user.name,
+            user.quoted_password()
+        );
+        text += "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n";
+        text += &property_line("sasl.jaas.config", &jaas);
+        text += &property_line("basic.auth.user.info", &format!("{}:{}", user.name, user.password));
+    }
+    text
+}

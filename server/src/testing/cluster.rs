@@ -1,0 +1,204 @@
+//! The processes of a test cluster's nodes, and the faults that stop them.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use serde_json::{Value, json};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use super::options::Topic;
+use super::rules::Rules;
+use super::settings::Plan;
+use super::{proxy, requests};
+use crate::child::{Child, Launcher, STOP_MAX};
+use crate::up::children::START_MAX;
+
+const POLL: Duration = Duration::from_millis(5);
+
+/// The methods take a node's index, which is one below its id.
+pub(super) struct Cluster {
+    pub plan: Plan,
+    pub rules: Arc<Rules>,
+    launcher: Launcher,
+    nodes: Vec<Mutex<Node>>,
+}
+
+#[derive(Default)]
+struct Node {
+    child: Option<Child>,
+    proxy: Option<JoinHandle<()>>,
+    is_paused: bool,
+}
+
+impl Node {
+    /// Returns the process id, or `None` if the node has exited.
+    fn pid(&mut self) -> Option<Pid> {
+        self.child.take_if(|child| !matches!(child.process.try_wait(), Ok(None)));
+        self.child.as_ref().map(|child| Pid::from_child(&child.process))
+    }
+
+    fn is_running(&mut self) -> bool {
+        self.pid().is_some() && !self.is_paused
+    }
+}
+
+impl Cluster {
+    pub(super) fn new(launcher: Launcher, plan: Plan, rules: Rules) -> Self {
+        let nodes = plan.ports.iter().map(|_| Mutex::default()).collect();
+        Self { plan, rules: Arc::new(rules), launcher, nodes }
+    }
+
+    /// Starts all nodes, and returns once each serves the topics, groups and transactions.
+    pub(super) async fn start_all(&self, topics: &[Topic]) -> Result<(), String> {
+        let count = self.nodes.len();
+        (0..count).try_for_each(|index| self.spawn(index))?;
+        let prepared = async {
+            for index in 0..count {
+                self.until(index, |node| requests::knows_brokers(node, count)).await?;
+            }
+            requests::create_topics(self.address(0), topics).await?;
+            for index in 0..count {
+                self.until(index, |node| requests::is_serving(node, topics)).await?;
+            }
+            Ok(())
+        };
+        let exited = async {
+            loop {
+                sleep(POLL).await;
+                (0..count).try_for_each(|index| self.check_alive(index))?;
+            }
+        };
+        tokio::select! {
+            outcome = prepared => outcome,
+            outcome = exited => outcome,
+        }
+    }
+
+    /// Starts or continues a node, and returns once its replicas are in sync. Without a majority of
+    /// the voters that cannot happen, so then it returns at once.
+    pub(super) async fn start(&self, index: usize) -> Result<(), String> {
+        self.spawn(index)?;
+        self.set_paused(index, false)?;
+        if self.running().len() * 2 <= self.nodes.len() {
+            return Ok(());
+        }
+        self.until(index, |node| requests::is_in_sync(node, index as i32 + 1)).await
+    }
+
+    pub(super) async fn kill(&self, index: usize) {
+        let Node { child, proxy, .. } = std::mem::take(&mut *self.node(index));
+        drop(child);
+        if let Some(proxy) = proxy {
+            proxy.abort();
+            _ = proxy.await;
+        }
+    }
+
+    /// Stops a node cleanly, or kills it if that takes too long, as `docker stop` does.
+    pub(super) async fn stop(&self, index: usize) {
+        if let Some(pid) = self.node(index).pid() {
+            _ = (kill_process(pid, Signal::TERM), kill_process(pid, Signal::CONT));
+        }
+        let exited = async {
+            while self.node(index).pid().is_some() {
+                sleep(POLL).await;
+            }
+        };
+        _ = timeout(STOP_MAX, exited).await;
+        self.kill(index).await;
+    }
+
+    pub(super) fn set_paused(&self, index: usize, is_paused: bool) -> Result<(), String> {
+        let mut node = self.node(index);
+        let pid = node.pid().ok_or_else(|| format!("node {} is stopped: start it first", index + 1))?;
+        kill_process(pid, if is_paused { Signal::STOP } else { Signal::CONT })
+            .map_err(|error| error.to_string())?;
+        if is_paused {
+            _ = waitid(
+                WaitId::Pid(pid),
+                WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT,
+            );
+        }
+        node.is_paused = is_paused;
+        Ok(())
+    }
+
+    /// Kills all nodes, and waits until they have exited.
+    pub(super) fn reap(&self) {
+        (0..self.nodes.len()).for_each(|index| self.node(index).child = None);
+    }
+
+    /// Lists the internal listeners of the nodes that are neither stopped nor paused.
+    pub(super) fn running(&self) -> Vec<SocketAddr> {
+        (0..self.nodes.len())
+            .filter(|index| self.node(*index).is_running())
+            .map(|index| self.address(index))
+            .collect()
+    }
+
+    pub(super) fn describe(&self, index: usize) -> Value {
+        let mut node = self.node(index);
+        let state = node.pid().map_or("stopped", |_| if node.is_paused { "paused" } else { "running" });
+        json!({ "id": index + 1, "state": state, "address": self.plan.ports[index].proxy.address })
+    }
+
+    fn spawn(&self, index: usize) -> Result<(), String> {
+        let (mut node, ports) = (self.node(index), &self.plan.ports[index]);
+        let failed = |error| format!("{}: {error}", name(index));
+        if node.proxy.is_none() {
+            node.proxy = Some(
+                proxy::start(ports.proxy.address, ports.client.address, Arc::clone(&self.rules))
+                    .map_err(failed)?,
+            );
+        }
+        if node.pid().is_none() {
+            node.child = Some(
+                self.launcher
+                    .spawn(&name(index), &["test", super::NODE, &self.plan.files[index]])
+                    .map_err(failed)?,
+            );
+        }
+        Ok(())
+    }
+
+    /// Repeats a check of a node until it passes.
+    async fn until<F: Future<Output = Result<(), String>>>(
+        &self,
+        index: usize,
+        check: impl Fn(SocketAddr) -> F,
+    ) -> Result<(), String> {
+        let (mut reason, mut pause) = ("it does not respond".to_owned(), POLL);
+        let passed = async {
+            while let Err(error) = check(self.address(index)).await {
+                self.check_alive(index)?;
+                reason = error;
+                sleep(pause).await;
+                pause += POLL / 10;
+            }
+            Ok(())
+        };
+        let outcome = timeout(START_MAX, passed).await;
+        outcome.map_err(|_| {
+            self.launcher.explain(&name(index), &format!("not ready after {START_MAX:?}: {reason}"))
+        })?
+    }
+
+    fn check_alive(&self, index: usize) -> Result<(), String> {
+        self.node(index).pid().map(drop).ok_or_else(|| self.launcher.explain(&name(index), "it has exited"))
+    }
+
+    fn address(&self, index: usize) -> SocketAddr {
+        self.plan.ports[index].internal.address
+    }
+
+    fn node(&self, index: usize) -> MutexGuard<'_, Node> {
+        self.nodes[index].lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn name(index: usize) -> String {
+    format!("node-{}", index + 1)
+}

@@ -1,0 +1,123 @@
+//! The user's command, and the events that end `ottla test`.
+
+use std::io::{self, ErrorKind};
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::process::{Command, ExitCode};
+use std::time::Duration;
+
+use rustix::fs::{FileType, fstat};
+use rustix::process::{Pid, Signal, getppid, kill_process, kill_process_group};
+use serde_json::Value;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc;
+
+use super::cleanup::Workspace;
+use crate::child::{self, STOP_MAX};
+use crate::output::exit_code;
+
+const PARENT_POLL: Duration = Duration::from_millis(100);
+/// The variables of the command, each with its field of the addresses.
+const VARIABLES: [(&str, &str); 5] = [
+    ("KAFKA_BOOTSTRAP_SERVERS", "bootstrap"),
+    ("SPRING_KAFKA_BOOTSTRAP_SERVERS", "bootstrap"),
+    ("SCHEMA_REGISTRY_URL", "registry"),
+    ("OTTLA_CONTROL_URL", "control"),
+    (crate::default_cluster::VARIABLE, "config"),
+];
+
+/// The signals to this process. The end of its parent or of its input counts as SIGTERM.
+pub(super) struct Stops(mpsc::UnboundedReceiver<Signal>);
+
+impl Stops {
+    pub(super) fn listen(watches_input: bool) -> Result<Self, String> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        for kind in [Signal::INT, Signal::TERM] {
+            let mut stream = signal(SignalKind::from_raw(kind.as_raw()))
+                .map_err(|error| format!("no signals: {error}"))?;
+            let sender = sender.clone();
+            tokio::spawn(async move { while stream.recv().await.is_some() && sender.send(kind).is_ok() {} });
+        }
+        // Node.js gives its children a socket for a pipe.
+        let input = fstat(io::stdin()).map(|status| FileType::from_raw_mode(status.st_mode));
+        if watches_input && matches!(input, Ok(FileType::Fifo | FileType::Socket)) {
+            let sender = sender.clone();
+            std::thread::spawn(move || {
+                child::wait_for_end_of_input();
+                sender.send(Signal::TERM)
+            });
+        }
+        let parent = getppid();
+        tokio::spawn(async move {
+            while getppid() == parent {
+                tokio::time::sleep(PARENT_POLL).await;
+            }
+            sender.send(Signal::TERM)
+        });
+        Ok(Self(receiver))
+    }
+
+    pub(super) async fn next(&mut self) -> Signal {
+        self.0.recv().await.unwrap_or(Signal::TERM)
+    }
+}
+
+/// Runs the command to its end, passes signals on to it, and returns its code as a shell does.
+pub(super) async fn run(
+    words: &[String],
+    addresses: &Value,
+    workspace: &Workspace,
+    stops: &mut Stops,
+) -> Result<ExitCode, String> {
+    let mut command = Command::new(&words[0]);
+    for (variable, field) in VARIABLES {
+        match addresses[field].as_str() {
+            Some(address) => command.env(variable, address),
+            // An inherited value would lead the tests to another cluster.
+            None => command.env_remove(variable),
+        };
+    }
+    // In its own group the command is ended with its children, but cannot read from a terminal.
+    let has_terminal = std::fs::File::open("/dev/tty").is_ok();
+    if !has_terminal {
+        command.process_group(0);
+    }
+    let mut process = match command.args(&words[1..]).spawn() {
+        Ok(process) => process,
+        Err(error) => {
+            eprintln!("{}: {error}", words[0]);
+            return Ok(exit_code(if error.kind() == ErrorKind::NotFound { 127 } else { 126 }));
+        }
+    };
+    let target = process.id().cast_signed() * if has_terminal { 1 } else { -1 };
+    workspace.set_command(target);
+    let forward_signals = async {
+        while stops.next().await == Signal::INT {
+            // A terminal sends its Ctrl-C to the command too.
+            send_signal(target.min(0), Signal::INT);
+        }
+        send_signal(target, Signal::TERM);
+        _ = tokio::time::timeout(STOP_MAX, stops.next()).await;
+        send_signal(target, Signal::KILL);
+        std::future::pending().await
+    };
+    let status = tokio::select! {
+        status = tokio::task::spawn_blocking(move || process.wait()) => status,
+        never = forward_signals => never,
+    };
+    send_signal(target.min(0), Signal::KILL);
+    workspace.set_command(0);
+    let status =
+        status.map_err(io::Error::from).flatten().map_err(|error| format!("{}: {error}", words[0]))?;
+    Ok(status.code().map_or_else(|| code_of(status.signal().unwrap_or(0)), exit_code))
+}
+
+pub(super) fn code_of(signal: i32) -> ExitCode {
+    exit_code(128 + signal)
+}
+
+/// Signals a process, or a process group if `target` is negative, or nothing if it is 0.
+pub(super) fn send_signal(target: i32, signal: Signal) {
+    if let Some(pid) = Pid::from_raw(target.abs()) {
+        _ = if target < 0 { kill_process_group(pid, signal) } else { kill_process(pid, signal) };
+    }
+}

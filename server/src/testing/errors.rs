@@ -1,0 +1,153 @@
+//! Puts a rule's error into a response, in the place where a broker would report it.
+
+use std::sync::LazyLock;
+
+use ottla_node::broker::fill_refusal;
+use ottla_protocol::messages::*;
+use ottla_protocol::{
+    ApiKey, Bytes, Decoder, Encoder, ErrorCode, Message, MessageSpec, Records, Request, Struct, registry,
+};
+
+use super::rules::TopicFilter;
+
+/// How a request that a rule has hit is answered. All bytes here are bodies, without headers.
+pub(super) enum Failure {
+    /// The broker never sees the request, and the client gets this response.
+    Whole(Bytes),
+    /// The broker gets this request with the other topics, and its response gains the failed one.
+    Partial(Bytes, Amend),
+}
+
+pub(super) type Amend = Box<dyn FnOnce(Bytes) -> Option<Bytes> + Send + Sync>;
+
+/// The request that a rule has hit.
+pub(super) struct Hit {
+    pub api: ApiKey,
+    pub version: i16,
+    pub error: ErrorCode,
+    pub topic: Option<TopicFilter>,
+}
+
+impl Hit {
+    pub(super) fn fail_request(&self, body: &Bytes) -> Option<Failure> {
+        let partial = match self.api {
+            ApiKey::Produce => self.split(
+                body,
+                |request: &mut ProduceRequest| &mut request.topic_data,
+                |response| &mut response.responses,
+            ),
+            ApiKey::ListOffsets => self.split(
+                body,
+                |request: &mut ListOffsetsRequest| &mut request.topics,
+                |response| &mut response.topics,
+            ),
+            ApiKey::OffsetCommit => self.split(
+                body,
+                |request: &mut OffsetCommitRequest| &mut request.topics,
+                |response| &mut response.topics,
+            ),
+            ApiKey::CreateTopics => self.split(
+                body,
+                |request: &mut CreateTopicsRequest| &mut request.topics,
+                |response| &mut response.topics,
+            ),
+            _ => None,
+        };
+        partial.or_else(|| {
+            let request = decode_any(self.api.request()?, self.version, body)?;
+            let mut response = empty(self.api.response()?)?;
+            fill_refusal(&mut *response, &*request, self.version, self.error);
+            encode(self.api.response()?, self.version, &*response).map(Failure::Whole)
+        })
+    }
+
+    /// Takes the rule's topic out of a request. Returns `None` if nothing would be left.
+    fn split<R: Request, T: Struct, U: Send + Sync + 'static>(
+        &self,
+        body: &Bytes,
+        topics_of: fn(&mut R) -> &mut Vec<T>,
+        results_of: fn(&mut R::Response) -> &mut Vec<U>,
+    ) -> Option<Failure> {
+        let (version, filter) = (self.version, self.topic.as_ref()?);
+        let (mut passed, mut failed) = (decode::<R>(version, body)?, R::default());
+        topics_of(&mut failed).extend(topics_of(&mut passed).extract_if(.., |topic| filter.is_in(topic)));
+        topics_of(&mut passed).first()?;
+        let mut refusal = R::Response::default();
+        fill_refusal(&mut refusal, &failed, version, self.error);
+        let errors = std::mem::take(results_of(&mut refusal));
+        let amend = move |body| {
+            let mut response = decode(version, &body)?;
+            results_of(&mut response).extend(errors);
+            encode(R::Response::SPEC, version, &response)
+        };
+        Some(Failure::Partial(encode(R::SPEC, version, &passed)?, Box::new(amend)))
+    }
+
+    pub(super) fn fail_fetch(&self, response: &mut FetchResponse) {
+        if self.error.name().contains("FETCH_SESSION") {
+            *response = FetchResponse { error_code: self.error.code(), ..Default::default() };
+        }
+        for partition in response
+            .responses
+            .iter_mut()
+            .filter(|topic| self.covers(&**topic))
+            .flat_map(|topic| &mut topic.partitions)
+        {
+            partition.error_code = self.error.code();
+            partition.records = Records::Bytes(Bytes::new());
+        }
+    }
+
+    pub(super) fn fail_metadata(&self, response: &mut MetadataResponse) {
+        if self.error == ErrorCode::RebootstrapRequired {
+            response.error_code = self.error.code();
+        }
+        for topic in response.topics.iter_mut().filter(|topic| self.covers(&**topic)) {
+            topic.error_code = self.error.code();
+            topic.partitions.clear();
+        }
+    }
+
+    fn covers(&self, topic: &dyn Struct) -> bool {
+        self.topic.as_ref().is_none_or(|filter| filter.is_in(topic))
+    }
+}
+
+pub(super) fn decode<M: Message>(version: i16, body: &Bytes) -> Option<M> {
+    M::decode(&mut Decoder::new(body.clone()), version).ok()
+}
+
+pub(super) fn decode_any(spec: &MessageSpec, version: i16, body: &Bytes) -> Option<Box<dyn Struct>> {
+    let mut message = empty(spec)?;
+    spec.decode(&mut Decoder::new(body.clone()), version, Some(&mut *message)).ok().map(|()| message)
+}
+
+pub(super) fn encode(spec: &MessageSpec, version: i16, message: &dyn Struct) -> Option<Bytes> {
+    let mut output = Encoder::new();
+    spec.encode(&mut output, version, message).and_then(|()| output.into_bytes()).ok()
+}
+
+fn empty(spec: &MessageSpec) -> Option<Box<dyn Struct>> {
+    static MESSAGES: LazyLock<Vec<registry::Entry>> = LazyLock::new(registry::all);
+    MESSAGES.iter().find(|entry| std::ptr::eq(entry.spec, spec)).map(|entry| (entry.make)())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_request_of_a_client_can_fail() {
+        let mut failed = 0;
+        for &api in ApiKey::all().iter().filter(|api| api.on_broker()) {
+            let Some(spec) = api.request() else { continue };
+            for version in spec.versions.first..=spec.versions.last {
+                let Some(body) = encode(spec, version, &*empty(spec).unwrap()) else { continue };
+                let hit = Hit { api, version, error: ErrorCode::RequestTimedOut, topic: None };
+                assert!(hit.fail_request(&body).is_some(), "{api} v{version}");
+                failed += 1;
+            }
+        }
+        assert!(failed > 200);
+    }
+}
