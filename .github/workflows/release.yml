@@ -29,7 +29,11 @@ jobs:
       - uses: actions/upload-artifact@v5
         with:
           name: ${{ matrix.target }}
-          path: target/dist/*.tar.gz
+          path: |
+            target/dist/*.tar.gz
+            target/dist/*.whl
+            target/dist/*.tgz
+            target/dist/*.deb
           if-no-files-found: error
 
   draft:
@@ -43,11 +47,12 @@ jobs:
           persist-credentials: false
       - uses: actions/download-artifact@v6
         with:
-          path: archives
-          merge-multiple: true
-      - working-directory: archives
-        env:
+          path: downloads
+      - env:
           GH_TOKEN: ${{ github.token }}
         run: |
-          sha256sum -- *.tar.gz > SHA256SUMS
+          mkdir archives && cd archives
+          # Each target has a copy of the npm package without a binary.
+          for file in ../downloads/*/*; do mv -- "$file" .; done
+          sha256sum -- ottla* > SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes-file ../CHANGELOG.md -- *

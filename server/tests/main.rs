@@ -3,6 +3,7 @@
 mod binary;
 mod echo;
 mod events;
+mod example;
 mod http;
 mod kafka;
 mod listener;

@@ -14,7 +14,7 @@ def compare(title: str, **turns: Callable[[], float]) -> None:
     """The first round warms up."""
     rounds = [[turn() for turn in turns.values()] for _ in range(6)][1:]
     one, other = (statistics.median(it) for it in zip(*rounds, strict=True))
-    print(f"{title}, {' / '.join(turns)}: {one:.4g} / {other:.4g} = {one / other:.2f}", flush=True)
+    print(f"{title}, {' / '.join(turns)}: {one:.4g} / {other:.4g} = {one / other:.3g}", flush=True)
 
 
 def cpu_seconds(node: Node) -> float:

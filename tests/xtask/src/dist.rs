@@ -1,7 +1,7 @@
 //! `cargo xtask dist` and `install`: an optimised binary with the pages inside.
 
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -9,13 +9,14 @@ use std::time::Duration;
 use crate::page::{self, Quality};
 use crate::repository::{root, target};
 use crate::shell::{Failure, Outcome, command, quiet, run};
-use crate::system::{Need, require};
+use crate::system::{Need, PYTHON, require};
 use crate::{notices, tools};
 
 const BUILD_MAX: Duration = Duration::from_secs(2 * 60 * 60);
 const PACK_MAX: Duration = Duration::from_secs(5 * 60);
 const TRAINING_MAX: Duration = Duration::from_secs(15 * 60);
 const BINARY: &str = "ottla";
+const SUMS: &str = "SHA256SUMS";
 const TRAINING: &str = "training";
 const ARM_LINUX: &str = "aarch64-unknown-linux-gnu";
 const ARM_MAC: &str = "aarch64-apple-darwin";
@@ -35,36 +36,61 @@ pub fn install(arguments: &[&str]) -> Outcome {
     run(install, BUILD_MAX)
 }
 
-/// Builds the page and a binary that has it, and packs that with Kafka's scripts and files. On
-/// Linux the binary is static.
+/// Packs a binary as an archive and as packages. Unless one is named, it builds the pages and a
+/// binary that has them, which on Linux is static.
 pub fn dist(arguments: &[&str]) -> Outcome {
     let host = tools::host()?;
-    let (pgo, arguments): (Vec<&str>, Vec<&str>) = arguments.iter().partition(|word| **word == "--pgo");
-    let triple = match &arguments[..] {
-        [] => &*host,
-        ["--target", triple] if [&*host, ARM_LINUX, ARM_MAC].contains(triple) => triple,
-        _ => return Err(Failure::usage(format!("dist: --target is {host}, {ARM_LINUX} or {ARM_MAC}"))),
-    };
-    if !pgo.is_empty() && triple != host {
-        return Err(Failure::usage(format!("dist: --pgo runs the program, so its target is {host}")));
+    let (mut triple, mut binary, mut has_pgo) = (&*host, None, false);
+    let mut rest = arguments.iter().copied();
+    while let Some(option) = rest.next() {
+        match option {
+            "--pgo" => has_pgo = true,
+            "--target" => triple = rest.next().unwrap_or_default(),
+            "--binary" => binary = Some(Path::new(rest.next().unwrap_or_default())),
+            _ => {
+                return Err(Failure::usage("dist: the options are --pgo, --target TRIPLE and --binary FILE"));
+            }
+        }
     }
-    let mut build = cargo_for(triple, &host)?;
-    page::build_if_stale()?;
-    let profile = (!pgo.is_empty()).then(|| train(triple)).transpose()?;
-    aim(&mut build, triple, BINARY, profile.map(|file| format!("-Cprofile-use={}", file.display())));
-    run(build, BUILD_MAX)?;
+    if ![&*host, ARM_LINUX, ARM_MAC].contains(&triple) {
+        return Err(Failure::usage(format!("dist: --target is {host}, {ARM_LINUX} or {ARM_MAC}")));
+    } else if has_pgo && (triple != host || binary.is_some()) {
+        return Err(Failure::usage(format!(
+            "dist: --pgo builds and runs the program, so its target is {host}"
+        )));
+    }
+    require(&[PYTHON])?;
+    if binary.is_none() {
+        let mut build = cargo_for(triple, &host)?;
+        page::build_if_stale()?;
+        let profile = has_pgo.then(|| train(triple)).transpose()?;
+        aim(&mut build, triple, BINARY, profile.map(|file| format!("-Cprofile-use={}", file.display())));
+        run(build, BUILD_MAX)?;
+    }
+    pack(binary.unwrap_or(&built(triple, BINARY)), triple, &target().join("dist"))
+}
+
+/// Replaces the folder `place` by the archive, the packages and their checksums.
+pub fn pack(binary: &Path, triple: &str, place: &Path) -> Outcome {
+    let host = tools::host()?;
+    // It is read first, since it may lie in that folder.
+    let program =
+        fs::read(binary).map_err(|error| Failure::usage(format!("dist: {}: {error}", binary.display())))?;
     let name = format!("ottla-{}-{triple}", env!("CARGO_PKG_VERSION"));
-    let place = target().join("dist");
     let folder = place.join(&name);
     if place.exists() {
-        fs::remove_dir_all(&place)?;
+        fs::remove_dir_all(place)?;
     }
     fs::create_dir_all(&folder)?;
-    fs::copy(built(triple, BINARY), folder.join(BINARY))?;
+    fs::write(folder.join(BINARY), program)?;
+    fs::set_permissions(folder.join(BINARY), fs::Permissions::from_mode(0o755))?;
     for file in ["LICENSE", "README.md", "CHANGELOG.md"] {
         fs::copy(root().join(file), folder.join(file))?;
     }
     notices::write(triple, &folder)?;
+    let mut packages = command(["python3", "server/packages/build.py"]);
+    packages.arg(&folder).args([env!("CARGO_PKG_VERSION"), triple]);
+    run(packages, PACK_MAX)?;
     let mut install = match triple {
         _ if triple == host => command([folder.join(BINARY)]),
         ARM_LINUX => command(["qemu-aarch64".into(), folder.join(BINARY)]),
@@ -81,11 +107,15 @@ pub fn dist(arguments: &[&str]) -> Outcome {
         false => ("tar -czf", "shasum -a 256"),
     };
     let (mut pack, mut sum) = (command(pack.split(' ')), command(sum.split(' ')));
-    pack.args([&archive, &name]).current_dir(&place);
+    pack.args([&archive, &name]).current_dir(place);
     run(pack, PACK_MAX)?;
-    sum.arg(&archive).current_dir(&place);
-    fs::write(place.join("SHA256SUMS"), quiet(sum)?)?;
-    println!("{}\n{}", place.join(&archive).display(), place.join("SHA256SUMS").display());
+    let mut files = Vec::from_iter(
+        fs::read_dir(place)?.flatten().map(|entry| entry.file_name()).filter(|file| *file != *name),
+    );
+    files.sort();
+    sum.args(&files).current_dir(place);
+    fs::write(place.join(SUMS), quiet(sum)?)?;
+    files.iter().chain([&SUMS.into()]).for_each(|file| println!("{}", place.join(file).display()));
     Ok(())
 }
 

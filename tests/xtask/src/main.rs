@@ -57,6 +57,7 @@ cargo xtask <command>
   bench --cluster [--beside BINARY] [--rounds N] [--only WORDS] [--ottla-only] [--override KEY=VALUE]
                         keyed records on three nodes with up to 3,000 partitions, beside Apache Kafka
   bench --disks         a hung disk, compaction, and a start among many segments, beside Apache Kafka
+  bench --first-record  from `ottla test` to a record consumed in a group, beside Apache Kafka
   bench --partitions N [--ottla-only]
                         starts, stops and kills a node with so many partitions, beside Apache Kafka
   bench --saturate [--rounds N] [--only WORDS] [--ottla-only]
@@ -80,8 +81,9 @@ cargo xtask <command>
                         plants bugs, each of which must be caught; --fixed plays what every test run plays; --hashes prints what each seed did
   fuzz [ENTRY]… [--seconds N]
                         libFuzzer at every entry for bytes of others, 30 s each
-  dist [--pgo | --target TRIPLE]
-                        one archive in target/dist: a binary with the page inside, Kafka's scripts and files;
+  dist [--pgo | --target TRIPLE] [--binary FILE]
+                        an archive, a wheel, npm packages and a .deb in target/dist, of a binary with the pages
+                        inside; --binary packs an existing one as it is;
                         from Linux also for aarch64-unknown-linux-gnu and aarch64-apple-darwin; --pgo first
                         runs three nodes under load, and optimises by their profile
   page [--tested] [playground|console]

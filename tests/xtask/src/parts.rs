@@ -71,6 +71,13 @@ pub const GATE: &[Phase] = &[
         &[PYTHON],
         operations::tiers,
     ),
+    in_python(
+        "testing",
+        240,
+        "ottla test, the command line and the packages",
+        &[CURL, DPKG, IP, KCAT, NODE, PYTHON, SHELLS, UTIL_LINUX],
+        operations::testing,
+    ),
     in_python("parts-copies", 150, "copies by Connect equal their sources", OF_COPIES, operations::copies),
     in_python(
         "parts-values",
@@ -151,6 +158,13 @@ pub const DEEP: &[Phase] = &[
         &[JAVA, PYTHON],
         operations::tiers_deep,
     ),
+    in_python(
+        "testing-deep",
+        900,
+        "many test clusters, JUnit, Go, and Testcontainers' start commands",
+        &[GO, IP, JAVA, PYTHON, STATIC_SHELLS],
+        operations::testing_deep,
+    ),
     in_python("engines", 600, "current rows in DuckDB, Spark and ClickHouse", OF_COPIES, operations::engines),
     in_python(
         "jars",
@@ -215,6 +229,7 @@ pub fn bench(arguments: &[&str]) -> Option<Outcome> {
         "--lake" => &[lake::bench],
         "--cluster" => &[operations::cluster_bench],
         "--disks" => &[operations::disks_bench],
+        "--first-record" => &[operations::testing_bench],
         "--tiered" => &[operations::tiers_bench],
         _ => return None,
     };

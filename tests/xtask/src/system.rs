@@ -26,6 +26,7 @@ pub const CHROMIUM: Need = Packages(
 );
 pub const CLIPPY: Need = Component("clippy", "clippy");
 pub const CURL: Need = Packages("curl", "command -v curl");
+pub const DPKG: Need = Packages("dpkg", "command -v dpkg");
 pub const FIREFOX: Need = Packages("firefox-esr", r#"command -v "${FIREFOX:-firefox-esr}""#);
 pub const GO: Need = Packages("golang-go", "command -v go");
 pub const IP: Need = Packages("iproute2", "command -v ip");
@@ -43,7 +44,10 @@ pub const PSQL: Need = Packages("postgresql-client", "command -v psql");
 pub const PYTHON: Need = Packages("python3-venv", "python3 -c 'import ensurepip'");
 pub const RUSTFMT: Need = Component("rustfmt", "fmt");
 pub const SHELLCHECK: Need = Packages("shellcheck", "command -v shellcheck");
+pub const SHELLS: Need = Packages("fish zsh", "command -v fish && command -v zsh");
 pub const SQLITE: Need = Packages("sqlite3", "command -v sqlite3");
+pub const STATIC_SHELLS: Need =
+    Packages("bash-static busybox-static", "command -v bash-static && command -v busybox");
 pub const TIME: Need = Packages("time", "env time true");
 pub const UTIL_LINUX: Need = Packages("util-linux", "command -v prlimit");
 pub const VALGRIND: Need = Packages("valgrind", "command -v valgrind");

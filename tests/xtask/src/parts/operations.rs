@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::phase::{self, Given};
 use crate::repository::{root, target};
 use crate::shell::{Outcome, command, run};
-use crate::{released, suites, system, tools};
+use crate::{dist, released, suites, system, tools};
 
 /// DuckDB's extensions are on PyPI only for an earlier version than the other tests have.
 const READERS: &str = "duckdb==1.5.5 duckdb-extension-avro==1.5.5 duckdb-extension-httpfs==1.5.5 \
@@ -23,6 +23,30 @@ pub fn copies(given: &Given) -> Outcome {
 
 pub fn values(given: &Given) -> Outcome {
     run(unittest("env", "values lakes")?, given.limit)
+}
+
+pub fn testing(given: &Given) -> Outcome {
+    tools::npm()?;
+    let mut test = unittest("env", "testing packages")?;
+    // The symbols are half of an unoptimised binary, and would be compressed four times.
+    let (stripped, packages) = (target().join("ottla-stripped"), target().join("packages-tested"));
+    run(command(["strip".into(), "-o".into(), stripped.clone(), binary()?]), given.limit)?;
+    dist::pack(&stripped, &tools::host()?, &packages)?;
+    test.env("OTTLA_PACKAGES", packages).env("OTTLA_TOOLS", tools::folder());
+    run(test, given.limit)
+}
+
+pub fn testing_deep(given: &Given) -> Outcome {
+    run(unittest("env", "testing_deep")?, given.limit)?;
+    if !system::succeeds("unshare --net true") {
+        phase::skip("testing-deep", "the image's root directory needs root");
+        return Ok(());
+    }
+    run(unittest("unshare --net", "containers")?, given.limit)
+}
+
+pub fn testing_bench(binary: &Path, _: &[&str]) -> Outcome {
+    run(beside_kafka("testing_bench", binary)?, tools::INSTALL_MAX)
 }
 
 pub fn engines(given: &Given) -> Outcome {
@@ -141,10 +165,14 @@ fn unittest(launcher: &str, modules: &str) -> Outcome<Command> {
 fn python(launcher: &str, module_and_arguments: &str) -> Outcome<Command> {
     let mut test = command(launcher.split(' '));
     test.arg(tools::python()?.join("python")).args(["-B", "-m"]).args(module_and_arguments.split(' '));
-    test.env("PYTHONPATH", root().join("tests/operations"));
-    if std::env::var_os("OTTLA_BIN").is_none() {
-        suites::build_server()?;
-        test.env("OTTLA_BIN", target().join("debug/ottla"));
-    }
+    test.env("PYTHONPATH", format!("{0}/tests/operations:{0}/server/packages/python", root().display()));
+    test.env("OTTLA_BIN", binary()?);
     Ok(test)
+}
+
+fn binary() -> Outcome<PathBuf> {
+    match std::env::var_os("OTTLA_BIN") {
+        Some(named) => Ok(named.into()),
+        None => suites::build_server().map(|()| target().join("debug/ottla")),
+    }
 }

@@ -191,14 +191,22 @@ impl History {
 
     /// Tells whether retention, a deletion or compaction may have taken a record.
     pub fn may_lack(&self, entry: &Entry, now: Timestamp) -> bool {
-        let is_replaced = || self.newest.get(&entry.key).is_some_and(|newest| *newest > entry.offset);
         let has_expired = entry.kind != Kind::Value && entry.is_older(self.policy.delete_retention_ms, now);
         let is_obsolete = || match self.decided_fate(entry) {
             Fate::Open => false,
             Fate::Aborted => true,
-            Fate::Committed => has_expired || is_replaced(),
+            Fate::Committed => has_expired || self.is_replaced(entry),
         };
         entry.offset < self.removable_below || self.policy.compacts && is_obsolete()
+    }
+
+    fn is_replaced(&self, entry: &Entry) -> bool {
+        let candidates = self.newest.get(&entry.key).into_iter().chain(self.open.values().flatten());
+        candidates.map(|offset| &self.entries[*offset as usize]).any(|later| {
+            later.offset > entry.offset
+                && later.key == entry.key
+                && self.decided_fate(later) == Fate::Committed
+        })
     }
 
     /// Lists the records that every consumer of these offsets must get.
