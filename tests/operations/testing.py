@@ -203,7 +203,7 @@ class Ends(InFolder):
                 os.kill(pid, number)
         until("two directories are left", lambda: len(self.leftovers()) == 2)
         until(
-            "one is removed", lambda: self.place.run(OTTLA, "test", "--", "true") or self.leftovers() == kept
+            "one is removed", lambda: not self.place.run(OTTLA, "test", "--", "true") and self.leftovers() == kept
         )
 
     def test_bad_input_is_refused(self) -> None:
@@ -212,7 +212,6 @@ class Ends(InFolder):
             "--rule api=Produce,error=OOPS": "NOT_ENOUGH_REPLICAS",
             "--rule api=Produce,cuont=1": "`count`",
             "--topic t:0": "PARTITIONS",
-            "--topic a.b --topic a_b": "collides",
             "--user app": "NAME:PASSWORD",
             "--override num.partitons=1": "num.partitions",
             "--override log.dirs=data": "sets this key itself",

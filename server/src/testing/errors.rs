@@ -94,6 +94,8 @@ impl Hit {
             .flat_map(|topic| &mut topic.partitions)
         {
             partition.error_code = self.error.code();
+            (partition.high_watermark, partition.last_stable_offset, partition.log_start_offset) =
+                (-1, -1, -1);
             partition.records = Records::Bytes(Bytes::new());
         }
     }

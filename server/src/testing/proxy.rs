@@ -148,7 +148,7 @@ async fn pair_responses(
     loop {
         let mut exchange = tokio::select! {
             biased;
-            // Tokio's budget could hide a queued exchange, whose response the next branch would take.
+            // Tokio's budget could hide an exchange, and the next branch drop its response.
             exchange = tokio::task::unconstrained(exchanges.recv()) => exchange?,
             _closed = broker.next() => return None,
         };

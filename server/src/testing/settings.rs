@@ -122,6 +122,8 @@ impl Plan {
                 ));
             } else if key == "super.users" {
                 setting.value += ";User:ANONYMOUS";
+            } else if key == "authorizer.class.name" {
+                settings.insert(0, up::built_in("super.users", "User:ANONYMOUS"));
             }
             settings.push((key, setting));
         }
@@ -183,7 +185,8 @@ impl Plan {
         set("default.replication.factor", &replicas);
         up::NO_DELAYS.iter().for_each(|(key, value)| set(key, value));
         set("ottla.log.reserve.bytes", "0");
-        set("super.users", "User:ANONYMOUS");
+        // The first election waits so long.
+        set("controller.quorum.election.timeout.ms", "200");
         self.parts
             .iter()
             .for_each(|wanted| set(&format!("ottla.console.{}.url", wanted.part.name), &wanted.url()));
