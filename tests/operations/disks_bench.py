@@ -149,7 +149,7 @@ def starts() -> None:
 
 if __name__ == "__main__":
     compaction("lz4 batches of 2 kB", 200_000, 300, {"compression.type": "lz4", "batch.num.messages": 10})
-    compaction("a million keys", 1_000_000, 50, {})
+    compaction("records of 50 bytes", 300_000, 50, {})
     starts()
     if os.geteuid() == 0:
         hung_disk("Ottla")

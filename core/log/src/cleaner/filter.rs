@@ -70,7 +70,11 @@ impl Filter<'_> {
             || self.keeps_retriable_batches && self.may_be_retried(header)
             || header.next_offset() == self.first_uncleanable_offset;
         let empty = || stays_when_empty.then(|| batch.without_records());
-        if is_discarded {
+        // Such a batch need not be decompressed.
+        let is_replaced = header.last_offset_delta >= 0
+            && (header.base_offset..=header.last_offset())
+                .all(|offset| self.map.is_replaced(offset) == Some(true));
+        if is_discarded || is_replaced {
             return Ok(Cleaned { batch: empty(), aborted });
         }
         let horizon = DeleteHorizon {
@@ -103,7 +107,7 @@ impl Filter<'_> {
             stats.records_without_key = stats.records_without_key.saturating_add(1);
             return false;
         };
-        let is_last = self.map.get(key).is_none_or(|last| offset >= last);
+        let is_last = !self.map.is_replaced(offset).unwrap_or_else(|| self.map.get(key) > Some(offset));
         let is_expired = record.value.is_none() && self.has_passed(header.delete_horizon_ms());
         is_last && !(is_expired && self.removals.may_remove_tombstone(offset))
     }

@@ -14,6 +14,8 @@ use crate::record::{Batch, Compressors, RecordError, record_views};
 use crate::segment::Segment;
 use crate::store::LogStore;
 
+const PREFETCHED_KEYS: usize = 32;
+
 /// The first pass of a cleaning, which fills the offset map from the dirty segments.
 #[derive(Clone, Debug)]
 pub(super) struct Indexing {
@@ -96,14 +98,23 @@ impl Indexing {
             self.transactions.saw_control(header, read_marker(batch).as_ref());
         } else if !self.transactions.saw_batch(header) {
             let body = batch.uncompressed_body(compressors)?;
-            for record in record_views(&body, header.records_count) {
-                let record = record?;
-                let offset = record.offset(header);
-                let Some(key) = record.key.filter(|_| offset >= self.from) else { continue };
-                if map.is_full() {
-                    return Ok(false);
+            let (mut records, mut keys) =
+                (record_views(&body, header.records_count).peekable(), Vec::with_capacity(PREFETCHED_KEYS));
+            while records.peek().is_some() {
+                for record in records.by_ref().take(PREFETCHED_KEYS) {
+                    let record = record?;
+                    let offset = record.offset(header);
+                    keys.extend(
+                        record.key.filter(|_| offset >= self.from).map(|key| (map.hash(key), offset)),
+                    );
                 }
-                map.put(key, offset);
+                map.prefetch(keys.iter().map(|(hash, _)| *hash));
+                for (hash, offset) in keys.drain(..) {
+                    if map.is_full() {
+                        return Ok(false);
+                    }
+                    map.put(hash, offset);
+                }
             }
         }
         map.set_latest_offset(header.last_offset());

@@ -2,6 +2,9 @@
 //!
 //! Only a 128-bit hash of each key is stored, so an entry is always 24 bytes. The hash is keyed at
 //! random for each cleaning, so a producer cannot craft colliding keys.
+//!
+//! Each lookup misses the CPU's caches. So the map also marks the offsets that it has replaced,
+//! which spares the second pass most lookups.
 
 use std::fmt;
 use std::hash::Hasher as _;
@@ -10,6 +13,11 @@ use siphasher::sip128::{Hasher128 as _, SipHasher13};
 
 /// Bytes that an entry takes of `log.cleaner.dedupe.buffer.size`.
 pub const ENTRY_BYTES: u64 = 24;
+
+/// The marks take at most two bytes for each slot. Later offsets are looked up by their keys.
+const MARKS_PER_SLOT: usize = 16;
+
+pub(super) type KeyHash = [u64; 2];
 
 /// Two halves of a hash, and the offset plus one: 0 there marks a free slot.
 type Slot = [u64; 3];
@@ -22,6 +30,10 @@ pub(super) struct OffsetMap {
     entries: usize,
     entries_max: usize,
     latest_offset: i64,
+    /// The first offset that was put.
+    first_offset: i64,
+    /// One bit for each offset from the first on, set once a later record has its key.
+    replaced: Vec<u8>,
 }
 
 impl OffsetMap {
@@ -38,6 +50,8 @@ impl OffsetMap {
             entries: 0,
             entries_max,
             latest_offset: -1,
+            first_offset: i64::MAX,
+            replaced: vec![0; slots.saturating_mul(MARKS_PER_SLOT / 8)],
         }
     }
 
@@ -52,19 +66,44 @@ impl OffsetMap {
     }
 
     /// Sets the last offset of a key. Calls must come in offset order.
-    pub fn put(&mut self, key: &[u8], offset: i64) {
-        let [high, low] = self.hash(key);
+    pub fn put(&mut self, [high, low]: KeyHash, offset: i64) {
         let taken = [high, low, u64::try_from(offset).unwrap_or(0).saturating_add(1)];
-        let is_new = match self.find(high, low).and_then(|index| self.slots.get_mut(index)) {
-            Some(slot) => {
-                let [.., before] = *slot;
-                *slot = taken;
-                before == 0
-            }
-            None => return,
-        };
-        self.entries = self.entries.saturating_add(usize::from(is_new));
+        let Some(slot) = self.find(high, low).and_then(|index| self.slots.get_mut(index)) else { return };
+        let [.., before] = std::mem::replace(slot, taken);
+        if self.entries == 0 {
+            self.first_offset = offset;
+        }
+        self.entries = self.entries.saturating_add(usize::from(before == 0));
+        if let Some(before) = before.checked_sub(1).map(u64::cast_signed).filter(|before| *before < offset)
+            && let Some((index, bit)) = self.mark_of(before)
+            && let Some(marks) = self.replaced.get_mut(index)
+        {
+            *marks |= bit;
+        }
         self.latest_offset = offset;
+    }
+
+    /// Reads the slots of these keys in one go, so that their cache misses overlap.
+    pub fn prefetch(&self, hashes: impl Iterator<Item = KeyHash>) {
+        let slots = hashes.filter_map(|[high, _]| self.slots.get(self.home(high)));
+        std::hint::black_box(slots.fold(0, |all, [first, _, last]| all ^ first ^ last));
+    }
+
+    /// Tells whether a later record has the key of the one at `offset`. Returns `None` if only
+    /// [`OffsetMap::get`] can tell.
+    pub fn is_replaced(&self, offset: i64) -> Option<bool> {
+        let (index, bit) = self.mark_of(offset)?;
+        self.replaced.get(index).map(|marks| marks & bit != 0)
+    }
+
+    fn mark_of(&self, offset: i64) -> Option<(usize, u8)> {
+        let index = usize::try_from(offset.checked_sub(self.first_offset)?).ok()?;
+        Some((index / 8, 1 << (index % 8)))
+    }
+
+    /// Maps a hash to a slot by a multiplication, which is faster than a division.
+    fn home(&self, high: u64) -> usize {
+        (u128::from(high).wrapping_mul(self.slots.len() as u128) >> 64) as usize
     }
 
     /// Returns the last offset of a key; `None` if the key is not in the map.
@@ -84,7 +123,7 @@ impl OffsetMap {
         self.latest_offset = offset;
     }
 
-    fn hash(&self, key: &[u8]) -> [u64; 2] {
+    pub fn hash(&self, key: &[u8]) -> KeyHash {
         let mut hasher = self.hasher;
         hasher.write(key);
         let hash = hasher.finish128();
@@ -94,7 +133,7 @@ impl OffsetMap {
     /// Returns the index of a hash's slot, or of the free slot where it belongs; `None` if there is
     /// neither.
     fn find(&self, high: u64, low: u64) -> Option<usize> {
-        let home = usize::try_from(high.checked_rem(self.slots.len() as u64)?).ok()?;
+        let home = self.home(high);
         let (before, from_home) = self.slots.split_at_checked(home)?;
         let probes = (home..).zip(from_home).chain((0..).zip(before));
         let fits =
@@ -143,7 +182,7 @@ mod tests {
                 assert_eq!((map.len(), expected.len()), (400, 400));
                 break;
             }
-            map.put(key.as_bytes(), offset);
+            map.put(map.hash(key.as_bytes()), offset);
             expected.insert(key, offset);
             assert_eq!(map.latest_offset(), offset);
         }
@@ -153,6 +192,10 @@ mod tests {
             assert_eq!(map.get(key.as_bytes()), expected.get(&key).copied());
         }
         assert_eq!(map.get(b""), None);
+        for offset in 0..=map.latest_offset() {
+            assert_eq!(map.is_replaced(offset), Some(expected.values().all(|last| *last != offset)));
+        }
+        assert_eq!([-1, 1 << 40].map(|offset| map.is_replaced(offset)), [None; 2]);
     }
 
     #[test]
