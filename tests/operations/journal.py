@@ -4,7 +4,7 @@ import os
 import signal
 import unittest
 
-from harness import Node, folder, has, produce, until
+from harness import OTTLA, Node, folder, has, produce, until
 from stores import ALONE
 
 
@@ -33,6 +33,14 @@ class Journal(unittest.TestCase):
         self.node.configure(*ALONE).start().ready()
         has(self.read(), "acknowledged")
         self.assertFalse(self.journal.exists())
+
+    def test_one_whose_records_have_no_folder_is_kept(self) -> None:
+        place = self.node.place
+        (place.path / "data-1/t-0").rename(place.path / "aside")
+        has(place.run(OTTLA, "check", "data-1", code=1), "no folder has that id")
+        self.node.start()
+        kept = until("the journal is kept", lambda: list(self.journal.parent.glob(".ottla_journal.*.kept")))
+        self.assertTrue(b"acknowledged" in kept[0].read_bytes())
 
     def test_a_clean_stop_leaves_none_and_a_changed_log_is_refused(self) -> None:
         aside = self.journal.rename(self.node.place.path / "aside")

@@ -2,18 +2,19 @@
 //!
 //! The file is written in full before its first use, so a sync changes no metadata. After a header
 //! it has two halves, which are filled in turn with frames. Before a half is used again, the
-//! segments of its entries are synced and its first frame is erased.
+//! segments of its entries are synced and its first frame is replaced by an empty one.
 //!
 //! | part | fields, all big-endian |
 //! |---|---|
-//! | header, 4 KiB | `OTTLAJ`, the version (2 bytes), a salt (8) |
-//! | frame | CRC-32C of salt, generation and entries (4), generation (8), length (4), entries |
+//! | header, 4 KiB | `OTTLAJ`, the version (2 bytes), a salt (8), the size of a half (8), CRC-32C (4) |
+//! | frame | generation XOR salt (8), length (4), CRC-32C (4), entries |
 //! | entry | topic id (16), partition (4), segment (8), position (8), length (4), batches |
 //!
 //! Each use of a half has the next generation, so older frames behind its end do not count. The
 //! salt keeps a record's bytes from passing for a frame. An entry without batches is a *release*:
 //! it voids its partition's earlier entries, whose segment may then be truncated or rewritten.
 
+mod reader;
 mod replay;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::arithmetic_side_effects)]
@@ -21,12 +22,10 @@ mod tests;
 
 use std::io::IoSlice;
 
-use bytes::{Buf as _, BufMut as _, Bytes};
+use bytes::{BufMut as _, Bytes};
 use ottla_base::ids::TopicIdPartition;
-use ottla_base::tree::BTreeMap;
-use ottla_protocol::Uuid;
 
-pub use self::replay::{Replayed, replay};
+pub use self::replay::{Replay, Replayed, replay};
 use crate::crc::{CrcAlgorithm, Digest};
 use crate::{Log, LogError, LogStore, SegmentPosition, StoreError};
 
@@ -46,11 +45,10 @@ pub fn path(log_dir: &str) -> String {
 
 /// Batches that were appended to a segment, or none for a release.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Entry {
-    pub partition: TopicIdPartition,
-    pub at: SegmentPosition,
-    pub batches: Bytes,
+struct Entry {
+    partition: TopicIdPartition,
+    at: SegmentPosition,
+    batches: Bytes,
 }
 
 /// The bytes at the end of a log's active segment that are not durable yet.
@@ -103,10 +101,12 @@ impl<F> Writer<F> {
         salt: u64,
     ) -> Result<Self, StoreError> {
         let file = store.create(&path(log_dir))?;
-        let mut header = [SIGNATURE, salt.to_be_bytes()].concat();
+        // With this bit, zeros never look like the beginning of a frame.
+        let (salt, half_bytes) = (salt | 1 << 63, (bytes / 2).next_multiple_of(HEADER_BYTES));
+        let mut header = [SIGNATURE, salt.to_be_bytes(), half_bytes.to_be_bytes()].concat();
+        header.put_u32(checksum(salt, half_bytes, &[]));
         header.resize(HEADER_BYTES as usize, 0);
         store.append(&file, &[IoSlice::new(&header)])?;
-        let half_bytes = (bytes / 2).next_multiple_of(HEADER_BYTES);
         Ok(Self { file, salt, half_bytes, generation: 0, used: 0, frame: vec![0; FRAME_HEADER_BYTES] })
     }
 
@@ -157,13 +157,11 @@ impl<F> Writer<F> {
     /// Writes the frame. Returns false if it has no entries.
     pub fn write<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<bool, StoreError> {
         let mut frame = std::mem::replace(&mut self.frame, vec![0; FRAME_HEADER_BYTES]);
-        let (mut header, entries) = frame.split_at_mut(FRAME_HEADER_BYTES);
+        let (header, entries) = frame.split_at_mut(FRAME_HEADER_BYTES);
         if entries.is_empty() {
             return Ok(false);
         }
-        header.put_u32(checksum(self.salt, self.generation, entries));
-        header.put_u64(self.generation);
-        header.put_u32(entries.len() as u32);
+        header.copy_from_slice(&self.frame_header(entries));
         store.write_at(&self.file, self.start_of(self.generation).saturating_add(self.used), &frame)?;
         self.used = self.used.saturating_add(frame.len() as u64);
         Ok(true)
@@ -177,69 +175,20 @@ impl<F> Writer<F> {
 
     /// Voids the entries of the half that is not in use. Their segments must be synced.
     pub fn erase_other_half<S: LogStore<File = F>>(&self, store: &mut S) -> Result<(), StoreError> {
-        store.write_at(&self.file, self.start_of(self.generation.wrapping_add(1)), &[0; FRAME_HEADER_BYTES])
+        store.write_at(&self.file, self.start_of(self.generation.wrapping_add(1)), &self.frame_header(&[]))
+    }
+
+    fn frame_header(&self, entries: &[u8]) -> Vec<u8> {
+        let mut header = Vec::with_capacity(FRAME_HEADER_BYTES);
+        header.put_u64(self.generation ^ self.salt);
+        header.put_u32(entries.len() as u32);
+        header.put_u32(checksum(self.salt, self.generation, entries));
+        header
     }
 
     fn start_of(&self, generation: u64) -> u64 {
         HEADER_BYTES.saturating_add(self.half_bytes.saturating_mul(generation % 2))
     }
-}
-
-/// Returns each partition's entries after its last release, in order. Returns `None` for a file of
-/// another format or version.
-pub fn read(mut file: Bytes) -> Option<BTreeMap<TopicIdPartition, Vec<Entry>>> {
-    let mut live = BTreeMap::<_, Vec<_>>::new();
-    // A journal is used only once its header is synced.
-    let Some(mut header) =
-        take(&mut file, HEADER_BYTES as usize).filter(|header| !header.starts_with(&[0; 8]))
-    else {
-        return Some(live);
-    };
-    take(&mut header, SIGNATURE.len()).filter(|signature| **signature == SIGNATURE)?;
-    let salt = header.get_u64();
-    let mut halves = [file.split_to(file.len() / 2), file].map(|half| frames(half, salt));
-    halves.sort_by_key(|frames| frames.first().map(|(generation, _)| *generation));
-    for (_, mut entries) in halves.into_iter().flatten() {
-        while !entries.is_empty() {
-            let entry = next_entry(&mut entries)?;
-            if entry.batches.is_empty() {
-                live.remove(&entry.partition);
-            } else {
-                live.entry(entry.partition).or_default().push(entry);
-            }
-        }
-    }
-    Some(live)
-}
-
-/// Returns a half's frames with their generation, up to the first that is torn or older.
-fn frames(mut half: Bytes, salt: u64) -> Vec<(u64, Bytes)> {
-    let mut first = None;
-    let next = || {
-        let mut header = take(&mut half, FRAME_HEADER_BYTES)?;
-        let (stored, generation) = (header.get_u32(), header.get_u64());
-        let entries = take(&mut half, header.get_u32() as usize).filter(|entries| !entries.is_empty())?;
-        let is_valid =
-            *first.get_or_insert(generation) == generation && checksum(salt, generation, &entries) == stored;
-        is_valid.then_some((generation, entries))
-    };
-    std::iter::from_fn(next).collect()
-}
-
-fn next_entry(entries: &mut Bytes) -> Option<Entry> {
-    let mut header = take(entries, ENTRY_HEADER_BYTES)?;
-    Some(Entry {
-        partition: TopicIdPartition {
-            topic_id: Uuid(header.get_u128().to_be_bytes()),
-            partition: header.get_i32(),
-        },
-        at: SegmentPosition { segment_base_offset: header.get_i64(), position: header.get_u64() },
-        batches: take(entries, header.get_u32() as usize)?,
-    })
-}
-
-fn take(bytes: &mut Bytes, len: usize) -> Option<Bytes> {
-    (len <= bytes.len()).then(|| bytes.split_to(len))
 }
 
 fn checksum(salt: u64, generation: u64, entries: &[u8]) -> u32 {

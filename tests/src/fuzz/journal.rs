@@ -9,11 +9,14 @@ use super::Choices;
 const DIR: &str = "data/t-0";
 const SEGMENT: &str = "data/t-0/00000000000000000000.log";
 const TOPIC_ID: Uuid = Uuid([7; 16]);
+const SALT: u64 = 1 << 63;
 const PAGE_BYTES: usize = 4 << 10;
 
 pub fn run(input: &[u8]) {
     let mut choices = Choices(input);
-    let mut file = b"OTTLAJ\0\x01".to_vec();
+    let half_bytes = PAGE_BYTES as u64;
+    let mut file = [*b"OTTLAJ\0\x01", SALT.to_be_bytes(), half_bytes.to_be_bytes()].concat();
+    file.extend(crc(half_bytes, &[]));
     for half in 1..=2 {
         file.resize(half * PAGE_BYTES, 0);
         (0..choices.below(4)).for_each(|_| file.extend(frame(&mut choices)));
@@ -33,14 +36,17 @@ pub fn run(input: &[u8]) {
     assert!((before.len()..=before.len() + restored_bytes).contains(&after.len()), "a replay leaves no hole");
 }
 
-/// Returns a frame of any entries, with a valid checksum for the salt 0.
+/// Returns a frame of any entries, with a valid checksum.
 fn frame(choices: &mut Choices<'_>) -> Vec<u8> {
     let (generation, position, size) = (choices.below(3) as u64, choices.number::<1>(), choices.below(100));
     let batches = choices.bytes(size);
     let length = |bytes: &[u8]| (bytes.len() as u32).to_be_bytes();
     let entry = [&TOPIC_ID.0[..], &[0; 12], &position.to_be_bytes(), &length(batches), batches].concat();
     let entries = if choices.one_in(4) { choices.changed(&entry) } else { entry };
-    let covered = [&[0; 8], &generation.to_be_bytes(), &entries[..]].concat();
-    let crc = checksum(CrcAlgorithm::Crc32Iscsi, &covered) as u32;
-    [&crc.to_be_bytes()[..], &generation.to_be_bytes(), &length(&entries), &entries].concat()
+    [&(generation ^ SALT).to_be_bytes()[..], &length(&entries), &crc(generation, &entries), &entries].concat()
+}
+
+fn crc(number: u64, bytes: &[u8]) -> [u8; 4] {
+    let covered = [&SALT.to_be_bytes(), &number.to_be_bytes(), bytes].concat();
+    (checksum(CrcAlgorithm::Crc32Iscsi, &covered) as u32).to_be_bytes()
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::tree::BTreeMap;
 
-use super::Entry;
+use super::{Entry, reader};
 use crate::file_names::{self, DirName, LOG_SUFFIX};
 use crate::log_dir_files::CLEAN_SHUTDOWN_FILE;
 use crate::log_file::LogFile;
@@ -20,62 +20,114 @@ pub struct Replayed<F> {
     /// The segments that must be synced before the journal is removed.
     pub files: Vec<F>,
     pub restored_bytes: u64,
+    /// Why records may be missing. The journal is then renamed to `kept_path`, and not removed.
+    pub doubts: Vec<String>,
+    pub kept_path: String,
 }
 
 /// Replays the journal of a log directory. Returns `None` if it has none.
 ///
 /// Errors: [`LogError::InvalidRecords`] with a sentence for the operator, [`LogError::Store`].
 pub fn replay<S: LogStore>(store: &mut S, log_dir: &str) -> Result<Option<Replayed<S::File>>, LogError> {
-    let path = super::path(log_dir);
-    let bytes = match store.read(&path) {
-        Err(StoreError::NotFound) => return Ok(None),
-        bytes => bytes?,
-    };
-    let live = super::read(bytes.into()).ok_or_else(|| {
-        LogError::InvalidRecords(format!(
-            "{path} is damaged or of a later version. Start that version, and stop it cleanly. \
-             Removing the file may lose acknowledged records"
-        ))
-    })?;
-    let folders = store.list(log_dir)?;
-    let was_stopped = folders.iter().any(|file| file.name == CLEAN_SHUTDOWN_FILE);
-    let (mut files, mut writes) = (Vec::new(), Vec::new());
-    for folder in folders.iter().filter(|folder| folder.is_dir) {
-        let DirName::Partition { partition, .. } = DirName::parse(&folder.name) else { continue };
-        let dir = format!("{log_dir}/{}", folder.name);
-        let topic_id = match partition_metadata::read(store, &dir) {
-            Err(error @ LogError::Store(_)) => return Err(error),
-            // The partition's own opening reports an unreadable id.
-            read => read.ok().flatten(),
+    let Some(Replay { outcome, writes }) = Replay::plan(store, log_dir)? else { return Ok(None) };
+    for (file, entry) in writes {
+        store.write_at(&file, entry.at.position, &entry.batches)?;
+    }
+    Ok(Some(outcome))
+}
+
+/// What a replay would do.
+#[derive(Debug)]
+pub struct Replay<F> {
+    pub outcome: Replayed<F>,
+    writes: Vec<(F, Entry)>,
+}
+
+impl<F: Clone> Replay<F> {
+    /// Only reads. Its results and errors are those of [`replay`].
+    pub fn plan<S: LogStore<File = F>>(store: &mut S, log_dir: &str) -> Result<Option<Self>, LogError> {
+        let path = super::path(log_dir);
+        let bytes = match store.read(&path) {
+            Err(StoreError::NotFound) => return Ok(None),
+            bytes => bytes?,
         };
-        let entries = topic_id.and_then(|topic_id| live.get(&TopicIdPartition { topic_id, partition }));
-        let Some(segment) = Journaled::open(store, &dir, entries.map_or(&[], Vec::as_slice))? else {
-            continue;
-        };
-        let lost = segment.lost_entries(store)?;
-        if !lost.is_empty() && (was_stopped || segment.is_contradicted(store)?) {
+        let reader::Contents { salt, live, is_damaged } = reader::read(bytes.into()).ok_or_else(|| {
+            LogError::InvalidRecords(format!(
+                "{path} is damaged or of a later version. Start that version, and stop it cleanly. \
+                 Removing the file may lose acknowledged records"
+            ))
+        })?;
+        let doubts = Vec::from_iter(is_damaged.then(|| "some of its frames are damaged".to_owned()));
+        let kept_path = format!("{path}.{salt:016x}.kept");
+        let outcome = Replayed { files: Vec::new(), restored_bytes: 0, doubts, kept_path };
+        let (mut replay, mut unplaced, mut unreadable) =
+            (Self { outcome, writes: Vec::new() }, live.clone(), Vec::new());
+        let folders = store.list(log_dir)?;
+        let was_stopped = folders.iter().any(|file| file.name == CLEAN_SHUTDOWN_FILE);
+        for folder in folders.iter().filter(|folder| folder.is_dir) {
+            let DirName::Partition { partition, .. } = DirName::parse(&folder.name) else { continue };
+            let dir = format!("{log_dir}/{}", folder.name);
+            match partition_metadata::read(store, &dir) {
+                Err(error @ LogError::Store(_)) => return Err(error),
+                Err(error) => unreadable.push((partition, error)),
+                Ok(None) => {}
+                Ok(Some(topic_id)) => {
+                    let id = TopicIdPartition { topic_id, partition };
+                    unplaced.remove(&id);
+                    if let Some(segment) =
+                        Journaled::open(store, &dir, live.get(&id).map_or(&[], Vec::as_slice))?
+                    {
+                        replay.add(store, log_dir, segment, was_stopped)?;
+                    }
+                }
+            }
+        }
+        for TopicIdPartition { topic_id, partition } in unplaced.keys() {
+            let doubt = format!(
+                "it has records of partition {partition} of the topic id {topic_id}, and no folder has that id"
+            );
+            if let Some((_, error)) = unreadable.iter().find(|(other, _)| other == partition) {
+                return Err(LogError::InvalidRecords(format!("{path}: {doubt}. Repair this first: {error}")));
+            }
+            replay.outcome.doubts.push(doubt);
+        }
+        Ok(Some(replay))
+    }
+
+    fn add<S: LogStore<File = F>>(
+        &mut self,
+        store: &mut S,
+        log_dir: &str,
+        segment: Journaled<'_, F>,
+        was_stopped: bool,
+    ) -> Result<(), LogError> {
+        let (lost, journal, path) = (segment.lost_entries(store)?, super::path(log_dir), &segment.path);
+        if !lost.is_empty() && segment.is_contradicted(store)? {
             return Err(LogError::InvalidRecords(format!(
-                "another program has changed {} since the journal {path} was written. To keep the logs as they \
-                 are, move the journal away: the acknowledged records that only it holds are then lost",
-                segment.path
+                "another program has changed {path} since the journal {journal} was written. To keep the logs as \
+                 they are, move the journal away: the acknowledged records that only it holds are then lost"
+            )));
+        } else if !lost.is_empty() && was_stopped {
+            return Err(LogError::InvalidRecords(format!(
+                "another program has run since the journal {journal} was written, and {path} lacks some of its \
+                 records. To restore them, remove {log_dir}/{CLEAN_SHUTDOWN_FILE}. If this replica has followed \
+                 another leader meanwhile, move the journal away instead"
             )));
         }
-        writes.extend(
-            lost.into_iter()
-                .filter(|entry| segment.ends_after(entry))
-                .map(|entry| (segment.file.clone(), entry)),
-        );
-        files.push(segment.file);
-    }
-    let mut restored_bytes = 0_u64;
-    for (file, entry) in writes {
-        // A file that ends earlier was being truncated, or has lost an unacknowledged append.
-        if entry.at.position <= store.len(&file)? {
-            store.write_at(&file, entry.at.position, &entry.batches)?;
-            restored_bytes = restored_bytes.saturating_add(entry.batches.len() as u64);
+        let mut len = store.len(&segment.file)?;
+        for entry in lost.into_iter().filter(|entry| segment.ends_after(entry)) {
+            if entry.at.position > len {
+                self.outcome.doubts.push(format!("its records for {path} begin after the end of that file"));
+                break;
+            }
+            let size = entry.batches.len() as u64;
+            len = len.max(entry.at.position.saturating_add(size));
+            self.outcome.restored_bytes = self.outcome.restored_bytes.saturating_add(size);
+            self.writes.push((segment.file.clone(), entry.clone()));
         }
+        self.outcome.files.push(segment.file);
+        Ok(())
     }
-    Ok(Some(Replayed { files, restored_bytes }))
 }
 
 /// The segment of a partition's entries. There is only one, since a roll ends in a release.

@@ -1,3 +1,5 @@
+use ottla_protocol::Uuid;
+
 use super::*;
 use crate::tests::{DIR, append, batch, fresh, now, small};
 use crate::{MemoryStore, partition_metadata};
@@ -51,7 +53,12 @@ impl Disk {
     }
 
     fn live(&mut self) -> usize {
-        read(self.store.read(&path(log_dir())).unwrap().into()).unwrap().values().flatten().count()
+        reader::read(self.store.read(&path(log_dir())).unwrap().into())
+            .unwrap()
+            .live
+            .values()
+            .flatten()
+            .count()
     }
 }
 
@@ -103,4 +110,28 @@ fn a_reused_half_shows_none_of_its_older_frames() {
         disk.journal();
         assert_eq!(disk.live(), live);
     }
+}
+
+#[test]
+fn no_damage_before_the_last_frame_goes_unnoticed() {
+    let mut whole = Disk::new().truncated();
+    let bytes = whole.store.read(&path(log_dir())).unwrap();
+    for at in (0..28).chain(HEADER_BYTES..HEADER_BYTES + whole.writer.used / 3 * 2) {
+        let mut disk = whole.clone();
+        disk.store.write_at(disk.writer.file(), at, &[bytes[at as usize] ^ 1]).unwrap();
+        let replayed = replay(&mut disk.store, log_dir());
+        assert!(!replayed.is_ok_and(|replayed| replayed.unwrap().doubts.is_empty()), "byte {at}");
+    }
+    whole.store.truncate(whole.writer.file(), HEADER_BYTES + whole.writer.used).unwrap();
+    assert_eq!(replay(&mut whole.store, log_dir()).unwrap().unwrap().doubts.len(), 1);
+    assert!(whole.segment() == Disk::new().segment());
+}
+
+#[test]
+fn entries_without_a_folder_are_reported() {
+    let (mut disk, id_file) = (Disk::new().truncated(), format!("{DIR}/partition.metadata"));
+    disk.store.write_replacing(&id_file, b"damaged").unwrap();
+    assert!(disk.restored_bytes().unwrap_err().to_string().contains("Repair this first"));
+    disk.store.remove(&id_file).unwrap();
+    assert!(replay(&mut disk.store, log_dir()).unwrap().unwrap().doubts[0].contains("no folder"));
 }

@@ -46,6 +46,8 @@ pub struct Journal<S: LogStore> {
     upkeep: Upkeep,
     /// The segments that have entries in the current half.
     segments: BTreeMap<TopicIdPartition, S::File>,
+    /// Those of the other half, until they are synced.
+    older_segments: Vec<S::File>,
     queue: VecDeque<JournalRequest<S>>,
     /// The requests that the running sync completes.
     committing: Vec<SyncCompletion>,
@@ -61,6 +63,10 @@ enum Upkeep {
     Done,
     SyncingSegments,
     Erasing,
+    /// A copy-on-write file system has had no room for an overwrite. The next commit syncs all
+    /// segments, and is complete once the journal is removed.
+    Full,
+    Removing,
 }
 
 impl<S: LogStore> Journal<S> {
@@ -73,6 +79,7 @@ impl<S: LogStore> Journal<S> {
             writer: None,
             upkeep: Upkeep::Absent(Instant(0)),
             segments: BTreeMap::new(),
+            older_segments: Vec::new(),
             queue: VecDeque::new(),
             committing: Vec::new(),
             failure: None,
@@ -84,12 +91,16 @@ impl<S: LogStore> Journal<S> {
             JournalEvent::Requests(requests) => self.queue.extend(requests),
             JournalEvent::Committed(SyncOutcome::Failed(reason))
             | JournalEvent::UpkeepSynced(SyncOutcome::Failed(reason)) => return Err(StoreError::Io(reason)),
+            JournalEvent::Committed(_) if self.upkeep == Upkeep::Removing => {
+                self.remove(cx)?;
+                sync(cx, Waiter::Journal(self.log_dir), vec![SyncTarget::Directory(self.dir.clone())]);
+            }
             JournalEvent::Committed(_) => {
                 self.committing
                     .drain(..)
                     .for_each(|then| cx.effects.tell(router::synced(then, SyncOutcome::Done)));
             }
-            JournalEvent::UpkeepSynced(_) if self.failure.is_some() => {}
+            JournalEvent::UpkeepSynced(_) if self.failure.is_some() || self.writer.is_none() => {}
             JournalEvent::UpkeepSynced(_) => self.continue_upkeep(cx)?,
         }
         if self.failure.is_some() || self.queue.is_empty() || !self.committing.is_empty() {
@@ -116,21 +127,32 @@ impl<S: LogStore> Journal<S> {
                     writer.switch_halves();
                     self.upkeep = Upkeep::SyncingSegments;
                     let is_skipped = cx.traces.planted().is(Mutation::JournalReusedEarly);
-                    let segments = std::mem::take(&mut self.segments).into_values().filter(|_| !is_skipped);
+                    self.older_segments = std::mem::take(&mut self.segments).into_values().collect();
+                    let segments = self.older_segments.iter().filter(|_| !is_skipped).cloned();
                     sync(cx, Waiter::JournalUpkeep(self.log_dir), segments.map(SyncTarget::File).collect());
                 }
-                writer.add(cx.store, *partition, append.as_ref())?;
-                self.segments.extend(segment.map(|file| (*partition, file)));
+                match writer.add(cx.store, *partition, append.as_ref()) {
+                    // The segment was deleted or truncated while the append waited here.
+                    Err(StoreError::NotFound) => targets.extend(segment.map(SyncTarget::File)),
+                    added => added.map(|()| self.segments.extend(segment.map(|file| (*partition, file))))?,
+                }
             } else {
                 targets.extend(segment.map(SyncTarget::File));
             }
             self.committing.push(*then);
             self.queue.pop_front();
         }
-        if let Some(writer) = writer
-            && writer.write(cx.store)?
-        {
-            targets.push(SyncTarget::File(writer.file().clone()));
+        if let Some(writer) = writer {
+            match writer.write(cx.store) {
+                Err(StoreError::NoSpace) => (self.writer, self.upkeep) = (None, Upkeep::Full),
+                written => targets.extend(written?.then(|| SyncTarget::File(writer.file().clone()))),
+            }
+        }
+        if self.upkeep == Upkeep::Full {
+            let segments =
+                std::mem::take(&mut self.segments).into_values().chain(self.older_segments.drain(..));
+            targets.extend(segments.map(SyncTarget::File));
+            self.upkeep = Upkeep::Removing;
         }
         if !self.committing.is_empty() {
             sync(cx, Waiter::Journal(self.log_dir), targets);
@@ -140,17 +162,23 @@ impl<S: LogStore> Journal<S> {
 
     fn continue_upkeep(&mut self, cx: &mut Cx<'_, S>) -> Result<(), StoreError> {
         match self.step_upkeep(cx) {
-            Err(StoreError::NoSpace) if self.upkeep == Upkeep::Growing => {
-                (self.writer, self.upkeep) = (None, Upkeep::Absent(cx.now.monotonic.plus_ms(RETRY_MS)));
-                let sentence =
-                    format!("{} has no room for its journal, so each segment is synced by itself", self.dir);
-                cx.effects.push(Effect::Warn(sentence));
-                log_dirs::remove_journal(cx.store, &self.dir)
+            Err(StoreError::NoSpace) if self.upkeep == Upkeep::Growing => self.remove(cx),
+            Err(StoreError::NoSpace) => {
+                (self.writer, self.upkeep) = (None, Upkeep::Full);
+                Ok(())
             }
             // A clean stop has removed the file.
             Err(StoreError::NotFound) if self.queue.is_empty() => Ok(()),
             stepped => stepped,
         }
+    }
+
+    fn remove(&mut self, cx: &mut Cx<'_, S>) -> Result<(), StoreError> {
+        (self.writer, self.upkeep) = (None, Upkeep::Absent(cx.now.monotonic.plus_ms(RETRY_MS)));
+        let sentence =
+            format!("{} has no room for its journal, so each segment is synced by itself", self.dir);
+        cx.effects.push(Effect::Warn(sentence));
+        log_dirs::remove_journal(cx.store, &self.dir)
     }
 
     fn step_upkeep(&mut self, cx: &mut Cx<'_, S>) -> Result<(), StoreError> {
@@ -163,6 +191,7 @@ impl<S: LogStore> Journal<S> {
             }
             (Upkeep::Growing, Some(writer)) if writer.grow(cx.store)? => {}
             (Upkeep::SyncingSegments, Some(writer)) => {
+                self.older_segments.clear();
                 writer.erase_other_half(cx.store)?;
                 self.upkeep = Upkeep::Erasing;
             }

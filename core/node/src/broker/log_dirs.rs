@@ -31,7 +31,7 @@ use ottla_log::checkpoint::{
 };
 use ottla_log::file_names;
 use ottla_log::log_dir_files::{self, CLEAN_SHUTDOWN_FILE};
-use ottla_log::{LogError, LogStore, StoreError, journal, reserve};
+use ottla_log::{LogError, LogStore, StoreError, reserve};
 use ottla_protocol::Uuid;
 
 use self::absent::Absent;
@@ -331,7 +331,7 @@ impl<S: LogStore> LogDirs<S> {
                 is_clean: true,
                 offsets: BTreeMap::new(),
             };
-            let replayed = match journal::replay(cx.store, path) {
+            let replayed = match journals::replay(cx.store, path) {
                 Err(refusal @ LogError::InvalidRecords(_)) => return Err(refusal),
                 read => read.map(|replayed| replays.extend(Some(id).zip(replayed))),
             };

@@ -8,7 +8,7 @@ use ottla_log::checkpoint::{
 use ottla_log::file_names::{DirName, LOG_SUFFIX};
 use ottla_log::log_dir_files::CLEAN_SHUTDOWN_FILE;
 use ottla_log::meta_properties::{META_PROPERTIES, MetaProperties};
-use ottla_log::{StoreError, partition_metadata};
+use ottla_log::{StoreError, journal, partition_metadata};
 use ottla_node::quorum::{METADATA_DIR, METADATA_TOPIC};
 use ottla_protocol::Uuid;
 
@@ -51,6 +51,7 @@ impl LogDir {
             cleaner_offsets: OffsetCheckpoint::new(),
         };
         log_dir.properties = properties(run, path);
+        check_journal(run, path);
         for entry in entries.iter().filter(|entry| entry.is_dir) {
             let directory = format!("{path}/{}", entry.name);
             let what = match DirName::parse(&entry.name) {
@@ -209,6 +210,20 @@ pub(super) fn compare<S: LogStore>(run: &mut Run<'_, S>, log_dirs: &[LogDir]) {
                 run.report.fault(&path, At::Whole, format_args!("{other} holds this replica too"));
             }
         }
+    }
+}
+
+fn check_journal<S: LogStore>(run: &mut Run<'_, S>, log_dir: &str) {
+    let path = journal::path(log_dir);
+    match journal::Replay::plan(run.store, log_dir) {
+        Ok(None) => {}
+        Ok(Some(journal::Replay { outcome, .. })) => {
+            let bytes = outcome.restored_bytes;
+            run.report.note(&path, At::Whole, format_args!("the next start restores {bytes} bytes from it"));
+            outcome.doubts.iter().for_each(|doubt| run.report.fault(&path, At::Whole, doubt));
+        }
+        Err(ottla_log::LogError::Store(error)) => run.report.unreadable(&path, &error),
+        Err(error) => run.report.fault(&path, At::Whole, error),
     }
 }
 

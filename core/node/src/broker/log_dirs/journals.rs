@@ -1,17 +1,34 @@
 //! Replays and removes the journals that a start finds, before any log is opened.
 
-use ottla_log::{LogStore, StoreError, journal};
+use ottla_base::trace::TraceEvent;
+use ottla_log::{LogError, LogStore, StoreError, journal, reserve};
 
 use super::LogDirs;
 use crate::incidents::IncidentKind;
 use crate::machine::{Cx, Effect, SyncCompletion, SyncOutcome, SyncTarget, Waiter};
 
 /// The directory whose replay waits for a sync.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Replay {
     directory: usize,
     /// The first sync is of the segments, and the second of the journal's removal.
     is_removed: bool,
+    /// The journal's new name, if it may have records that could not be restored.
+    kept_path: Option<String>,
+}
+
+/// Replays a directory's journal, and gives up its reserve if the disk is full.
+pub(super) fn replay<S: LogStore>(
+    store: &mut S,
+    dir: &str,
+) -> Result<Option<journal::Replayed<S::File>>, LogError> {
+    match journal::replay(store, dir) {
+        Err(LogError::Store(StoreError::NoSpace)) => {
+            reserve::give_back(store, dir)?;
+            journal::replay(store, dir)
+        }
+        replayed => replayed,
+    }
 }
 
 pub(crate) fn remove_journal<S: LogStore>(store: &mut S, dir: &str) -> Result<(), StoreError> {
@@ -37,8 +54,13 @@ impl<S: LogStore> LogDirs<S> {
         let sentence =
             format!("the journal of {path} is replayed, and has restored {} bytes", replayed.restored_bytes);
         cx.effects.push(Effect::Incident(IncidentKind::Node, sentence));
+        let kept_path = (!replayed.doubts.is_empty()).then_some(replayed.kept_path);
+        for (doubt, path) in replayed.doubts.iter().zip(kept_path.iter().cycle().cloned()) {
+            let reason = format!("the journal is kept under this name, since {doubt}");
+            cx.traces.fault(TraceEvent::RecordsMayBeMissing { path, reason });
+        }
         let targets = replayed.files.into_iter().map(SyncTarget::File).collect();
-        self.sync_replay(cx, targets, Replay { directory, is_removed: false });
+        self.sync_replay(cx, targets, Replay { directory, is_removed: false, kept_path });
     }
 
     fn sync_replay(&mut self, cx: &mut Cx<'_, S>, targets: Vec<SyncTarget<S>>, replay: Replay) {
@@ -56,14 +78,20 @@ impl<S: LogStore> LogDirs<S> {
         match outcome {
             SyncOutcome::Failed(reason) => self.fail(cx, replay.directory, &reason),
             SyncOutcome::Done if replay.is_removed => {}
-            SyncOutcome::Done => match remove_journal(cx.store, &path) {
-                Ok(()) => self.sync_replay(
-                    cx,
-                    vec![SyncTarget::Directory(path)],
-                    Replay { is_removed: true, ..replay },
-                ),
-                Err(error) => self.fail(cx, replay.directory, &error.to_string()),
-            },
+            SyncOutcome::Done => {
+                let removed = match &replay.kept_path {
+                    Some(kept_path) => cx.store.rename(&journal::path(&path), kept_path),
+                    None => remove_journal(cx.store, &path),
+                };
+                match removed {
+                    Ok(()) => self.sync_replay(
+                        cx,
+                        vec![SyncTarget::Directory(path)],
+                        Replay { is_removed: true, ..replay },
+                    ),
+                    Err(error) => self.fail(cx, replay.directory, &error.to_string()),
+                }
+            }
         }
         self.hand_out(cx);
     }

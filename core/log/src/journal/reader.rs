@@ -1,0 +1,118 @@
+//! Reads a journal's file.
+//!
+//! Only one frame at a time is unsynced. So a frame that is missing before a later one of its
+//! generation was not torn by a loss of power, but damaged afterwards.
+
+use bytes::{Buf as _, Bytes};
+use ottla_base::ids::TopicIdPartition;
+use ottla_base::tree::BTreeMap;
+use ottla_protocol::Uuid;
+
+use super::{ENTRY_HEADER_BYTES, Entry, FRAME_HEADER_BYTES, HEADER_BYTES, SIGNATURE, checksum};
+use crate::SegmentPosition;
+
+#[derive(Default)]
+pub(super) struct Contents {
+    pub(super) salt: u64,
+    /// Each partition's entries after its last release, in order.
+    pub(super) live: BTreeMap<TopicIdPartition, Vec<Entry>>,
+    pub(super) is_damaged: bool,
+}
+
+struct Frame {
+    generation: u64,
+    /// Unreadable bytes come before it in its half.
+    follows_gap: bool,
+    entries: Bytes,
+}
+
+/// Returns `None` for a file of another format or version, or with a damaged header.
+pub(super) fn read(mut file: Bytes) -> Option<Contents> {
+    // A journal grows only once its header is synced.
+    let Some(mut header) = take(&mut file, HEADER_BYTES as usize).filter(|_| !file.is_empty()) else {
+        return Some(Contents::default());
+    };
+    take(&mut header, SIGNATURE.len()).filter(|signature| **signature == SIGNATURE)?;
+    let (salt, half_bytes) = (header.get_u64(), header.get_u64());
+    if header.get_u32() != checksum(salt, half_bytes, &[]) {
+        return None;
+    }
+    let is_cut = (file.len() as u64) < half_bytes.saturating_mul(2);
+    let halves = [file.split_to(file.len().min(half_bytes as usize)), file].map(|half| frames(half, salt));
+    let mut contents = Contents { salt, ..Contents::default() };
+    let Some(last) = halves.iter().flatten().map(|frame| frame.generation).max() else {
+        return Some(contents);
+    };
+    let mut firsts = halves.iter().filter_map(|frames| frames.first().filter(|first| !first.follows_gap));
+    let unerased = last.checked_sub(1).filter(|previous| firsts.any(|first| first.generation == *previous));
+    for generation in unerased.into_iter().chain([last]) {
+        for frame in halves.iter().flatten().filter(|frame| frame.generation == generation) {
+            contents.is_damaged |= is_cut || frame.follows_gap;
+            let mut entries = frame.entries.clone();
+            while !entries.is_empty() {
+                contents.add(next_entry(&mut entries)?);
+            }
+        }
+    }
+    Some(contents)
+}
+
+impl Contents {
+    fn add(&mut self, entry: Entry) {
+        let continues = |last: &Entry| {
+            last.at.segment_base_offset == entry.at.segment_base_offset
+                && last.at.position.saturating_add(last.batches.len() as u64) <= entry.at.position
+        };
+        let last = self.live.get(&entry.partition).and_then(|entries| entries.last());
+        // A damaged frame may have held a release.
+        if entry.batches.is_empty() || self.is_damaged && !last.is_some_and(continues) {
+            self.live.remove(&entry.partition);
+        }
+        if !entry.batches.is_empty() {
+            self.live.entry(entry.partition).or_default().push(entry);
+        }
+    }
+}
+
+/// Finds the valid frames of all generations in a half. Each begins with the salt's first bytes.
+fn frames(mut half: Bytes, salt: u64) -> Vec<Frame> {
+    let (mut frames, mut follows_gap, [first, second, third, fourth, ..]) =
+        (Vec::new(), false, salt.to_be_bytes());
+    while let Some(skipped) = half.iter().position(|byte| *byte == first) {
+        half.advance(skipped);
+        follows_gap |= skipped > 0;
+        match half.starts_with(&[first, second, third, fourth]).then(|| frame(half.clone(), salt)).flatten() {
+            Some((generation, entries)) => {
+                half.advance(entries.len().saturating_add(FRAME_HEADER_BYTES));
+                frames.push(Frame { generation, follows_gap, entries });
+            }
+            None => {
+                half.advance(1);
+                follows_gap = true;
+            }
+        }
+    }
+    frames
+}
+
+fn frame(mut bytes: Bytes, salt: u64) -> Option<(u64, Bytes)> {
+    let mut header = take(&mut bytes, FRAME_HEADER_BYTES)?;
+    let (generation, entries) = (header.get_u64() ^ salt, take(&mut bytes, header.get_u32() as usize)?);
+    (header.get_u32() == checksum(salt, generation, &entries)).then_some((generation, entries))
+}
+
+fn next_entry(entries: &mut Bytes) -> Option<Entry> {
+    let mut header = take(entries, ENTRY_HEADER_BYTES)?;
+    Some(Entry {
+        partition: TopicIdPartition {
+            topic_id: Uuid(header.get_u128().to_be_bytes()),
+            partition: header.get_i32(),
+        },
+        at: SegmentPosition { segment_base_offset: header.get_i64(), position: header.get_u64() },
+        batches: take(entries, header.get_u32() as usize)?,
+    })
+}
+
+fn take(bytes: &mut Bytes, len: usize) -> Option<Bytes> {
+    (len <= bytes.len()).then(|| bytes.split_to(len))
+}
