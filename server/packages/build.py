@@ -84,11 +84,9 @@ class Release:
             return lines(json.dumps({**common, **fields}, indent=2))
 
         system, cpu = self.platform.system, self.platform.npm_cpu
-        natives = {f"@ottla/{each.system}-{each.npm_cpu}": self.version for each in PLATFORMS.values()}
+        # It does not depend on the binaries' packages, since npm would ask a registry for those names.
         module = {
-            "package/package.json": manifest(
-                "ottla", types="types.d.ts", engines={"node": ">=18"}, optionalDependencies=natives
-            ),
+            "package/package.json": manifest("ottla", types="types.d.ts", engines={"node": ">=18"}),
             **{f"package/{name}": (HERE / "npm" / name).read_bytes() for name in ("index.js", "types.d.ts")},
             **self.documents("package", ["LICENSE"]),
         }

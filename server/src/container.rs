@@ -81,7 +81,7 @@ pub fn run(command: &[String]) -> ExitCode {
     let (own_path, own) = found.unzip();
     own.iter().for_each(|text| variables.lay_over(text));
     let properties = match is_zookeeper {
-        true => variables.zookeeper_properties(volumes::data_directory()),
+        true => variables.zookeeper_properties(volumes::data_directory(|_| false)),
         false => broker_properties(&variables, own.is_some()),
     };
     variables.ignored().iter().for_each(|sentence| eprintln!("{sentence}"));
@@ -112,7 +112,7 @@ pub fn run(command: &[String]) -> ExitCode {
 fn broker_properties(variables: &Variables, has_file: bool) -> Option<String> {
     // Testcontainers runs ZooKeeper in the broker's container, with a directory of its own.
     let is_taken = |path: &str| path.contains("zookeeper") && variables.has_local_zookeeper();
-    variables.broker_properties(has_file, volumes::data_directory().filter(|path| !is_taken(path)))
+    variables.broker_properties(has_file, volumes::data_directory(is_taken))
 }
 
 /// Splits a start script's arguments into its file and the rest. `-daemon` is ignored, since a

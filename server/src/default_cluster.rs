@@ -64,10 +64,15 @@ fn options_for_brokers(
             .any(|option| !name.is_empty() && option.starts_with(name) && name != "authorizer")
             || argument.contains("bootstrap.servers=")
     };
-    let Some(path) = path().filter(|_| !arguments.iter().any(names_cluster)) else { return Ok(Vec::new()) };
     let own_file = value_of(arguments, files);
-    if own_file.is_some_and(|file| read_keys(file).is_ok_and(|keys| keys.get(BOOTSTRAP).is_some())) {
+    let Some(path) = path(own_file).filter(|_| !arguments.iter().any(names_cluster)) else {
         return Ok(Vec::new());
+    };
+    let registry = value_of(arguments, &["schema-registry"]).filter(|_| tool == "sql" && own_file.is_none());
+    if registry.is_some_and(|url| address(&path, REGISTRY).as_deref() != Ok(url)) {
+        return Err(format!(
+            "{VARIABLE}={path} is not for that registry: add {CONFIG_OPTION} {path} to log in there with it"
+        ));
     }
     let mut added = vec!["--bootstrap-server".to_owned(), address(&path, BOOTSTRAP)?];
     let has_schemas = tool.contains("-console-") && !tool.starts_with("kafka-console-");
@@ -90,7 +95,9 @@ fn with_url(
     file_option: &str,
     arguments: &[String],
 ) -> Result<Vec<String>, String> {
-    match path().filter(|_| value_of(arguments, &["url"]).is_none()) {
+    match path(value_of(arguments, &[option_name(file_option)]))
+        .filter(|_| value_of(arguments, &["url"]).is_none())
+    {
         // The last of a repeated option holds, so the command's own file replaces this one.
         Some(path) => Ok([
             &[format!("{url_option}{}", address(&path, key)?), format!("{file_option}={path}")],
@@ -101,8 +108,13 @@ fn with_url(
     }
 }
 
-fn path() -> Option<String> {
-    std::env::var_os(VARIABLE).filter(|path| !path.is_empty()).map(|path| path.to_string_lossy().into_owned())
+/// Returns the file with the addresses. The command's own file takes that place if it has any.
+fn path(own_file: Option<&str>) -> Option<String> {
+    let default = std::env::var_os(VARIABLE).filter(|path| !path.is_empty())?;
+    let is_address = |key: &str| key == BOOTSTRAP || key.starts_with("ottla.") && key.ends_with(".url");
+    let own_file =
+        own_file.filter(|file| read_keys(file).is_ok_and(|keys| keys.iter().any(|(key, _)| is_address(key))));
+    Some(own_file.map_or_else(|| default.to_string_lossy().into_owned(), str::to_owned))
 }
 
 /// Fails if the file lacks the key: the usual default would be the address of another cluster.
@@ -110,7 +122,7 @@ fn address(path: &str, key: &str) -> Result<String, String> {
     let keys = read_keys(path).map_err(|error| format!("{VARIABLE}={error}"))?;
     keys.get(key)
         .map(str::to_owned)
-        .ok_or_else(|| format!("{VARIABLE}={path} has no {key}: add it, or give this command an address"))
+        .ok_or_else(|| format!("{path} has no {key}: add it, or give this command an address"))
 }
 
 /// Returns the name in `--name` or `--name=value`, and an empty one for any other argument.
@@ -122,7 +134,14 @@ fn option_name(argument: &str) -> &str {
 }
 
 fn value_of<'a>(arguments: &'a [String], options: &[&str]) -> Option<&'a str> {
-    let index = arguments.iter().rposition(|argument| options.contains(&option_name(argument)))?;
+    // Kafka's tools take abbreviations, unless those are options themselves.
+    let abbreviates = |name: &str| {
+        name.len() > 2
+            && !["consumer", "producer", "formatter"].contains(&name)
+            && options.iter().any(|option| option.starts_with(name))
+    };
+    let mut names = arguments.iter().map(|argument| option_name(argument));
+    let index = names.rposition(|name| options.contains(&name) || abbreviates(name))?;
     arguments[index].split_once('=').map(|(_, value)| value).or(arguments.get(index + 1).map(String::as_str))
 }
 

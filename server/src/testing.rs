@@ -10,6 +10,7 @@ mod command;
 mod control;
 mod errors;
 mod options;
+mod processes;
 mod proxy;
 mod requests;
 mod rules;

@@ -39,8 +39,9 @@ class Journal(unittest.TestCase):
         (place.path / "data-1/t-0").rename(place.path / "aside")
         has(place.run(OTTLA, "check", "data-1", code=1), "no folder has that id")
         self.node.start()
-        kept = until("the journal is kept", lambda: list(self.journal.parent.glob(".ottla_journal.*.kept")))
-        self.assertTrue(b"acknowledged" in kept[0].read_bytes())
+        until("the journal is replayed", lambda: not self.journal.exists())
+        [kept] = self.journal.parent.glob(".ottla_journal.*.kept")
+        self.assertTrue(b"acknowledged" in kept.read_bytes())
 
     def test_a_clean_stop_leaves_none_and_a_changed_log_is_refused(self) -> None:
         aside = self.journal.rename(self.node.place.path / "aside")

@@ -45,6 +45,7 @@ class Packages(unittest.TestCase):
     def test_the_npm_packages(self) -> None:
         self.place.run("npm", "init", "--yes")
         self.place.run("npm", "install", "--offline", *packages("*.tgz"))
+        self.place.run("npm", "ci", "--offline")
         clients = Path(os.environ["OTTLA_TOOLS"], "node/node_modules")
         (self.place.path / "node_modules/kafkajs").symlink_to(clients / "kafkajs")
         (self.place.path / "orders.test.mjs").write_text(example("js"))

@@ -185,6 +185,12 @@ class Ends(InFolder):
                 os.killpg(self.start(OTTLA, "test", "--with=registry", *command).pid, number)
                 until(f"{number!r} ends {command}", lambda: not self.leftovers())
 
+    def test_a_command_behind_a_wrapper_has_time_to_end(self) -> None:
+        inner = "trap 'sleep 1; echo ended; exit' TERM; echo $OTTLA_CONTROL_URL; sleep 999 & wait"
+        process = self.start(OTTLA, "test", "--", "sh", "-c", 'sh -c "$0"; true', inner)
+        process.terminate()
+        self.assertEqual(process.communicate()[0], b"ended\n")
+
     def test_it_ends_with_its_input_and_with_its_parent(self) -> None:
         process = self.start(OTTLA, "test")
         self.assertEqual((process.communicate()[0], process.returncode, self.leftovers()), (b"", 0, []))
@@ -271,6 +277,9 @@ class CommandLine(InFolder):
 
         other = self.enterContext(ottla.start(topics="elsewhere"))
         has(self.ottla(f"kafka-topics --list --boot={other.bootstrap}"), "elsewhere")
+        has(self.ottla(f"kafka-topics --list --command-conf {other.config}"), "elsewhere")
+        has(self.ottla(f"lake remove t --purge --command-config {other.config}", 1), "has no ottla.lake.url")
+        has(self.ottla(f"sql --schema-registry {other.control}", 1), "is not for that registry")
         os.environ["OTTLA_CONFIG"] = other.config
         has(self.ottla("lake list", 1), "has no ottla.lake.url")
         os.environ["OTTLA_CONFIG"] = "missing"

@@ -20,9 +20,10 @@ const OF_OTHERS: [&str; 6] = [
 
 /// Returns the data directory of another image that holds a node's data, or else one that is
 /// mounted.
-pub fn data_directory() -> Option<&'static str> {
+pub fn data_directory(is_taken: impl Fn(&str) -> bool) -> Option<&'static str> {
     let device = |path: &str| std::fs::metadata(path).ok().filter(|it| it.is_dir()).map(|it| it.dev());
-    choose(&OF_OTHERS, |path| device(path).is_some_and(|it| Some(it) != device("/")))
+    let paths = Vec::from_iter(OF_OTHERS.into_iter().filter(|path| !is_taken(path)));
+    choose(&paths, |path| device(path).is_some_and(|it| Some(it) != device("/")))
 }
 
 /// Returns the first formatted path, or else the first mounted one. An unwritable volume is chosen

@@ -13,7 +13,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, geteuid, getpid, kill_process_group};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::command::send_signal;
+use super::processes::{send_signal, with_descendants};
 use crate::child::{Child, Launcher};
 
 /// A directory's name is one of these and 32 hexadecimal digits.
@@ -77,7 +77,7 @@ pub(super) fn run(directory: &str) -> Result<ExitCode, String> {
         [SignalKind::user_defined1(), SignalKind::hangup(), SignalKind::terminate(), SignalKind::interrupt()];
     survived.into_iter().try_for_each(|kind| signal(kind).map(drop)).map_err(|error| error.to_string())?;
     let command = io::stdin().lines().map_while(Result::ok).last().and_then(|line| line.parse().ok());
-    send_signal(command.unwrap_or(0), Signal::KILL);
+    command.into_iter().flat_map(with_descendants).for_each(|target| send_signal(target, Signal::KILL));
     kill_members(getpid());
     finish(Path::new(directory), getpid());
     Ok(ExitCode::SUCCESS)

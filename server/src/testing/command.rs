@@ -3,19 +3,20 @@
 use std::io::{self, ErrorKind};
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Command, ExitCode};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::fs::{FileType, fstat};
-use rustix::process::{Pid, Signal, getppid, kill_process, kill_process_group};
+use rustix::process::{Signal, getppid};
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use super::cleanup::Workspace;
+use super::processes::{exists, is_orphan, send_signal, with_descendants};
 use crate::child::{self, STOP_MAX};
 use crate::output::exit_code;
 
-const PARENT_POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The variables of the command, each with its field of the addresses.
 const VARIABLES: [(&str, &str); 5] = [
     ("KAFKA_BOOTSTRAP_SERVERS", "bootstrap"),
@@ -47,9 +48,15 @@ impl Stops {
             });
         }
         let parent = getppid();
+        if is_orphan() {
+            return Err(
+                "ottla test ends with its parent, which has exited. Use ottla up for a lasting cluster"
+                    .to_owned(),
+            );
+        }
         tokio::spawn(async move {
             while getppid() == parent {
-                tokio::time::sleep(PARENT_POLL).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             sender.send(Signal::TERM)
         });
@@ -90,19 +97,19 @@ pub(super) async fn run(
     };
     let target = process.id().cast_signed() * if has_terminal { 1 } else { -1 };
     workspace.set_command(target);
-    let forward_signals = async {
+    let until_termination = async {
         while stops.next().await == Signal::INT {
             // A terminal sends its Ctrl-C to the command too.
             send_signal(target.min(0), Signal::INT);
         }
-        send_signal(target, Signal::TERM);
-        _ = tokio::time::timeout(STOP_MAX, stops.next()).await;
-        send_signal(target, Signal::KILL);
-        std::future::pending().await
     };
+    let mut exit = tokio::task::spawn_blocking(move || process.wait());
     let status = tokio::select! {
-        status = tokio::task::spawn_blocking(move || process.wait()) => status,
-        never = forward_signals => never,
+        status = &mut exit => status,
+        () = until_termination => {
+            terminate(target).await;
+            exit.await
+        }
     };
     send_signal(target.min(0), Signal::KILL);
     workspace.set_command(0);
@@ -111,13 +118,17 @@ pub(super) async fn run(
     Ok(status.code().map_or_else(|| code_of(status.signal().unwrap_or(0)), exit_code))
 }
 
-pub(super) fn code_of(signal: i32) -> ExitCode {
-    exit_code(128 + signal)
+/// Gives the command and its children time to end, also if a wrapper among them ends at once.
+async fn terminate(target: i32) {
+    let (mut left, give_up) = (with_descendants(target), Instant::now() + STOP_MAX);
+    left.iter().for_each(|target| send_signal(*target, Signal::TERM));
+    while !left.is_empty() && Instant::now() < give_up {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        left.retain(|target| exists(*target));
+    }
+    left.iter().for_each(|target| send_signal(*target, Signal::KILL));
 }
 
-/// Signals a process, or a process group if `target` is negative, or nothing if it is 0.
-pub(super) fn send_signal(target: i32, signal: Signal) {
-    if let Some(pid) = Pid::from_raw(target.abs()) {
-        _ = if target < 0 { kill_process_group(pid, signal) } else { kill_process(pid, signal) };
-    }
+pub(super) fn code_of(signal: i32) -> ExitCode {
+    exit_code(128 + signal)
 }

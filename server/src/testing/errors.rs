@@ -51,6 +51,7 @@ impl Hit {
                 |request: &mut CreateTopicsRequest| &mut request.topics,
                 |response| &mut response.topics,
             ),
+            ApiKey::OffsetFetch => self.fail_fetched_offsets(body),
             _ => None,
         };
         partial.or_else(|| {
@@ -59,6 +60,25 @@ impl Hit {
             fill_refusal(&mut *response, &*request, self.version, self.error);
             encode(self.api.response()?, self.version, &*response).map(Failure::Whole)
         })
+    }
+
+    /// Returns `None` for an error of the whole group.
+    fn fail_fetched_offsets(&self, body: &Bytes) -> Option<Failure> {
+        let (version, failed) = (self.version, (self.error.code(), -1));
+        let amend = move |body| {
+            let mut response: OffsetFetchResponse = decode(version, &body)?;
+            for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+                (partition.error_code, partition.committed_offset) = failed;
+            }
+            let topics = response.groups.iter_mut().flat_map(|group| &mut group.topics);
+            for partition in topics.flat_map(|topic| &mut topic.partitions) {
+                (partition.error_code, partition.committed_offset) = failed;
+            }
+            encode(OffsetFetchResponse::SPEC, version, &response)
+        };
+        let is_of_partition =
+            self.error == ErrorCode::UnstableOffsetCommit || self.error.name().contains("TOPIC");
+        is_of_partition.then(|| Failure::Partial(body.clone(), Box::new(amend)))
     }
 
     /// Takes the rule's topic out of a request. Returns `None` if nothing would be left.

@@ -123,6 +123,11 @@ impl Plan {
             } else if key == "super.users" {
                 setting.value += ";User:ANONYMOUS";
             } else if key == "authorizer.class.name" {
+                if index == 0 && options.users.is_empty() {
+                    eprintln!(
+                        "WARN without --user, clients are super users like the nodes, so no ACL restricts them"
+                    );
+                }
                 settings.insert(0, up::built_in("super.users", "User:ANONYMOUS"));
             }
             settings.push((key, setting));
