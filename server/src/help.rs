@@ -11,7 +11,7 @@ Ottla: Kafka in one binary. Usage: ottla COMMAND [--help], or ottla --version
   sql [QUERY]           Queries topics in SQL.
   lake                  Keeps topics as Iceberg tables.
   lag                   Shows which consumer groups are behind, and why.
-
+  migrate               Copies a Kafka cluster to another, verified, and back.
   status                Shows the nodes, and whether the cluster is balanced.
   replicas TOPIC COUNT  Changes a topic's replication factor.
   remove NODE           Moves a node's replicas away, and removes the node.

@@ -53,8 +53,9 @@ fn this_binary() -> io::Result<PathBuf> {
 fn link_scripts(binary: &Path, bin: &Path) -> io::Result<usize> {
     std::fs::create_dir_all(bin)?;
     // These are too general as names of programs on the path.
-    let of_parts =
-        parts::commands().map(|command| command.name).filter(|name| !["sql", "lake"].contains(name));
+    let of_parts = parts::commands()
+        .map(|command| command.name)
+        .filter(|name| !["sql", "lake", "migrate"].contains(name));
     let scripts: BTreeSet<&str> = tools::all_names()
         .chain(scripts::SCRIPTS)
         .chain([scripts::SECURITY_MIGRATION])

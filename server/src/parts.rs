@@ -19,6 +19,8 @@ const COMMANDS: &[&[Command]] = &[
     ottla_sql::COMMANDS,
     #[cfg(feature = "lake")]
     ottla_lake::COMMANDS,
+    #[cfg(feature = "migrate")]
+    ottla_migrate::COMMANDS,
 ];
 
 const TABLES: &[&[Table]] = &[

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self, sleep};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ottla_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use ottla_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest};
@@ -20,7 +20,7 @@ use crate::latency::printed;
 use crate::{compared, cpu, example, median, replicated, tls};
 
 /// A name, the batches of a request, and the load's other settings.
-const ROWS: [(&str, i32, &str); 14] = [
+const ROWS: [(&str, i32, &str); 15] = [
     ("4 batches of 128 × 1 KB", 4, ""),
     ("4 batches of 500 × 200 B, lz4", 4, "records=500 bytes=200 codec=lz4"),
     ("the same, zstd", 4, "records=500 bytes=200 codec=zstd"),
@@ -31,11 +31,13 @@ const ROWS: [(&str, i32, &str); 14] = [
     ("one record of 100 B", 1, "records=1 bytes=100"),
     ("500 × 200 B, zstd, for one partition", 1, "records=500 bytes=200 codec=zstd"),
     ("the same by one connection", 1, "records=500 bytes=200 codec=zstd connections=1"),
+    ("the first row until it is on the disk", 4, SYNCED),
     ("the first row, idempotent", 4, "idempotent="),
     ("the first row by TLS", 4, TLS),
     ("the first row with ten consumers", 4, CONSUMERS),
     ("the first row with three replicas", 4, REPLICAS),
 ];
+const SYNCED: &str = "synced";
 const TLS: &str = "tls";
 const CONSUMERS: &str = "consumers=10";
 const REPLICAS: &str = "replicas";
@@ -72,12 +74,16 @@ pub fn measure_all(rounds: u64, only: &str, kinds: &[Kind]) {
                 None => (Topic::create(([127, 0, 0, 1], *plain).into(), batches, 1), vec![node.pid()]),
             };
             let secured = format!("server=127.0.0.1:{tls} tls={}", files.path("ca.pem"));
-            let figures = measure(&pids, topic.flood(if settings == TLS { &secured } else { settings }));
+            let figures = measure(
+                &pids,
+                topic.flood(if settings == TLS { &secured } else { settings }),
+                settings == SYNCED,
+            );
             drop(topic);
             until_idle(&pids);
             Some(figures)
         };
-        let has_floor = ![TLS, CONSUMERS, REPLICAS].contains(&settings);
+        let has_floor = ![SYNCED, TLS, CONSUMERS, REPLICAS].contains(&settings);
         let turn =
             |_| [of_broker(Kind::Ottla), of_broker(Kind::Kafka), has_floor.then(|| floor(batches, settings))];
         let turns = Vec::from_iter((0..=rounds).map(turn));
@@ -161,11 +167,17 @@ fn three(kind: Kind) -> Cluster {
 }
 
 /// Records in a second, and in a CPU-second of these processes.
-fn measure(pids: &[u32], load: Command) -> [f64; 2] {
+fn measure(pids: &[u32], load: Command, is_synced: bool) -> [f64; 2] {
+    let sync_seconds = || {
+        let began = Instant::now();
+        is_synced.then(|| printed(command(&["sync"])));
+        began.elapsed().as_secs_f64()
+    };
+    sync_seconds();
     let before = until_idle(pids);
     let figures =
         Vec::from_iter(printed(load).split_whitespace().map(|it| it.parse::<f64>().expect("a number")));
-    [figures[0] / figures[1], figures[0] / (spent(pids) - before)]
+    [figures[0] / (figures[1] + sync_seconds()), figures[0] / (spent(pids) - before)]
 }
 
 fn spent(pids: &[u32]) -> f64 {
@@ -188,7 +200,8 @@ fn floor(batches: i32, settings: &str) -> [f64; 2] {
     let server = format!("server=127.0.0.1:{port}");
     let mut floor = flood(&format!("{server} floor={}", files.path(""))).spawn().expect("the floor starts");
     eventually("the floor listens", || TcpStream::connect(("127.0.0.1", port)).ok());
-    let figures = measure(&[floor.id()], flood(&format!("{server} topic=t batches={batches} {settings}")));
+    let figures =
+        measure(&[floor.id()], flood(&format!("{server} topic=t batches={batches} {settings}")), false);
     _ = (floor.kill(), floor.wait());
     figures
 }

@@ -123,7 +123,7 @@ public final class Contract {
         }
     }
 
-    public static final class Sink extends SinkConnector {
+    public static class Sink extends SinkConnector {
         @Override public String version() { return "1"; }
         @Override public ConfigDef config() { return new ConfigDef(); }
         @Override public Class<? extends Task> taskClass() { return Writer.class; }
@@ -180,6 +180,46 @@ public final class Contract {
             note("step apply " + record.sourcePartition() + " " + record.sourceOffset().get("position"));
             record.headers().addString("name", "text");
             return record;
+        }
+    }
+
+    public static final class Origin implements Transformation<SinkRecord> {
+        @Override public ConfigDef config() { return new ConfigDef(); }
+        @Override public void configure(Map<String, ?> config) {}
+        @Override public void close() {}
+
+        @Override
+        public SinkRecord apply(SinkRecord record) {
+            note("origin " + record.topic() + " was " + record.originalTopic());
+            return record;
+        }
+    }
+
+    public static final class PausingSink extends Sink {
+        @Override public Class<? extends Task> taskClass() { return Pauser.class; }
+    }
+
+    /** It pauses its partition for a second after its first put. */
+    public static final class Pauser extends SinkTask {
+        private static final TopicPartition PARTITION = new TopicPartition("in", 0);
+        private long resumeAtMs;
+
+        @Override public String version() { return "1"; }
+        @Override public void start(Map<String, String> config) {}
+        @Override public void stop() {}
+
+        @Override
+        public void put(Collection<SinkRecord> records) {
+            records.forEach(it -> note("pauser put " + it.value()));
+            if (resumeAtMs == 0 && !records.isEmpty()) {
+                context.pause(PARTITION);
+                resumeAtMs = System.currentTimeMillis() + 1000;
+                note("pauser pause");
+            } else if (resumeAtMs > 0 && System.currentTimeMillis() > resumeAtMs) {
+                context.resume(PARTITION);
+                resumeAtMs = -1;
+                note("pauser resume");
+            }
         }
     }
 

@@ -14,8 +14,8 @@ TOOLS = Path(os.environ["OTTLA_TOOLS"])
 LIBS = TOOLS / "kafka-4.3.1"
 SERVICES = {
     "connect.source.SourceConnector": "Source",
-    "connect.sink.SinkConnector": "Sink",
-    "connect.transforms.Transformation": "Step",
+    "connect.sink.SinkConnector": "Sink PausingSink",
+    "connect.transforms.Transformation": "Step Origin",
     "connect.storage.Converter": "Format",
     "connect.storage.HeaderConverter": "Format",
     "common.config.provider.ConfigProvider": "Provider",
@@ -29,7 +29,7 @@ os.environ["KAFKA_JVM_PERFORMANCE_OPTS"] = "-XX:TieredStopAtLevel=1"
 
 
 class Jars(unittest.TestCase):
-    def install(self) -> Worker:
+    def install(self, *lines: str) -> Worker:
         self.place = self.enterContext(folder())
         self.node = broker(self.place)
         self.place.run(
@@ -42,8 +42,9 @@ class Jars(unittest.TestCase):
             str(Path(__file__).with_name("Contract.java")),
         )
         (services := self.place.path / "plugins/probe/META-INF/services").mkdir(parents=True)
-        for service, name in SERVICES.items():
-            (services / f"org.apache.kafka.{service}").write_text(f"Contract${name}")
+        for service, names in SERVICES.items():
+            classes = "".join(f"Contract${name}\n" for name in names.split())
+            (services / f"org.apache.kafka.{service}").write_text(classes)
         return Worker(
             self.node,
             f"plugin.path={self.place.path}/plugins",
@@ -54,6 +55,7 @@ class Jars(unittest.TestCase):
             "config.providers=own",
             "config.providers.own.class=Contract$Provider",
             "config.providers.own.param.prefix=from-",
+            *lines,
         )
 
     def calls(self) -> list[str]:
@@ -132,6 +134,21 @@ class Jars(unittest.TestCase):
         send(self.node, "in", ["1", "two"])
         worker.shows(worker.put("sink", SINK), "NumberFormatException", "stays FAILED")
         self.assertLessEqual(self.calls().count("sink put 1 at 0"), 3)
+
+    def test_plugins_on_the_class_path_pause_and_see_the_original_topic(self) -> None:
+        worker = self.install("plugin.path=", "config.providers=", "consumer.max.poll.records=1")
+        worker.command = ["env", "CLASSPATH=plugins/probe", *worker.command]
+        send(self.node, "in", "1234")
+        has(worker.start().call("GET", "/connector-plugins").text, "Contract$PausingSink")
+        worker.put("pausing", {**SINK, "connector.class": "Contract$PausingSink"})
+        until("all is put", lambda: "pauser put 4" in self.calls())
+        calls = [line.split()[-1] for line in self.calls() if line.startswith("pauser")]
+        self.assertEqual(calls, ["1", "pause", "resume", "2", "3", "4"])
+        steps = {"r.type": "org.apache.kafka.connect.transforms.RegexRouter", "o.type": "Contract$Origin"}
+        steps |= {"r.regex": "in", "r.replacement": "out"}
+        sink = {**SINK, "connector.class": "FileStreamSink", "file": "out", "transforms": "r,o"}
+        worker.put("file", sink | {f"transforms.{key}": value for key, value in steps.items()})
+        until("the transform has run", lambda: "origin out was in" in self.calls())
 
     def test_the_manuals_capture_of_mysql_runs(self) -> None:
         worker = self.install()

@@ -209,7 +209,8 @@ class Ends(InFolder):
                 os.kill(pid, number)
         until("two directories are left", lambda: len(self.leftovers()) == 2)
         until(
-            "one is removed", lambda: not self.place.run(OTTLA, "test", "--", "true") and self.leftovers() == kept
+            "one is removed",
+            lambda: not self.place.run(OTTLA, "test", "--", "true") and self.leftovers() == kept,
         )
 
     def test_bad_input_is_refused(self) -> None:

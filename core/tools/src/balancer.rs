@@ -1,5 +1,7 @@
 //! `ottla status`, `ottla remove` and `ottla replicas`: the balancer's report, and orders to it.
 
+mod standard;
+
 use std::fmt::Write as _;
 
 use ottla_base::json::Json;
@@ -8,7 +10,10 @@ use ottla_client::balancer::{ABSENT, Node, NodeVersions, Order, Report, State};
 use ottla_client::health::BrokerHealth;
 use ottla_client::{Destination, Reply};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::{AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse};
+use ottla_protocol::messages::{
+    AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse, UnregisterBrokerRequest,
+    UnregisterBrokerResponse,
+};
 
 use super::admin::Admin;
 use super::client_config::admin_session;
@@ -51,6 +56,14 @@ struct Balancing {
     /// The report to print, once the brokers have told of their problems.
     report: Option<Report>,
     versions: NodeVersions,
+    /// The next step, if the active controller has turned out to have no balancer.
+    fallback: Option<Fallback>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Fallback {
+    Describe,
+    Unregister(i32),
 }
 
 pub fn start(name: &str, arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
@@ -117,9 +130,13 @@ impl Steps for Balancing {
             }
             return admin.wait_at_most(now.plus_ms(HEALTH_WAIT_MS));
         }
-        match self.order.as_ref().filter(|_| !self.is_accepted) {
-            Some(order) => admin.ask(now, &admin.anyone(), (0, 0), order.request()),
-            None => admin.ask(now, &admin.anyone(), (0, 0), Report::request()),
+        match (self.fallback, self.order.as_ref().filter(|_| !self.is_accepted)) {
+            (Some(Fallback::Describe), _) => standard::ask(now, admin),
+            (Some(Fallback::Unregister(broker_id)), _) => {
+                admin.ask(now, &admin.anyone(), (0, 0), UnregisterBrokerRequest { broker_id });
+            }
+            (None, Some(order)) => admin.ask(now, &admin.anyone(), (0, 0), order.request()),
+            (None, None) => admin.ask(now, &admin.anyone(), (0, 0), Report::request()),
         }
     }
 
@@ -133,6 +150,9 @@ impl Steps for Balancing {
                 false => headline(&report) + &reasons(&report) + &table(&report.nodes, &self.versions),
             };
             return Ok(Next::Exit(0));
+        }
+        if let Some(step) = self.fallback.take() {
+            return self.without_balancer(cx, step, replies);
         }
         let is_of_order = self.order.is_some() && !self.is_accepted;
         let (code, message) = match replies.first().filter(|it| it.body.is_ok()) {
@@ -156,7 +176,10 @@ impl Steps for Balancing {
             }
             (ErrorCode::None, text) => {
                 let text = text.unwrap_or_default();
-                let report = Report::parse(&text).ok_or(Refusal::terse(ABSENT))?;
+                let Some(report) = Report::parse(&text) else {
+                    self.fallback = Some(Fallback::Describe);
+                    return Ok(Next::Proceed);
+                };
                 self.versions = NodeVersions::parse(&text);
                 self.show(cx, &report)
             }
@@ -172,6 +195,39 @@ impl Steps for Balancing {
 }
 
 impl Balancing {
+    fn without_balancer(
+        &mut self,
+        cx: &mut ToolCx<'_>,
+        step: Fallback,
+        replies: &[Reply],
+    ) -> Result<Next, Refusal> {
+        if let (Fallback::Unregister(_), [reply]) = (step, replies) {
+            let response: UnregisterBrokerResponse = reply.decode()?;
+            return match ErrorCode::of(response.error_code) {
+                ErrorCode::None => self.show(cx, &Report::default()),
+                // A node that was only a controller has left with its vote.
+                ErrorCode::BrokerIdNotRegistered if !self.progress.is_empty() => {
+                    self.show(cx, &Report::default())
+                }
+                error if error.is_retriable() => Ok(Next::Again),
+                error => Err(refusal(error, response.error_message.as_deref())),
+            };
+        }
+        let Some(report) = standard::report(replies) else { return Ok(Next::Again) };
+        match self.order {
+            None => self.show(cx, &report),
+            Some(Order::Remove(id)) => {
+                let steps =
+                    report.nodes.iter().find(|node| node.id == id).and_then(standard::steps_to_remove);
+                self.fallback = Some(Fallback::Unregister(id));
+                steps.map_or(Ok(Next::Proceed), |steps| Err(Refusal::terse(steps)))
+            }
+            Some(_) => {
+                Err(Refusal::terse(format!("{ABSENT} Move replicas by ottla kafka-reassign-partitions.")))
+            }
+        }
+    }
+
     fn show(&mut self, cx: &mut ToolCx<'_>, report: &Report) -> Result<Next, Refusal> {
         let now = cx.now.monotonic;
         let out = if self.is_json { &mut cx.output.stderr } else { &mut cx.output.stdout };

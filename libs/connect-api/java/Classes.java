@@ -28,7 +28,9 @@ final class Classes {
     private final Plugins plugins;
 
     Classes(String pluginPath, String discovery) {
-        plugins = new Plugins(Map.of("plugin.path", pluginPath, "plugin.discovery", discovery));
+        // An empty path would mean the working directory.
+        plugins = new Plugins(pluginPath.isEmpty() ? Map.of("plugin.discovery", discovery)
+            : Map.of("plugin.path", pluginPath, "plugin.discovery", discovery));
         kinds.put("source", new ArrayList<>(plugins.sourceConnectors()));
         kinds.put("sink", new ArrayList<>(plugins.sinkConnectors()));
         kinds.put("transformation", new ArrayList<>(plugins.transformations()));

@@ -184,17 +184,20 @@ final class Steps<R extends ConnectRecord<R>> {
         Step<Object> step =
             steps.start(session.plugin, role, null, Session.properties(start.get("settings")));
         return (call, head) -> steps.run(step, plugin -> switch (call) {
-            case "apply", "test" -> callWithRecord(session, plugin, head.get("source"));
+            case "apply", "test" -> callWithRecord(session, plugin, head);
             default -> convert(session, plugin, "header".equals(role), head);
         });
     }
 
     @SuppressWarnings("unchecked")
     private static <R extends ConnectRecord<R>> Object callWithRecord(
-            Session session, Object plugin, JsonNode source) {
+            Session session, Object plugin, JsonNode head) {
+        JsonNode source = head.get("source");
+        JsonNode original = head.get("original");
         Decoder.Parts parts = session.decoder.record();
         R record = (R) (parts.offset() != null
-            ? parts.forSink(parts.topic(), parts.partition(), parts.offset())
+            ? parts.forSink(original.path("topic").asText(parts.topic()),
+                original.isNull() ? parts.partition() : original.get("partition").asInt(), parts.offset())
             : new SourceRecord(
                         Session.fields(source.get("partition")), Session.fields(source.get("offset")),
                         parts.topic(), parts.partition(),

@@ -16,6 +16,10 @@ pub trait Transform {
     /// The source offset of the next record, which Java's records carry.
     #[doc(hidden)]
     fn set_source_offset(&mut self, _offset: Option<&SourceOffset>) {}
+
+    /// The partition from which a sink's next record was read, which Java's records carry.
+    #[doc(hidden)]
+    fn set_original_partition(&mut self, _partition: &crate::TopicPartition) {}
 }
 
 /// Decides whether a transform applies to a record.
@@ -26,6 +30,10 @@ pub trait Predicate {
     /// The source offset of the next record, which Java's records carry.
     #[doc(hidden)]
     fn set_source_offset(&mut self, _offset: Option<&SourceOffset>) {}
+
+    /// The partition from which a sink's next record was read, which Java's records carry.
+    #[doc(hidden)]
+    fn set_original_partition(&mut self, _partition: &crate::TopicPartition) {}
 }
 
 /// Turns the keys, the values or the headers' values of records into bytes and back.

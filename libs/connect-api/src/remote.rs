@@ -36,7 +36,11 @@ impl Catalogue {
         self.prefers_built_in = worker.get(RUNTIME).is_some_and(|runtime| runtime.trim() == "native");
         let found = search::search(worker.get("plugin.path").map_or("", String::as_str));
         let process = |program| Arc::new(Process::new(program));
-        let jvm = found.jar.map(|jar| java::program(&jar, worker).map(process));
+        let jar = found
+            .jar
+            .map(|jar| (jar, "plugin.path"))
+            .or_else(|| Some((search::on_class_path()?, "CLASSPATH")));
+        let jvm = jar.map(|(jar, list)| java::program(&jar, list, worker).map(process));
         self.jvm = jvm.clone().and_then(Result::ok);
         for process in
             found.executables.into_iter().map(|path| Ok(process(Program::executable(path)))).chain(jvm)

@@ -8,7 +8,7 @@ use ottla_part::options::{self, Overrides};
 use ottla_part::{Table, keys};
 
 use crate::keys as key;
-use crate::native::{Dedicated, run_dedicated};
+use crate::native::{Dedicated, run_until_failure};
 
 pub(crate) const COMMAND: Command = Command {
     name: "connect-mirror-maker",
@@ -85,7 +85,7 @@ fn run(arguments: &[String]) -> Result<(), String> {
     restore_placeholders(&mut workers, &written, &given.keys);
     // Without a REST API nobody could see a failed task, or restart it.
     ottla_link::panics::exit_always();
-    run_dedicated(workers)
+    run_until_failure(workers, &["MirrorSourceConnector", "MirrorCheckpointConnector"])
 }
 
 /// The connectors are stored in a topic, which is not to hold the secrets of config providers.

@@ -76,6 +76,11 @@ pub struct Dedicated {
 /// # Errors
 /// A sentence.
 pub fn run_dedicated(workers: Vec<Dedicated>) -> Result<(), String> {
+    run_until_failure(workers, &[])
+}
+
+/// Also ends, with an error, once a job of one of these connectors has failed for good.
+pub(crate) fn run_until_failure(workers: Vec<Dedicated>, vital: &[&str]) -> Result<(), String> {
     process::run(&mut Builder::new_current_thread(), async {
         let (mut shells, mut shared) = (Vec::new(), None);
         for Dedicated { worker_id, keys, connectors } in workers {
@@ -87,8 +92,32 @@ pub fn run_dedicated(workers: Vec<Dedicated>) -> Result<(), String> {
             }
             shells.push(shell);
         }
-        run(shells).await
+        let handles = Vec::from_iter(shells.iter().map(Shell::handle));
+        let mut running = std::pin::pin!(run(shells));
+        tokio::select! {
+            outcome = &mut running => outcome,
+            failure = lasting_failure(&handles, vital) => {
+                process::request_shutdown();
+                running.await.and(Err(failure))
+            }
+        }
     })
+}
+
+/// A failure must be seen twice, since a stored configuration may fail just before it is replaced.
+async fn lasting_failure(workers: &[shell::Handle], connectors: &[&str]) -> String {
+    let mut seen = None;
+    loop {
+        tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+        let failure = workers.iter().find_map(|handle| {
+            let worker = handle.worker();
+            let (name, trace) = worker.lasting_failures().find(|(name, _)| connectors.contains(name))?;
+            Some(format!("{name} has failed: {}", trace.lines().next()?))
+        });
+        if let Some(failure) = std::mem::replace(&mut seen, failure).filter(|_| seen.is_some()) {
+            return failure;
+        }
+    }
 }
 
 fn standalone(arguments: &[String]) -> Result<(), String> {

@@ -9,6 +9,7 @@ mod checkpoint;
 mod cluster;
 mod heartbeat;
 mod keys;
+mod origins;
 mod policy;
 mod records;
 mod source;

@@ -34,7 +34,7 @@ pub use self::{
     error::Error,
     request::Request,
     store::{Defaults, Store},
-    subject::topic_of,
+    subject::{context_of, topic_of},
 };
 
 /// The commands of the binary.

@@ -172,11 +172,27 @@ impl Store {
             records.push(Record::tombstone(key.encode()));
         }
         if has_schema {
-            let highest_ids = self.contexts.iter().map(|(name, it)| (name.clone(), it.highest_id)).collect();
-            let value = HighestIds { version: HighestIds::VERSION, highest_ids };
-            records.insert(0, Record::new(Key::Noop.encode(), encode(&value)));
+            records.splice(..0, self.highest_ids());
         }
         records
+    }
+
+    /// Returns the record that keeps the ids of deleted schemas from being given again.
+    pub fn highest_ids(&self) -> Option<Record> {
+        let highest_ids = self.contexts.iter().map(|(name, it)| (name.clone(), it.highest_id)).collect();
+        let value = HighestIds { version: HighestIds::VERSION, highest_ids };
+        (!self.contexts.is_empty()).then(|| Record::new(Key::Noop.encode(), encode(&value)))
+    }
+
+    /// Returns one record for each version and each configuration.
+    pub fn records(&self) -> impl Iterator<Item = Record> {
+        let versions = self.subjects.iter().flat_map(|(name, all)| all.iter().map(|it| it.to_record(name)));
+        versions.chain(self.configs.iter().map(|(scope, members)| {
+            let subject = serde_json::Value::from(&**scope);
+            let mut sorted = BTreeMap::from_iter(members.iter().map(|(name, value)| (&**name, value)));
+            sorted.extend((!scope.is_empty()).then_some(("subject", &subject)));
+            Record::new(Key::Config(scope.clone()).encode(), encode(&sorted))
+        }))
     }
 
     fn replay(&mut self, record: &ConsumerRecord) -> Result<(), String> {

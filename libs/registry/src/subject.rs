@@ -17,7 +17,8 @@ pub(crate) fn split(subject: &str) -> (&str, &str) {
     }
 }
 
-pub(crate) fn context_of(subject: &str) -> &str {
+/// Returns the name of a subject's context.
+pub fn context_of(subject: &str) -> &str {
     split(subject).0
 }
 

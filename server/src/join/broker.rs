@@ -22,6 +22,12 @@ use super::LOOPBACK_ADVICE;
 const PATIENCE: Duration = Duration::from_secs(15);
 const ATTEMPT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(250);
+const STEPS: &str = "Add this node by these steps, as in docs/migrating.md:
+- Write a FILE with a new node.id, its listeners, and controller.quorum.bootstrap.servers.
+- ottla format --config FILE --no-initial-controllers --cluster-id ID, with the ID from ottla kafka-cluster cluster-id
+- ottla server FILE
+- ottla kafka-metadata-quorum --bootstrap-server BROKER --command-config FILE add-controller
+- Give it replicas by ottla kafka-reassign-partitions.";
 
 pub(super) struct Broker {
     /// The addresses of `--join`. The first one gets the next request.
@@ -60,7 +66,7 @@ impl Broker {
     pub(super) fn report(&mut self, is_patient: bool) -> Result<Report, String> {
         let text = self.ask(&Report::request(), is_patient, |it| (it.error_code, it.error_message))?;
         self.has_marked_store = text.contains(MARKED_STORE);
-        Report::parse(&text).ok_or(ABSENT.into())
+        Report::parse(&text).ok_or_else(|| format!("{ABSENT} {STEPS}"))
     }
 
     /// Returns the broker's `ottla.remote.storage`, which is empty if a plugin's keys name the

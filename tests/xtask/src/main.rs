@@ -58,6 +58,7 @@ cargo xtask <command>
                         keyed records on three nodes with up to 3,000 partitions, beside Apache Kafka
   bench --disks         a hung disk, compaction, and a start among many segments, beside Apache Kafka
   bench --first-record  from `ottla test` to a record consumed in a group, beside Apache Kafka
+  bench --migrate       the CPU of `ottla migrate`, beside Java's MirrorMaker
   bench --partitions N [--ottla-only]
                         starts, stops and kills a node with so many partitions, beside Apache Kafka
   bench --saturate [--rounds N] [--only WORDS] [--ottla-only]

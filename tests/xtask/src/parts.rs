@@ -78,6 +78,13 @@ pub const GATE: &[Phase] = &[
         &[CURL, DPKG, IP, KCAT, NODE, PYTHON, SHELLS, UTIL_LINUX],
         operations::testing,
     ),
+    in_python(
+        "migration",
+        240,
+        "ottla migrate, and the guards of the mirror",
+        &[PYTHON],
+        operations::migration,
+    ),
     in_python("parts-copies", 150, "copies by Connect equal their sources", OF_COPIES, operations::copies),
     in_python(
         "parts-values",
@@ -165,6 +172,13 @@ pub const DEEP: &[Phase] = &[
         &[GO, IP, JAVA, PYTHON, STATIC_SHELLS],
         operations::testing_deep,
     ),
+    in_python(
+        "migration-deep",
+        900,
+        "Apache Kafka moves to Ottla and back in three ways",
+        &[JAVA, PYTHON],
+        operations::migration_deep,
+    ),
     in_python("engines", 600, "current rows in DuckDB, Spark and ClickHouse", OF_COPIES, operations::engines),
     in_python(
         "jars",
@@ -230,6 +244,7 @@ pub fn bench(arguments: &[&str]) -> Option<Outcome> {
         "--cluster" => &[operations::cluster_bench],
         "--disks" => &[operations::disks_bench],
         "--first-record" => &[operations::testing_bench],
+        "--migrate" => &[operations::migration_bench],
         "--tiered" => &[operations::tiers_bench],
         _ => return None,
     };

@@ -23,6 +23,8 @@ pub(crate) struct SinkPipeline {
     context: Context,
     is_paused: bool,
     open: BTreeSet<TopicPartition>,
+    /// The partitions that the task has paused.
+    paused: BTreeSet<TopicPartition>,
     /// Behind the records that the task has taken, or that were dropped before it.
     current: SinkOffsets,
     /// How many seeks of a partition the worker has yet to answer.
@@ -58,6 +60,7 @@ impl SinkPipeline {
             context: context.clone(),
             is_paused: false,
             open: BTreeSet::new(),
+            paused: BTreeSet::new(),
             current: SinkOffsets::new(),
             seeks: BTreeMap::new(),
             queue: VecDeque::new(),
@@ -105,6 +108,11 @@ impl SinkPipeline {
         while self.delivery.bytes < PUT_BYTES_MAX
             && let Some(consumed) = self.queue.front_mut().and_then(VecDeque::pop_front)
         {
+            if self.paused.contains(&consumed.partition) {
+                // It was fetched before the pause, and is fetched again after it.
+                self.seek(consumed.partition, consumed.offset, events);
+                continue;
+            }
             let record = match self.chain.decode(&consumed) {
                 Ok(None) => {
                     self.context.count(FILTERED, 1);
@@ -207,6 +215,7 @@ impl SinkPipeline {
         for partition in &partitions {
             self.discard(partition);
             self.open.remove(partition);
+            self.paused.remove(partition);
             self.current.remove(partition);
             self.context.topics().remove(partition);
         }
@@ -249,6 +258,12 @@ impl SinkPipeline {
         self.delivery.offsets.remove(partition);
     }
 
+    fn seek(&mut self, partition: TopicPartition, offset: i64, events: &mut Vec<Event>) {
+        self.queue.iter_mut().for_each(|batch| batch.retain(|record| record.partition != partition));
+        *self.seeks.entry(partition.clone()).or_default() += 1;
+        events.push(Event::Seek(partition, offset));
+    }
+
     fn act_on_requests(&mut self, events: &mut Vec<Event>) -> Result<()> {
         if self.take_requests(events)? { self.flush(None, events) } else { Ok(()) }
     }
@@ -261,11 +276,16 @@ impl SinkPipeline {
                 Request::Seek(partition, offset) if self.open.contains(&partition) && offset >= 0 => {
                     self.discard(&partition);
                     self.current.insert(partition.clone(), offset);
-                    *self.seeks.entry(partition.clone()).or_default() += 1;
-                    events.push(Event::Seek(partition, offset));
+                    self.seek(partition, offset, events);
                 }
-                Request::Pause(partition) => events.push(Event::PausePartition(partition)),
-                Request::Resume(partition) => events.push(Event::ResumePartition(partition)),
+                Request::Pause(partition) => {
+                    self.paused.extend(self.open.get(&partition).cloned());
+                    events.push(Event::PausePartition(partition));
+                }
+                Request::Resume(partition) => {
+                    self.paused.remove(&partition);
+                    events.push(Event::ResumePartition(partition));
+                }
                 Request::Commit => wants_commit = true,
                 Request::Backoff(pause_ms) => self.backoff_ms = Some(pause_ms),
                 Request::Report(consumed, failure) => self.report(&consumed, &failure, events)?,

@@ -177,6 +177,12 @@ impl Chain {
             })
         };
         let headers = consumed.headers.iter().map(header).collect::<Result<_, Box<Failure>>>()?;
+        for Conditional { transform, predicate, .. } in &mut self.transforms {
+            transform.set_original_partition(&consumed.partition);
+            predicate
+                .iter_mut()
+                .for_each(|(_, predicate)| predicate.set_original_partition(&consumed.partition));
+        }
         self.transform(Record {
             topic: topic.clone(),
             partition: Some(consumed.partition.partition),

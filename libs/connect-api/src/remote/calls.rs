@@ -94,10 +94,12 @@ pub(super) enum Call {
     /// The body has a record. Replies whether its own body has one.
     Apply {
         source: Option<SourceOffset>,
+        original: Option<TopicPartition>,
     },
     /// The body has a record. Replies with a boolean.
     Test {
         source: Option<SourceOffset>,
+        original: Option<TopicPartition>,
     },
     /// The body has a value and headers, and that of the reply its bytes and the headers.
     Encode {

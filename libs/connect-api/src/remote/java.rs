@@ -32,11 +32,10 @@ const SOURCES: [&str; 11] = [
     include_str!("../../java/Decoder.java"),
 ];
 
-/// `jar` is one of those that need the JVM.
-pub(super) fn program(jar: &Path, worker: &Properties) -> Result<Program> {
-    let needs = |what: String| {
-        Error::setting("plugin.path", format!("{} in plugin.path needs {what}.", jar.display()))
-    };
+/// `jar` is one of those that need the JVM, and `list` is where it was found.
+pub(super) fn program(jar: &Path, list: &str, worker: &Properties) -> Result<Program> {
+    let needs =
+        |what: String| Error::setting("plugin.path", format!("{} in {list} needs {what}.", jar.display()));
     let path =
         env::var_os("JAVA_HOME").map_or_else(|| "java".into(), |home| Path::new(&home).join("bin/java"));
     if !has_compiler(&path) {

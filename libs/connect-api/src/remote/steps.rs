@@ -10,7 +10,7 @@ use super::process::Process;
 use super::session::Session;
 use crate::{
     Config, ConfigDef, Context, Converter, ConverterPlugin, Predicate, PredicatePlugin, Record, Result, Role,
-    SchemaAndValue, SourceOffset, Transform, TransformPlugin,
+    SchemaAndValue, SourceOffset, TopicPartition, Transform, TransformPlugin,
 };
 
 pub(super) fn transform(process: Arc<Process>, class: Class, definition: ConfigDef) -> TransformPlugin {
@@ -42,6 +42,7 @@ struct RemoteStep {
     session: Session,
     /// Of the next record.
     source: Option<SourceOffset>,
+    original: Option<TopicPartition>,
     header: String,
 }
 
@@ -56,7 +57,7 @@ impl RemoteStep {
     ) -> Result<Box<Self>> {
         let mut session = Session::begin(process, class, context)?;
         session.call::<()>(&Call::StartStep { kind, role, settings: config.originals().clone() })?;
-        Ok(Box::new(Self { session, source: None, header: String::new() }))
+        Ok(Box::new(Self { session, source: None, original: None, header: String::new() }))
     }
 }
 
@@ -65,9 +66,14 @@ impl Transform for RemoteStep {
         self.source = offset.cloned();
     }
 
+    fn set_original_partition(&mut self, partition: &TopicPartition) {
+        self.original = Some(partition.clone());
+    }
+
     fn apply(&mut self, record: Record) -> Result<Option<Record>> {
         self.session.encoder.record(&record);
-        let is_kept: bool = self.session.call(&Call::Apply { source: self.source.take() })?;
+        let is_kept: bool =
+            self.session.call(&Call::Apply { source: self.source.take(), original: self.original.take() })?;
         is_kept.then(|| self.session.decoder.record()).transpose()
     }
 }
@@ -77,9 +83,13 @@ impl Predicate for RemoteStep {
         self.source = offset.cloned();
     }
 
+    fn set_original_partition(&mut self, partition: &TopicPartition) {
+        self.original = Some(partition.clone());
+    }
+
     fn test(&mut self, record: &Record) -> Result<bool> {
         self.session.encoder.record(record);
-        self.session.call(&Call::Test { source: self.source.take() })
+        self.session.call(&Call::Test { source: self.source.take(), original: self.original.take() })
     }
 }
 

@@ -302,6 +302,12 @@ impl Slot {
         }
     }
 
+    /// Returns the trace of a failure after which the job does not start again by itself.
+    pub(super) fn lasting_failure(&self) -> Option<&str> {
+        let failure = self.failure.as_ref().filter(|_| self.run.is_none())?;
+        failure.restart_at.is_none().then_some(&failure.trace)
+    }
+
     fn fail(&mut self, io: &mut Io, job: &Job, error: &Error) {
         let text = error.to_string();
         let mut trace = self.secrets.remove_from(&text);

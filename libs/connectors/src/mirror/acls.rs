@@ -9,13 +9,25 @@ const WILDCARD: &str = "*";
 /// Translates the source's ACLs for the target. `copy_of` names a topic's copy, if it has one.
 ///
 /// As in Java, these are the ACLs that name a topic literally, without the right to write, which
-/// only the mirror may have. Each Allow also takes along every Deny that restricts it.
-pub(super) fn translate(source: &[Acl], copy_of: impl Fn(&str) -> Option<String>) -> BTreeSet<Acl> {
+/// only the mirror may have. Each Allow also takes along every Deny that restricts it. An
+/// Allow for all topics becomes one for each of `topics`, so that it opens none of the target's own.
+pub(super) fn translate(
+    source: &[Acl],
+    topics: &[&str],
+    copy_of: impl Fn(&str) -> Option<String>,
+) -> BTreeSet<Acl> {
     let of_topics = || source.iter().filter(|acl| acl.resource_type == ResourceType::Topic);
     let denials = Vec::from_iter(of_topics().filter(|acl| acl.permission == Permission::Deny));
     let mut translated = BTreeSet::new();
-    for acl in of_topics().filter(|acl| acl.pattern_type == PatternType::Literal) {
-        let Some(name) = copy_of(&acl.resource_name) else { continue };
+    let keeps_wildcard = copy_of(WILDCARD).is_some_and(|name| name == WILDCARD);
+    let named = of_topics().filter(|acl| acl.pattern_type == PatternType::Literal).flat_map(|acl| {
+        let is_for_all =
+            keeps_wildcard && acl.resource_name == WILDCARD && acl.permission == Permission::Allow;
+        let topics = if is_for_all { topics.to_vec() } else { vec![&*acl.resource_name] };
+        topics.into_iter().map(move |topic| (acl, topic))
+    });
+    for (acl, topic) in named {
+        let Some(name) = copy_of(topic) else { continue };
         let mut copy = for_topic(acl, &name);
         if acl.permission == Permission::Allow {
             match acl.operation {
@@ -23,17 +35,27 @@ pub(super) fn translate(source: &[Acl], copy_of: impl Fn(&str) -> Option<String>
                 Operation::All => copy.operation = Operation::Read,
                 _ => {}
             }
-            for &denial in denials.iter().filter(|denial| restricts(denial.operation, copy.operation)) {
-                if name == WILDCARD {
-                    translated.insert(denial.clone());
-                } else if covers(denial, &acl.resource_name) {
-                    translated.insert(for_topic(denial, &name));
-                }
-            }
+            let restricting =
+                denials.iter().filter(|it| restricts(it.operation, copy.operation) && covers(it, topic));
+            translated.extend(restricting.map(|denial| for_topic(denial, &name)));
         }
         translated.insert(copy);
     }
     translated
+}
+
+pub(super) fn stays_behind(acl: &Acl) -> bool {
+    (acl.resource_type, acl.pattern_type) != (ResourceType::Topic, PatternType::Literal)
+        || (acl.permission, acl.operation) == (Permission::Allow, Operation::Write)
+}
+
+/// Returns the key by which a copied ACL is recorded. It has the protocol's codes.
+pub(super) fn key(source_alias: &str, acl: &Acl) -> String {
+    let codes = [acl.resource_type as i8, acl.pattern_type as i8, acl.operation as i8, acl.permission as i8];
+    format!(
+        "v1 acl {source_alias} {}",
+        serde_json::json!([acl.resource_name, acl.principal, acl.host, codes])
+    )
 }
 
 fn for_topic(acl: &Acl, topic: &str) -> Acl {
@@ -74,16 +96,17 @@ mod tests {
     fn an_allow_takes_along_each_deny_that_restricts_it() {
         let denials = [deny(Read, "hr."), deny(Write, "hr."), deny(All, "sales.")].map(Acl::prefixed);
         let source = [&denials[..], &[allow(All, "hr.pay"), allow(Write, "hr.pay")]].concat();
-        let translated = translate(&source, |topic| Some(format!("old.{topic}")));
+        let translated = translate(&source, &[], |topic| Some(format!("old.{topic}")));
         assert_eq!(translated, [allow(Read, "old.hr.pay"), deny(Read, "old.hr.pay")].into());
     }
 
     #[test]
     fn a_wildcard_on_either_side_keeps_the_denial() {
         let translated =
-            translate(&[allow(Read, "pay"), deny(All, "*")], |topic| Some(format!("old.{topic}")));
+            translate(&[allow(Read, "pay"), deny(All, "*")], &[], |topic| Some(format!("old.{topic}")));
         assert!(translated.contains(&deny(All, "old.pay")));
         let source = [allow(Read, "*"), deny(Read, "hr.").prefixed()];
-        assert_eq!(translate(&source, |topic| Some(topic.to_owned())), source.into());
+        let expected = [allow(Read, "hr.pay"), deny(Read, "hr.pay"), allow(Read, "sales")];
+        assert_eq!(translate(&source, &["hr.pay", "sales"], |topic| Some(topic.to_owned())), expected.into());
     }
 }

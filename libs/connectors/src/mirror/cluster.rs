@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla_connect_api::{Config, Context, Error, Result};
 use ottla_kafka::admin::{NewTopic, OffsetSpec};
-use ottla_kafka::{Admin, Consumer, ErrorCode, Producer, TopicPartition};
+use ottla_kafka::{Admin, Consumer, ErrorCode, Offset, Producer, TopicPartition};
 use ottla_link::links;
 
 /// How long a wait lasts before the task looks at what else it has to do.
@@ -74,7 +74,8 @@ impl Side {
 
 pub(super) struct Cluster {
     pub(super) admin: Admin,
-    alias: String,
+    side: Side,
+    pub(super) alias: String,
     pub(super) context: Context,
 }
 
@@ -82,7 +83,7 @@ impl Cluster {
     pub(super) fn new(side: Side, config: &Config, context: &Context) -> Result<Self> {
         let admin = Admin::new(&side.client(config, "admin")?).map_err(|error| side.wrong_key(&error))?;
         let alias = config.string(&format!("{}.cluster.alias", side.name())).to_owned();
-        Ok(Self { admin, alias, context: context.clone() })
+        Ok(Self { admin, side, alias, context: context.clone() })
     }
 
     /// Waits for a call. The inner error is the cluster's refusal; the outer says that there was no
@@ -122,6 +123,49 @@ impl Cluster {
     pub(super) fn first_offset(&self, partition: &TopicPartition) -> Result<Option<i64>> {
         let listed = self.ask(self.admin.list_offsets(&[(partition.clone(), OffsetSpec::Earliest)]))?;
         Ok(listed.ok().and_then(|listed| Some(listed.get(partition)?.offset)))
+    }
+
+    /// Lists the partitions that have records; none if the topic is missing or hidden.
+    pub(super) fn filled_partitions(&self, topic: &str) -> Result<Vec<TopicPartition>> {
+        let Ok(described) = self.ask(self.admin.describe_topic(topic))? else { return Ok(Vec::new()) };
+        let list = |spec| {
+            let partitions =
+                described.partitions.iter().map(|it| (TopicPartition::new(topic, it.partition), spec));
+            self.get(self.admin.list_offsets(&Vec::from_iter(partitions)))
+        };
+        let (starts, mut ends) = (list(OffsetSpec::Earliest)?, list(OffsetSpec::Latest)?);
+        ends.retain(|partition, end| starts.get(partition).is_some_and(|start| start.offset < end.offset));
+        Ok(ends.into_keys().collect())
+    }
+
+    /// Reads the last value of each key of a compacted topic, as far as this user may.
+    pub(super) fn read_table(&self, topic: &str, config: &Config) -> Result<HashMap<String, String>> {
+        let (mut table, partitions) = (HashMap::new(), self.filled_partitions(topic)?);
+        if partitions.is_empty() {
+            return Ok(table);
+        }
+        let mut consumer = self.side.consumer(config)?;
+        let starts =
+            Vec::from_iter(partitions.iter().map(|partition| (partition.clone(), Offset::Beginning)));
+        consumer.assign(&starts).map_err(Error::failed)?;
+        let read = async {
+            while partitions.iter().any(|partition| consumer.lag(partition) != Some(0)) {
+                let polled = tokio::time::timeout(WAIT, consumer.poll()).await;
+                for record in polled.unwrap_or(Ok(Vec::new()))? {
+                    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+                    let key = text(&record.key.unwrap_or_default());
+                    table.remove(&key);
+                    table.extend(record.value.map(|value| (key, text(&value))));
+                }
+            }
+            Ok(())
+        };
+        match self.ask(read)? {
+            Err(error) if error.code() != Some(ErrorCode::TopicAuthorizationFailed) => {
+                Err(Error::outage(self.said(&error)))
+            }
+            _ => Ok(table),
+        }
     }
 
     pub(super) fn said(&self, error: &ottla_kafka::Error) -> String {

@@ -3,6 +3,7 @@
 use ottla_connect_api::Config;
 
 use super::cluster::Side;
+use super::origins;
 
 pub(super) const HEARTBEATS: &str = "heartbeats";
 
@@ -50,6 +51,8 @@ impl Policy {
         let separator = &self.internal_separator;
         let is_internal = topic.starts_with("__")
             || topic.starts_with('.')
+            || topic == origins::TOPIC
+            || topic.starts_with(origins::MIGRATION_PREFIX)
             || (topic.starts_with("mm2") && topic.ends_with(&format!("{separator}internal")))
             || topic.ends_with(&format!("{separator}checkpoints{separator}internal"));
         let aliases = topic.rsplit_once(&self.separator).filter(|_| self.has_aliases(topic));

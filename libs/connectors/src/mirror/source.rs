@@ -19,11 +19,11 @@ use super::{ByteSchemas, Repeated, keys, records};
 pub(super) const REPEATED: [&str; 3] = ["refresh.topics", "sync.topic.configs", "sync.topic.acls"];
 const PARTITIONS: &str = "task.assigned.partitions";
 /// The field of an offset that has the ids of the original and of the copy, as `SOURCE:TARGET`.
-const TOPIC_IDS: &str = "ottla_topic_ids_v1";
+pub(super) const TOPIC_IDS: &str = "ottla_topic_ids_v1";
 /// How often the task looks whether a copy was deleted.
 const TARGET_CHECK_INTERVAL_MS: i64 = 10_000;
 /// The id of every topic before Kafka 2.8.
-const NO_ID: &str = "AAAAAAAAAAAAAAAAAAAAAA";
+pub(super) const NO_ID: &str = "AAAAAAAAAAAAAAAAAAAAAA";
 /// The longest time for which a copied record is in no offset sync.
 const SYNC_INTERVAL_MS: i64 = 1000;
 /// The most offset syncs that wait for their cluster. A later one makes up for one left out.
@@ -93,6 +93,12 @@ impl Connector for MirrorSourceConnector {
                     .default(true)
                     .low()
                     .doc("Whether heartbeats are copied, whatever `topics` says."),
+            )
+            .define(
+                ConfigKey::boolean(super::origins::ALLOWS_REVERSE)
+                    .default(false)
+                    .low()
+                    .doc("Whether a copy may be mirrored back into its original."),
             )
     }
 

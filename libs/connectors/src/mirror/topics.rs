@@ -1,16 +1,17 @@
 //! Keeps the target's copies like their originals: their partitions, settings and ACLs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_connect_api::{Config, Context, Result};
-use ottla_kafka::admin::{AclFilter, ConfigChange, ConfigEntry, ConfigResource, NewTopic, Permission};
+use ottla_kafka::admin::{Acl, AclFilter, ConfigChange, ConfigEntry, ConfigResource, NewTopic, Permission};
 use ottla_kafka::{Error as Refusal, ErrorCode};
 use ottla_pattern::JavaPattern;
 
-use super::Repeated;
 use super::cluster::{Cluster, Side};
 use super::keys::{self, Filter};
+use super::origins::Origins;
 use super::policy::Policy;
+use super::{Repeated, acls};
 
 const FACTOR: &str = "replication.factor";
 const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
@@ -65,7 +66,7 @@ impl Topics {
             }
         };
         self.settings.run(now_ms, || known.keys().try_for_each(|topic| flow.copy_settings(topic)))?;
-        self.acls.run(now_ms, || flow.copy_acls())?;
+        self.acls.run(now_ms, || flow.copy_acls(&Vec::from_iter(known.keys().map(String::as_str))))?;
         Ok(known
             .iter()
             .flat_map(|(topic, count)| (0..*count).map(move |index| format!("{topic}-{index}")))
@@ -127,7 +128,13 @@ impl Flow {
             };
             copies.extend(ready.map(|ready| (topic, ready)));
         }
+        let unrenamed = copies.keys().map(String::as_str).filter(|topic| self.policy.remote(topic) == *topic);
+        self.origins().declare(&Vec::from_iter(unrenamed))?;
         Ok(copies)
+    }
+
+    fn origins(&self) -> Origins<'_> {
+        Origins { source: &self.source, target: &self.target, config: &self.config }
     }
 
     fn create(&self, topic: &str, bare: NewTopic) -> Result<Result<(), Refusal>> {
@@ -230,17 +237,17 @@ impl Flow {
         Ok(())
     }
 
-    fn copy_acls(&self) -> Result<()> {
-        let acls = match self.source.ask(self.source.admin.describe_acls(&AclFilter::default()))? {
-            Ok(acls) => acls,
-            Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Vec::new(),
-            Err(error) => {
-                warn(&self.source, "ACLs cannot be read", Err(error));
-                Vec::new()
-            }
-        };
-        let acls =
-            super::acls::translate(&acls, |topic| self.is_copied(topic).then(|| self.policy.remote(topic)));
+    fn copy_acls(&self, topics: &[&str]) -> Result<()> {
+        let Some(originals) = list_acls(&self.source)? else { return Ok(()) };
+        let acls = acls::translate(&originals, topics, |topic| {
+            self.is_copied(topic).then(|| self.policy.remote(topic))
+        });
+        let left = originals.iter().filter(|acl| acls::stays_behind(acl)).count();
+        let text = format!(
+            "{left} ACLs that allow writing, or are for prefixes or other resources, are not copied."
+        );
+        self.source.context.warn("ACLs that are not copied", (left > 0).then_some(text));
+        self.revoke(&originals, &acls)?;
         let (denials, grants): (Vec<_>, Vec<_>) =
             acls.into_iter().partition(|acl| acl.permission == Permission::Deny);
         // No Allow may take effect before the Deny that restricts it.
@@ -252,6 +259,34 @@ impl Flow {
         }
         Ok(())
     }
+
+    /// Deletes the Allows that this flow has copied and the source has revoked. Then it records the
+    /// `wanted` ones, before they are created. A Deny stays, since other Allows may rely on it.
+    fn revoke(&self, originals: &[Acl], wanted: &BTreeSet<Acl>) -> Result<()> {
+        let Some(copies) = list_acls(&self.target)? else { return Ok(()) };
+        let (origins, key) = (self.origins(), |acl: &Acl| acls::key(&self.policy.source, acl));
+        // A topic that this flow no longer copies keeps its permissions.
+        let topics = Vec::from_iter(BTreeSet::from_iter(copies.iter().map(|acl| &*acl.resource_name)));
+        let granted = acls::translate(originals, &topics, |topic| Some(self.policy.remote(topic)));
+        let (recorded, mut revoked) = (origins.read(&self.target)?, BTreeSet::new());
+        for acl in copies.iter().filter(|acl| recorded.contains(&key(acl)) && !granted.contains(acl)) {
+            let outcome = self.target.ask(self.target.admin.delete_acls(&acl.clone().into()))?;
+            revoked.extend(warn(&self.target, "ACLs cannot be deleted", outcome.map(drop)).then(|| key(acl)));
+        }
+        origins.write(&revoked, false)?;
+        let allows = wanted.iter().filter(|acl| acl.permission == Permission::Allow);
+        origins.write(&allows.map(key).filter(|key| !recorded.contains(key)).collect(), true)
+    }
+}
+
+/// Returns `None` for a cluster that has no authorizer, or refuses.
+fn list_acls(cluster: &Cluster) -> Result<Option<Vec<Acl>>> {
+    let acls = cluster.ask(cluster.admin.describe_acls(&AclFilter::default()))?;
+    if let Some(error) = acls.as_ref().err().filter(|error| error.code() != Some(ErrorCode::SecurityDisabled))
+    {
+        warn(cluster, "ACLs cannot be read", Err(error.clone()));
+    }
+    Ok(acls.ok())
 }
 
 fn own_value<'a>(entries: &'a Entries, key: &str) -> Option<&'a String> {

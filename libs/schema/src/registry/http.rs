@@ -111,8 +111,19 @@ impl HttpRegistry {
                 (Format::Avro, true) => json!({"schema": text}),
                 _ => json!({"schemaType": format, "references": references, "schema": text}),
             });
+        self.request(&method, path, body.as_ref())
+    }
+
+    /// Calls any route.
+    #[doc(hidden)]
+    pub fn request<T: DeserializeOwned>(
+        &self,
+        method: &Method,
+        path: &str,
+        body: Option<&serde_json::Value>,
+    ) -> Result<T> {
         let answer =
-            self.servers.send(&method, path, body.map(|body| body.to_string()).unwrap_or_default().into())?;
+            self.servers.send(method, path, body.map(ToString::to_string).unwrap_or_default().into())?;
         serde_json::from_slice(&answer).map_err(strange)
     }
 }

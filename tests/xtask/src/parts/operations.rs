@@ -49,6 +49,21 @@ pub fn testing_bench(binary: &Path, _: &[&str]) -> Outcome {
     run(beside_kafka("testing_bench", binary)?, tools::INSTALL_MAX)
 }
 
+pub fn migration(given: &Given) -> Outcome {
+    run(unittest("env", "migrate")?, given.limit)
+}
+
+pub fn migration_deep(given: &Given) -> Outcome {
+    run(beside_kafka("unittest --verbose migrate_deep", &binary()?)?, given.limit)
+}
+
+pub fn migration_bench(binary: &Path, _: &[&str]) -> Outcome {
+    tools::jars("mirror", "tests/peers/mirror.xml")?;
+    let mut bench = python("env", "migrate_bench")?;
+    bench.env("OTTLA_BIN", binary).env("OTTLA_KAFKA", tools::folder().join("mirror/*"));
+    run(bench, tools::INSTALL_MAX)
+}
+
 pub fn engines(given: &Given) -> Outcome {
     super::lake::spark()?;
     tools::python_packages("lake-readers", &Vec::from_iter(READERS.split(' ')))?;

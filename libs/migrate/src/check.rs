@@ -1,0 +1,136 @@
+//! `--check`: what would move, what cannot, and what is in the way. Every run begins with it.
+
+use std::collections::BTreeSet;
+
+use ottla_kafka::protocol::messages::DescribeUserScramCredentialsRequest;
+use ottla_kafka::{Destination, ErrorCode};
+
+use crate::cluster::Cluster;
+use crate::error::{Error, Result};
+use crate::fetch::{Log, fetch};
+use crate::items::{Inventory, Kind};
+use crate::migration::Migration;
+use crate::plan::{self, Plan, refuse};
+use crate::settings::{TopicSettings, has_value};
+use crate::{count, groups, say};
+
+/// A longer list of names ends with their number.
+const NAMES_MAX: usize = 10;
+const ALWAYS: [&str; 3] = [
+    "Passwords, certificates and delegation tokens cannot be read from a cluster. Create the logins again.",
+    "Offsets may change. Those that applications store themselves are not translated: in a database, in a \
+     checkpoint of Flink or Spark, in the local state of Kafka Streams, or in a lake's tables.",
+    "Topics and groups that this user may not describe are not seen.",
+];
+
+#[derive(Default)]
+struct Findings {
+    counts: Vec<String>,
+    notes: Vec<String>,
+    conflicts: Vec<String>,
+}
+
+pub(crate) async fn run(migration: &Migration) -> Result<()> {
+    let Findings { counts, notes, conflicts } = find(migration).await?;
+    say(format_args!(
+        "To move from {} to {}: {}.\n\nWhat does not move:",
+        migration.source,
+        migration.target,
+        counts.join(", ")
+    ));
+    ALWAYS.into_iter().chain(notes.iter().map(String::as_str)).for_each(|note| say(format_args!("- {note}")));
+    if conflicts.is_empty() {
+        say("\nThere is no conflict.");
+        return Ok(());
+    }
+    say(format_args!("\nConflicts:\n- {}", conflicts.join("\n- ")));
+    Err(Error::Fatal(format!("{} must be resolved first", count(conflicts.len(), "conflict"))))
+}
+
+pub(crate) async fn refuse_conflicts(migration: &Migration) -> Result<()> {
+    refuse(&find(migration).await?.conflicts)
+}
+
+async fn find(migration: &Migration) -> Result<Findings> {
+    let Migration { source, target, .. } = migration;
+    let plan = Plan::make(migration, |_, _| false).await?;
+    let groups = groups::read(migration, &plan).await?;
+    let mut findings = Findings { conflicts: plan.conflicts.clone(), ..Findings::default() };
+    let counts =
+        [(plan.topics.len(), "topic"), (plan.partitions.len(), "partition"), (groups.len(), "group")];
+    findings.counts.extend(counts.map(|(number, noun)| count(number, noun)));
+    findings.conflicts.extend(unreadable_topics(source, &plan).await);
+    let missing_users = &scram_users(source).await - &scram_users(target).await;
+    findings.note(format!("These SCRAM users have no password in {target}"), &missing_users);
+    findings.note_topics(migration, &plan).await?;
+    let share_groups = groups.iter().filter(|group| group.is_share_group).map(|group| &group.id);
+    findings.note(
+        "These share groups get their start offsets, but not the acknowledgements after those",
+        share_groups,
+    );
+    for kind in Kind::of(migration) {
+        match Inventory::read(migration, kind).await {
+            Ok(inventory) => {
+                findings.counts.push(count(inventory.source.len(), kind.noun()));
+                findings.notes.extend(inventory.notes);
+                findings.conflicts.extend(inventory.conflicts);
+            }
+            Err(error) => findings.conflicts.push(error.to_string()),
+        }
+    }
+    Ok(findings)
+}
+
+impl Findings {
+    fn note<'a>(&mut self, sentence: impl std::fmt::Display, names: impl IntoIterator<Item = &'a String>) {
+        self.notes.extend(
+            listed(names.into_iter().map(String::as_str)).map(|names| format!("{sentence}: {names}.")),
+        );
+    }
+
+    async fn note_topics(&mut self, migration: &Migration, plan: &Plan) -> Result<()> {
+        let Migration { source, target, .. } = migration;
+        let topics = source.topics();
+        let left_out = topics.values().filter(|topic| {
+            !topic.is_internal && topic.name != source.schemas_topic() && !plan::takes(migration, topic)
+        });
+        self.note("These topics are left out", left_out.map(|topic| &topic.name));
+        self.note("These topics are switched already", &plan.switched);
+        let replicas = |topic| target.replication_factor(topic).or(Some(target.description.brokers.len()));
+        let fewer = plan.topics.iter().filter(|topic| replicas(topic) < source.replication_factor(topic));
+        self.note(format!("These topics get fewer replicas in {target}"), fewer);
+        let settings = TopicSettings::read(migration, &plan.topics).await?;
+        let tiered = settings.iter().filter(|(_, it)| has_value(&it.source, "remote.storage.enable", "true"));
+        self.note(
+            format!("Tiered storage is not turned on in {target}, whose disks must hold all of"),
+            tiered.map(|(name, _)| name),
+        );
+        Ok(())
+    }
+}
+
+async fn unreadable_topics(source: &Cluster, plan: &Plan) -> Option<String> {
+    let firsts = plan.partitions.iter().filter(|(partition, _)| partition.partition == 0);
+    let fetched =
+        fetch(source, &Vec::from_iter(firsts.map(|(at, it)| (Log::of(source, at), it.source.end)))).await;
+    let is_denied = |error: &ottla_kafka::Error| error.code() == Some(ErrorCode::TopicAuthorizationFailed);
+    let denied = fetched.iter().filter(|(_, fetched)| fetched.as_ref().is_err_and(is_denied));
+    let names = listed(denied.map(|(partition, _)| &*partition.topic))?;
+    Some(format!("This user may not read these topics in {source}: {names}. Allow that, or pass --exclude."))
+}
+
+/// Empty if the cluster does not tell them.
+async fn scram_users(cluster: &Cluster) -> BTreeSet<String> {
+    let response =
+        cluster.call(Destination::Any, (0, 0), DescribeUserScramCredentialsRequest { users: None }).await;
+    response.into_iter().flat_map(|response| response.results).map(|result| result.user.into()).collect()
+}
+
+/// Joins names for a sentence, unless there are none.
+pub(crate) fn listed<'a>(mut names: impl Iterator<Item = &'a str>) -> Option<String> {
+    let first = Vec::from_iter(names.by_ref().take(NAMES_MAX).map(|name| name.escape_debug().to_string()));
+    (!first.is_empty()).then(|| match names.count() {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    })
+}

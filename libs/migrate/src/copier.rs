@@ -1,0 +1,233 @@
+//! Copies records, each exactly once and without transactions.
+//!
+//! A record's sequence number follows from its offset in the target, and the producer id is stored.
+//! So the target itself refuses a batch that would repeat or skip a record, whichever run sends it.
+//! The gaps before a record are stored before the record is sent. The end of the copy then tells a
+//! new run where to continue in the source.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ottla_kafka::protocol::messages::produce_response::PartitionProduceResponse;
+use ottla_kafka::{ErrorCode, TopicPartition};
+use roaring::RoaringTreemap;
+
+use crate::batches::{Batches, TargetBatch};
+use crate::error::{Error, Reply, Result};
+use crate::fetch::{Log, fetch};
+use crate::migration::Migration;
+use crate::offset_map::OffsetPair;
+use crate::plan::{Plan, Status};
+use crate::produce::produce;
+use crate::settings::{Rule, Settings};
+use crate::state::Event;
+
+/// Nothing is fetched while this much waits for the target.
+const QUEUED_BYTES_MAX: usize = 128 << 20;
+const REQUEST_BYTES: usize = 16 << 20;
+
+#[derive(Default)]
+pub(crate) struct Copier {
+    cursors: BTreeMap<TopicPartition, Cursor>,
+    round: u64,
+    pub(crate) copied_records: i64,
+    pub(crate) copied_bytes: usize,
+    /// The last error that held up a partition, until somebody reports it.
+    pub(crate) obstacle: Option<String>,
+}
+
+struct Cursor {
+    source: Log,
+    target: Log,
+    /// The offsets after the last acknowledged record.
+    copied: OffsetPair,
+    fetch_offset: i64,
+    /// The round in which it last got records. Those that have waited longest are fetched first.
+    served_round: u64,
+    queue: VecDeque<TargetBatch>,
+    /// The gaps that the batches in `queue` add to the offset map.
+    new_gaps: RoaringTreemap,
+    are_gaps_stored: bool,
+}
+
+impl Copier {
+    /// Tells whether this run has brought a partition of the target to `end`.
+    pub(crate) fn has_copied(&self, partition: &TopicPartition, end: i64) -> bool {
+        self.cursors.get(partition).is_some_and(|cursor| cursor.copied.target == end)
+    }
+
+    /// Takes the partitions of a plan. A batch whose outcome is unknown stays, and is sent again.
+    pub(crate) fn assign(&mut self, migration: &Migration, plan: &Plan) {
+        let mut earlier = std::mem::take(&mut self.cursors);
+        for (partition, planned) in plan.with_status(Status::Copying) {
+            let Some(map) = migration.offset_map(partition) else { continue };
+            let (source, target) =
+                (Log::of(&migration.source, partition), Log::of(&migration.target, partition));
+            let end = planned.target.end;
+            let kept = earlier.remove(partition).filter(|cursor| {
+                let sent_end = cursor.queue.front().map(|batch| batch.ends.target);
+                (&cursor.source, &cursor.target) == (&source, &target)
+                    && (cursor.copied.target == end || sent_end == Some(end))
+            });
+            let mut cursor = kept.unwrap_or_else(|| {
+                let copied = OffsetPair { source: map.current.source_offset(end), target: end };
+                let (queue, new_gaps, fetch_offset) = (VecDeque::new(), RoaringTreemap::new(), copied.source);
+                Cursor {
+                    source,
+                    target,
+                    copied,
+                    fetch_offset,
+                    served_round: 0,
+                    queue,
+                    new_gaps,
+                    are_gaps_stored: true,
+                }
+            });
+            if cursor.fetch_offset < planned.source.start {
+                let (first, last) = (cursor.fetch_offset, planned.source.start - 1);
+                let source = &migration.source;
+                tracing::warn!(
+                    "{source} has deleted the offsets {first} to {last} of {partition} before they were read"
+                );
+                cursor.fetch_offset = planned.source.start;
+            }
+            self.cursors.insert(partition.clone(), cursor);
+        }
+    }
+
+    /// Counts the offsets of the source that each partition of the plan has yet to pass.
+    pub(crate) fn lags(&self, plan: &Plan) -> Vec<i64> {
+        let lags =
+            plan.partitions.iter().filter(|(_, it)| it.status != Status::Switched).map(|(at, planned)| {
+                let position =
+                    |it: &Cursor| if it.queue.is_empty() { it.fetch_offset } else { it.copied.source };
+                planned.source.end - self.cursors.get(at).map_or(planned.source.start, position)
+            });
+        lags.filter(|lag| *lag > 0).collect()
+    }
+
+    /// Fetches once, and writes what has come. Tells whether the source has more.
+    pub(crate) async fn copy(&mut self, migration: &mut Migration, settings: &mut Settings) -> Result<bool> {
+        let has_more = self.fetch(migration, settings).await?;
+        let queued = self.cursors.iter().filter(|(_, cursor)| !cursor.queue.is_empty());
+        let mut pending = VecDeque::from_iter(queued.map(|(partition, _)| partition.clone()));
+        if pending.is_empty() {
+            return Ok(has_more);
+        }
+        // This also proves that no run in the other direction has written what was just fetched.
+        let unstored = self.cursors.iter().filter(|(_, cursor)| !cursor.are_gaps_stored);
+        migration
+            .store(unstored.map(|(at, cursor)| Event::gaps(at, &cursor.new_gaps, false)).collect())
+            .await?;
+        self.cursors.values_mut().for_each(|cursor| cursor.are_gaps_stored = true);
+        settings.prepare_write(&migration.target, pending.iter().map(|partition| &*partition.topic)).await?;
+        while !pending.is_empty() {
+            let (mut batches, mut bytes) = (Vec::new(), 0);
+            while bytes < REQUEST_BYTES
+                && let Some(cursor) = pending.pop_front().map(|partition| &self.cursors[&partition])
+            {
+                bytes += cursor.queue[0].bytes.len();
+                batches.push((cursor.target.clone(), cursor.queue[0].bytes.clone()));
+            }
+            for (partition, outcome) in produce(&migration.target, &batches).await {
+                if self.settle(migration, settings, &partition, outcome).await? {
+                    pending.push_back(partition);
+                }
+            }
+        }
+        Ok(has_more)
+    }
+
+    async fn fetch(&mut self, migration: &Migration, settings: &Settings) -> Result<bool> {
+        let queued = self.cursors.values().flat_map(|cursor| &cursor.queue).map(|batch| batch.bytes.len());
+        if queued.sum::<usize>() > QUEUED_BYTES_MAX {
+            return Ok(false);
+        }
+        self.round += 1;
+        let mut idle = Vec::from_iter(self.cursors.values().filter(|cursor| cursor.queue.is_empty()));
+        idle.sort_by_key(|cursor| cursor.served_round);
+        let positions =
+            Vec::from_iter(idle.iter().map(|cursor| (cursor.source.clone(), cursor.fetch_offset)));
+        let (mut has_advanced, mut is_behind) = (false, false);
+        for (partition, fetched) in fetch(&migration.source, &positions).await {
+            let cannot = migration.source.cannot(format!("read {partition}"));
+            let fetched = match fetched {
+                Ok(fetched) => fetched,
+                // The next plan finds out whether the log was cut at its start or at its end.
+                Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => continue,
+                Err(error) => {
+                    self.tolerate(cannot(error))?;
+                    continue;
+                }
+            };
+            let (Some(cursor), Some(map)) =
+                (self.cursors.get_mut(&partition), migration.offset_map(&partition))
+            else {
+                continue;
+            };
+            is_behind |= fetched.next_offset < fetched.last_stable_offset;
+            if fetched.next_offset > cursor.fetch_offset {
+                let (read, bytes_max) =
+                    ((&*fetched.batches, cursor.fetch_offset), settings.batch_bytes(&partition.topic));
+                let (batches, gaps) =
+                    Batches::convert(&map.current, cursor.copied, read, bytes_max).map_err(cannot)?;
+                (cursor.queue, cursor.new_gaps) = (batches.into(), gaps - &map.current.gaps);
+                cursor.are_gaps_stored = cursor.new_gaps.is_empty();
+                (cursor.fetch_offset, cursor.served_round, has_advanced) =
+                    (fetched.next_offset, self.round, true);
+            }
+        }
+        Ok(has_advanced && is_behind)
+    }
+
+    /// Acts on the outcome of a partition's first batch. Tells whether to send its next one now.
+    async fn settle(
+        &mut self,
+        migration: &mut Migration,
+        settings: &mut Settings,
+        partition: &TopicPartition,
+        outcome: Reply<PartitionProduceResponse>,
+    ) -> Result<bool> {
+        let (cursor, target) = (self.cursors.get_mut(partition).expect("it was sent"), &migration.target);
+        match outcome {
+            Ok(response) if response.base_offset != cursor.copied.target => Err(Error::Fatal(format!(
+                "another producer writes to {partition} in {target} while it is copied. Switch producers only \
+                 after --verify has passed."
+            ))),
+            Ok(_) => {
+                let batch = cursor.queue.pop_front().expect("it was sent");
+                self.copied_records += batch.ends.target - cursor.copied.target;
+                self.copied_bytes += batch.bytes.len();
+                cursor.copied = batch.ends;
+                Ok(!cursor.queue.is_empty())
+            }
+            // A batch of a killed run has arrived late. It may hold records that the source has
+            // compacted away since, so our gaps do not count. The next plan finds the new end.
+            Err(error) if error.code() == Some(ErrorCode::OutOfOrderSequenceNumber) => {
+                cursor.new_gaps.remove_range(..cursor.copied.source as u64);
+                self.obstacle = Some(format!("{partition} has changed in {target}: {error}"));
+                migration.store(vec![Event::gaps(partition, &cursor.new_gaps, true)]).await?;
+                self.cursors.remove(partition);
+                Ok(false)
+            }
+            Err(error) => {
+                if !error
+                    .code()
+                    .and_then(Rule::broken_by)
+                    .is_some_and(|rule| settings.suspend(&partition.topic, rule))
+                {
+                    let what =
+                        format!("take the records of {partition} from offset {} on", cursor.copied.source);
+                    self.tolerate(target.cannot(what)(error))?;
+                }
+                Ok(false)
+            }
+        }
+    }
+
+    /// A transient error of one partition does not hold up the others.
+    fn tolerate(&mut self, error: Error) -> Result<()> {
+        let Error::Transient(sentence) = error else { return Err(error) };
+        self.obstacle = Some(sentence);
+        Ok(())
+    }
+}

@@ -1,0 +1,56 @@
+//! Errors, by whether another attempt can help.
+
+use std::fmt;
+
+use ottla_kafka::{ErrorCode, Str};
+
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+/// The outcome of a request, while the caller may still act on its error code.
+pub(crate) type Reply<T> = Result<T, ottla_kafka::Error>;
+
+#[derive(Debug)]
+pub(crate) enum Error {
+    /// A running migration waits and tries again.
+    Transient(String),
+    Fatal(String),
+}
+
+impl Error {
+    /// Describes a failed request. `what` is a sentence, as in "OLD cannot list its groups".
+    pub(crate) fn of(what: impl fmt::Display, error: &ottla_kafka::Error) -> Self {
+        let sentence = format!("{what}: {error}");
+        if is_transient(error) { Self::Transient(sentence) } else { Self::Fatal(sentence) }
+    }
+
+    /// Adds what the user can do about a fatal error.
+    pub(crate) fn with_advice(self, advice: impl fmt::Display) -> Self {
+        match self {
+            Self::Fatal(sentence) => Self::Fatal(format!("{}. {advice}", sentence.trim_end_matches('.'))),
+            transient => transient,
+        }
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Transient(sentence) | Self::Fatal(sentence)) = self;
+        f.write_str(sentence)
+    }
+}
+
+pub(crate) fn is_transient(error: &ottla_kafka::Error) -> bool {
+    match error {
+        ottla_kafka::Error::Refused(code, _) => code.is_retriable(),
+        ottla_kafka::Error::Unreachable(_) => true,
+        ottla_kafka::Error::Invalid(_) => false,
+    }
+}
+
+/// Turns a response's error code into an error, with the broker's message if it has one.
+pub(crate) fn check(code: i16, message: Option<&Str>) -> Reply<()> {
+    match (ErrorCode::of(code), message.filter(|message| !message.is_empty())) {
+        (ErrorCode::None, _) => Ok(()),
+        (code, Some(message)) => Err(ottla_kafka::Error::Refused(code, message.to_string())),
+        (code, None) => Err(code.into()),
+    }
+}

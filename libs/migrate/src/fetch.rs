@@ -1,0 +1,199 @@
+//! Reads the committed batches of partitions. Unlike a consumer, it keeps batches whole.
+
+use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::ops::Range;
+
+use futures_util::future::join_all;
+use ottla_base::ids::grouped;
+use ottla_kafka::protocol::Uuid;
+use ottla_kafka::protocol::messages::FetchRequest;
+use ottla_kafka::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_kafka::protocol::messages::fetch_response::PartitionData;
+use ottla_kafka::{Destination, ErrorCode, TopicPartition};
+use ottla_link::compressors::compressors;
+use ottla_log::record::{Batch, BatchError, ControlRecordType, Record};
+
+use crate::cluster::Cluster;
+use crate::error::{Reply, check};
+
+const PARTITION_BYTES: i32 = 1 << 20;
+const RESPONSE_BYTES: i32 = 8 << 20;
+
+/// A partition of one topic, and not of a later topic with the same name.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Log {
+    pub(crate) partition: TopicPartition,
+    pub(crate) topic_id: Uuid,
+}
+
+impl Log {
+    pub(crate) fn of(cluster: &Cluster, partition: &TopicPartition) -> Self {
+        Self { partition: partition.clone(), topic_id: cluster.topic_id(&partition.topic) }
+    }
+
+    /// Tells whether an entry of a response is for this log. Newer versions name no topics.
+    pub(crate) fn is_in(&self, topic: &str, topic_id: Uuid) -> bool {
+        if topic_id.is_zero() { self.partition.topic == topic } else { self.topic_id == topic_id }
+    }
+}
+
+pub(crate) struct Fetched {
+    /// Without markers and aborted batches. The first may begin before the fetch offset.
+    pub(crate) batches: Vec<Batch>,
+    pub(crate) next_offset: i64,
+    pub(crate) last_stable_offset: i64,
+}
+
+/// Fetches once from each leader, without waiting for new records. The partitions that come first
+/// are served first.
+pub(crate) async fn fetch(
+    cluster: &Cluster,
+    positions: &[(Log, i64)],
+) -> BTreeMap<TopicPartition, Reply<Fetched>> {
+    let by_leader =
+        grouped(positions.iter().map(|position| (cluster.leader(&position.0.partition), position)));
+    let fetches = by_leader.map(async |(leader, positions)| {
+        let topics = match leader {
+            Some(leader) => {
+                let has_ids = positions.iter().all(|(log, _)| !log.topic_id.is_zero());
+                let versions = (4, if has_ids { 13 } else { 12 });
+                let response = cluster.call(Destination::Node(leader), versions, request(&positions)).await;
+                response.and_then(|response| check(response.error_code, None).map(|()| response.responses))
+            }
+            None => Err(ErrorCode::LeaderNotAvailable.into()),
+        };
+        let read = |log: &Log, offset| {
+            let topics = topics.as_ref().map_err(Clone::clone)?.iter();
+            let mut partitions =
+                topics.filter(|topic| log.is_in(&topic.topic, topic.topic_id)).flat_map(|it| &it.partitions);
+            match partitions.find(|data| data.partition_index == log.partition.partition) {
+                Some(data) => committed(data, offset),
+                // A throttled fetch has no partitions.
+                None => Err(ErrorCode::ThrottlingQuotaExceeded.into()),
+            }
+        };
+        Vec::from_iter(positions.iter().map(|(log, offset)| (log.partition.clone(), read(log, *offset))))
+    });
+    join_all(fetches).await.into_iter().flatten().collect()
+}
+
+/// Fetches from one partition, with retries.
+pub(crate) async fn fetch_one(cluster: &Cluster, partition: &TopicPartition, offset: i64) -> Reply<Fetched> {
+    let attempt = async || {
+        let mut fetched = fetch(cluster, &[(Log::of(cluster, partition), offset)]).await;
+        fetched.remove(partition).expect("each position has a result")
+    };
+    cluster.retry(attempt).await
+}
+
+fn request(positions: &[&(Log, i64)]) -> FetchRequest {
+    let partition = |(log, offset): &&(Log, i64)| FetchPartition {
+        partition: log.partition.partition,
+        fetch_offset: *offset,
+        partition_max_bytes: PARTITION_BYTES,
+        ..Default::default()
+    };
+    let topics = positions.chunk_by(|one, next| one.0.partition.topic == next.0.partition.topic);
+    let topics = topics.map(|positions| FetchTopic {
+        topic: positions[0].0.partition.topic.clone(),
+        topic_id: positions[0].0.topic_id,
+        partitions: positions.iter().map(partition).collect(),
+    });
+    FetchRequest {
+        // With `min_bytes` of 0, only a read from tiered storage waits.
+        max_wait_ms: 2000,
+        max_bytes: RESPONSE_BYTES,
+        isolation_level: 1,
+        topics: topics.collect(),
+        ..Default::default()
+    }
+}
+
+/// Keeps the batches that a `read_committed` consumer would return.
+fn committed(data: &PartitionData, offset: i64) -> Reply<Fetched> {
+    check(data.error_code, None)?;
+    let mut fetched =
+        Fetched { batches: Vec::new(), next_offset: offset, last_stable_offset: data.last_stable_offset };
+    let mut aborts = Vec::from_iter(data.aborted_transactions.iter().flatten());
+    aborts.sort_by_key(|abort| std::cmp::Reverse(abort.first_offset));
+    let (mut aborting, mut rest) = (HashSet::new(), data.records.bytes().cloned().unwrap_or_default());
+    loop {
+        let at = fetched.next_offset;
+        let (batch, size) = match Batch::read_stored(&rest) {
+            Err(BatchError::Incomplete { .. }) => return Ok(fetched),
+            read => read.map_err(|error| damaged(at, error))?,
+        };
+        batch.check_crc().map_err(|error| damaged(at, error))?;
+        rest = rest.slice(size..);
+        fetched.next_offset = at.max(batch.next_offset());
+        while let Some(abort) = aborts.pop_if(|abort| abort.first_offset <= batch.last_offset()) {
+            aborting.insert(abort.producer_id);
+        }
+        if batch.is_control() {
+            let kind = records(&batch)?.first().and_then(|it| ControlRecordType::from_key(it.key.as_ref()?));
+            if kind == Some(ControlRecordType::Abort) {
+                aborting.remove(&batch.producer_id);
+            }
+        } else if !(batch.is_transactional() && aborting.contains(&batch.producer_id)) {
+            fetched.batches.push(batch);
+        }
+    }
+}
+
+fn records(batch: &Batch) -> Reply<Vec<Record>> {
+    let records = batch.records(&compressors()).and_then(Iterator::collect);
+    records.map_err(|error| damaged(batch.base_offset, error))
+}
+
+pub(crate) fn damaged(offset: i64, error: impl std::fmt::Display) -> ottla_kafka::Error {
+    ottla_kafka::Error::Invalid(format!("the batch at offset {offset} is damaged: {error}"))
+}
+
+/// The committed records of one partition within a range of offsets.
+pub(crate) struct Reader<'a> {
+    cluster: &'a Cluster,
+    partition: &'a TopicPartition,
+    offsets: Range<i64>,
+    fetch_offset: i64,
+    batches: VecDeque<Batch>,
+    records: VecDeque<Record>,
+    /// The stored size of the batches that were read.
+    pub(crate) bytes: i64,
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn new(cluster: &'a Cluster, partition: &'a TopicPartition, offsets: Range<i64>) -> Self {
+        let (fetch_offset, batches, records) = (offsets.start, VecDeque::new(), VecDeque::new());
+        Self { cluster, partition, offsets, fetch_offset, batches, records, bytes: 0 }
+    }
+
+    /// Returns `None` at the end of the range, or at the last stable offset if that comes first.
+    pub(crate) async fn next(&mut self) -> Reply<Option<Record>> {
+        loop {
+            if let Some(record) = self.records.pop_front() {
+                return Ok(Some(record));
+            } else if let Some(batch) = self.batches.pop_front() {
+                self.bytes += batch.size_in_bytes() as i64;
+                self.records = records(&batch)?.into();
+                self.records.retain(|record| self.offsets.contains(&record.offset));
+            } else if self.fetch_offset < self.offsets.end {
+                let fetched = self.cluster.retry(async || self.fetch_more().await).await?;
+                self.offsets.end = self.offsets.end.min(fetched.last_stable_offset);
+                (self.fetch_offset, self.batches) = (fetched.next_offset, fetched.batches.into());
+            } else {
+                return Ok(None);
+            }
+        }
+    }
+
+    async fn fetch_more(&self) -> Reply<Fetched> {
+        let fetched = fetch_one(self.cluster, self.partition, self.fetch_offset).await?;
+        if fetched.next_offset == self.fetch_offset && self.fetch_offset < fetched.last_stable_offset {
+            return Err(ottla_kafka::Error::Unreachable(format!(
+                "nothing comes at offset {}",
+                self.fetch_offset
+            )));
+        }
+        Ok(fetched)
+    }
+}

@@ -1,0 +1,223 @@
+//! Translates the positions of consumer groups and share groups.
+
+use std::collections::BTreeMap;
+
+use ottla_base::ids::grouped;
+use ottla_kafka::admin::GroupListing;
+use ottla_kafka::protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use ottla_kafka::protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use ottla_kafka::protocol::messages::{
+    AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, FindCoordinatorRequest,
+};
+use ottla_kafka::{CommittedOffset, Destination, ErrorCode, TopicPartition};
+
+use crate::cluster::{Cluster, concurrently};
+use crate::error::{Reply, Result, check};
+use crate::migration::Migration;
+use crate::plan::{Plan, Status};
+
+type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
+
+pub(crate) struct Group {
+    pub(crate) id: String,
+    pub(crate) is_share_group: bool,
+    pub(crate) runs_in_source: bool,
+    pub(crate) runs_in_target: bool,
+    /// The offsets of planned partitions.
+    pub(crate) source: Offsets,
+    pub(crate) target: Offsets,
+}
+
+/// Reads the source's groups that have a position in a planned partition.
+pub(crate) async fn read(migration: &Migration, plan: &Plan) -> Result<Vec<Group>> {
+    let Migration { source, target, options, .. } = migration;
+    let list = async |cluster: &Cluster| {
+        cluster.admin.list_groups().await.map_err(cluster.cannot("list its groups"))
+    };
+    let (originals, copies) = tokio::try_join!(list(source), list(target))?;
+    let copies = BTreeMap::from_iter(copies.iter().map(|group| (&group.group_id, group)));
+    let groups = originals.iter().filter(|group| options.takes_group(&group.group_id)).map(async |group| {
+        let copy = copies.get(&group.group_id).copied();
+        let (mut source, target) = tokio::try_join!(offsets(source, Some(group)), offsets(target, copy))?;
+        source.retain(|partition, _| plan.partitions.contains_key(partition));
+        Ok(Group {
+            id: group.group_id.clone(),
+            is_share_group: is_share_group(group),
+            runs_in_source: has_members(group),
+            runs_in_target: copy.is_some_and(has_members),
+            source,
+            target,
+        })
+    });
+    concurrently(groups).await.map(|groups| groups.into_iter().filter(|it| !it.source.is_empty()).collect())
+}
+
+/// Translates a position in the source. One beyond the copy becomes the copy's end, so that a group
+/// which is switched too early reads records again, and skips none.
+pub(crate) fn translate(
+    migration: &Migration,
+    plan: &Plan,
+    partition: &TopicPartition,
+    offset: i64,
+) -> Option<i64> {
+    let planned = plan
+        .partitions
+        .get(partition)
+        .filter(|it| matches!(it.status, Status::Copying | Status::Switched))?;
+    let offset = offset.max(planned.source.start).min(planned.source.end);
+    let translated = migration.offset_map(partition)?.translate(migration.source.side, offset);
+    Some(translated.min(planned.target.end))
+}
+
+/// The offset in the target at which each group last agreed with the source.
+#[derive(Default)]
+pub(crate) struct Positions(BTreeMap<(String, TopicPartition), i64>);
+
+impl Positions {
+    /// Commits in the target for the groups that have no members there.
+    pub(crate) async fn sync(&mut self, migration: &Migration, plan: &Plan, groups: &[Group]) -> Result<()> {
+        let (target, mut commits) = (&migration.target, Vec::new());
+        for group in groups.iter().filter(|group| !group.runs_in_target) {
+            let mut offsets = Vec::new();
+            for (partition, committed) in &group.source {
+                let Some(wanted) = translate(migration, plan, partition, committed.offset) else { continue };
+                let wanted = wanted.max(plan.partitions[partition].target.start);
+                let (key, actual) = ((group.id.clone(), partition.clone()), group.target.get(partition));
+                let verified = migration.state.verified_positions.get(&key);
+                let agreed =
+                    self.0.get(&key).or(verified.map(|offsets| &offsets[target.side as usize])).copied();
+                let is_switched = plan.switched.contains(&*partition.topic);
+                if actual
+                    .is_some_and(|actual| (actual.offset, &actual.metadata) == (wanted, &committed.metadata))
+                {
+                    self.0.insert(key, wanted);
+                } else if should_commit(wanted, actual.map(|actual| actual.offset), agreed, is_switched) {
+                    offsets.push((
+                        partition.clone(),
+                        CommittedOffset::new(wanted).with_metadata(&committed.metadata),
+                    ));
+                }
+            }
+            commits.extend((!offsets.is_empty()).then_some((group, offsets)));
+        }
+        concurrently(commits.iter().map(|(group, offsets)| commit(target, group, offsets))).await?;
+        for (group, offsets) in commits {
+            self.0.extend(
+                offsets.into_iter().map(|(partition, at)| ((group.id.clone(), partition), at.offset)),
+            );
+        }
+        Ok(())
+    }
+}
+
+/// A position that only the migration has set follows the source, also backwards. One that the group
+/// itself has committed in the target is never rewound, and a reset after the switch stays.
+fn should_commit(wanted: i64, actual: Option<i64>, agreed: Option<i64>, is_switched: bool) -> bool {
+    actual == agreed || actual <= Some(wanted) && !(is_switched && agreed == Some(wanted))
+}
+
+fn is_share_group(group: &GroupListing) -> bool {
+    group.group_type == "share"
+}
+
+/// Brokers before Kafka 2.6 tell no state.
+fn has_members(group: &GroupListing) -> bool {
+    !["", "empty", "dead"].contains(&&*group.state.to_lowercase())
+}
+
+async fn offsets(cluster: &Cluster, group: Option<&GroupListing>) -> Result<Offsets> {
+    let Some(group) = group else { return Ok(Offsets::new()) };
+    let id = &group.group_id;
+    let offsets = match is_share_group(group) {
+        true => cluster.retry(async || share_offsets(cluster, id).await).await,
+        false => cluster.admin.list_group_offsets(id).await,
+    };
+    match offsets {
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(Offsets::new()),
+        offsets => offsets.map_err(|error| cannot(cluster, "read", id, error)),
+    }
+}
+
+async fn commit(
+    cluster: &Cluster,
+    group: &Group,
+    offsets: &[(TopicPartition, CommittedOffset)],
+) -> Result<()> {
+    let outcome = match group.is_share_group {
+        true => cluster.retry(async || commit_share_offsets(cluster, &group.id, offsets).await).await,
+        false => cluster.admin.alter_group_offsets(&group.id, offsets).await,
+    };
+    outcome.or_else(|error| match error.code() {
+        // A member has joined since the groups were listed.
+        Some(ErrorCode::UnknownMemberId | ErrorCode::RebalanceInProgress | ErrorCode::NonEmptyGroup) => {
+            Ok(())
+        }
+        _ => Err(cannot(cluster, "commit", &group.id, error)),
+    })
+}
+
+fn cannot(cluster: &Cluster, verb: &str, group: &str, error: ottla_kafka::Error) -> crate::Error {
+    cluster.cannot(format!("{verb} the offsets of the group {group:?}"))(error)
+        .with_advice("Pass --exclude-groups to leave it out.")
+}
+
+async fn coordinator(cluster: &Cluster, group: &str) -> Reply<Destination> {
+    let request = FindCoordinatorRequest { key: group.into(), ..Default::default() };
+    let response = cluster.call(Destination::Any, (1, 3), request).await?;
+    check(response.error_code, None).map(|()| Destination::Node(response.node_id))
+}
+
+async fn share_offsets(cluster: &Cluster, group: &str) -> Reply<Offsets> {
+    let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None }];
+    let request = DescribeShareGroupOffsetsRequest { groups };
+    let mut offsets = Offsets::new();
+    for group in cluster.call(coordinator(cluster, group).await?, (0, 1), request).await?.groups {
+        check(group.error_code, group.error_message.as_ref())?;
+        for topic in group.topics {
+            for found in topic.partitions {
+                check(found.error_code, found.error_message.as_ref())?;
+                let partition = TopicPartition::new(&topic.topic_name, found.partition_index);
+                offsets.extend(
+                    (found.start_offset >= 0).then(|| (partition, CommittedOffset::new(found.start_offset))),
+                );
+            }
+        }
+    }
+    Ok(offsets)
+}
+
+async fn commit_share_offsets(
+    cluster: &Cluster,
+    group: &str,
+    offsets: &[(TopicPartition, CommittedOffset)],
+) -> Reply<()> {
+    let partitions = offsets.iter().map(|(at, committed)| {
+        let entry = AlterShareGroupOffsetsRequestPartition {
+            partition_index: at.partition,
+            start_offset: committed.offset,
+        };
+        (at.topic.clone(), entry)
+    });
+    let topics = grouped(partitions)
+        .map(|(topic_name, partitions)| AlterShareGroupOffsetsRequestTopic { topic_name, partitions });
+    let request = AlterShareGroupOffsetsRequest { group_id: group.into(), topics: topics.collect() };
+    let response = cluster.call(coordinator(cluster, group).await?, (0, 0), request).await?;
+    check(response.error_code, response.error_message.as_ref())?;
+    let mut results = response.responses.iter().flat_map(|topic| &topic.partitions);
+    results.try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_position_that_the_migration_has_set_is_rewound() {
+        assert!(should_commit(3, None, None, false) && should_commit(3, Some(2), None, false));
+        assert!(should_commit(3, Some(9), Some(9), true));
+        assert!(!should_commit(3, Some(9), None, false) && !should_commit(3, Some(9), Some(3), false));
+        assert!(!should_commit(3, Some(0), Some(3), true));
+    }
+}

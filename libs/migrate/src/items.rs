@@ -1,0 +1,144 @@
+//! Copies what a cluster has beside topics and offsets: ACLs, quotas, groups' settings and schemas.
+//!
+//! Each kind is read as keys with values. The state remembers the items that were copied. That tells
+//! an item which the source has removed from one which the target has on its own.
+
+mod acls;
+mod group_settings;
+mod quotas;
+mod registry;
+mod schemas;
+
+use std::collections::BTreeMap;
+
+use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
+
+use crate::error::{Error, Result};
+use crate::migration::Migration;
+use crate::state::Event;
+
+pub(crate) type Items = BTreeMap<String, String>;
+/// The new value of each key; `None` removes the item.
+type Changes = BTreeMap<String, Option<String>>;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Kind {
+    Acls,
+    Schemas,
+    Quotas,
+    GroupSettings,
+}
+
+impl Kind {
+    /// The kinds that a migration copies.
+    pub(crate) fn of(migration: &Migration) -> Vec<Self> {
+        Self::value_variants()
+            .iter()
+            .copied()
+            .filter(|kind| !migration.options.without.contains(kind))
+            .collect()
+    }
+
+    pub(crate) fn noun(self) -> &'static str {
+        match self {
+            Self::Acls => "ACL",
+            Self::Schemas => "registry item",
+            Self::Quotas => "quota",
+            Self::GroupSettings => "group setting",
+        }
+    }
+
+    fn advise(self, error: Error) -> Error {
+        let value = self.to_possible_value().expect("no kind is skipped");
+        error.with_advice(format_args!("Pass --without {} to leave them out.", value.get_name()))
+    }
+}
+
+/// The items of one kind in both clusters.
+#[derive(Default)]
+pub(crate) struct Inventory {
+    pub(crate) source: Items,
+    pub(crate) target: Items,
+    /// Reasons why nothing may be copied.
+    pub(crate) conflicts: Vec<String>,
+    /// Items of the target's own that fail `--verify`.
+    surplus: Vec<String>,
+    pub(crate) notes: Vec<String>,
+}
+
+impl Inventory {
+    pub(crate) async fn read(migration: &Migration, kind: Kind) -> Result<Self> {
+        let read = match kind {
+            Kind::Acls => acls::read(migration).await,
+            Kind::Schemas => schemas::read(migration).await,
+            Kind::Quotas => quotas::read(migration).await,
+            Kind::GroupSettings => group_settings::read(migration).await,
+        };
+        read.map_err(|error| kind.advise(error))
+    }
+
+    pub(crate) fn differences(&self, migration: &Migration, kind: Kind) -> Vec<String> {
+        let (Migration { source, target, .. }, noun) = (migration, kind.noun());
+        let changes = self.changes(copied(migration, kind), false).into_iter();
+        let changes = changes.map(|(key, value)| match (value, self.target.contains_key(&key)) {
+            (Some(_), true) => format!("The {noun} {key} has another value in {target}."),
+            (Some(_), false) => format!("{target} lacks the {noun} {key}."),
+            (None, _) => format!("{target} still has the {noun} {key}, which {source} has removed."),
+        });
+        changes.chain(self.conflicts.iter().chain(&self.surplus).cloned()).collect()
+    }
+
+    /// Once a topic is switched, the target is in use, and only the source's changes are copied.
+    pub(crate) async fn sync(&self, migration: &mut Migration, kind: Kind, is_switched: bool) -> Result<()> {
+        let copied = copied(migration, kind);
+        let mut changes = self.changes(copied, is_switched);
+        if kind == Kind::Acls {
+            let all = self.changes(copied, false).into_iter();
+            changes.extend(all.filter(|(key, value)| value.is_some() && acls::is_deny(key)));
+        }
+        let event =
+            |key: &String| Event::Item { kind, key: key.clone(), value: self.source.get(key).cloned() };
+        let added = self.source.keys().filter(|key| copied.get(*key) != self.source.get(*key));
+        let (added, removed) = (
+            Vec::from_iter(added.map(event)),
+            Vec::from_iter(copied.keys().filter(|key| !self.source.contains_key(*key)).map(event)),
+        );
+        // After a kill, an Allow that was created must still be known as one to revoke.
+        let (before, mut after) = if kind == Kind::Acls { (added, Vec::new()) } else { (Vec::new(), added) };
+        migration.store(before).await?;
+        if !changes.is_empty() {
+            let written = match kind {
+                Kind::Acls => acls::write(migration, &changes).await,
+                Kind::Schemas => schemas::write(&migration.target, &changes).await,
+                Kind::Quotas => quotas::write(&migration.target, &changes).await,
+                Kind::GroupSettings => group_settings::write(&migration.target, &changes).await,
+            };
+            written.map_err(|error| kind.advise(error))?;
+        }
+        after.extend(removed);
+        migration.store(after).await
+    }
+
+    fn changes(&self, copied: &Items, only_new: bool) -> Changes {
+        let set = self.source.iter().filter(|(key, value)| {
+            self.target.get(*key) != Some(value) && !(only_new && copied.get(*key) == Some(value))
+        });
+        let removed = copied
+            .iter()
+            .filter(|(key, value)| !self.source.contains_key(*key) && self.target.get(*key) == Some(value));
+        let set = set.map(|(key, value)| (key.clone(), Some(value.clone())));
+        set.chain(removed.map(|(key, _)| (key.clone(), None))).collect()
+    }
+}
+
+fn copied(migration: &Migration, kind: Kind) -> &Items {
+    static NONE: Items = Items::new();
+    migration.state.items.get(&kind).unwrap_or(&NONE)
+}
+
+/// Decodes a key or a value that this crate has encoded as JSON.
+fn decode<T: serde::de::DeserializeOwned>(text: &str) -> Result<T> {
+    serde_json::from_str(text).map_err(|error| Error::Fatal(format!("the item {text} is malformed: {error}")))
+}

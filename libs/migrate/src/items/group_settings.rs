@@ -1,0 +1,55 @@
+//! The settings that groups have of their own, such as `share.auto.offset.reset`.
+
+use ottla_base::ids::grouped;
+use ottla_kafka::Destination;
+use ottla_kafka::admin::{ConfigChange, ConfigResource};
+use ottla_kafka::protocol::ApiKey;
+use ottla_kafka::protocol::messages::ListConfigResourcesRequest;
+use serde_json::json;
+
+use super::{Changes, Inventory, Items, decode};
+use crate::cluster::{Cluster, concurrently};
+use crate::error::{Reply, Result, check};
+use crate::migration::Migration;
+
+const GROUP: i8 = 32;
+
+pub(super) async fn read(migration: &Migration) -> Result<Inventory> {
+    let list = async |cluster: &Cluster| {
+        let listed = cluster.retry(async || list(migration, cluster).await).await;
+        listed.map_err(cluster.cannot("list the settings of groups"))
+    };
+    let (source, target) = tokio::try_join!(list(&migration.source), list(&migration.target))?;
+    Ok(Inventory { source, target, ..Default::default() })
+}
+
+async fn list(migration: &Migration, cluster: &Cluster) -> Reply<Items> {
+    // Kafka lists the groups that have settings since 4.1.
+    if !cluster.speaks(ApiKey::ListConfigResources, 1) {
+        return Ok(Items::new());
+    }
+    let request = ListConfigResourcesRequest { resource_types: vec![GROUP] };
+    let response = cluster.call(Destination::Any, (1, 1), request).await?;
+    check(response.error_code, None)?;
+    let groups = response.config_resources.iter().map(|resource| &*resource.resource_name);
+    let settings = groups.filter(|group| migration.options.takes_group(group)).map(async |group| {
+        let entries = cluster.admin.describe_configs(ConfigResource::Group(group)).await?.into_iter();
+        let own = entries.filter(|(_, entry)| entry.is_own);
+        Reply::Ok(own.filter_map(move |(key, entry)| Some((json!([group, key]).to_string(), entry.value?))))
+    });
+    Ok(concurrently(settings).await?.into_iter().flatten().collect())
+}
+
+/// A group's settings are changed together, since they limit each other.
+pub(super) async fn write(target: &Cluster, changes: &Changes) -> Result<()> {
+    let changes = changes.iter().map(|(key, value)| {
+        let (group, key): (String, String) = decode(key)?;
+        Ok((group, (key, value.as_deref().map_or(ConfigChange::Delete, ConfigChange::Set))))
+    });
+    for (group, changes) in grouped(changes.collect::<Result<Vec<_>>>()?) {
+        let changes = Vec::from_iter(changes.iter().map(|(key, change)| (&**key, *change)));
+        let outcome = target.admin.alter_configs(ConfigResource::Group(&group), &changes).await;
+        outcome.map_err(target.cannot(format!("change the settings of the group {group:?}")))?;
+    }
+    Ok(())
+}

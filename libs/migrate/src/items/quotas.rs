@@ -1,0 +1,60 @@
+//! Client quotas. A key is the JSON of an entity and the quota's name.
+
+use std::collections::BTreeMap;
+
+use ottla_kafka::protocol::ApiKey;
+use ottla_kafka::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use ottla_kafka::protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use ottla_kafka::{Destination, Str};
+use serde_json::json;
+
+use super::{Changes, Inventory, Items, decode};
+use crate::cluster::{Cluster, concurrently};
+use crate::error::{Result, check};
+use crate::migration::Migration;
+
+pub(super) async fn read(migration: &Migration) -> Result<Inventory> {
+    let (source, target) = tokio::try_join!(list(&migration.source), list(&migration.target))?;
+    Ok(Inventory { source, target, ..Default::default() })
+}
+
+async fn list(cluster: &Cluster) -> Result<Items> {
+    if !cluster.speaks(ApiKey::DescribeClientQuotas, 0) {
+        return Err(crate::Error::Fatal(format!("{cluster} has no API for quotas")));
+    }
+    let attempt = async || {
+        let response = cluster.call(Destination::Any, (0, 1), DescribeClientQuotasRequest::default()).await?;
+        check(response.error_code, response.error_message.as_ref()).map(|()| response.entries)
+    };
+    let mut items = Items::new();
+    for entry in cluster.retry(attempt).await.map_err(cluster.cannot("list its quotas"))?.unwrap_or_default()
+    {
+        let entity =
+            BTreeMap::from_iter(entry.entity.iter().map(|it| (&*it.entity_type, it.entity_name.as_deref())));
+        items.extend(
+            entry.values.iter().map(|it| (json!([entity, &*it.key]).to_string(), it.value.to_string())),
+        );
+    }
+    Ok(items)
+}
+
+pub(super) async fn write(target: &Cluster, changes: &Changes) -> Result<()> {
+    let writes = changes.iter().map(async |(key, value)| {
+        let (entity, name): (BTreeMap<Str, Option<Str>>, Str) = decode(key)?;
+        let entity =
+            entity.into_iter().map(|(entity_type, entity_name)| EntityData { entity_type, entity_name });
+        let number = value.as_deref().and_then(|value| value.parse().ok()).unwrap_or_default();
+        let ops = vec![OpData { key: name, value: number, remove: value.is_none() }];
+        let request = AlterClientQuotasRequest {
+            entries: vec![EntryData { entity: entity.collect(), ops }],
+            validate_only: false,
+        };
+        let response = target.call(Destination::Any, (0, 1), request).await;
+        response
+            .and_then(|it| {
+                it.entries.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
+            })
+            .map_err(target.cannot(format!("set the quota {key}")))
+    });
+    concurrently(writes).await.map(drop)
+}

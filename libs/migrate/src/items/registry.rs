@@ -1,0 +1,148 @@
+//! Reads and writes the records of `_schemas` through a registry's REST API.
+
+use http::Method;
+use ottla_schema::registry::{self, ErrorKind, HttpRegistry};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+
+use super::schemas::Version;
+use crate::cluster::Cluster;
+use crate::error::{Error, Result};
+
+/// The members of a version that REST and the topic have in common.
+const MEMBERS: [&str; 7] = ["id", "version", "schema", "schemaType", "references", "metadata", "ruleSet"];
+
+type Object = Map<String, Value>;
+
+pub(super) struct Registry(HttpRegistry);
+
+/// Runs blocking calls to a cluster's registry.
+pub(super) async fn run<T: Send + 'static>(
+    cluster: &Cluster,
+    calls: impl FnOnce(&Registry) -> registry::Result<T> + Send + 'static,
+) -> Result<T> {
+    let keys = cluster.keys.clone();
+    let outcome =
+        tokio::task::spawn_blocking(move || calls(&Registry(HttpRegistry::from_keys(&keys)?))).await;
+    outcome.map_err(|error| Error::Fatal(error.to_string()))?.map_err(|error| {
+        let sentence = format!("the schemas in the registry of {cluster} cannot be copied: {error}");
+        if error.kind == ErrorKind::Unreachable { Error::Transient(sentence) } else { Error::Fatal(sentence) }
+    })
+}
+
+impl Registry {
+    /// Returns keys and values. Softly deleted versions are included, since records have their ids.
+    pub(super) fn read(&self) -> registry::Result<Vec<(Value, Value)>> {
+        let mut subjects: Vec<String> = self.0.request(&Method::GET, "/subjects?deleted=true", None)?;
+        let mut scopes = vec![String::new()];
+        for context in self.get::<Vec<String>>("/contexts")?.iter().filter(|context| *context != ".") {
+            let scope = format!(":{context}:");
+            subjects.extend(
+                self.get::<Vec<_>>(&format!("/subjects?deleted=true&subjectPrefix={}", escaped(&scope)))?,
+            );
+            scopes.push(scope);
+        }
+        subjects.sort();
+        subjects.dedup();
+        let mut records = Vec::new();
+        for subject in &subjects {
+            let path = versions_path(subject);
+            let live: Vec<i32> = self.get(&path)?;
+            for version in self.get::<Vec<i32>>(&format!("{path}?deleted=true"))? {
+                let mut value = common_members(self.get(&format!("{path}/{version}?deleted=true"))?);
+                value["deleted"] = json!(!live.contains(&version));
+                records.push((json!({"keytype": "SCHEMA", "subject": subject, "version": version}), value));
+            }
+        }
+        for scope in scopes.iter().chain(&subjects) {
+            let config: Object = self.get(&config_path(scope))?;
+            records.extend(
+                (!config.is_empty()).then(|| (json!({"keytype": "CONFIG", "subject": scope}), config.into())),
+            );
+        }
+        Ok(records)
+    }
+
+    pub(super) fn write(&self, records: &[(String, Option<String>)]) -> registry::Result<()> {
+        let object = |text: &str| serde_json::from_str::<Object>(text).unwrap_or_default();
+        let mut deletions = Vec::new();
+        for (key, value) in records {
+            let key = Value::from(object(key));
+            let subject = key["subject"].as_str().unwrap_or_default();
+            let path = format!("{}/{}", versions_path(subject), key["version"]);
+            match (key["keytype"].as_str().unwrap_or_default(), value) {
+                ("SCHEMA", Some(value)) => {
+                    let version = Version::of(value).expect("the registry's store has encoded it");
+                    let live: Value = self.get(&path)?;
+                    if live["id"] != version.id {
+                        self.import(&version.subject, &common_members(object(value)))?;
+                    }
+                    deletions.extend(version.deleted.then_some(path));
+                }
+                ("SCHEMA", None) => deletions.extend([format!("{path}?permanent=true"), path]),
+                ("CONFIG", Some(value)) => {
+                    let mut config = object(value);
+                    config.remove("subject");
+                    let level = config.remove("compatibilityLevel");
+                    config.extend(level.map(|level| ("compatibility".to_owned(), level)));
+                    self.send(&Method::PUT, &config_path(subject), &config.into())?;
+                }
+                ("CONFIG", None) => deletions.push(config_path(subject)),
+                _ => {}
+            }
+        }
+        // A schema is deleted before those that it refers to, and softly before it is for good.
+        deletions.iter().rev().try_for_each(|path| self.delete(path))
+    }
+
+    /// A registry takes a chosen id only while the subject is in the mode IMPORT.
+    fn import(&self, subject: &str, version: &Value) -> registry::Result<()> {
+        let mode_path = format!("/mode/{}", escaped(subject));
+        let earlier: Value = self.get(&mode_path)?;
+        self.send(&Method::PUT, &format!("{mode_path}?force=true"), &json!({"mode": "IMPORT"}))?;
+        let imported = self.send(&Method::POST, &versions_path(subject), version);
+        // IMPORT was left by a run that was killed.
+        let restored = match earlier["mode"].as_str() {
+            None | Some("IMPORT") => self.delete(&mode_path),
+            Some(_) => self.send(&Method::PUT, &mode_path, &earlier),
+        };
+        imported.and(restored)
+    }
+
+    fn send(&self, method: &Method, path: &str, body: &Value) -> registry::Result<()> {
+        self.0.request::<Value>(method, path, Some(body)).map(drop)
+    }
+
+    fn get<T: DeserializeOwned + Default>(&self, path: &str) -> registry::Result<T> {
+        or_empty(self.0.request(&Method::GET, path, None))
+    }
+
+    fn delete(&self, path: &str) -> registry::Result<()> {
+        or_empty(self.0.request::<Value>(&Method::DELETE, path, None)).map(drop)
+    }
+}
+
+fn or_empty<T: Default>(outcome: registry::Result<T>) -> registry::Result<T> {
+    outcome.or_else(|error| {
+        let is_missing = error.kind == ErrorKind::NotFound || error.code == Some(404);
+        if is_missing { Ok(T::default()) } else { Err(error) }
+    })
+}
+
+fn common_members(mut version: Object) -> Value {
+    version.retain(|name, _| MEMBERS.contains(&&**name));
+    version.into()
+}
+
+fn versions_path(subject: &str) -> String {
+    format!("/subjects/{}/versions", escaped(subject))
+}
+
+fn config_path(scope: &str) -> String {
+    if scope.is_empty() { "/config".to_owned() } else { format!("/config/{}", escaped(scope)) }
+}
+
+fn escaped(text: &str) -> impl std::fmt::Display {
+    utf8_percent_encode(text, NON_ALPHANUMERIC)
+}

@@ -1,0 +1,167 @@
+//! Schemas with their ids, and compatibility settings. The items are records of `_schemas`, in the
+//! spelling of Ottla's registry.
+
+use std::collections::BTreeMap;
+
+use ottla_kafka::admin::NewTopic;
+use ottla_kafka::{Bytes, ConsumerRecord, ErrorCode, TopicPartition};
+use ottla_registry::{Store, context_of};
+use ottla_state_topic::State as _;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{Changes, Inventory, Items, Kind, copied, registry};
+use crate::cluster::Cluster;
+use crate::error::{Error, Result};
+use crate::fetch::{Reader, fetch_one};
+use crate::migration::Migration;
+use crate::produce::append;
+
+const URL: &str = "schema.registry.url";
+
+/// The value of an item that is a version of a subject.
+#[derive(Deserialize)]
+pub(super) struct Version {
+    pub(super) subject: String,
+    pub(super) version: i32,
+    pub(super) id: i32,
+    pub(super) deleted: bool,
+    schema: String,
+    #[serde(default)]
+    references: Value,
+}
+
+impl Version {
+    pub(super) fn of(value: &str) -> Option<Self> {
+        serde_json::from_str(value).ok()
+    }
+
+    fn qualified_id(&self) -> (String, i32) {
+        (context_of(&self.subject).to_owned(), self.id)
+    }
+}
+
+pub(super) async fn read(migration: &Migration) -> Result<Inventory> {
+    let Migration { source, target, .. } = migration;
+    let mut inventory = Inventory::default();
+    let Some(mut originals) = load(source, source.keys.get(URL).is_some()).await? else {
+        inventory.notes.push(format!(
+            "{source} shows no topic {}. If it has a registry, add {URL} to its properties.",
+            source.schemas_topic()
+        ));
+        // A registry that cannot be seen has deleted nothing.
+        inventory.source = copied(migration, Kind::Schemas).clone();
+        inventory.target = inventory.source.clone();
+        return Ok(inventory);
+    };
+    let is_rest = is_written_by_rest(target).await;
+    let copies = load(target, is_rest).await?.unwrap_or_default();
+    inventory.notes.extend(originals.warnings().iter().map(|warning| format!("In {source}, {warning}.")));
+    // The target must not give the id of a deleted schema to another one, since records may have it.
+    if let Some(record) = copies.highest_ids() {
+        apply(&mut originals, -1, Some(record.key), record.value);
+    }
+    [inventory.source, inventory.target] = [&originals, &copies].map(|store| {
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let records = store.records().chain(store.highest_ids().filter(|_| !is_rest));
+        records.filter_map(|record| Some((text(&record.key), text(&record.value?)))).collect()
+    });
+    inventory.conflicts = conflicts(migration, &inventory.source, &inventory.target);
+    // Clearing the old registry after the switch must leave the new cluster's records readable.
+    if migration.state.was_verified {
+        inventory
+            .target
+            .retain(|key, value| inventory.source.contains_key(key) || Version::of(value).is_none());
+    }
+    Ok(inventory)
+}
+
+fn conflicts(migration: &Migration, originals: &Items, copies: &Items) -> Vec<String> {
+    let (Migration { source, target, .. }, copied) = (migration, copied(migration, Kind::Schemas));
+    let versions = originals.values().filter_map(|value| Version::of(value));
+    let by_id = BTreeMap::from_iter(versions.map(|version| (version.qualified_id(), version)));
+    let conflict = |(key, value): (&String, &String)| {
+        let copy = Version::of(value)?;
+        let Version { subject, version, id, .. } = &copy;
+        let differs =
+            |original: &Version| (&original.schema, &original.references) != (&copy.schema, &copy.references);
+        let reason = if by_id.get(&copy.qualified_id()).is_some_and(differs) {
+            format!("has the id {id}, which {source} has given to another schema")
+        } else if Version::of(originals.get(key)?)?.id != *id && copied.get(key) != Some(value) {
+            format!("has another id than in {source}")
+        } else {
+            return None;
+        };
+        Some(format!(
+            "Version {version} of the subject {subject:?} in {target} {reason}. Delete it permanently in {target}."
+        ))
+    };
+    copies.iter().filter_map(conflict).collect()
+}
+
+/// Tells whether the target has a registry's URL, and no topic that this user can read.
+async fn is_written_by_rest(target: &Cluster) -> bool {
+    let partition = TopicPartition::new(target.schemas_topic(), 0);
+    let is_denied = |error: ottla_kafka::Error| error.code() == Some(ErrorCode::TopicAuthorizationFailed);
+    target.keys.get(URL).is_some()
+        && (target.partition_count(&partition.topic) == 0
+            || fetch_one(target, &partition, 0).await.is_err_and(is_denied))
+}
+
+/// Returns `None` if the topic is missing.
+async fn load(cluster: &Cluster, by_rest: bool) -> Result<Option<Store>> {
+    let (mut store, topic) = (Store::default(), cluster.schemas_topic());
+    if by_rest {
+        for (key, value) in registry::run(cluster, registry::Registry::read).await? {
+            apply(&mut store, -1, Some(key.to_string().into()), Some(value.to_string().into()));
+        }
+        return Ok(Some(store));
+    } else if cluster.partition_count(topic) == 0 {
+        return Ok(None);
+    }
+    let partition = TopicPartition::new(topic, 0);
+    let offsets = cluster.offsets(std::slice::from_ref(&partition)).await?[&partition].clone();
+    let mut reader = Reader::new(cluster, &partition, offsets);
+    while let Some(record) = reader.next().await.map_err(|error| cannot(cluster, "read", error))? {
+        apply(&mut store, record.offset, record.key, record.value);
+    }
+    Ok(Some(store))
+}
+
+fn apply(store: &mut Store, offset: i64, key: Option<Bytes>, value: Option<Bytes>) {
+    store.apply(ConsumerRecord {
+        topic: "the registry".into(),
+        partition: 0,
+        offset,
+        timestamp: 0,
+        log_append_time: false,
+        key,
+        value,
+        headers: Vec::new(),
+        leader_epoch: -1,
+    });
+}
+
+pub(super) async fn write(target: &Cluster, changes: &Changes) -> Result<()> {
+    let mut records = Vec::from_iter(changes.clone());
+    // A schema is younger than those that it refers to.
+    records.sort_by_cached_key(|(_, value)| {
+        value.as_deref().and_then(Version::of).map(|it| (it.id, it.version))
+    });
+    if is_written_by_rest(target).await {
+        return registry::run(target, move |registry| registry.write(&records)).await;
+    }
+    let (topic, cannot) = (target.schemas_topic(), |error| cannot(target, "write to", error));
+    if target.partition_count(topic) == 0 {
+        target
+            .create_topic(NewTopic::new(topic).partitions(1).set("cleanup.policy", "compact"), 3)
+            .await
+            .map_err(cannot)?;
+    }
+    append(target, &TopicPartition::new(topic, 0), records).await.map(drop).map_err(cannot)
+}
+
+fn cannot(cluster: &Cluster, verb: &str, error: ottla_kafka::Error) -> Error {
+    cluster.cannot(format!("{verb} the topic {}", cluster.schemas_topic()))(error)
+        .with_advice(format_args!("Add {URL} to its properties to reach its schemas by REST"))
+}

@@ -1,0 +1,77 @@
+//! `ottla migrate`: copies one Kafka cluster to another, verifies the copy, and copies back.
+//!
+//! The clusters are OLD and NEW. One of them is the source of a run and the other its target, and
+//! `--back` exchanges them. Each run begins with a `plan`, which only reads. The copying then
+//! alternates between the records (`copier`) and everything else (`sync`). What must survive a kill
+//! is in a topic of NEW (`state`).
+
+#![forbid(unsafe_code)]
+#![warn(missing_docs, unreachable_pub)]
+
+mod batches;
+mod check;
+mod cluster;
+mod comparison;
+mod configs;
+mod copier;
+mod error;
+mod fetch;
+mod groups;
+mod items;
+mod migration;
+mod offset_map;
+mod options;
+mod plan;
+mod produce;
+mod settings;
+mod state;
+mod sync;
+mod verify;
+
+use ottla_link::command::Command;
+use ottla_part::process;
+use tokio::runtime::Builder;
+
+use self::error::{Error, Result};
+use self::migration::Migration;
+use self::options::Options;
+
+/// The commands of the binary.
+#[doc(hidden)]
+pub const COMMANDS: &[Command] = &[Command { name: "migrate", help: options::HELP, run }];
+
+fn run(arguments: &[String]) -> Result<(), String> {
+    let options = ottla_part::options::parse("migrate", arguments)?;
+    process::run(&mut Builder::new_current_thread(), async {
+        migrate(options).await.map_err(|error| error.to_string())
+    })
+}
+
+async fn migrate(options: Options) -> Result<()> {
+    let mut migration = unless_interrupted(Migration::open(options)).await?;
+    if migration.options.check {
+        unless_interrupted(check::run(&migration)).await
+    } else if migration.options.verify {
+        unless_interrupted(verify::run(&mut migration)).await
+    } else {
+        unless_interrupted(check::refuse_conflicts(&migration)).await?;
+        sync::run(migration).await
+    }
+}
+
+/// An interrupted check must not exit like one that has passed.
+async fn unless_interrupted<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    process::until_shutdown(work).await.unwrap_or_else(|| Err(Error::Fatal("interrupted".to_owned())))
+}
+
+/// Prints a line. A closed pipe does not end the migration.
+fn say(line: impl std::fmt::Display) {
+    use std::io::Write as _;
+    let _ = writeln!(std::io::stdout(), "{line}");
+}
+
+/// Gives a number its noun, as in "1 topic" and "2 topics".
+fn count(number: impl ToString, noun: &str) -> String {
+    let number = number.to_string();
+    format!("{number} {noun}{}", if number == "1" { "" } else { "s" })
+}

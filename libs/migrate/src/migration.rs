@@ -1,0 +1,84 @@
+//! The two clusters of a run, its options and the stored state.
+
+use ottla_kafka::TopicPartition;
+use ottla_kafka::protocol::Uuid;
+
+use crate::cluster::{Cluster, Side};
+use crate::error::{Error, Result};
+use crate::offset_map::OffsetMap;
+use crate::options::Options;
+use crate::state::{self, Event, State};
+
+pub(crate) struct Migration {
+    pub(crate) source: Cluster,
+    pub(crate) target: Cluster,
+    pub(crate) options: Options,
+    pub(crate) state: State,
+}
+
+impl Migration {
+    /// Connects and reads the state. It writes nothing.
+    pub(crate) async fn open(options: Options) -> Result<Self> {
+        let (mut old, mut new) = tokio::try_join!(
+            Cluster::connect(Side::Old, &options.from),
+            Cluster::connect(Side::New, &options.to)
+        )?;
+        if old.is_same(&new) {
+            return Err(Error::Fatal("--from and --to name the same cluster".to_owned()));
+        }
+        let has_state = |old: &Cluster, new: &Cluster| new.partition_count(&state::topic(old)) > 0;
+        if has_state(&new, &old) && !has_state(&old, &new) {
+            if !options.back {
+                return Err(Error::Fatal(format!(
+                    "{} was migrated to {}. Add --back for the way back, or delete the topic {} to forget that migration.",
+                    options.to,
+                    options.from,
+                    state::topic(&new)
+                )));
+            }
+            // With --back, both orders of the arguments mean the same.
+            (old, new) = (new, old);
+            (old.side, new.side) = (Side::Old, Side::New);
+        }
+        let state = State::load(&old, &new).await?;
+        if options.back && !state.was_verified {
+            return Err(Error::Fatal(
+                "--back begins at the ends that --verify stores, and none has passed".to_owned(),
+            ));
+        }
+        let (source, target) = if options.back { (new, old) } else { (old, new) };
+        Ok(Self { source, target, options, state })
+    }
+
+    /// Orders a value of the source and one of the target as OLD and NEW.
+    pub(crate) fn by_side<T>(&self, source: T, target: T) -> [T; 2] {
+        if self.options.back { [target, source] } else { [source, target] }
+    }
+
+    pub(crate) fn topic_ids(&self, topic: &str) -> [Uuid; 2] {
+        self.by_side(&self.source, &self.target).map(|cluster| cluster.topic_id(topic))
+    }
+
+    /// Returns a partition's offset map, unless either of its topics was deleted since.
+    pub(crate) fn offset_map(&self, partition: &TopicPartition) -> Option<&OffsetMap> {
+        self.state.maps.get(partition).filter(|map| map.topic_ids == self.topic_ids(&partition.topic))
+    }
+
+    /// Tells whether NEW had this topic id or ACL before the migration.
+    pub(crate) fn is_preexisting(&self, name: &str) -> bool {
+        self.state.preexisting.as_ref().is_none_or(|names| names.contains(name))
+    }
+
+    pub(crate) async fn claim(&mut self) -> Result<()> {
+        self.state.claim(if self.options.back { &self.source } else { &self.target }).await
+    }
+
+    pub(crate) async fn refresh_state(&mut self) -> Result<()> {
+        self.state.refresh(if self.options.back { &self.source } else { &self.target }).await
+    }
+
+    /// See [`State::store`].
+    pub(crate) async fn store(&mut self, events: Vec<Event>) -> Result<()> {
+        self.state.store(if self.options.back { &self.source } else { &self.target }, events).await
+    }
+}

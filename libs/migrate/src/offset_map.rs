@@ -1,0 +1,141 @@
+//! Translates the offsets of a partition between the two clusters, exactly.
+//!
+//! A copy has consecutive offsets. Its source has gaps where markers, aborted records and compacted
+//! records were. So a record's offset in the copy follows from the number of gaps before it.
+
+use ottla_kafka::protocol::Uuid;
+use roaring::RoaringTreemap;
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::Side;
+
+/// An offset in the source of a [`Leg`], and its counterpart in the target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OffsetPair {
+    pub(crate) source: i64,
+    pub(crate) target: i64,
+}
+
+/// The part of a partition that was copied in one direction.
+#[derive(Debug)]
+pub(crate) struct Leg {
+    pub(crate) source: Side,
+    /// The producer of all its batches in the target.
+    pub(crate) producer_id: i64,
+    pub(crate) starts: OffsetPair,
+    /// The offsets of the source, from its start on, that have no record to copy.
+    pub(crate) gaps: RoaringTreemap,
+    /// The ends at the last `--verify` that passed.
+    pub(crate) verified: Option<OffsetPair>,
+}
+
+impl Leg {
+    pub(crate) fn new(source: Side, producer_id: i64, starts: OffsetPair) -> Self {
+        Self { source, producer_id, starts, gaps: RoaringTreemap::new(), verified: None }
+    }
+
+    /// Returns the offset of the copy of the first record at or after `source_offset`. The gaps after
+    /// the last copied record are not known yet, so the caller limits this to the copy's end.
+    pub(crate) fn target_offset(&self, source_offset: i64) -> i64 {
+        if source_offset <= self.starts.source {
+            return self.starts.target;
+        }
+        let records = source_offset - self.starts.source - self.gaps.rank(source_offset as u64 - 1) as i64;
+        self.starts.target.saturating_add(records)
+    }
+
+    /// Returns the offset after the original of the record before `target_offset`.
+    pub(crate) fn source_offset(&self, target_offset: i64) -> i64 {
+        let mut low = self.starts.source + (target_offset - self.starts.target).max(0);
+        let mut high = low + self.gaps.len() as i64;
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.target_offset(middle) < target_offset { low = middle + 1 } else { high = middle }
+        }
+        low
+    }
+
+    /// Returns the producer's sequence number for the record at `target_offset`.
+    pub(crate) fn sequence(&self, target_offset: i64) -> i32 {
+        (target_offset - self.starts.target) as i32 & i32::MAX
+    }
+
+    fn start(&self, side: Side) -> i64 {
+        if side == self.source { self.starts.source } else { self.starts.target }
+    }
+}
+
+/// The legs of one partition. Each begins at the verified ends of the one before it.
+#[derive(Debug)]
+pub(crate) struct OffsetMap {
+    /// Of the topic in OLD and in NEW.
+    pub(crate) topic_ids: [Uuid; 2],
+    pub(crate) earlier: Vec<Leg>,
+    pub(crate) current: Leg,
+}
+
+impl OffsetMap {
+    /// Translates a position on one side to one with the same next record on the other.
+    pub(crate) fn translate(&self, from: Side, offset: i64) -> i64 {
+        let mut legs = self.earlier.iter().chain([&self.current]).rev();
+        let leg =
+            legs.find(|leg| leg.start(from) <= offset).or(self.earlier.first()).unwrap_or(&self.current);
+        if leg.source != from {
+            return leg.source_offset(offset);
+        }
+        let ends = leg.verified.filter(|ends| offset <= ends.source);
+        leg.target_offset(offset).min(ends.map_or(i64::MAX, |ends| ends.target))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_base::rng::Rng;
+
+    use super::*;
+
+    /// Each log has a record's number at its offset, or `None` for a gap.
+    #[test]
+    fn a_translated_position_has_the_same_next_record_after_any_number_of_switches() {
+        for seed in 0..200 {
+            let mut rng = Rng::from_seed(seed);
+            let mut logs = [(); 2].map(|()| vec![None; rng.next_u64() as usize % 4]);
+            let (mut legs, mut numbers) = (Vec::new(), 0..);
+            for side in [Side::Old, Side::New, Side::Old].into_iter().take(1 + seed as usize % 3) {
+                let [source, target] = logs.get_disjoint_mut([side as usize, 1 - side as usize]).unwrap();
+                let ends = |source: &[_], target: &[_]| OffsetPair {
+                    source: source.len() as i64,
+                    target: target.len() as i64,
+                };
+                let (mut leg, mut copied) = (Leg::new(side, 0, ends(source, target)), source.len() as u64);
+                for _ in 0..rng.next_u64() % 12 {
+                    let record = numbers.next().filter(|_| rng.next_u64().is_multiple_of(2));
+                    if record.is_some() {
+                        leg.gaps.insert_range(copied..source.len() as u64);
+                        copied = source.len() as u64 + 1;
+                        target.push(record);
+                    }
+                    source.push(record);
+                }
+                assert_eq!(leg.source_offset(target.len() as i64), copied as i64, "seed {seed}");
+                legs.push(Leg { verified: Some(ends(source, target)), ..leg });
+            }
+            let map =
+                OffsetMap { topic_ids: Default::default(), current: legs.pop().unwrap(), earlier: legs };
+            for side in [Side::Old, Side::New] {
+                let (here, there) = (&logs[side as usize], &logs[1 - side as usize]);
+                for offset in 0..=here.len() {
+                    let translated = map.translate(side, offset as i64) as usize;
+                    let next = [&here[offset..], &there[translated..]].map(|log| log.iter().flatten().next());
+                    assert_eq!(next[0], next[1], "seed {seed}: offset {offset} of {side}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn sequences_wrap_as_a_producers_do() {
+        let leg = Leg::new(Side::Old, 0, OffsetPair { source: 0, target: 1 });
+        assert_eq!([1, 1 << 31, (1 << 31) + 1].map(|offset| leg.sequence(offset)), [0, i32::MAX, 0]);
+    }
+}

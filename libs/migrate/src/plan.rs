@@ -1,0 +1,206 @@
+//! Finds out, by reading alone, where the copy of each partition stands and what is in its way.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use ottla_kafka::TopicPartition;
+use ottla_kafka::admin::TopicDescription;
+use ottla_kafka::protocol::Uuid;
+
+use crate::cluster::{Cluster, concurrently};
+use crate::error::{Error, Result};
+use crate::fetch::fetch_one;
+use crate::migration::Migration;
+use crate::offset_map::{Leg, OffsetPair};
+
+#[derive(Default)]
+pub(crate) struct Plan {
+    /// The topics that are copied.
+    pub(crate) topics: Vec<String>,
+    /// Verified topics whose producers now write to the target. Only their groups are still copied.
+    pub(crate) switched: BTreeSet<String>,
+    pub(crate) partitions: BTreeMap<TopicPartition, Partition>,
+    /// One sentence for each topic that cannot be copied.
+    pub(crate) conflicts: Vec<String>,
+}
+
+pub(crate) struct Partition {
+    /// The ids in OLD and NEW from before the offsets were listed.
+    pub(crate) topic_ids: [Uuid; 2],
+    pub(crate) source: Range<i64>,
+    pub(crate) target: Range<i64>,
+    pub(crate) status: Status,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Status {
+    /// The target does not have the partition.
+    Missing,
+    /// A leg can begin at these offsets.
+    Ready(OffsetPair),
+    Copying,
+    Switched,
+}
+
+impl Plan {
+    /// `is_copied` tells whether this run itself has brought a partition to an end offset.
+    pub(crate) async fn make(
+        migration: &Migration,
+        is_copied: impl Fn(&TopicPartition, i64) -> bool,
+    ) -> Result<Self> {
+        let Migration { source, target, .. } = migration;
+        for cluster in [source, target] {
+            cluster.refresh().await.map_err(cluster.cannot("list its topics"))?;
+        }
+        let topics = source.topics();
+        let names = Vec::from_iter(topics.values().filter(|it| takes(migration, it)).map(|it| &it.name));
+        if names.is_empty() && !migration.options.takes_all_topics() {
+            return Err(Error::Fatal(format!("--topics matches no topic of {source}. Separate names by |.")));
+        }
+        let all = |cluster| Vec::from_iter(names.iter().flat_map(|name| partitions(cluster, name)));
+        let (originals, copies) = (all(source), all(target));
+        let ids = BTreeMap::from_iter(names.iter().map(|name| (&***name, migration.topic_ids(name))));
+        // In this order a copy is never ahead of its source, even while another process copies.
+        let copies = target.offsets(&copies).await?;
+        let offsets = source.offsets(&originals).await?;
+        let mut plan = Self::default();
+        for topic in originals.chunk_by(|one, next| one.topic == next.topic) {
+            let name = &*topic[0].topic;
+            let ranges = topic.iter().map(|at| (at, offsets[at].clone(), copies.get(at).cloned()));
+            let is_switched = is_switched(migration, topic, &offsets, &copies);
+            let statuses =
+                ranges.map(async |(at, source, copy)| {
+                    let status = match &copy {
+                        _ if is_switched => Ok(Status::Switched),
+                        None => Ok(Status::Missing),
+                        Some(copy) => status(migration, at, &source, copy, is_copied(at, copy.end)).await?,
+                    };
+                    let target = copy.unwrap_or_default();
+                    Ok::<_, Error>(status.map(|status| {
+                        (at.clone(), Partition { topic_ids: ids[name], source, target, status })
+                    }))
+                });
+            match concurrently(statuses).await?.into_iter().collect::<Result<Vec<_>, _>>() {
+                Err(conflict) => plan.conflicts.push(conflict),
+                Ok(_) if !is_switched && target.partition_count(name) > topic.len() as i32 => {
+                    plan.conflicts.push(format!(
+                        "{name} has more partitions in {target} than in {source}, so its keys would move. {}",
+                        advice(target, name)
+                    ));
+                }
+                Ok(partitions) => {
+                    plan.partitions.extend(partitions);
+                    if is_switched {
+                        plan.switched.insert(name.into());
+                    } else {
+                        plan.topics.push(name.into());
+                    }
+                }
+            }
+        }
+        Ok(plan)
+    }
+
+    pub(crate) fn with_status(&self, status: Status) -> impl Iterator<Item = (&TopicPartition, &Partition)> {
+        self.partitions.iter().filter(move |(_, partition)| partition.status == status)
+    }
+}
+
+/// Fails with all conflicts, if there are any.
+pub(crate) fn refuse(conflicts: &[String]) -> Result<()> {
+    if conflicts.is_empty() { Ok(()) } else { Err(Error::Fatal(conflicts.join("\n"))) }
+}
+
+pub(crate) fn takes(migration: &Migration, topic: &TopicDescription) -> bool {
+    let Migration { source, target, options, state } = migration;
+    let belongs_to_new = options.back
+        && options.takes_all_topics()
+        && migration.is_preexisting(&topic.id.to_string())
+        && !state.maps.contains_key(&TopicPartition::new(&topic.name, 0));
+    let has_schemas = [source.schemas_topic(), target.schemas_topic()].contains(&&*topic.name);
+    options.takes_topic(topic) && !belongs_to_new && !has_schemas
+}
+
+fn partitions(cluster: &Cluster, topic: &str) -> impl Iterator<Item = TopicPartition> {
+    (0..cluster.partition_count(topic)).map(move |index| TopicPartition::new(topic, index))
+}
+
+/// Tells whether a topic has grown in the target, and only there, since it was verified.
+fn is_switched(
+    migration: &Migration,
+    topic: &[TopicPartition],
+    originals: &BTreeMap<TopicPartition, Range<i64>>,
+    copies: &BTreeMap<TopicPartition, Range<i64>>,
+) -> bool {
+    let has_grown = |partition: &TopicPartition| {
+        let leg = &migration.offset_map(partition)?.current;
+        let ends = leg.verified.filter(|_| leg.source == migration.source.side)?;
+        (originals[partition].end == ends.source).then_some(copies.get(partition)?.end > ends.target)
+    };
+    let has_more_partitions = migration.target.partition_count(&topic[0].topic) > topic.len() as i32;
+    let grown: Option<Vec<_>> = topic.iter().map(has_grown).collect();
+    grown.is_some_and(|grown| has_more_partitions || grown.contains(&true))
+}
+
+/// The inner error is a conflict.
+async fn status(
+    migration: &Migration,
+    partition: &TopicPartition,
+    original: &Range<i64>,
+    copy: &Range<i64>,
+    is_copied: bool,
+) -> Result<Result<Status, String>> {
+    let Migration { source, target, .. } = migration;
+    let advice = || advice(target, &partition.topic);
+    let foreign =
+        || format!("{partition} has records in {target} that were not copied from {source}. {}", advice());
+    let Some(leg) = migration.offset_map(partition).map(|map| &map.current) else {
+        let starts = OffsetPair { source: original.start, target: copy.end };
+        return Ok(if copy.is_empty() { Ok(Status::Ready(starts)) } else { Err(foreign()) });
+    };
+    Ok(if leg.source != source.side {
+        match leg.verified {
+            Some(ends) if ends.source == copy.end => {
+                Ok(Status::Ready(OffsetPair { source: ends.target, target: ends.source }))
+            }
+            Some(ends) => Err(format!(
+                "{partition} has grown in {target} since --verify passed, from offset {} to {}. Copy and verify \
+                 those records first, or pass --exclude {}.",
+                ends.source, copy.end, partition.topic
+            )),
+            None => Err(format!(
+                "{partition} was copied from {target}, and no --verify of that has passed. Verify it first, or \
+                 pass --exclude {}.",
+                partition.topic
+            )),
+        }
+    } else if !is_copied && !ends_with_copy(target, partition, copy, leg).await? {
+        Err(foreign())
+    } else if leg.source_offset(copy.end) > original.end {
+        Err(format!("{source} has lost records of {partition} that were already copied. {}", advice()))
+    } else {
+        Ok(Status::Copying)
+    })
+}
+
+/// Tells whether only the migration has written since the leg began. Any other record would have
+/// shifted the offsets against the sequence numbers, so the last batch is proof enough.
+async fn ends_with_copy(
+    target: &Cluster,
+    partition: &TopicPartition,
+    copy: &Range<i64>,
+    leg: &Leg,
+) -> Result<bool> {
+    if copy.end <= leg.starts.target || copy.is_empty() {
+        return Ok(copy.end >= leg.starts.target);
+    }
+    let fetched = fetch_one(target, partition, copy.end - 1).await;
+    let batches = fetched.map_err(target.cannot(format!("read {partition}")))?.batches;
+    Ok(batches.first().is_some_and(|last| {
+        (last.producer_id, last.base_sequence) == (leg.producer_id, leg.sequence(last.base_offset))
+    }))
+}
+
+fn advice(target: &Cluster, topic: &str) -> String {
+    format!("Pass --exclude {topic}, or delete the topic in {target} to copy it from its start.")
+}

@@ -1,0 +1,291 @@
+//! Gives each copy the effective settings of its original, defaults of the brokers included.
+//!
+//! A topic may hold records that its own settings would now refuse or restamp. Such a rule is
+//! suspended in the target while those records are written, and restored when the topic is quiet.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use ottla_kafka::admin::{ConfigChange, ConfigResource};
+use ottla_kafka::{Destination, ErrorCode, TopicPartition};
+
+use crate::cluster::{Cluster, concurrently};
+use crate::configs::{self, Configs};
+use crate::error::{Error, Result};
+use crate::migration::Migration;
+use crate::plan::Plan;
+
+/// The prefixes of settings that refer to one cluster's brokers, store or log format.
+const OF_CLUSTER: [&str; 6] = [
+    "follower.replication.throttled.",
+    "leader.replication.throttled.",
+    "local.retention.",
+    "message.downconversion.",
+    "message.format.",
+    "remote.",
+];
+pub(crate) const RETENTION: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+const MIN_ISR: &str = "min.insync.replicas";
+const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+const TIMESTAMP_LIMITS: [&str; 2] = ["message.timestamp.before.max.ms", "message.timestamp.after.max.ms"];
+/// Stands for both limits before Kafka 3.6.
+const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
+const NO_LIMIT: &str = "9223372036854775807";
+const QUIET_TIME: Duration = Duration::from_secs(1);
+/// A broker describes a new setting a moment before its logs apply it.
+const SETTLING_TIME: Duration = Duration::from_millis(300);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Rule {
+    LogAppendTime,
+    TimestampLimits,
+    Size,
+    /// A compacted topic refuses records without a key.
+    Keys,
+}
+
+impl Rule {
+    pub(crate) fn broken_by(code: ErrorCode) -> Option<Self> {
+        match code {
+            ErrorCode::InvalidTimestamp => Some(Self::TimestampLimits),
+            ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => Some(Self::Size),
+            ErrorCode::InvalidRecord => Some(Self::Keys),
+            _ => None,
+        }
+    }
+
+    fn suspending_values(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Self::LogAppendTime => &[(TIMESTAMP_TYPE, "CreateTime")],
+            Self::TimestampLimits => &[
+                (TIMESTAMP_LIMITS[0], NO_LIMIT),
+                (TIMESTAMP_LIMITS[1], NO_LIMIT),
+                (TIMESTAMP_DIFFERENCE, NO_LIMIT),
+            ],
+            Self::Size => &[("max.message.bytes", "1073741824"), ("segment.bytes", "1073741824")],
+            Self::Keys => &[("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")],
+        }
+    }
+}
+
+/// The settings of one topic in both clusters.
+#[derive(Default)]
+pub(crate) struct TopicSettings {
+    pub(crate) source: Configs,
+    /// Empty if the target does not have the topic.
+    pub(crate) target: Configs,
+    /// The source's settings that the target is to have.
+    wanted: Configs,
+}
+
+impl TopicSettings {
+    pub(crate) async fn read(migration: &Migration, topics: &[String]) -> Result<BTreeMap<String, Self>> {
+        let read = async |cluster: &Cluster| {
+            let attempt = async || {
+                let existing =
+                    topics.iter().map(String::as_str).filter(|name| cluster.partition_count(name) > 0);
+                configs::describe(cluster, Destination::Any, &Vec::from_iter(existing)).await
+            };
+            cluster.retry(attempt).await.map_err(cluster.cannot("describe the settings of a topic"))
+        };
+        let (mut originals, mut copies) = tokio::try_join!(read(&migration.source), read(&migration.target))?;
+        let settings = topics.iter().map(|name| {
+            let [source, target] =
+                [&mut originals, &mut copies].map(|all| all.remove(name).unwrap_or_default());
+            (name.clone(), Self { wanted: wanted(migration, name, &source, &target), source, target })
+        });
+        Ok(settings.collect())
+    }
+
+    /// Lists each key whose values differ, with the wanted value and the target's.
+    pub(crate) fn differences(&self) -> impl Iterator<Item = [&str; 3]> {
+        let all = self.wanted.iter().map(|(key, wanted)| [&**key, &wanted.value, &self.target[key].value]);
+        all.filter(|[_, wanted, actual]| wanted != actual)
+    }
+}
+
+pub(crate) fn number(configs: &Configs, key: &str) -> Option<i64> {
+    configs.get(key)?.value.parse().ok()
+}
+
+pub(crate) fn has_value(configs: &Configs, key: &str, value: &str) -> bool {
+    configs.get(key).is_some_and(|config| config.value.contains(value))
+}
+
+fn wanted(migration: &Migration, topic: &str, source: &Configs, target: &Configs) -> Configs {
+    let mut wanted = source.clone();
+    if let Some(limit) = source.get(TIMESTAMP_DIFFERENCE) {
+        for key in TIMESTAMP_LIMITS {
+            wanted.entry(key.to_owned()).or_insert_with(|| limit.clone());
+        }
+    }
+    wanted.retain(|key, _| {
+        target.contains_key(key)
+            && migration.options.takes_setting(key)
+            && !OF_CLUSTER.iter().any(|prefix| key.starts_with(prefix))
+    });
+    // A copy with fewer replicas gets a lower minimum, which must not reach OLD on the way back.
+    let factors = [&migration.source, &migration.target].map(|cluster| cluster.replication_factor(topic));
+    if let (Some(config), Some(original), Some(copy), [Some(from), Some(to)]) =
+        (wanted.get_mut(MIN_ISR), number(source, MIN_ISR), number(target, MIN_ISR), factors)
+    {
+        let is_capped = migration.options.back && from < to && original == copy.min(from as i64);
+        let value = if to < from { original.min(to as i64) } else { original };
+        config.value = if is_capped { copy } else { value }.to_string();
+    }
+    // Defaults of OLD that were set on the copy stay defaults in OLD.
+    wanted.values_mut().for_each(|config| config.is_own &= !migration.options.back);
+    wanted
+}
+
+/// The settings of the topics that a run copies.
+#[derive(Default)]
+pub(crate) struct Settings(BTreeMap<String, Topic>);
+
+#[derive(Default)]
+struct Topic {
+    settings: TopicSettings,
+    suspended: BTreeSet<Rule>,
+    written_at: Option<Instant>,
+}
+
+impl Topic {
+    fn changes(&self) -> Vec<(String, String)> {
+        let TopicSettings { wanted, target, .. } = &self.settings;
+        let change = |(key, config): (&String, &configs::Config)| {
+            let mut suspending = self.suspended.iter().flat_map(|rule| rule.suspending_values());
+            let value = suspending.find(|(other, _)| other == key).map_or(&*config.value, |(_, value)| value);
+            let is_needed = value != target[key].value || config.is_own && !target[key].is_own;
+            is_needed.then(|| (key.clone(), value.to_owned()))
+        };
+        wanted.iter().filter_map(change).collect()
+    }
+}
+
+impl Settings {
+    /// Copies the settings that have changed, and restores the rules of quiet topics.
+    pub(crate) async fn sync(&mut self, migration: &Migration, plan: &Plan) -> Result<()> {
+        let topics = &plan.topics;
+        let read = TopicSettings::read(migration, topics).await?;
+        self.0.retain(|name, _| read.contains_key(name));
+        for (name, mut settings) in read {
+            // Emptying the source by a short retention after the switch must leave the target whole.
+            let map = migration.offset_map(&TopicPartition::new(&name, 0));
+            let earlier = self.0.get(&name).map(|topic| &topic.settings.wanted);
+            if map.is_some_and(|map| map.current.verified.is_some())
+                && let Some(kept) =
+                    if plan.switched.is_empty() { earlier } else { earlier.or(Some(&settings.target)) }
+            {
+                for (key, wanted) in
+                    settings.wanted.iter_mut().filter(|(key, _)| RETENTION.contains(&&***key))
+                {
+                    *wanted = kept.get(key).unwrap_or(wanted).clone();
+                }
+            }
+            let topic = self.0.entry(name).or_default();
+            topic.settings = settings;
+            if topic.written_at.is_none_or(|at| at.elapsed() > QUIET_TIME) {
+                topic.suspended.clear();
+            }
+        }
+        self.apply(&migration.target, topics.iter().map(String::as_str).collect()).await
+    }
+
+    pub(crate) async fn restore(&mut self, target: &Cluster) -> Result<()> {
+        self.0.values_mut().for_each(|topic| topic.suspended.clear());
+        let names = Vec::from_iter(self.0.keys().cloned());
+        self.apply(target, names.iter().map(String::as_str).collect()).await
+    }
+
+    /// Returns the size up to which batches are merged.
+    pub(crate) fn batch_bytes(&self, topic: &str) -> usize {
+        let limit = |key| number(&self.0.get(topic)?.settings.source, key);
+        ["max.message.bytes", "segment.bytes"].into_iter().filter_map(limit).fold(1 << 20, i64::min) as usize
+    }
+
+    /// Suspends a rule from the next write on. Tells whether that changes anything.
+    pub(crate) fn suspend(&mut self, topic: &str, rule: Rule) -> bool {
+        self.0.get_mut(topic).is_some_and(|topic| {
+            topic.suspended.insert(rule);
+            !topic.changes().is_empty()
+        })
+    }
+
+    /// Makes sure that the target keeps the timestamps of the next records of these topics.
+    pub(crate) async fn prepare_write(
+        &mut self,
+        target: &Cluster,
+        topics: impl Iterator<Item = &str>,
+    ) -> Result<()> {
+        let names = BTreeSet::from_iter(topics);
+        for name in &names {
+            let unknown = || Error::Transient(format!("the settings of {name} are not known yet"));
+            let topic =
+                self.0.get_mut(*name).filter(|it| !it.settings.target.is_empty()).ok_or_else(unknown)?;
+            let TopicSettings { wanted, target: actual, .. } = &topic.settings;
+            if [wanted, actual].iter().any(|configs| has_value(configs, TIMESTAMP_TYPE, "LogAppendTime")) {
+                if !wanted.contains_key(TIMESTAMP_TYPE) {
+                    return Err(Error::Fatal(format!(
+                        "{target} would change the timestamps of {name}: take {TIMESTAMP_TYPE} out of --exclude-settings"
+                    )));
+                }
+                topic.suspended.insert(Rule::LogAppendTime);
+            }
+        }
+        self.apply(target, names.clone()).await?;
+        for (_, topic) in self.0.iter_mut().filter(|(name, _)| names.contains(&***name)) {
+            topic.written_at = Some(Instant::now());
+        }
+        Ok(())
+    }
+
+    /// Alters the topics that need it, and waits until all brokers have their new settings.
+    async fn apply(&mut self, target: &Cluster, topics: BTreeSet<&str>) -> Result<()> {
+        let changes = topics.into_iter().map(|name| (name, self.0[name].changes()));
+        let changes = BTreeMap::from_iter(changes.filter(|(_, changes)| !changes.is_empty()));
+        if changes.is_empty() {
+            return Ok(());
+        }
+        // If this fails halfway, the values count as unknown, and are set again before a write.
+        self.remember(&changes, |_| String::new());
+        concurrently(changes.iter().map(|(name, changes)| alter(target, name, changes))).await?;
+        let attempt = async || {
+            for broker in target.admin.describe_cluster().await?.brokers {
+                let names = Vec::from_iter(changes.keys().copied());
+                for (name, configs) in configs::describe(target, Destination::Node(broker.id), &names).await?
+                {
+                    let is_late =
+                        |(key, value): &&(_, _)| configs.get(key).is_some_and(|it| it.value != *value);
+                    if let Some((key, value)) = changes.get(&*name).into_iter().flatten().find(is_late) {
+                        let sentence = format!("broker {} does not have {key}={value} for {name}", broker.id);
+                        return Err(ottla_kafka::Error::Unreachable(sentence));
+                    }
+                }
+            }
+            Ok(())
+        };
+        target.retry(attempt).await.map_err(target.cannot("apply a setting"))?;
+        tokio::time::sleep(SETTLING_TIME).await;
+        self.remember(&changes, str::to_owned);
+        Ok(())
+    }
+
+    fn remember(&mut self, changes: &BTreeMap<&str, Vec<(String, String)>>, known: impl Fn(&str) -> String) {
+        for (name, topic) in &mut self.0 {
+            for (key, value) in changes.get(&**name).into_iter().flatten() {
+                topic
+                    .settings
+                    .target
+                    .insert(key.clone(), configs::Config { value: known(value), is_own: true });
+            }
+        }
+    }
+}
+
+async fn alter(target: &Cluster, topic: &str, changes: &[(String, String)]) -> Result<()> {
+    let changes = Vec::from_iter(changes.iter().map(|(key, value)| (&**key, ConfigChange::Set(value))));
+    let outcome = target.admin.alter_configs(ConfigResource::Topic(topic), &changes).await;
+    outcome
+        .map_err(target.cannot(format!("change the settings of {topic}")))
+        .map_err(|error| error.with_advice("Pass --exclude-settings KEY to leave a setting out."))
+}

@@ -1,0 +1,234 @@
+//! What a migration remembers: a log of events in one partition of NEW.
+//!
+//! The state changes only by reading that log, so a write whose outcome is unknown cannot make it
+//! differ from what the next run will read. A run that copies first claims the migration. The events
+//! that an earlier run writes after that claim are ignored, and that run exits.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use ottla_kafka::TopicPartition;
+use ottla_kafka::admin::NewTopic;
+use roaring::RoaringTreemap;
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::{Cluster, Side};
+use crate::error::{Error, Result};
+use crate::fetch::Reader;
+use crate::items::{Items, Kind};
+use crate::offset_map::{Leg, OffsetMap, OffsetPair};
+use crate::produce::append;
+
+/// The id of OLD follows.
+pub(crate) const TOPIC_PREFIX: &str = "_ottla_migrate_";
+/// The key of every record, and the version of this format.
+const KEY: &str = "ottla.migrate.v1";
+
+#[derive(Serialize, Deserialize)]
+struct Entry {
+    /// `None` for `--verify`, which runs beside the copying.
+    run: Option<u64>,
+    event: Event,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Event {
+    /// The ids of the topics, and the ACLs, that NEW had before the migration.
+    Preexisting(BTreeSet<String>),
+    Claim,
+    Leg {
+        partition: TopicPartition,
+        topic_ids: [String; 2],
+        source: Side,
+        producer_id: i64,
+        starts: OffsetPair,
+    },
+    /// `offsets` is a 64-bit Roaring bitmap in its portable format, as Base64.
+    Gaps {
+        partition: TopicPartition,
+        offsets: String,
+        is_withdrawn: bool,
+    },
+    Item {
+        kind: Kind,
+        key: String,
+        value: Option<String>,
+    },
+    VerifiedEnds {
+        partition: TopicPartition,
+        source: Side,
+        producer_id: i64,
+        ends: OffsetPair,
+    },
+    /// The offsets are in OLD and in NEW.
+    VerifiedPosition {
+        group: String,
+        partition: TopicPartition,
+        offsets: [i64; 2],
+    },
+    Verified,
+}
+
+impl Event {
+    pub(crate) fn gaps(partition: &TopicPartition, gaps: &RoaringTreemap, is_withdrawn: bool) -> Self {
+        let mut bytes = Vec::new();
+        gaps.serialize_into(&mut bytes).expect("a vector takes all bytes");
+        Self::Gaps { partition: partition.clone(), offsets: BASE64_STANDARD.encode(bytes), is_withdrawn }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct State {
+    topic: String,
+    next_offset: i64,
+    /// This process, if it has claimed the migration.
+    run: Option<u64>,
+    /// The run that has claimed it last.
+    owner: Option<u64>,
+    pub(crate) preexisting: Option<BTreeSet<String>>,
+    pub(crate) maps: BTreeMap<TopicPartition, OffsetMap>,
+    /// The items as they were last copied.
+    pub(crate) items: BTreeMap<Kind, Items>,
+    pub(crate) verified_positions: BTreeMap<(String, TopicPartition), [i64; 2]>,
+    pub(crate) was_verified: bool,
+}
+
+/// Names the topic that holds the state of a migration from `old`.
+pub(crate) fn topic(old: &Cluster) -> String {
+    let is_illegal = |letter: char| !letter.is_ascii_alphanumeric() && letter != '-';
+    format!("{TOPIC_PREFIX}{}", old.description.cluster_id.replace(is_illegal, "_"))
+}
+
+impl State {
+    pub(crate) async fn load(old: &Cluster, new: &Cluster) -> Result<Self> {
+        let mut state = Self { topic: topic(old), ..Self::default() };
+        state.refresh(new).await.map(|()| state)
+    }
+
+    pub(crate) async fn claim(&mut self, new: &Cluster) -> Result<()> {
+        let now_ms = ottla_link::process::now_ms().unsigned_abs();
+        self.run = Some(now_ms << 22 | u64::from(std::process::id()));
+        self.store(new, vec![Event::Claim]).await
+    }
+
+    /// Appends the events and reads them back. Also without events, it fails if another run has
+    /// taken over.
+    pub(crate) async fn store(&mut self, new: &Cluster, events: Vec<Event>) -> Result<()> {
+        let cannot = new.cannot(format!("write to the topic {}", self.topic));
+        if self.is_absent(new) {
+            let topic = NewTopic::new(&self.topic)
+                .partitions(1)
+                .set("cleanup.policy", "delete")
+                .set("retention.ms", "-1")
+                .set("retention.bytes", "-1");
+            new.create_topic(topic, 3).await.map_err(&cannot)?;
+        }
+        let records = events.into_iter().map(|event| {
+            let entry =
+                serde_json::to_string(&Entry { run: self.run, event }).expect("an event is plain data");
+            (KEY.to_owned(), Some(entry))
+        });
+        let end = append(new, &TopicPartition::new(&self.topic, 0), records).await.map_err(cannot)?;
+        self.refresh(new).await?;
+        if self.next_offset < end {
+            return Err(Error::Transient(format!("the new leader of {} is not up to date yet", self.topic)));
+        }
+        if self.run.is_some() && self.run != self.owner {
+            return Err(Error::Fatal("another `ottla migrate` has taken this migration over".to_owned()));
+        }
+        Ok(())
+    }
+
+    fn is_absent(&self, new: &Cluster) -> bool {
+        self.next_offset == 0 && new.partition_count(&self.topic) == 0
+    }
+
+    pub(crate) async fn refresh(&mut self, new: &Cluster) -> Result<()> {
+        if self.is_absent(new) {
+            return Ok(());
+        }
+        let partition = TopicPartition::new(&self.topic, 0);
+        let cannot = new.cannot(format!("read the topic {}", self.topic));
+        let mut reader = Reader::new(new, &partition, self.next_offset..i64::MAX);
+        while let Some(record) = reader.next().await.map_err(&cannot)? {
+            let is_expected = record.offset == self.next_offset && record.key.is_some_and(|key| key == KEY);
+            let entry = record.value.and_then(|value| serde_json::from_slice(&value).ok());
+            entry.filter(|_| is_expected).and_then(|entry| self.apply(entry)).ok_or_else(|| {
+                Error::Fatal(format!(
+                    "the record at offset {} of {} is missing, or was written by another program or a later version",
+                    self.next_offset, self.topic
+                ))
+            })?;
+            self.next_offset += 1;
+        }
+        Ok(())
+    }
+
+    /// Returns `None` for a malformed event. A retried write may repeat any event.
+    fn apply(&mut self, Entry { run, event }: Entry) -> Option<()> {
+        match event {
+            Event::Claim => self.owner = run,
+            _ if run.is_some() && run != self.owner => {}
+            Event::Preexisting(names) => _ = self.preexisting.get_or_insert(names),
+            Event::Leg { partition, topic_ids: [old, new], source, producer_id, starts } => {
+                let topic_ids = [old.parse().ok()?, new.parse().ok()?];
+                let current = Leg::new(source, producer_id, starts);
+                match self.maps.get_mut(&partition).filter(|map| map.topic_ids == topic_ids) {
+                    Some(map) if map.current.source == source => {}
+                    Some(map) => map.earlier.push(std::mem::replace(&mut map.current, current)),
+                    None => {
+                        self.maps.insert(partition, OffsetMap { topic_ids, earlier: Vec::new(), current });
+                    }
+                }
+            }
+            Event::Gaps { partition, offsets, is_withdrawn } => {
+                let offsets =
+                    RoaringTreemap::deserialize_from(&*BASE64_STANDARD.decode(offsets).ok()?).ok()?;
+                let gaps = &mut self.maps.get_mut(&partition)?.current.gaps;
+                if is_withdrawn { *gaps -= offsets } else { *gaps |= &offsets }
+            }
+            Event::Item { kind, key, value } => {
+                let items = self.items.entry(kind).or_default();
+                items.remove(&key);
+                items.extend(value.map(|value| (key, value)));
+            }
+            Event::VerifiedEnds { partition, source, producer_id, ends } => {
+                let leg = &mut self.maps.get_mut(&partition)?.current;
+                if (leg.source, leg.producer_id) == (source, producer_id) {
+                    leg.verified = Some(ends);
+                }
+            }
+            Event::VerifiedPosition { group, partition, offsets } => {
+                self.verified_positions.insert((group, partition), offsets);
+            }
+            Event::Verified => self.was_verified = true,
+        }
+        Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn version_1_is_read_and_a_replaced_run_changes_nothing() {
+        let log = r#"
+            {"run":1,"event":"claim"}
+            {"run":1,"event":{"leg":{"partition":{"topic":"t","partition":0},"source":"old","producer_id":7,
+                "topic_ids":["AAAAAAAAAAAAAAAAAAAAAQ","AAAAAAAAAAAAAAAAAAAAAg"],"starts":{"source":3,"target":0}}}}
+            {"run":1,"event":{"gaps":{"partition":{"topic":"t","partition":0},"is_withdrawn":false,
+                "offsets":"AQAAAAAAAAAAAAAAOjAAAAEAAAAAAAAAEAAAAAUA"}}}
+            {"run":2,"event":"claim"}
+            {"run":1,"event":{"item":{"kind":"acls","key":"late","value":""}}}
+            {"run":null,"event":"verified"}"#;
+        let mut state = State::default();
+        for entry in serde_json::Deserializer::from_str(log).into_iter() {
+            state.apply(entry.unwrap()).unwrap();
+        }
+        let map = &state.maps[&TopicPartition::new("t", 0)];
+        assert_eq!([4, 5, 6, 7].map(|offset| map.translate(Side::Old, offset)), [1, 2, 2, 3]);
+        assert!(state.items.is_empty() && state.was_verified);
+    }
+}

@@ -1,0 +1,207 @@
+//! The running migration. Between the rounds of records it copies all else, and reports its lag.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use ottla_kafka::admin::NewTopic;
+use ottla_kafka::{ErrorCode, TopicPartition};
+use ottla_part::process;
+
+use crate::cluster::concurrently;
+use crate::copier::Copier;
+use crate::error::{Error, Result};
+use crate::groups::{self, Positions};
+use crate::items::{Inventory, Kind};
+use crate::migration::Migration;
+use crate::plan::{Plan, Status, refuse};
+use crate::produce::new_producer_id;
+use crate::settings::{RETENTION, Settings};
+use crate::state::Event;
+use crate::{count, say};
+
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+const SYNC_INTERVAL_MAX: Duration = Duration::from_secs(30);
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+/// The pause when the source has no more records.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+pub(crate) async fn run(mut migration: Migration) -> Result<()> {
+    migration.claim().await?;
+    if migration.state.preexisting.is_none() {
+        let mut names =
+            BTreeSet::from_iter(migration.target.topics().values().map(|topic| topic.id.to_string()));
+        if Kind::of(&migration).contains(&Kind::Acls) {
+            names.extend(Inventory::read(&migration, Kind::Acls).await?.target.into_keys());
+        }
+        migration.store(vec![Event::Preexisting(names)]).await?;
+    }
+    say(format_args!("Copying from {} to {} until Ctrl-C.", migration.source, migration.target));
+    let mut run = Run::default();
+    while let Some(outcome) = process::until_shutdown(run.step(&mut migration)).await {
+        if let Err(Error::Transient(sentence)) = outcome {
+            tracing::warn!("{}. Trying again.", sentence.trim_end_matches('.'));
+            tokio::time::sleep(POLL_INTERVAL).await;
+        } else {
+            outcome?;
+        }
+    }
+    // A run that has taken over may need the suspended rules.
+    migration.store(Vec::new()).await?;
+    run.settings.restore(&migration.target).await?;
+    say("Stopped. The same command continues from here.");
+    Ok(())
+}
+
+#[derive(Default)]
+struct Run {
+    copier: Copier,
+    settings: Settings,
+    positions: Positions,
+    sync_at: Option<Instant>,
+    /// How long the last sync took.
+    sync_time: Duration,
+    /// The log start of each source when it was last copied.
+    log_starts: BTreeMap<TopicPartition, i64>,
+    /// The last line of progress, and its time.
+    reported: Option<(String, Instant)>,
+}
+
+impl Run {
+    async fn step(&mut self, migration: &mut Migration) -> Result<()> {
+        let started = Instant::now();
+        if self.sync_at.is_none_or(|at| at <= started) {
+            let outcome = self.sync(migration).await;
+            // Where every sync is slow, as in a large cluster, the records get most of the time.
+            let usual_time = std::mem::replace(&mut self.sync_time, started.elapsed()).min(self.sync_time);
+            self.sync_at = Some(Instant::now() + (usual_time * 4).clamp(SYNC_INTERVAL, SYNC_INTERVAL_MAX));
+            outcome?;
+        }
+        if !self.copier.copy(migration, &mut self.settings).await? {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// A topic's records are copied only after its ACLs, schemas and settings.
+    async fn sync(&mut self, migration: &mut Migration) -> Result<()> {
+        if let Some(obstacle) = self.copier.obstacle.take() {
+            tracing::warn!("{}. Trying again.", obstacle.trim_end_matches('.'));
+        }
+        migration.store(Vec::new()).await?;
+        let mut plan = self.plan(migration).await?;
+        for kind in Kind::of(migration) {
+            let inventory = Inventory::read(migration, kind).await?;
+            refuse(&inventory.conflicts)?;
+            inventory.sync(migration, kind, !plan.switched.is_empty()).await?;
+        }
+        if create_partitions(migration, &plan).await? {
+            plan = self.plan(migration).await?;
+        }
+        begin_legs(migration, &mut plan).await?;
+        self.settings.sync(migration, &plan).await?;
+        self.copier.assign(migration, &plan);
+        self.delete_records(migration, &plan).await?;
+        self.positions.sync(migration, &plan, &groups::read(migration, &plan).await?).await?;
+        self.report(&plan);
+        Ok(())
+    }
+
+    async fn plan(&self, migration: &Migration) -> Result<Plan> {
+        let plan = Plan::make(migration, |partition, end| self.copier.has_copied(partition, end)).await?;
+        refuse(&plan.conflicts).map(|()| plan)
+    }
+
+    /// Deletes the copies of the records that the source has deleted. That ends with the first
+    /// `--verify`, so that emptying OLD after the switch leaves NEW whole.
+    async fn delete_records(&mut self, migration: &Migration, plan: &Plan) -> Result<()> {
+        let target = &migration.target;
+        for (partition, planned) in plan.with_status(Status::Copying) {
+            let map = migration.offset_map(partition);
+            if map.is_some_and(|map| map.earlier.is_empty() && map.current.verified.is_none())
+                && self.log_starts.get(partition) != Some(&planned.source.start)
+                && let Some(start) = groups::translate(migration, plan, partition, planned.source.start)
+                && start > planned.target.start
+                && RETENTION.iter().all(|key| migration.options.takes_setting(key))
+            {
+                match target.admin.delete_records(&[(partition.clone(), start)]).await {
+                    // The copy of a compacted topic is cleaned by its own brokers.
+                    Err(error) if error.code() == Some(ErrorCode::PolicyViolation) => {}
+                    outcome => {
+                        outcome.map_err(target.cannot(format!("delete the first records of {partition}")))?;
+                    }
+                }
+                self.log_starts.insert(partition.clone(), planned.source.start);
+            }
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, plan: &Plan) {
+        let lags = self.copier.lags(plan);
+        let lag = match lags.len() {
+            0 => "Caught up, 0 offsets behind".to_owned(),
+            partitions => format!(
+                "{} behind in {}",
+                count(lags.iter().sum::<i64>(), "offset"),
+                count(partitions, "partition")
+            ),
+        };
+        let (records, megabytes) =
+            (count(self.copier.copied_records, "record"), self.copier.copied_bytes as f64 / 1e6);
+        let line = format!("{lag}. This run has copied {records} ({megabytes:.1} MB).");
+        let is_due = |(last, at): &(String, Instant)| {
+            *last != line && (at.elapsed() >= REPORT_INTERVAL || lags.is_empty() && !last.starts_with(&lag))
+        };
+        if self.reported.as_ref().is_none_or(is_due) {
+            say(&line);
+            self.reported = Some((line, Instant::now()));
+        }
+    }
+}
+
+/// Creates the missing topics and partitions, and tells whether there were any.
+async fn create_partitions(migration: &Migration, plan: &Plan) -> Result<bool> {
+    let Migration { source, target, .. } = migration;
+    let counts =
+        BTreeMap::from_iter(plan.with_status(Status::Missing).map(|(at, _)| (&*at.topic, at.partition + 1)));
+    let creations = counts.iter().map(async |(name, count)| {
+        let outcome = match target.partition_count(name) {
+            0 => {
+                target
+                    .create_topic(
+                        NewTopic::new(name).partitions(*count),
+                        source.replication_factor(name).unwrap_or(3),
+                    )
+                    .await
+            }
+            _ => target.admin.create_partitions(name, *count).await,
+        };
+        match outcome {
+            // The partitions exist, and the metadata did not have them yet.
+            Err(error)
+                if error.code() == Some(ErrorCode::InvalidPartitions) && target.partition_count(name) > 0 =>
+            {
+                Ok(())
+            }
+            outcome => outcome.map_err(target.cannot(format!("create the partitions of {name}"))),
+        }
+    });
+    concurrently(creations).await.map(|created| !created.is_empty())
+}
+
+async fn begin_legs(migration: &mut Migration, plan: &mut Plan) -> Result<()> {
+    if !plan.partitions.values().any(|planned| matches!(planned.status, Status::Ready(_))) {
+        return Ok(());
+    }
+    let (source, mut events) = (migration.source.side, Vec::new());
+    let producer_id =
+        new_producer_id(&migration.target).await.map_err(migration.target.cannot("give a producer id"))?;
+    for (partition, planned) in &mut plan.partitions {
+        if let Status::Ready(starts) = planned.status {
+            let topic_ids = planned.topic_ids.map(|id| id.to_string());
+            events.push(Event::Leg { partition: partition.clone(), topic_ids, source, producer_id, starts });
+            planned.status = Status::Copying;
+        }
+    }
+    migration.store(events).await
+}

@@ -1,0 +1,281 @@
+"""`ottla migrate` and the mirror between two clusters of Ottla. The oracle is what a consumer reads."""
+
+import json
+import random
+import subprocess
+import unittest
+from collections.abc import Callable
+
+import ottla
+import requests
+from harness import OTTLA, PATIENCE_S, folder, has, lacks, until
+from migrations import AUTHORIZER, Client, Migration
+from pipelines import seeds
+
+DAY_MS = 86_400_000
+CLEANS = {
+    "log.cleaner.backoff.ms": 50,
+    "log.retention.check.interval.ms": 200,
+    "log.initial.task.delay.ms": 0,
+}
+COMPACT = ["cleanup.policy=compact", "segment.ms=50", "min.cleanable.dirty.ratio=0"]
+DENY = "--deny-principal User:intern --operation Read --topic hr. --resource-pattern-type prefixed"
+ALLOW = "--allow-principal User:intern --operation Read --topic"
+
+
+def register(url: str | None, subject: str, field: str) -> int:
+    schema = json.dumps({"type": "record", "name": "R", "fields": [{"name": field, "type": "int"}]})
+    return int(requests.post(f"{url}/subjects/{subject}/versions", json={"schema": schema}).json()["id"])
+
+
+def ends(side: Client) -> list[int]:
+    return [int(line.split(":")[-1]) for line in side.tool("get-offsets --topic t").split()]
+
+
+def shows(url: str, word: str) -> None:
+    until(f"{url} has {word}", lambda: word in requests.get(url).text)
+
+
+class TwoClusters(unittest.TestCase):
+    def start(self, *parts: str, is_secure: bool = False) -> list[Client]:
+        """Only OLD keeps records for ever by default."""
+        self.place = self.enterContext(folder())
+        users = {name: name for name in ("admin", "reader", "intern") if is_secure}
+        overrides = {**CLEANS, **({**AUTHORIZER, "super.users": "User:admin"} if is_secure else {})}
+        self.clusters = [
+            self.enterContext(ottla.start(parts=parts, users=users, overrides={**overrides, **own}))
+            for own in ({"log.retention.ms": -1}, {})
+        ]
+        return [Client(self.place, it.bootstrap, "admin" if is_secure else "") for it in self.clusters]
+
+
+class Migrate(TwoClusters):
+    def write_transactions(self, side: Client, draw: random.Random) -> None:
+        codecs = draw.sample(["none", "gzip", "snappy", "lz4", "zstd"], 2)
+        producers = [side.producer(transactional_id=it, compression_type=it) for it in codecs]
+        for producer in producers:
+            producer.init_transactions(PATIENCE_S)
+            producer.list_topics("t", PATIENCE_S)
+            producer.begin_transaction()
+        for producer in draw.choices(producers, k=12):
+            for _ in range(draw.choice([1, 1, 3, 40])):
+                value = draw.choice([None, b"", draw.randbytes(9) * draw.choice([1, 9, 5000])])
+                headers, at_ms = [("h", None), ("h", b"\xff")], draw.randrange(1, 20_000 * DAY_MS)
+                producer.produce("t", value, draw.randbytes(4), headers=headers, timestamp=at_ms)
+            producer.flush(PATIENCE_S)
+            if draw.random() < 0.6:
+                draw.choice([producer.commit_transaction, producer.abort_transaction])(PATIENCE_S)
+                producer.begin_transaction()
+        for producer in producers:
+            producer.commit_transaction(PATIENCE_S)
+
+    def test_records_and_positions_survive_kills_and_three_switches(self) -> None:
+        for draw in seeds(1):
+            old, new = source, target = self.start()
+            old.create("t", partitions=3)
+            for options in [], ["--back"], []:
+                migration = Migration(old, new, *options)
+                self.write_transactions(source, draw)
+                for group in "ab":
+                    source.commit(group, "t", *(draw.randint(0, end) for end in ends(source)))
+                for _ in range(2):
+                    with migration.running():
+                        self.write_transactions(source, draw)
+                source.commit("c", "t", *ends(source))
+                migration.complete()
+                for group in "-abc":
+                    self.assertTrue(source.contents("t", group) == target.contents("t", group), group)
+                source, target = target, source
+            self.doCleanups()
+
+    def test_records_that_their_topic_would_now_refuse_arrive_unchanged(self) -> None:
+        old, new = self.start()
+        old.create("stamped-heartbeats", "message.timestamp.type=LogAppendTime")
+        old.send("stamped-heartbeats", "ab")
+        old.create("odd", "max.message.bytes=5000000")
+        old.send("odd", ["x" * 2_000_000], timestamp=DAY_MS)
+        old.configure("odd", "max.message.bytes=900", "message.timestamp.before.max.ms=9", COMPACT[0])
+        old.send("emptied", "ab")
+        old.commit("g", "emptied", 1)
+        old.delete_records("emptied", 2)
+        old.tool("share-groups --group s --topic emptied --reset-offsets --to-latest --execute")
+        Migration(old, new).complete()
+        for topic in "stamped-heartbeats", "odd":
+            self.assertTrue(old.contents(topic) == new.contents(topic), topic)
+        has(new.tool("configs --describe --entity-type topics"), "=LogAppendTime", "=900", "retention.ms=-1")
+        has(new.tool("share-groups --group s --describe --offsets"), "emptied")
+        self.assertEqual(new.committed_topics("g"), {"emptied"})
+
+    def test_verify_finds_each_difference_and_a_reader_is_enough(self) -> None:
+        old, new = self.start(is_secure=True)
+        old.send("hr.pay", "abc")
+        old.commit("g", "hr.pay", 1)
+        reads = "--allow-principal User:reader --operation DescribeConfigs --operation"
+        for acl in DENY, f"{ALLOW} *", f"{reads} Read --topic *", f"{reads} Describe --cluster --group *":
+            old.tool(f"acls --add {acl}")
+        old.tool("configs --alter --user intern --add-config consumer_byte_rate=7000")
+        old.tool("configs --alter --group s --add-config share.auto.offset.reset=earliest")
+        migration = Migration(Client(self.place, old.bootstrap, "reader"), new)
+        has(migration.run("--check"), "Passwords", "store themselves", "no conflict")
+        migration.complete()
+        has(
+            new.tool("configs --describe --user intern") + new.tool("configs --describe --group s"),
+            "7000",
+            "earliest",
+        )
+        changes: dict[str, Callable[[], object]] = {
+            "lacks the records of hr.pay-0 from offset 3": lambda: old.send("hr.pay", "d"),
+            "has segment.ms=9999 in NEW": lambda: new.configure("hr.pay", "segment.ms=9999"),
+            "lacks the ACL Deny": lambda: new.tool(f"acls --remove --force {DENY}"),
+            "still has the ACL Allow": lambda: old.tool(f"acls --remove --force {ALLOW} *"),
+            "another next record": lambda: new.commit("g", "hr.pay", 0),
+        }
+        for words, change in changes.items():
+            change()
+            migration.fails_with(words)
+        migration.complete()
+        new.delete_records("hr.pay", 1)
+        migration.fails_with("lacks the record at offset 0")
+
+    def test_a_missed_tombstone_is_found_and_a_deleted_copy_is_made_again(self) -> None:
+        old, new = self.start()
+        old.create("t", *COMPACT, "delete.retention.ms=1")
+
+        def is_compacted_away(letters: str) -> bool:
+            old.send("t", "z", key="other")
+            return not set(letters) & set(old.text("t"))
+
+        old.send("t", "a", key="k")
+        (migration := Migration(old, new)).complete()
+        old.send("t", "bc", key="k")
+        until("the key is compacted", lambda: is_compacted_away("ab"))
+        migration.complete()
+        old.send("t", [None], key="k")
+        until("its tombstone is gone", lambda: is_compacted_away("c~"))
+        with migration.running():
+            migration.fails_with("OLD has deleted the record")
+            new.tool("topics --delete --topic t")
+            migration.wait_for()
+        self.assertEqual(set(new.text("t")), {"z"})
+
+    def test_conflicts_are_refused_before_anything_is_written(self) -> None:
+        old, new = self.start(is_secure=True)
+        has(Migration(old, old).run(code=1), "the same cluster")
+        has(Migration(old, new).run("--back", code=1), "none has passed")
+        old.send("t", "a")
+        old.tool(f"acls --add {DENY}")
+        plain = Client(self.place, self.enterContext(ottla.start()).bootstrap)
+        plain.send("t", "b")
+        has(Migration(old, plain).run(code=1), "not copied from OLD", "authorizer.class.name")
+        self.assertEqual(plain.tool("topics --list --exclude-internal").split(), ["t"])
+
+        (migration := Migration(old, new)).complete()
+        has(Migration(new, old).run(code=1), "Add --back")
+        old.send("t", "b")
+        has(migration.run("--back", code=1), "has grown in OLD")
+        old.tool("topics --delete --topic t")
+        old.create("t")
+        old.send("t", "xyz")
+        has(migration.run(code=1), "not copied from OLD")
+
+    def test_a_run_that_was_left_on_harms_neither_new_nor_the_way_back(self) -> None:
+        old, new = self.start()
+        old.send("t", "ab")
+        old.send("quiet", "q")
+        old.commit("g", "t", 1)
+        forward = self.place.start(*(migration := Migration(old, new)).command)
+        migration.wait_for()
+        new.send("t", "cd")
+        new.commit("g", "t", 3)
+        old.delete_records("t", 1)
+        old.configure("quiet", "retention.ms=999999")
+        old.send("later", "e")
+        Migration(old, new, "--topics", "later").wait_for()
+        has(new.tool("configs --describe --topic quiet"), "retention.ms=-1")
+        new.send("own", "f")
+        with (back := Migration(new, old, "--back")).running():
+            back.fails_with("OLD lacks the record at offset 0 of t-0")
+            new.delete_records("t", 1)
+            back.wait_for()
+        self.assertEqual(forward.wait(PATIENCE_S), 1)
+        self.assertEqual(
+            [new.text("t"), old.text("t"), old.text("t", "g"), old.text("own")], ["bcd", "bcd", "d", "f"]
+        )
+
+    def test_schemas_keep_their_ids_by_topic_and_by_rest(self) -> None:
+        for is_hidden in False, True:
+            old, new = self.start("registry")
+            ours, theirs = (cluster.registry for cluster in self.clusters)
+            if is_hidden:
+                old = Client(
+                    self.place, old.bootstrap, "", f"schema.registry.url={ours}", "kafkastore.topic=-"
+                )
+            register(ours, "주문%2Fa", "cents")
+            register(ours, "gone", "past")
+            register(ours, ":.context:s", "inner")
+            requests.delete(f"{ours}/subjects/gone").raise_for_status()
+            requests.put(f"{ours}/config/주문%2Fa", json={"compatibility": "FULL"}).raise_for_status()
+            register(theirs, "trial", "cups")
+            has(Migration(old, new).run(code=1), "has the id 1")
+            for query in "", "?permanent=true":
+                requests.delete(f"{theirs}/subjects/trial{query}").raise_for_status()
+            Migration(old, new).complete()
+            for path, word in {"1": "cents", "2": "past", "1?subject=:.context:": "inner"}.items():
+                shows(f"{theirs}/schemas/ids/{path}", word)
+            shows(f"{theirs}/config/주문%2Fa", "FULL")
+            lacks(requests.get(f"{theirs}/subjects").text, "gone")
+            self.assertEqual(register(theirs, "later", "fresh"), 3)
+            requests.put(f"{theirs}/config/later", json={"compatibility": "NONE"}).raise_for_status()
+            Migration(old, new, "--back").complete()
+            shows(f"{ours}/schemas/ids/3", "fresh")
+            self.assertEqual(register(ours, "later", "next"), 4)
+
+
+class Mirror(TwoClusters):
+    def mirror(self, sides: list[Client], *lines: str) -> subprocess.Popen[bytes]:
+        own = ["clusters=old,new", "offset.storage.partitions=1", "status.storage.partitions=1"]
+        own += ["replication.policy.class=org.apache.kafka.connect.mirror.IdentityReplicationPolicy"]
+        own += ["sync.topic.acls.interval.seconds=1", "emit.heartbeats.enabled=false"]
+        for alias, side in zip(["old", "new"], sides, strict=True):
+            own += [f"{alias}.{line}" for line in (self.place.path / side.file).read_text().splitlines()]
+        (self.place.path / "mm2.properties").write_text("\n".join([*own, *lines]))
+        return self.place.start(OTTLA, "connect-mirror-maker", "mm2.properties")
+
+    def exits(self, process: subprocess.Popen[bytes], words: str) -> None:
+        self.assertEqual(process.wait(PATIENCE_S), 1)
+        has(self.place.log().splitlines()[-1], words)
+
+    def test_it_never_copies_in_a_circle(self) -> None:
+        old, new = sides = self.start()
+        old.send("t", "ab")
+        there = self.mirror(sides, "old->new.enabled=true")
+        until("it is copied", lambda: new.text("t") == "ab")
+        there.terminate()
+        there.wait(PATIENCE_S)
+        self.exits(self.mirror(sides, "old->new.enabled=true", "new->old.enabled=true"), "a second time")
+        # Java and earlier releases leave only their offsets.
+        new.tool("topics --delete --topic mm2-ottla-origins.internal")
+        self.exits(self.mirror(sides, "new->old.enabled=true"), "a second time")
+        self.assertEqual([old.text("t"), new.text("t")], ["ab", "ab"])
+
+    def test_it_exits_for_another_schema_and_for_a_failed_task(self) -> None:
+        old, new = sides = self.start("registry")
+        for cluster, field in zip(self.clusters, ["cents", "cups"], strict=True):
+            register(cluster.registry, field, field)
+        old.send("t", ["x" * 5000])
+        self.exits(self.mirror(sides, "old->new.enabled=true"), "a schema of its own with the id 1")
+        small = "producer.override.max.request.size=1000"
+        self.exits(self.mirror(sides, "old->new.enabled=true", "topics=t", small), "max.request.size")
+        self.assertEqual(new.text("t"), "")
+
+    def test_it_never_widens_a_permission(self) -> None:
+        old, new = sides = self.start(is_secure=True)
+        old.create("hr.pay")
+        for side, acl in (old, DENY), (old, f"{ALLOW} *"), (new, f"{ALLOW} own"):
+            side.tool(f"acls --add {acl}")
+        self.mirror(sides, "old->new.enabled=true")
+        until("the Allow is copied", lambda: "ALLOW" in new.tool("acls --list --topic hr.pay"))
+        lacks(new.tool("acls --list --topic other --resource-pattern-type match"), "ALLOW")
+        old.tool(f"acls --remove --force {ALLOW} *")
+        until("it is revoked", lambda: "ALLOW" not in new.tool("acls --list --topic hr.pay"))
+        has(new.tool("acls --list"), "DENY", "name=own")
