@@ -181,17 +181,14 @@ class Migrate(TwoClusters):
     def test_a_run_that_was_left_on_harms_neither_new_nor_the_way_back(self) -> None:
         old, new = self.start()
         old.send("t", "ab")
-        old.send("quiet", "q")
         old.commit("g", "t", 1)
         forward = self.place.start(*(migration := Migration(old, new)).command)
         migration.wait_for()
         new.send("t", "cd")
         new.commit("g", "t", 3)
         old.delete_records("t", 1)
-        old.configure("quiet", "retention.ms=999999")
         old.send("later", "e")
         Migration(old, new, "--topics", "later").wait_for()
-        has(new.tool("configs --describe --topic quiet"), "retention.ms=-1")
         new.send("own", "f")
         with (back := Migration(new, old, "--back")).running():
             back.fails_with("OLD lacks the record at offset 0 of t-0")
@@ -201,6 +198,37 @@ class Migrate(TwoClusters):
         self.assertEqual(
             [new.text("t"), old.text("t"), old.text("t", "g"), old.text("own")], ["bcd", "bcd", "d", "f"]
         )
+
+    def test_cleaning_up_old_after_the_switch_leaves_new_whole(self) -> None:
+        old, new = self.start(is_secure=True)
+        for topic in "t", "quiet":
+            old.send(topic, "abc")
+        old.commit("g", "quiet", 1)
+        old.tool(f"acls --add {ALLOW} t")
+        (migration := Migration(old, new)).complete()
+        new.send("t", "d")
+        new.tool(f"acls --remove --force {ALLOW} t")
+        old.tool("topics --delete --topic t")
+        old.delete_records("quiet", 3)
+        old.configure("quiet", "retention.ms=1")
+        old.send("later", "e")
+        with migration.running():
+            Migration(old, new, "--topics", "later").wait_for()
+        self.assertEqual([new.text("t"), new.text("quiet"), new.text("quiet", "g")], ["abcd", "abc", "bc"])
+        lacks(new.tool("acls --list"), "ALLOW")
+
+    def test_deletions_after_a_rehearsal_are_found_and_copied(self) -> None:
+        old, new = self.start()
+        old.send("t", "ab")
+        old.commit("g", "t", 2)
+        with (migration := Migration(old, new)).running():
+            migration.wait_for()
+            old.delete_records("t", 1)
+            migration.fails_with("OLD has deleted the records")
+            old.tool("consumer-groups --delete --group g")
+            old.send("t", "c")
+            migration.wait_for()
+            until("the group begins anew", lambda: new.text("t", "g") == "bc")
 
     def test_schemas_keep_their_ids_by_topic_and_by_rest(self) -> None:
         for is_hidden in False, True:
@@ -271,7 +299,7 @@ class Mirror(TwoClusters):
     def test_it_never_widens_a_permission(self) -> None:
         old, new = sides = self.start(is_secure=True)
         old.create("hr.pay")
-        for side, acl in (old, DENY), (old, f"{ALLOW} *"), (new, f"{ALLOW} own"):
+        for side, acl in (old, DENY), (old, f"{ALLOW} * --topic other"), (new, f"{ALLOW} own"):
             side.tool(f"acls --add {acl}")
         self.mirror(sides, "old->new.enabled=true")
         until("the Allow is copied", lambda: "ALLOW" in new.tool("acls --list --topic hr.pay"))

@@ -1,6 +1,7 @@
 """Three nodes of Apache Kafka move to Ottla and back in each of the manual's ways, under load."""
 
 import contextlib
+import functools
 import itertools
 import json
 import os
@@ -13,7 +14,7 @@ import unittest
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from confluent_kafka import KafkaError, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 from harness import OTTLA, PATIENCE_S, ROOT, Node, folder, has, servers, until
 from measuring import ROLES
 from migrations import AUTHORIZER, PLAIN, Client, Migration
@@ -33,6 +34,12 @@ SETTINGS = [
     *("offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2"),
 ]
 os.environ["JAVA_TOOL_OPTIONS"] = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
+
+
+def commits(consumer: Consumer, record: object) -> bool:
+    with contextlib.suppress(KafkaException):
+        return bool(consumer.commit(record, asynchronous=False))
+    return False
 
 
 class Ways(unittest.TestCase):
@@ -64,11 +71,14 @@ class Ways(unittest.TestCase):
 
     def settle(self, client: Client, nodes: list[Node]) -> None:
         def are_up() -> bool:
-            line = client.command("status --wait")
+            assert all(node.process.poll() is None for node in nodes), self.place.log()[-3000:]
+            line = client.command("status")
             status = subprocess.run(line, cwd=self.place.path, capture_output=True, text=True, check=False)
             return all(re.search(f"^{node.id} +up", status.stdout, re.MULTILINE) for node in nodes)
 
-        until("all nodes are in sync", are_up)
+        until("all nodes are up", are_up)
+        until("no replica moves", lambda: "No partition" in client.tool("reassign-partitions --list"))
+        until("all are in sync", lambda: "Isr" not in client.tool("topics --describe --under-replicated"))
 
     def produce(self, client: Client, stop: threading.Event) -> None:
         producer = client.producer(transactional_id="pay", transaction_timeout_ms=300_000)
@@ -88,7 +98,7 @@ class Ways(unittest.TestCase):
             while not stop.is_set():
                 if (record := consumer.poll(0.1)) is not None and not record.error():
                     self.received.append(int(record.value()))
-                    consumer.commit(record, asynchronous=False)
+                    until("it is committed", functools.partial(commits, consumer, record))
 
     @contextlib.contextmanager
     def applications(self, client: Client) -> Iterator[None]:

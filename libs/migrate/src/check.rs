@@ -48,7 +48,8 @@ pub(crate) async fn run(migration: &Migration) -> Result<()> {
 }
 
 pub(crate) async fn refuse_conflicts(migration: &Migration) -> Result<()> {
-    refuse(&find(migration).await?.conflicts)
+    let Findings { notes, conflicts, .. } = find(migration).await?;
+    refuse(&conflicts).map(|()| notes.iter().for_each(|note| say(format_args!("Note: {note}"))))
 }
 
 async fn find(migration: &Migration) -> Result<Findings> {

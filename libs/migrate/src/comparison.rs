@@ -1,7 +1,7 @@
 //! Compares the records of a partition with those of its copy.
 //!
-//! Each cluster cleans its logs by itself. So a record may be missing on one side if retention allows
-//! it, or if compaction has replaced it by a later record of its key.
+//! Each cluster cleans its logs by itself. So a record may be missing on one side if retention
+//! allows it, or if compaction has replaced it by a later record of its key.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -36,23 +36,22 @@ impl Comparison<'_> {
         let is_compacted = has_value(self.configs, "cleanup.policy", "compact");
         // A cleaner may move the log start, and the copy may still have keys from before it.
         let is_cleaned_only = is_compacted && !has_value(self.configs, "cleanup.policy", "delete");
-        let start =
-            if is_cleaned_only { 0 } else { translate(planned.source.start) }.max(planned.target.start);
+        let first_wanted = if is_cleaned_only { 0 } else { translate(planned.source.start) };
         let first_kept = if is_cleaned_only { 0 } else { map.translate(target.side, planned.target.start) };
         let mut originals = Reader::new(source, partition, planned.source.clone());
-        let mut copies = Reader::new(target, partition, start..planned.target.end);
+        let mut copies = Reader::new(target, partition, planned.target.clone());
         let [in_source, in_target] =
             [source, target].map(|cluster| cluster.cannot(format!("read {partition}")));
         let (mut original, mut copy) =
             (originals.next().await.map_err(&in_source)?, copies.next().await.map_err(&in_target)?);
-        let (mut missing, mut surplus, mut deleted) =
-            (Unmatched::default(), Unmatched::default(), Unmatched::default());
+        let [mut missing, mut surplus, mut deleted, mut undeleted]: [Unmatched; 4] = Default::default();
         let expiry =
             self.retention("retention.ms").map(|ms| ottla_link::process::now_ms().saturating_sub(ms));
         loop {
             let (takes_original, takes_copy) = match (&original, &copy) {
                 (None, None) => break,
                 (Some(one), _) if one.offset < first_kept => (true, false),
+                (_, Some(other)) if other.offset < first_wanted => (false, true),
                 (Some(one), Some(other)) if !is_compacted && is_same(one, other) => (true, true),
                 (Some(one), Some(other)) => {
                     let offset = translate(one.offset);
@@ -74,19 +73,30 @@ impl Comparison<'_> {
                 original = originals.next().await.map_err(&in_source)?;
             }
             if let Some(record) = copy.take_if(|_| takes_copy) {
-                surplus.pass(&record, !takes_original, is_compacted);
+                let is_deleted = record.offset < first_wanted;
+                undeleted.pass(&record, is_deleted && Some(record.timestamp) >= expiry, is_compacted);
+                surplus.pass(&record, !is_deleted && !takes_original, is_compacted);
                 copy = copies.next().await.map_err(&in_target)?;
             }
         }
-        let is_full = self.retention("retention.bytes").is_some_and(|bytes| copies.bytes >= bytes);
-        Ok(match (deleted.first().filter(|_| !is_full).or(missing.first()), surplus.first()) {
-            (Some(offset), _) => {
-                Some(format!("{target} lacks the record at offset {offset} of {partition}."))
-            }
-            (_, Some(offset)) => Some(format!(
-                "{source} has deleted the record that {target} has at offset {offset} of {partition}."
-            )),
-            _ => None,
+        let has_room =
+            |log: &Reader<'_>| self.retention("retention.bytes").is_none_or(|bytes| log.bytes < bytes);
+        let again = format!("If {source} is right, delete the topic in {target} to copy it again.");
+        Ok(if let Some(offset) = deleted.first().filter(|_| has_room(&copies)).or(missing.first()) {
+            Some(format!("{target} lacks the record at offset {offset} of {partition}. {again}"))
+        } else if undeleted.first().is_some() && has_room(&originals) {
+            Some(format!(
+                "{source} has deleted the records that {target} has before offset {}. If that was intended, delete \
+                 them from {partition} by kafka-delete-records.",
+                first_wanted.min(planned.target.end)
+            ))
+        } else {
+            let describe = |offset| {
+                format!(
+                    "{source} has deleted the record that {target} has at offset {offset} of {partition}. {again}"
+                )
+            };
+            surplus.first().map(describe)
         })
     }
 

@@ -54,6 +54,25 @@ pub(crate) async fn read(migration: &Migration, plan: &Plan) -> Result<Vec<Group
     concurrently(groups).await.map(|groups| groups.into_iter().filter(|it| !it.source.is_empty()).collect())
 }
 
+/// Lists the groups that have a position in a planned partition of the target alone.
+pub(crate) async fn only_in_target(
+    migration: &Migration,
+    plan: &Plan,
+    known: &[Group],
+) -> Result<Vec<String>> {
+    let (target, known) =
+        (&migration.target, BTreeMap::from_iter(known.iter().map(|it| (&it.id, &it.source))));
+    let listed = target.admin.list_groups().await.map_err(target.cannot("list its groups"))?;
+    let found = listed.iter().filter(|it| migration.options.takes_group(&it.group_id)).map(async |group| {
+        let in_source = |at| known.get(&group.group_id).is_some_and(|offsets| offsets.contains_key(&at));
+        let mut partitions = offsets(target, Some(group)).await?.into_keys();
+        Ok(partitions
+            .any(|at| plan.partitions.contains_key(&at) && !in_source(at))
+            .then(|| group.group_id.clone()))
+    });
+    concurrently(found).await.map(|found| found.into_iter().flatten().collect())
+}
+
 /// Translates a position in the source. One beyond the copy becomes the copy's end, so that a group
 /// which is switched too early reads records again, and skips none.
 pub(crate) fn translate(
@@ -66,7 +85,7 @@ pub(crate) fn translate(
         .partitions
         .get(partition)
         .filter(|it| matches!(it.status, Status::Copying | Status::Switched))?;
-    let offset = offset.max(planned.source.start).min(planned.source.end);
+    let offset = offset.min(planned.source.end);
     let translated = migration.offset_map(partition)?.translate(migration.source.side, offset);
     Some(translated.min(planned.target.end))
 }
@@ -79,6 +98,7 @@ impl Positions {
     /// Commits in the target for the groups that have no members there.
     pub(crate) async fn sync(&mut self, migration: &Migration, plan: &Plan, groups: &[Group]) -> Result<()> {
         let (target, mut commits) = (&migration.target, Vec::new());
+        self.delete_stale(migration, plan, groups).await;
         for group in groups.iter().filter(|group| !group.runs_in_target) {
             let mut offsets = Vec::new();
             for (partition, committed) in &group.source {
@@ -88,7 +108,7 @@ impl Positions {
                 let verified = migration.state.verified_positions.get(&key);
                 let agreed =
                     self.0.get(&key).or(verified.map(|offsets| &offsets[target.side as usize])).copied();
-                let is_switched = plan.switched.contains(&*partition.topic);
+                let is_switched = plan.is_target_in_use;
                 if actual
                     .is_some_and(|actual| (actual.offset, &actual.metadata) == (wanted, &committed.metadata))
                 {
@@ -110,10 +130,33 @@ impl Positions {
         }
         Ok(())
     }
+
+    /// Deletes the positions that this run has set and the source no longer has.
+    async fn delete_stale(&mut self, migration: &Migration, plan: &Plan, groups: &[Group]) {
+        let (target, known) =
+            (&migration.target, BTreeMap::from_iter(groups.iter().map(|it| (&it.id, &it.source))));
+        let stale = self.0.extract_if(.., |(group, at), _| {
+            !known.get(group).is_some_and(|offsets| offsets.contains_key(at))
+                && !plan.may_be_switched(migration, &at.topic)
+        });
+        for (group, agreed) in grouped(stale.map(|((group, at), offset)| (group, (at, offset)))) {
+            let actual = target.admin.list_group_offsets(&group).await.unwrap_or_default();
+            let unchanged = agreed
+                .into_iter()
+                .filter(|(at, offset)| actual.get(at).is_some_and(|it| it.offset == *offset));
+            let partitions =
+                Vec::from_iter(unchanged.map(|(at, _)| at).filter(|at| plan.partitions.contains_key(at)));
+            if !partitions.is_empty()
+                && let Err(error) = target.admin.delete_group_offsets(&group, &partitions).await
+            {
+                tracing::warn!("{}", cannot(target, "delete", &group, error));
+            }
+        }
+    }
 }
 
-/// A position that only the migration has set follows the source, also backwards. One that the group
-/// itself has committed in the target is never rewound, and a reset after the switch stays.
+/// A position that only the migration has set follows the source, also backwards. One that the
+/// group itself has committed in the target is never rewound, and a reset after the switch stays.
 fn should_commit(wanted: i64, actual: Option<i64>, agreed: Option<i64>, is_switched: bool) -> bool {
     actual == agreed || actual <= Some(wanted) && !(is_switched && agreed == Some(wanted))
 }

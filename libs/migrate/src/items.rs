@@ -1,7 +1,7 @@
 //! Copies what a cluster has beside topics and offsets: ACLs, quotas, groups' settings and schemas.
 //!
-//! Each kind is read as keys with values. The state remembers the items that were copied. That tells
-//! an item which the source has removed from one which the target has on its own.
+//! Each kind is read as keys with values. The state remembers the items that were copied. That
+//! tells an item which the source has removed from one which the target has on its own.
 
 mod acls;
 mod group_settings;
@@ -79,9 +79,9 @@ impl Inventory {
         read.map_err(|error| kind.advise(error))
     }
 
-    pub(crate) fn differences(&self, migration: &Migration, kind: Kind) -> Vec<String> {
+    pub(crate) fn differences(&self, migration: &Migration, kind: Kind, is_switched: bool) -> Vec<String> {
         let (Migration { source, target, .. }, noun) = (migration, kind.noun());
-        let changes = self.changes(copied(migration, kind), false).into_iter();
+        let changes = self.changes(copied(migration, kind), is_switched).into_iter();
         let changes = changes.map(|(key, value)| match (value, self.target.contains_key(&key)) {
             (Some(_), true) => format!("The {noun} {key} has another value in {target}."),
             (Some(_), false) => format!("{target} lacks the {noun} {key}."),
@@ -93,11 +93,7 @@ impl Inventory {
     /// Once a topic is switched, the target is in use, and only the source's changes are copied.
     pub(crate) async fn sync(&self, migration: &mut Migration, kind: Kind, is_switched: bool) -> Result<()> {
         let copied = copied(migration, kind);
-        let mut changes = self.changes(copied, is_switched);
-        if kind == Kind::Acls {
-            let all = self.changes(copied, false).into_iter();
-            changes.extend(all.filter(|(key, value)| value.is_some() && acls::is_deny(key)));
-        }
+        let changes = self.changes(copied, is_switched);
         let event =
             |key: &String| Event::Item { kind, key: key.clone(), value: self.source.get(key).cloned() };
         let added = self.source.keys().filter(|key| copied.get(*key) != self.source.get(*key));
@@ -123,7 +119,8 @@ impl Inventory {
 
     fn changes(&self, copied: &Items, only_new: bool) -> Changes {
         let set = self.source.iter().filter(|(key, value)| {
-            self.target.get(*key) != Some(value) && !(only_new && copied.get(*key) == Some(value))
+            self.target.get(*key) != Some(value)
+                && !(only_new && !acls::is_deny(key) && copied.get(*key) == Some(value))
         });
         let removed = copied
             .iter()

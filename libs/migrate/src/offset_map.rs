@@ -34,8 +34,8 @@ impl Leg {
         Self { source, producer_id, starts, gaps: RoaringTreemap::new(), verified: None }
     }
 
-    /// Returns the offset of the copy of the first record at or after `source_offset`. The gaps after
-    /// the last copied record are not known yet, so the caller limits this to the copy's end.
+    /// Returns the offset of the copy of the first record at or after `source_offset`. The gaps
+    /// after the last copied record are not known yet, so the caller limits this to the copy's end.
     pub(crate) fn target_offset(&self, source_offset: i64) -> i64 {
         if source_offset <= self.starts.source {
             return self.starts.target;

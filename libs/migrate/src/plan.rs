@@ -22,6 +22,8 @@ pub(crate) struct Plan {
     pub(crate) partitions: BTreeMap<TopicPartition, Partition>,
     /// One sentence for each topic that cannot be copied.
     pub(crate) conflicts: Vec<String>,
+    /// Applications may be using the target: a verified topic is switched, or no longer planned.
+    pub(crate) is_target_in_use: bool,
 }
 
 pub(crate) struct Partition {
@@ -85,7 +87,7 @@ impl Plan {
                 Ok(_) if !is_switched && target.partition_count(name) > topic.len() as i32 => {
                     plan.conflicts.push(format!(
                         "{name} has more partitions in {target} than in {source}, so its keys would move. {}",
-                        advice(target, name)
+                        advice(migration, name)
                     ));
                 }
                 Ok(partitions) => {
@@ -98,7 +100,22 @@ impl Plan {
                 }
             }
         }
+        plan.is_target_in_use = migration.state.maps.iter().any(|(at, map)| {
+            let is_copying = plan.partitions.get(at).is_some_and(|planned| planned.status == Status::Copying);
+            map.current.source == source.side && is_verified(migration, &at.topic) && !is_copying
+        });
         Ok(plan)
+    }
+
+    /// Tells whether the switch of a topic was permitted, so that its source may be emptied while
+    /// its copy is needed. If all producers have stayed with the source, that was only a rehearsal.
+    pub(crate) fn may_be_switched(&self, migration: &Migration, topic: &str) -> bool {
+        let has_grown = |at: TopicPartition| {
+            let ends = migration.offset_map(&at).and_then(|map| map.current.verified);
+            ends.zip(self.partitions.get(&at)).is_some_and(|(ends, planned)| planned.source.end > ends.source)
+        };
+        is_verified(migration, topic)
+            && (self.is_target_in_use || !partitions(&migration.source, topic).any(has_grown))
     }
 
     pub(crate) fn with_status(&self, status: Status) -> impl Iterator<Item = (&TopicPartition, &Partition)> {
@@ -151,7 +168,7 @@ async fn status(
     is_copied: bool,
 ) -> Result<Result<Status, String>> {
     let Migration { source, target, .. } = migration;
-    let advice = || advice(target, &partition.topic);
+    let advice = || advice(migration, &partition.topic);
     let foreign =
         || format!("{partition} has records in {target} that were not copied from {source}. {}", advice());
     let Some(leg) = migration.offset_map(partition).map(|map| &map.current) else {
@@ -164,9 +181,10 @@ async fn status(
                 Ok(Status::Ready(OffsetPair { source: ends.target, target: ends.source }))
             }
             Some(ends) => Err(format!(
-                "{partition} has grown in {target} since --verify passed, from offset {} to {}. Copy and verify \
-                 those records first, or pass --exclude {}.",
-                ends.source, copy.end, partition.topic
+                "{partition} has grown in {target} since --verify passed, from offset {} to {}. {}",
+                ends.source,
+                copy.end,
+                advice()
             )),
             None => Err(format!(
                 "{partition} was copied from {target}, and no --verify of that has passed. Verify it first, or \
@@ -201,6 +219,22 @@ async fn ends_with_copy(
     }))
 }
 
-fn advice(target: &Cluster, topic: &str) -> String {
-    format!("Pass --exclude {topic}, or delete the topic in {target} to copy it from its start.")
+/// Tells whether the target's present topic of this name was verified, whatever became of its
+/// source.
+fn is_verified(Migration { target, state, .. }: &Migration, topic: &str) -> bool {
+    state.maps.get(&TopicPartition::new(topic, 0)).is_some_and(|map| {
+        map.current.verified.is_some() && map.topic_ids[target.side as usize] == target.topic_id(topic)
+    })
+}
+
+fn advice(migration: &Migration, topic: &str) -> String {
+    let target = &migration.target;
+    match migration.state.was_verified {
+        true => format!(
+            "Each cluster may now have records that the other lacks. Pass --exclude {topic}, and see docs/migrating.md."
+        ),
+        false => {
+            format!("Pass --exclude {topic}, or delete the topic in {target} if nobody needs its records.")
+        }
+    }
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use ottla_kafka::admin::{ConfigChange, ConfigResource};
-use ottla_kafka::{Destination, ErrorCode, TopicPartition};
+use ottla_kafka::{Destination, ErrorCode};
 
 use crate::cluster::{Cluster, concurrently};
 use crate::configs::{self, Configs};
@@ -97,6 +97,20 @@ impl TopicSettings {
         Ok(settings.collect())
     }
 
+    /// Emptying the source by a short retention must leave the target whole.
+    fn keep_longer_retention(&mut self) {
+        for key in RETENTION {
+            // No limit is -1, and so the largest.
+            let [wanted, actual] =
+                [&self.wanted, &self.target].map(|it| number(it, key).map(i64::cast_unsigned));
+            if wanted <= actual
+                && let Some(config) = self.wanted.get_mut(key)
+            {
+                config.clone_from(&self.target[key]);
+            }
+        }
+    }
+
     /// Lists each key whose values differ, with the wanted value and the target's.
     pub(crate) fn differences(&self) -> impl Iterator<Item = [&str; 3]> {
         let all = self.wanted.iter().map(|(key, wanted)| [&**key, &wanted.value, &self.target[key].value]);
@@ -169,18 +183,8 @@ impl Settings {
         let read = TopicSettings::read(migration, topics).await?;
         self.0.retain(|name, _| read.contains_key(name));
         for (name, mut settings) in read {
-            // Emptying the source by a short retention after the switch must leave the target whole.
-            let map = migration.offset_map(&TopicPartition::new(&name, 0));
-            let earlier = self.0.get(&name).map(|topic| &topic.settings.wanted);
-            if map.is_some_and(|map| map.current.verified.is_some())
-                && let Some(kept) =
-                    if plan.switched.is_empty() { earlier } else { earlier.or(Some(&settings.target)) }
-            {
-                for (key, wanted) in
-                    settings.wanted.iter_mut().filter(|(key, _)| RETENTION.contains(&&***key))
-                {
-                    *wanted = kept.get(key).unwrap_or(wanted).clone();
-                }
+            if plan.may_be_switched(migration, &name) {
+                settings.keep_longer_retention();
             }
             let topic = self.0.entry(name).or_default();
             topic.settings = settings;

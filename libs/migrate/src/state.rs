@@ -1,8 +1,8 @@
 //! What a migration remembers: a log of events in one partition of NEW.
 //!
 //! The state changes only by reading that log, so a write whose outcome is unknown cannot make it
-//! differ from what the next run will read. A run that copies first claims the migration. The events
-//! that an earlier run writes after that claim are ignored, and that run exits.
+//! differ from what the next run will read. A run that copies first claims the migration. The
+//! events that an earlier run writes after that claim are ignored, and that run exits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -120,6 +120,8 @@ impl State {
             let topic = NewTopic::new(&self.topic)
                 .partitions(1)
                 .set("cleanup.policy", "delete")
+                // Ten billion offsets in one gap take 2 MB.
+                .set("max.message.bytes", "100000000")
                 .set("retention.ms", "-1")
                 .set("retention.bytes", "-1");
             new.create_topic(topic, 3).await.map_err(&cannot)?;

@@ -92,7 +92,7 @@ impl Run {
         for kind in Kind::of(migration) {
             let inventory = Inventory::read(migration, kind).await?;
             refuse(&inventory.conflicts)?;
-            inventory.sync(migration, kind, !plan.switched.is_empty()).await?;
+            inventory.sync(migration, kind, plan.is_target_in_use).await?;
         }
         if create_partitions(migration, &plan).await? {
             plan = self.plan(migration).await?;
@@ -111,16 +111,17 @@ impl Run {
         refuse(&plan.conflicts).map(|()| plan)
     }
 
-    /// Deletes the copies of the records that the source has deleted. That ends with the first
-    /// `--verify`, so that emptying OLD after the switch leaves NEW whole.
+    /// Deletes the copies of the records that the source has deleted. Never on the way back, where
+    /// the target may have the last sound copy.
     async fn delete_records(&mut self, migration: &Migration, plan: &Plan) -> Result<()> {
         let target = &migration.target;
         for (partition, planned) in plan.with_status(Status::Copying) {
             let map = migration.offset_map(partition);
-            if map.is_some_and(|map| map.earlier.is_empty() && map.current.verified.is_none())
+            if map.is_some_and(|map| map.earlier.is_empty())
                 && self.log_starts.get(partition) != Some(&planned.source.start)
                 && let Some(start) = groups::translate(migration, plan, partition, planned.source.start)
                 && start > planned.target.start
+                && !plan.may_be_switched(migration, &partition.topic)
                 && RETENTION.iter().all(|key| migration.options.takes_setting(key))
             {
                 match target.admin.delete_records(&[(partition.clone(), start)]).await {

@@ -43,7 +43,8 @@ pub(crate) async fn run(migration: &mut Migration) -> Result<()> {
     let mut counts = vec![count(plan.topics.len(), "topic"), count(compared.get(), "record")];
     for kind in Kind::of(migration) {
         let inventory = Inventory::read(migration, kind).await?;
-        differences.extend(inventory.differences(migration, kind));
+        differences.extend(inventory.differences(migration, kind, plan.is_target_in_use));
+        inventory.notes.iter().for_each(|note| say(format_args!("Note: {note}")));
         counts.push(count(inventory.source.len(), kind.noun()));
     }
     let groups = groups::read(migration, &plan).await?;
@@ -60,7 +61,14 @@ pub(crate) async fn run(migration: &mut Migration) -> Result<()> {
     }
     if let Some(names) = listed(groups.iter().filter(|group| group.runs_in_source).map(|group| &*group.id)) {
         say(format_args!(
-            "These groups still run in {source}: {names}. Stop them, and verify again if they commit."
+            "Note: These groups still run in {source}: {names}. Stop them, and verify again if they commit."
+        ));
+    }
+    if let Some(names) =
+        listed(groups::only_in_target(migration, &plan, &groups).await?.iter().map(String::as_str))
+    {
+        say(format_args!(
+            "Note: These groups have offsets only in {target}, and would begin there: {names}."
         ));
     }
     let (counts, groups_count) = (counts.join(", "), count(groups.len(), "group"));
@@ -119,18 +127,14 @@ async fn compare_records(
     let total: i64 = plan.partitions.values().map(|planned| planned.target.end - planned.target.start).sum();
     loop {
         match tokio::time::timeout(REPORT_INTERVAL, &mut comparisons).await {
-            Ok(differences) => {
-                let advise = |sentence| {
-                    format!("{sentence} Delete the topic in {} to copy it again.", migration.target)
-                };
-                return Ok(differences?.into_iter().flatten().map(advise).collect());
-            }
+            Ok(differences) => return Ok(differences?.into_iter().flatten().collect()),
             Err(_) => say(format_args!("Compared {} of at most {total} records.", compared.get())),
         }
     }
 }
 
-/// The records are equal by the offset map, so equal positions by that map have the same next record.
+/// The records are equal by the offset map, so equal positions by that map have the same next
+/// record.
 fn group_difference(migration: &Migration, plan: &Plan, group: &Group) -> Option<String> {
     let (Migration { source, target, .. }, id) = (migration, &group.id);
     group.source.iter().find_map(|(partition, committed)| {
@@ -143,7 +147,10 @@ fn group_difference(migration: &Migration, plan: &Plan, group: &Group) -> Option
         let in_source = |offset: i64| migration.state.maps[partition].translate(target.side, offset);
         let is_valid = (copy.start..=copy.end).contains(&actual);
         let is_equal = is_valid && in_source(actual) == in_source(wanted.max(copy.start));
-        let has_moved = is_valid && group.runs_in_target && !group.runs_in_source && actual > wanted;
+        // The group was switched after an earlier --verify, ahead of the producers.
+        let verified = migration.state.verified_positions.get(&(id.clone(), partition.clone()));
+        let has_stopped = !group.runs_in_source && verified.is_some_and(|it| it[source.side as usize] == committed.offset);
+        let has_moved = is_valid && group.runs_in_target && has_stopped && actual > wanted;
         (!is_equal && !has_moved).then(|| {
             format!(
                 "The group {id:?} has another next record of {partition} in {target}: its offset is {actual}, \

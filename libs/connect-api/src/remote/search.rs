@@ -28,8 +28,8 @@ pub(super) fn search(plugin_path: &str) -> Found {
     found
 }
 
-/// Returns a file of the `CLASSPATH` that needs a JVM. Many shells have the working directory there,
-/// which does not count.
+/// Returns a file of the `CLASSPATH` that needs a JVM. Many shells have the working directory
+/// there, which does not count.
 pub(super) fn on_class_path() -> Option<PathBuf> {
     let (mut found, class_path) = (Found::default(), std::env::var("CLASSPATH").ok()?);
     for entry in class_path.split(':').filter(|entry| !["", "."].contains(entry)) {

@@ -9,8 +9,8 @@ const WILDCARD: &str = "*";
 /// Translates the source's ACLs for the target. `copy_of` names a topic's copy, if it has one.
 ///
 /// As in Java, these are the ACLs that name a topic literally, without the right to write, which
-/// only the mirror may have. Each Allow also takes along every Deny that restricts it. An
-/// Allow for all topics becomes one for each of `topics`, so that it opens none of the target's own.
+/// only the mirror may have. Each Allow also takes along every Deny that restricts it. An Allow for
+/// all topics becomes one for each of `topics`, so that it opens none of the target's own.
 pub(super) fn translate(
     source: &[Acl],
     topics: &[&str],
@@ -19,6 +19,11 @@ pub(super) fn translate(
     let of_topics = || source.iter().filter(|acl| acl.resource_type == ResourceType::Topic);
     let denials = Vec::from_iter(of_topics().filter(|acl| acl.permission == Permission::Deny));
     let mut translated = BTreeSet::new();
+    // The target may allow reading by ACLs of its own, or to everyone.
+    for denial in denials.iter().filter(|it| restricts(it.operation, Operation::Read)) {
+        let covered = topics.iter().filter(|topic| covers(denial, topic));
+        translated.extend(covered.filter_map(|topic| Some(for_topic(denial, &copy_of(topic)?))));
+    }
     let keeps_wildcard = copy_of(WILDCARD).is_some_and(|name| name == WILDCARD);
     let named = of_topics().filter(|acl| acl.pattern_type == PatternType::Literal).flat_map(|acl| {
         let is_for_all =
@@ -31,6 +36,8 @@ pub(super) fn translate(
         let mut copy = for_topic(acl, &name);
         if acl.permission == Permission::Allow {
             match acl.operation {
+                // The target may have a topic of its own under that name.
+                _ if name == topic && !topics.contains(&topic) => continue,
                 Operation::Write => continue,
                 Operation::All => copy.operation = Operation::Read,
                 _ => {}
@@ -42,6 +49,12 @@ pub(super) fn translate(
         translated.insert(copy);
     }
     translated
+}
+
+/// Returns an ACL that affects nobody. It keeps a topic closed where
+/// `allow.everyone.if.no.acl.found` is set.
+pub(super) fn placeholder(topic: &str) -> Acl {
+    Acl::deny("User:mm2-placeholder", Operation::Read, ResourceType::Topic, topic)
 }
 
 pub(super) fn stays_behind(acl: &Acl) -> bool {

@@ -56,7 +56,8 @@ impl Origins<'_> {
         }
     }
 
-    /// Records the origins of the copies that keep their names. Fails if any of them must not be made.
+    /// Records the origins of the copies that keep their names. Fails if any of them must not be
+    /// made.
     pub(super) fn declare(&self, topics: &[&str]) -> Result<()> {
         // A transform may rename or filter the records.
         if topics.is_empty() || self.config.originals().contains_key("transforms") {

@@ -269,8 +269,18 @@ impl Flow {
         let topics = Vec::from_iter(BTreeSet::from_iter(copies.iter().map(|acl| &*acl.resource_name)));
         let granted = acls::translate(originals, &topics, |topic| Some(self.policy.remote(topic)));
         let (recorded, mut revoked) = (origins.read(&self.target)?, BTreeSet::new());
-        for acl in copies.iter().filter(|acl| recorded.contains(&key(acl)) && !granted.contains(acl)) {
-            let outcome = self.target.ask(self.target.admin.delete_acls(&acl.clone().into()))?;
+        let is_revoked = |acl: &&Acl| recorded.contains(&key(acl)) && !granted.contains(acl);
+        let is_for_same = |one: &Acl, other: &Acl| {
+            one.resource_type == other.resource_type && one.resource_name == other.resource_name
+        };
+        for acl in copies.iter().filter(is_revoked) {
+            let is_last = !copies.iter().any(|it| is_for_same(it, acl) && !is_revoked(&it));
+            let outcome = self.target.ask(async {
+                if is_last {
+                    self.target.admin.create_acls(&[acls::placeholder(&acl.resource_name)]).await?;
+                }
+                self.target.admin.delete_acls(&acl.clone().into()).await
+            })?;
             revoked.extend(warn(&self.target, "ACLs cannot be deleted", outcome.map(drop)).then(|| key(acl)));
         }
         origins.write(&revoked, false)?;

@@ -38,6 +38,9 @@ async fn list(cluster: &Cluster) -> Result<Option<BTreeMap<String, Acl>>> {
 
 /// Returns `None` if the user may not read the setting, or if the broker hides its value.
 async fn allows_everyone(cluster: &Cluster) -> Option<bool> {
+    if cluster.keys.flag(ALLOWS_EVERYONE, false) == Ok(true) {
+        return Some(true);
+    }
     let broker = cluster.admin.describe_cluster().await.ok()?.brokers.first()?.id;
     match cluster.admin.describe_configs(ConfigResource::Broker(broker)).await.ok()?.get(ALLOWS_EVERYONE) {
         Some(entry) => entry.value.as_ref().map(|value| value.eq_ignore_ascii_case("true")),
@@ -67,7 +70,7 @@ pub(super) async fn read(migration: &Migration) -> Result<Inventory> {
     let Some(copies) = copies else {
         let sentence =
             format!("{source} has an authorizer and {target} has none, so everybody could read the copy.");
-        match originals.is_empty() {
+        match originals.is_empty() && (options.back || allows_everyone(source).await != Some(false)) {
             true => inventory.notes.push(sentence),
             false => inventory.conflicts.push(format!(
                 "{sentence} Set authorizer.class.name in {target}, so that the ACLs can be copied."
@@ -79,9 +82,10 @@ pub(super) async fn read(migration: &Migration) -> Result<Inventory> {
         "super.users, {ALLOWS_EVERYONE} and the rules that map logins to principals are in the brokers' files. \
          Give {target} the same."
     ));
-    if allows_everyone(target).await == Some(true) && allows_everyone(source).await == Some(false) {
+    if allows_everyone(target).await == Some(true) && allows_everyone(source).await != Some(true) {
         inventory.conflicts.push(format!(
-            "Only {target} has {ALLOWS_EVERYONE}=true, which would open topics without ACLs. Remove it."
+            "{target} has {ALLOWS_EVERYONE}=true, which opens topics without ACLs. Remove it. If {source} has it \
+             too and hides it, as Apache Kafka does, add that line to the client's properties for {source}."
         ));
     }
     for (key, acl) in
@@ -103,7 +107,8 @@ pub(super) async fn read(migration: &Migration) -> Result<Inventory> {
     Ok(inventory)
 }
 
-/// Takes permissions away before it grants any.
+/// Denies are created first and deleted last. No resource is without ACLs in between, which could
+/// open it to everyone.
 pub(super) async fn write(migration: &Migration, changes: &Changes) -> Result<()> {
     let Migration { source, target, .. } = migration;
     let (originals, copies) = tokio::try_join!(list(source), list(target))?;
@@ -116,10 +121,12 @@ pub(super) async fn write(migration: &Migration, changes: &Changes) -> Result<()
     if changes.iter().any(|(key, value)| value.is_some() && !originals.contains_key(key)) {
         return Err(Error::Transient(format!("the ACLs of {source} have changed while they were copied")));
     }
-    for (added, removed) in [(Permission::Deny, Permission::Allow), (Permission::Allow, Permission::Deny)] {
+    for added in [Permission::Deny, Permission::Allow] {
         for acls in select(added, true).chunks(ACLS_PER_REQUEST) {
             target.admin.create_acls(acls).await.map_err(target.cannot("create ACLs"))?;
         }
+    }
+    for removed in [Permission::Allow, Permission::Deny] {
         let deletions =
             select(removed, false).into_iter().map(async |acl| target.admin.delete_acls(&acl.into()).await);
         concurrently(deletions).await.map_err(target.cannot("delete ACLs"))?;

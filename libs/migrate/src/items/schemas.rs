@@ -57,7 +57,14 @@ pub(super) async fn read(migration: &Migration) -> Result<Inventory> {
     let is_rest = is_written_by_rest(target).await;
     let copies = load(target, is_rest).await?.unwrap_or_default();
     inventory.notes.extend(originals.warnings().iter().map(|warning| format!("In {source}, {warning}.")));
-    // The target must not give the id of a deleted schema to another one, since records may have it.
+    inventory.notes.push(match source.keys.get(URL) {
+        Some(_) => "REST does not list aliases, or the settings of subjects without versions.".to_owned(),
+        None => {
+            format!("schema.compatibility.level is in the registry's file. Give that of {target} the same.")
+        }
+    });
+    // The target must not give the id of a deleted schema to another one, since records may have
+    // it.
     if let Some(record) = copies.highest_ids() {
         apply(&mut originals, -1, Some(record.key), record.value);
     }
@@ -80,6 +87,11 @@ fn conflicts(migration: &Migration, originals: &Items, copies: &Items) -> Vec<St
     let (Migration { source, target, .. }, copied) = (migration, copied(migration, Kind::Schemas));
     let versions = originals.values().filter_map(|value| Version::of(value));
     let by_id = BTreeMap::from_iter(versions.map(|version| (version.qualified_id(), version)));
+    let was_verified = migration.state.was_verified;
+    let advice = match was_verified {
+        true => "Records may need both, so keep both registries and pass --without schemas".to_owned(),
+        false => format!("If no record needs it, delete it permanently in {target}"),
+    };
     let conflict = |(key, value): (&String, &String)| {
         let copy = Version::of(value)?;
         let Version { subject, version, id, .. } = &copy;
@@ -87,14 +99,14 @@ fn conflicts(migration: &Migration, originals: &Items, copies: &Items) -> Vec<St
             |original: &Version| (&original.schema, &original.references) != (&copy.schema, &copy.references);
         let reason = if by_id.get(&copy.qualified_id()).is_some_and(differs) {
             format!("has the id {id}, which {source} has given to another schema")
-        } else if Version::of(originals.get(key)?)?.id != *id && copied.get(key) != Some(value) {
+        } else if Version::of(originals.get(key)?)?.id != *id
+            && (was_verified || copied.get(key) != Some(value))
+        {
             format!("has another id than in {source}")
         } else {
             return None;
         };
-        Some(format!(
-            "Version {version} of the subject {subject:?} in {target} {reason}. Delete it permanently in {target}."
-        ))
+        Some(format!("Version {version} of the subject {subject:?} in {target} {reason}. {advice}."))
     };
     copies.iter().filter_map(conflict).collect()
 }
