@@ -1,6 +1,7 @@
 """`cargo xtask bench --migrate`: the MB that a CPU-second copies, beside Java's MirrorMaker."""
 
 import os
+import random
 import signal
 import subprocess
 from pathlib import Path
@@ -38,12 +39,14 @@ def measure(codec: str, is_java: bool) -> float:
         old, new = broker(place, 1), broker(place, 2)
         for node in old, new:
             node.tool("topics --create --topic t --partitions 6")
+        values = (random.randbytes(RECORD_BYTES // 4).hex() * 2 for _ in range(5000))
+        (place.path / "values").write_text("\n".join(values))
         line = [OTTLA, "migrate", "--from", old.broker, "--to", new.broker]
         process, before = start_java(old, new) if is_java else place.start(*line), 0.0
         for _ in range(ROUNDS):
             # It finds a backlog, as at the beginning of a migration.
             process.send_signal(signal.SIGSTOP)
-            load = f"--num-records {RECORDS} --record-size {RECORD_BYTES} --throughput -1"
+            load = f"--num-records {RECORDS} --payload-file values --throughput -1"
             old.tool(f"producer-perf-test --topic t {load} --command-property compression.type={codec}")
             before = cpu_seconds(process)
             process.send_signal(signal.SIGCONT)

@@ -278,8 +278,9 @@ class CommandLine(InFolder):
 
         other = self.enterContext(ottla.start(topics="elsewhere"))
         has(self.ottla(f"kafka-topics --list --boot={other.bootstrap}"), "elsewhere")
-        has(self.ottla(f"kafka-topics --list --command-conf {other.config}"), "elsewhere")
-        has(self.ottla(f"lake remove t --purge --command-config {other.config}", 1), "has no ottla.lake.url")
+        has(self.place.run(OTTLA, "kafka-topics", "--list", "--command-conf", other.config), "elsewhere")
+        removal = [OTTLA, "lake", "remove", "t", "--purge", "--command-config", other.config]
+        has(self.place.run(*removal, code=1), "has no ottla.lake.url")
         has(self.ottla(f"sql --schema-registry {other.control}", 1), "is not for that registry")
         os.environ["OTTLA_CONFIG"] = other.config
         has(self.ottla("lake list", 1), "has no ottla.lake.url")

@@ -147,14 +147,11 @@ fn group_difference(migration: &Migration, plan: &Plan, group: &Group) -> Option
         let in_source = |offset: i64| migration.state.maps[partition].translate(target.side, offset);
         let is_valid = (copy.start..=copy.end).contains(&actual);
         let is_equal = is_valid && in_source(actual) == in_source(wanted.max(copy.start));
-        // The group was switched after an earlier --verify, ahead of the producers.
-        let verified = migration.state.verified_positions.get(&(id.clone(), partition.clone()));
-        let has_stopped = !group.runs_in_source && verified.is_some_and(|it| it[source.side as usize] == committed.offset);
-        let has_moved = is_valid && group.runs_in_target && has_stopped && actual > wanted;
-        (!is_equal && !has_moved).then(|| {
+        (!is_equal).then(|| {
             format!(
                 "The group {id:?} has another next record of {partition} in {target}: its offset is {actual}, \
-                 and its offset {} in {source} means {wanted}. If that stays so, set it by kafka-consumer-groups.",
+                 and its offset {} in {source} means {wanted}. If that stays so, set it by kafka-consumer-groups, \
+                 or pass --exclude-groups if the group is switched already.",
                 committed.offset
             )
         })
