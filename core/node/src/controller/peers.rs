@@ -193,8 +193,7 @@ impl Peers {
         timeout_ms: i64,
     ) {
         let target = Target { host: to.host.clone(), port: to.port };
-        // It waits for its commit, which may need this replica's next fetch on the other link.
-        let id = self.network.send_on(now, (&target, Lane::Coordination), (0, 0), request, timeout_ms, true);
+        let id = self.network.send(now, &target, (0, 0), request, timeout_ms);
         self.asked.insert(id, Asked::Registration);
     }
 

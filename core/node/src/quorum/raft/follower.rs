@@ -184,8 +184,7 @@ impl<S: LogStore> Quorum<S> {
     ) -> Result<bool, QuorumError> {
         let Ok(fetched) = fetch::read_response(&self.config, response) else { return Ok(false) };
         if let Some(well) = self.handle_answer(cx, &fetched.answer) {
-            // A peer that knows no leader responds at once, so only a back-off avoids a busy loop.
-            return Ok(well && !matches!(self.role, Role::Unattached(_)));
+            return Ok(well);
         }
         let is_follower = matches!(self.role, Role::Follower(_));
         if fetched.answer.error != ErrorCode::None || !is_follower {
