@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from confluent_kafka import Producer
-from harness import Folder, Node, folder, until, voters
+from harness import Folder, Node, folder, has, produce, until, voters
 from measuring import ROLES, compare, cpu_seconds
 from stores import ALONE, launch_kafka, start_kafka
 
@@ -124,13 +124,17 @@ def compaction(title: str, keys: int, size: int, settings: dict[str, object]) ->
 
 
 def with_segments(node: Node, count: int) -> Node:
-    node.configure(*ALONE).start().ready().tool("topics --create --topic t --config segment.ms=1")
-    producer = Producer({"bootstrap.servers": node.broker, "batch.num.messages": 1})
-    now_ms = int(time.time() * 1000)
-    for number in range(count):
-        producer.produce("t", b"", timestamp=now_ms + 2 * number)
-    producer.flush()
-    assert len(list(node.place.path.glob(f"data-{node.id}/t-0/*.log"))) == count
+    """Gives each batch of a stopped node a segment of its own. The first start builds the indexes."""
+    node.configure(*ALONE).start().ready().tool("topics --create --topic t")
+    produce({"bootstrap.servers": node.broker, "batch.num.messages": 1}, "t", [b""] * count)
+    log = node.stop().place.path / f"data-{node.id}/t-0/{0:020}.log"
+    batches = log.read_bytes()
+    size = len(batches) // count
+    for file in [*log.parent.glob("0*"), *log.parent.glob(".ottla_*")]:
+        file.unlink()
+    for offset in range(count):
+        log.with_stem(f"{offset:020}").write_bytes(batches[offset * size : (offset + 1) * size])
+    has(node.start().ready().tool("get-offsets --topic t"), f"t:0:{count}")
     return node.stop()
 
 

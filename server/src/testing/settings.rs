@@ -192,6 +192,8 @@ impl Plan {
         set("ottla.log.reserve.bytes", "0");
         // The first election waits so long.
         set("controller.quorum.election.timeout.ms", "200");
+        // A controller's registration may hold up its fetches so long. A fetch itself waits 500 ms.
+        set("controller.quorum.request.timeout.ms", "700");
         self.parts
             .iter()
             .for_each(|wanted| set(&format!("ottla.console.{}.url", wanted.part.name), &wanted.url()));
