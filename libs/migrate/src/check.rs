@@ -76,7 +76,8 @@ async fn find(migration: &Migration) -> Result<Findings> {
                 findings.notes.extend(inventory.notes);
                 findings.conflicts.extend(inventory.conflicts);
             }
-            Err(error) => findings.conflicts.push(error.to_string()),
+            Err(Error::Fatal(sentence)) => findings.conflicts.push(sentence),
+            Err(transient) => return Err(transient),
         }
     }
     Ok(findings)

@@ -72,13 +72,12 @@ impl Cluster {
         // The end of a log is its high watermark here, so that an open transaction counts as lag.
         let config = Config::from_keys(&keys.without("isolation.level"));
         let unreachable = |error| Error::of(format_args!("{argument} cannot be reached"), &error);
-        let mut admin = Admin::new(&config).map_err(unreachable)?;
+        let admin = Admin::new(&config).map_err(unreachable)?;
         let description = admin.describe_cluster().await.map_err(unreachable)?;
-        let versions = admin
-            .call(&Destination::Any, (0, 2), ApiVersionsRequest::default())
-            .await
-            .map_err(unreachable)?;
-        let cluster = Self { side, admin, keys, description, versions, topics: RefCell::default() };
+        let mut cluster =
+            Self { side, admin, keys, description, versions: Default::default(), topics: RefCell::default() };
+        let ask = async || cluster.call(Destination::Any, (0, 2), ApiVersionsRequest::default()).await;
+        cluster.versions = cluster.retry(ask).await.map_err(unreachable)?;
         cluster.refresh().await.map_err(unreachable)?;
         Ok(cluster)
     }

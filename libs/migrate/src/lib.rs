@@ -54,7 +54,6 @@ async fn migrate(options: Options) -> Result<()> {
     } else if migration.options.verify {
         unless_interrupted(verify::run(&mut migration)).await
     } else {
-        unless_interrupted(check::refuse_conflicts(&migration)).await?;
         sync::run(migration).await
     }
 }

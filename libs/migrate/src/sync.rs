@@ -17,7 +17,7 @@ use crate::plan::{Plan, Status, refuse};
 use crate::produce::new_producer_id;
 use crate::settings::{RETENTION, Settings};
 use crate::state::Event;
-use crate::{count, say};
+use crate::{check, count, say};
 
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 const SYNC_INTERVAL_MAX: Duration = Duration::from_secs(30);
@@ -25,17 +25,23 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause when the source has no more records.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(crate) async fn run(mut migration: Migration) -> Result<()> {
+/// Checks for conflicts, and only then writes.
+async fn start(migration: &mut Migration) -> Result<()> {
+    check::refuse_conflicts(migration).await?;
     migration.claim().await?;
     if migration.state.preexisting.is_none() {
         let mut names =
             BTreeSet::from_iter(migration.target.topics().values().map(|topic| topic.id.to_string()));
-        if Kind::of(&migration).contains(&Kind::Acls) {
-            names.extend(Inventory::read(&migration, Kind::Acls).await?.target.into_keys());
+        if Kind::of(migration).contains(&Kind::Acls) {
+            names.extend(Inventory::read(migration, Kind::Acls).await?.target.into_keys());
         }
         migration.store(vec![Event::Preexisting(names)]).await?;
     }
     say(format_args!("Copying from {} to {} until Ctrl-C.", migration.source, migration.target));
+    Ok(())
+}
+
+pub(crate) async fn run(mut migration: Migration) -> Result<()> {
     let mut run = Run::default();
     while let Some(outcome) = process::until_shutdown(run.step(&mut migration)).await {
         if let Err(Error::Transient(sentence)) = outcome {
@@ -44,6 +50,9 @@ pub(crate) async fn run(mut migration: Migration) -> Result<()> {
         } else {
             outcome?;
         }
+    }
+    if !run.has_started {
+        return Err(Error::Fatal("interrupted".to_owned()));
     }
     // A run that has taken over may need the suspended rules.
     migration.store(Vec::new()).await?;
@@ -54,6 +63,7 @@ pub(crate) async fn run(mut migration: Migration) -> Result<()> {
 
 #[derive(Default)]
 struct Run {
+    has_started: bool,
     copier: Copier,
     settings: Settings,
     positions: Positions,
@@ -68,6 +78,10 @@ struct Run {
 
 impl Run {
     async fn step(&mut self, migration: &mut Migration) -> Result<()> {
+        if !self.has_started {
+            start(migration).await?;
+            self.has_started = true;
+        }
         let started = Instant::now();
         if self.sync_at.is_none_or(|at| at <= started) {
             let outcome = self.sync(migration).await;
