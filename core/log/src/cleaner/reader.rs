@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 
 use crate::error::LogError;
 use crate::file_names::{LOG_SUFFIX, with_offset};
@@ -72,7 +72,7 @@ impl BatchReader {
         }
         segment.check_blocks(store, self.position..self.position.saturating_add(1))?;
         self.offsets.start = batch.next_offset();
-        self.buffer = self.buffer.slice(size..);
+        self.buffer.advance(size);
         self.position = self.position.saturating_add(size as u64);
         Ok(Some(batch))
     }

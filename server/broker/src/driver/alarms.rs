@@ -21,6 +21,9 @@ use crate::store::Durable;
 /// How long a machine may wait behind another on the same thread. Noticing it can take twice as
 /// long.
 const PATIENCE: Duration = Duration::from_millis(10);
+/// How long an alarm's thread goes on with work in steps, such as compaction. An alarm for each
+/// step would wake two threads.
+const TICKING_MS: i64 = 5;
 
 /// The work that an alarm starts when it fires.
 #[derive(Debug)]
@@ -91,8 +94,23 @@ impl<S: Durable> Driver<S> {
     fn storage_alarm(&self, storage: Storage) {
         if self.timer(storage).is_some_and(|timer| self.is_due(timer, || Target::Storage(storage))) {
             let mut ready = Ready::default();
+            ready.ticks_until = Some(self.clock.monotonic().plus_ms(TICKING_MS));
             self.tick(storage, &mut ready);
             self.run(ready);
+        }
+    }
+
+    /// Arranges a machine's next tick after its turn.
+    pub(super) fn schedule_tick(&self, storage: Storage, ready: &mut Ready<S>) {
+        let Some(timer) = self.timer(storage) else { return };
+        let is_due_again = ready.ticks_until.is_some_and(|until| {
+            let now = self.clock.monotonic();
+            now < until && timer.has_passed(now)
+        });
+        if is_due_again {
+            self.tick(storage, ready);
+        } else if let Some(at) = timer.to_arm() {
+            self.set_alarm(at, Target::Storage(storage));
         }
     }
 

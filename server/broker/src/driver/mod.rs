@@ -56,7 +56,7 @@ use ottla_node::metrics::ProduceStage;
 use ottla_node::zookeeper::ZooKeeper;
 use ottla_protocol::ApiKey;
 use ready::{Leftovers, Ready, Storage};
-use slot::{DrivenMachine, Slot, Timer};
+use slot::{DrivenMachine, Slot};
 use stages::{QueuedEvent, TimedShard};
 use syncer::Syncer;
 pub use time::Clock;
@@ -389,9 +389,7 @@ impl<S: Durable> Driver<S> {
                 more
             }
         };
-        if let Some(at) = self.timer(storage).and_then(Timer::to_arm) {
-            self.set_alarm(at, Target::Storage(storage));
-        }
+        self.schedule_tick(storage, ready);
         more == Some(true)
     }
 
@@ -601,7 +599,7 @@ impl<S: Durable> Driver<S> {
         if self
             .shards
             .get(shard)
-            .is_some_and(|slot| slot.mailbox.post_with(|waiting| posted.enqueue(waiting, &self.clock)))
+            .is_some_and(|slot| slot.mailbox.post_with(|waiting| posted.enqueue(waiting)))
         {
             ready.storage(Storage::Shard(shard));
         }

@@ -35,6 +35,8 @@ pub(super) struct Ready<S: Durable> {
     pub(super) is_long: bool,
     /// Whether the thread has a socket to return to.
     pub(super) has_socket: bool,
+    /// Until this time the thread itself ticks a machine that is due again after its turn.
+    pub(super) ticks_until: Option<ottla_base::time::Instant>,
 }
 
 /// Machines whose thread is busy with another one; any thread that has nothing else to do takes
@@ -105,6 +107,7 @@ impl<S: Durable> Default for Ready<S> {
             produces_answered: 0,
             is_long: false,
             has_socket: false,
+            ticks_until: None,
         }
     }
 }

@@ -56,6 +56,10 @@ impl Timer {
         self.deadline.store(deadline.map_or(NEVER, |at| at.0), Ordering::SeqCst);
     }
 
+    pub(super) fn has_passed(&self, now: Instant) -> bool {
+        self.deadline.load(Ordering::SeqCst) <= now.0
+    }
+
     /// Returns the time for which the caller must set an alarm, or `None` if no earlier alarm is
     /// needed.
     pub(super) fn to_arm(&self) -> Option<Instant> {

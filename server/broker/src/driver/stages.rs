@@ -4,7 +4,9 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
+use ottla_base::ids::ConnectionId;
 use ottla_base::time::Instant;
+use ottla_client::network::{LinkEvent, LinkId};
 use ottla_node::broker::data::{DataRequest, DataResponse, ProducePart};
 use ottla_node::broker::shard::Content;
 use ottla_node::broker::stall::PAUSE_MIN_MS;
@@ -18,10 +20,21 @@ use super::meters::Meters;
 use super::validations::{Job, ValidationQueue};
 use crate::store::Durable;
 
-/// How many bytes longer another connection's Produce request must be for a request to overtake it.
-const PASSED_BYTES_MIN: usize = 64 << 10;
-/// The wait after which a request can no longer be overtaken, in ms.
-const PASSED_MS_MAX: i64 = 100;
+/// The size from which a Produce request or a Fetch response is overtaken by shorter events.
+const LONG_BYTES: usize = 64 << 10;
+/// The most events that are inserted directly before one long event, so that it cannot starve.
+const OVERTAKEN_MAX: u8 = 32;
+/// An event moves ahead by at most so many places, which bounds the cost of a long queue.
+const SEARCHED_EVENTS_MAX: usize = 128;
+
+/// The sender of an event. The events of one source stay in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Source {
+    Connection(ConnectionId),
+    Link(LinkId),
+    Syncer,
+    Timer,
+}
 
 /// A shard, wrapped to measure the time that Produce requests spend in each stage.
 #[derive(Debug)]
@@ -45,6 +58,8 @@ pub(super) struct QueuedEvent {
     validations: Vec<(usize, Arc<Job>)>,
     /// The total size of the event's batches, in bytes.
     bytes: usize,
+    /// The number of events that were inserted directly before this one.
+    overtaken: u8,
 }
 
 impl<S: Durable> TimedShard<S> {
@@ -125,19 +140,29 @@ impl QueuedEvent {
             .enumerate()
             .filter_map(|(at, part)| Some((at, validations.offer(&part.records)?)))
             .collect();
-        let bytes = parts(&mut event).iter().map(|part| part.records.len()).sum();
+        let bytes = match &event {
+            ShardEvent::Link(LinkEvent::Received(_, frame)) => frame.len(),
+            _ => parts(&mut event).iter().map(|part| part.records.len()).sum(),
+        };
         Self {
             event,
             produces: Vec::from_iter(token.map(|token| (token, clock.monotonic()))),
             validations,
             bytes,
+            overtaken: 0,
         }
     }
 
-    /// Inserts the event into a shard's queue. A short request overtakes long Produce requests of
-    /// other connections, which to their producers looks as if they had arrived a little later.
-    pub(super) fn enqueue(self, waiting: &mut VecDeque<Self>, clock: &Clock) {
-        let at = waiting.len() - waiting.iter().rev().take_while(|it| self.passes(it, clock)).count();
+    /// Inserts the event into a shard's queue. A short event overtakes long ones from other
+    /// sources, as if those had arrived a little later.
+    pub(super) fn enqueue(self, waiting: &mut VecDeque<Self>) {
+        let overtakable = waiting.iter().enumerate().rev().take(SEARCHED_EVENTS_MAX);
+        let overtakable = overtakable.take_while(|(_, other)| self.may_overtake(other));
+        let long = overtakable.filter(|(_, other)| other.is_long()).map(|(at, _)| at);
+        let at = long.min().unwrap_or(waiting.len());
+        if let Some(first) = waiting.get_mut(at) {
+            first.overtaken += 1;
+        }
         let apart = match at.checked_sub(1) {
             Some(before) => waiting[before].join(self),
             None => Some(self),
@@ -147,25 +172,39 @@ impl QueuedEvent {
         }
     }
 
-    /// Tells whether this event may overtake `other` in the queue.
-    fn passes(&self, other: &Self, clock: &Clock) -> bool {
-        let (ShardEvent::Data { token, .. }, Some((first, since))) = (&self.event, other.produces.first())
-        else {
-            return false;
-        };
-        other.bytes / other.produces.len() >= self.bytes + PASSED_BYTES_MIN
-            && first.connection != token.connection
-            && !matches!(other.event, ShardEvent::Transactional(_))
-            && clock.monotonic() < since.plus_ms(PASSED_MS_MAX)
+    fn may_overtake(&self, other: &Self) -> bool {
+        !self.is_long()
+            && other.overtaken < OVERTAKEN_MAX
+            && self.source().zip(other.source()).is_some_and(|(own, other)| own != other)
     }
 
-    /// Merges `next` into this event if both are Produce requests of one connection that can share
-    /// a write. Otherwise returns `next`.
+    fn is_long(&self) -> bool {
+        self.bytes >= LONG_BYTES * self.produces.len().max(1)
+    }
+
+    /// Returns `None` for an event that keeps its place among all others, such as new metadata.
+    fn source(&self) -> Option<Source> {
+        Some(match &self.event {
+            ShardEvent::Data { token, .. } => Source::Connection(token.connection),
+            ShardEvent::Produces(all) => Source::Connection(all.first()?.0.connection),
+            ShardEvent::Link(LinkEvent::Received(link, _)) => Source::Link(*link),
+            ShardEvent::Synced { .. } => Source::Syncer,
+            ShardEvent::Tick => Source::Timer,
+            _ => return None,
+        })
+    }
+
+    /// Merges `next` into this event if both are short Produce requests of one connection that can
+    /// share a write. Otherwise returns `next`.
     fn join(&mut self, next: Self) -> Option<Self> {
         let connection = |it: &Self| {
             it.produces
                 .first()
-                .filter(|_| it.validations.is_empty() && !matches!(it.event, ShardEvent::Transactional(_)))
+                .filter(|_| {
+                    it.validations.is_empty()
+                        && !it.is_long()
+                        && !matches!(it.event, ShardEvent::Transactional(_))
+                })
                 .map(|it| it.0.connection)
         };
         if connection(self).is_none() || connection(self) != connection(&next) {
@@ -212,32 +251,43 @@ fn acknowledged<S: Durable>(effect: &Effect<S>) -> Option<Token> {
 
 #[cfg(test)]
 mod tests {
-    use ottla_base::ids::{ConnectionId, TopicIdPartition};
+    use ottla_base::ids::TopicIdPartition;
 
     use super::*;
 
-    #[test]
-    fn a_short_request_passes_only_long_ones_of_other_connections() {
-        let (clock, mut waiting) = (Clock::start(), VecDeque::new());
-        for (request, (connection, bytes)) in
-            (0..).zip([(1, 1 << 20), (2, 1 << 20), (3, 10), (3, 10), (1, 10), (0, 0), (3, 10)])
-        {
-            let partition = TopicIdPartition { topic_id: Default::default(), partition: 0 };
-            let parts = vec![ProducePart { index: 0, partition, records: vec![0; bytes].into(), walk: None }];
-            let token = Token { connection: ConnectionId(connection), request };
-            let request =
-                DataRequest::Produce { version: 9, acks: 1, timeout_ms: 0, may_pass_on: false, parts };
-            let mut posted = QueuedEvent::new(
-                if bytes == 0 { ShardEvent::Tick } else { ShardEvent::Data { token, request } },
-                &clock,
-                &ValidationQueue::default(),
-            );
-            // None has waited too long, however slow the machine is.
-            posted.produces.iter_mut().for_each(|(_, since)| *since = Instant(u64::MAX / 2));
-            posted.enqueue(&mut waiting, &clock);
+    fn produce(connection: u64, bytes: usize) -> ShardEvent {
+        let partition = TopicIdPartition { topic_id: Default::default(), partition: 0 };
+        let parts = vec![ProducePart { index: 0, partition, records: vec![0; bytes].into(), walk: None }];
+        ShardEvent::Data {
+            token: Token { connection: ConnectionId(connection), request: 0 },
+            request: DataRequest::Produce { version: 9, acks: 1, timeout_ms: 0, may_pass_on: false, parts },
         }
-        let order =
-            waiting.iter().map(|it| Vec::from_iter(it.produces.iter().map(|(token, _)| token.request)));
-        assert_eq!(Vec::from_iter(order), [&[2, 3][..], &[0, 4], &[1], &[], &[6]]);
+    }
+
+    fn fetched(link: u64, bytes: usize) -> ShardEvent {
+        ShardEvent::Link(LinkEvent::Received(LinkId(link), vec![0; bytes].into()))
+    }
+
+    fn queued_sizes(events: impl IntoIterator<Item = ShardEvent>) -> Vec<usize> {
+        let mut waiting = VecDeque::new();
+        for event in events {
+            QueuedEvent::new(event, &Clock::start(), &ValidationQueue::default()).enqueue(&mut waiting);
+        }
+        waiting.iter().map(|event| event.bytes).collect()
+    }
+
+    #[test]
+    fn a_short_event_overtakes_only_long_ones_of_other_sources() {
+        let long = [produce(1, 100_000), fetched(1, 200_000)];
+        let short = [produce(1, 1), fetched(1, 2), produce(2, 10), produce(2, 20), fetched(2, 3)];
+        let events = long.into_iter().chain(short).chain([ShardEvent::Survey, produce(3, 4)]);
+        assert_eq!(queued_sizes(events), [30, 3, 100_000, 1, 200_000, 2, 0, 4]);
+    }
+
+    #[test]
+    fn short_events_do_not_starve_long_ones() {
+        let long = [produce(1, 100_000), produce(1, 200_000)];
+        let sizes = queued_sizes(long.into_iter().chain((0..100).map(|link| fetched(link, 1))));
+        assert_eq!((sizes[32], sizes[65]), (100_000, 200_000));
     }
 }
