@@ -48,6 +48,41 @@ struct Progress {
     waited_ms: Option<i64>,
     /// The time in slow operations, less the time outside them.
     slow_ms: i64,
+    /// Whether the present series of slow operations was reported as a stall.
+    is_reported: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Report {
+    /// The caller's requests are refused until its present operation ends.
+    Began,
+    Lasts,
+}
+
+impl Progress {
+    /// Counts one check. Returns how long the present operation has taken, in ms.
+    fn advance(&mut self, ended: u64, is_waiting: bool, sums_slow_operations: bool) -> i64 {
+        let waited_ms = self.waited_ms.filter(|_| ended == self.ended).map_or(0, |ms| ms + CHECK_MS);
+        let is_slow = waited_ms >= SLOW_MS && sums_slow_operations;
+        let slow_ms = (self.slow_ms + if is_slow { CHECK_MS } else { -CHECK_MS }).max(0);
+        let is_reported = self.is_reported && slow_ms > 0;
+        *self = Self { ended, waited_ms: is_waiting.then_some(waited_ms), slow_ms, is_reported };
+        waited_ms
+    }
+
+    /// Returns the report of a stall, if one is due. A series of slow operations refuses requests
+    /// only once: their clients go to the new leaders, and a last replica still acknowledges.
+    fn report(&mut self, timeout_ms: i64) -> Option<Report> {
+        let overdue_ms = self.waited_ms? - timeout_ms;
+        let is_overdue = overdue_ms >= 0 && overdue_ms % REPEAT_MS < CHECK_MS;
+        if !is_overdue && self.slow_ms < timeout_ms {
+            return None;
+        }
+        self.slow_ms -= REPEAT_MS.min(self.slow_ms / 2);
+        let was_reported = std::mem::replace(&mut self.is_reported, true);
+        let is_new = if overdue_ms >= 0 { overdue_ms < CHECK_MS } else { !was_reported };
+        Some(if is_new { Report::Began } else { Report::Lasts })
+    }
 }
 
 impl<S: Durable> Watchdog<S> {
@@ -91,25 +126,18 @@ impl<S: Durable> Watchdog<S> {
         for (((caller, calls), disk), seen) in all.zip(seen) {
             let (ended, is_waiting) = calls.progress(disk);
             is_active |= is_waiting || ended != seen.ended || seen.slow_ms > 0;
-            let waited_ms = seen.waited_ms.filter(|_| ended == seen.ended).map_or(0, |ms| ms + CHECK_MS);
-            let is_slow = waited_ms >= SLOW_MS && matches!(caller, Caller::Shard(_));
-            let slow_ms = (seen.slow_ms + if is_slow { CHECK_MS } else { -CHECK_MS }).max(0);
-            *seen = Progress { ended, waited_ms: is_waiting.then_some(waited_ms), slow_ms };
+            let waited_ms = seen.advance(ended, is_waiting, matches!(caller, Caller::Shard(_)));
             if waited_ms == CHECK_MS {
                 driver.dispatcher.watch_sockets();
             }
             is_controller_stuck |= *caller == Caller::Controller && waited_ms >= CONTROLLER_STUCK_MS;
             let is_in_background = *caller == Caller::Syncer && !driver.config.syncs_batches();
             let timeouts = if is_in_background { SYNC_TIMEOUTS } else { 1 };
-            let overdue_ms = waited_ms - timeouts * driver.config.ottla_log_stall_timeout_ms;
-            let is_overdue = overdue_ms >= 0 && overdue_ms % REPEAT_MS < CHECK_MS;
-            if is_overdue {
-                calls.mark_stalled(disk, ended);
-            }
-            if is_overdue || slow_ms >= driver.config.ottla_log_stall_timeout_ms {
-                seen.slow_ms -= REPEAT_MS;
-                let (caller, reporter, is_new) =
-                    (*caller, Arc::clone(driver), (0..CHECK_MS).contains(&overdue_ms));
+            if let Some(report) = seen.report(timeouts * driver.config.ottla_log_stall_timeout_ms) {
+                let (caller, reporter, is_new) = (*caller, Arc::clone(driver), report == Report::Began);
+                if is_new {
+                    calls.mark_stalled(disk, ended);
+                }
                 driver.runtime.spawn_blocking(move || reporter.stalled(caller, disk, waited_ms, is_new));
             }
         }
@@ -139,5 +167,27 @@ fn watch<S: Durable>(driver: &Weak<Driver<S>>) {
         }
         observer.is_parked.store(false, SeqCst);
         thread::sleep(Duration::from_millis(CHECK_MS.unsigned_abs()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns when requests are refused during 30 s of operations that each take `operation_ms`.
+    fn refusals_ms(operation_ms: i64) -> Vec<i64> {
+        let mut progress = Progress::default();
+        let refuses = |ms: &i64| {
+            progress.advance((ms / operation_ms).unsigned_abs(), true, true);
+            progress.report(5_000) == Some(Report::Began)
+        };
+        (0..600).map(|check| check * CHECK_MS).filter(refuses).collect()
+    }
+
+    #[test]
+    fn requests_are_refused_once_for_a_series_of_slow_operations() {
+        assert!(refusals_ms(400).is_empty());
+        assert_eq!(refusals_ms(4_000), [6_450]);
+        assert_eq!(refusals_ms(20_000), [5_000, 25_000]);
     }
 }
