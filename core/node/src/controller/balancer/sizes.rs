@@ -43,6 +43,8 @@ pub(super) struct Disk {
     /// When each replica that is being added has last changed its size.
     pub grown_at: BTreeMap<(Uuid, i32), Instant>,
     pub stuck: BTreeSet<(Uuid, i32)>,
+    /// How long the throttle would pause a single new replica after a full fetch.
+    pub throttled_ms: i64,
     /// Whether the broker has responded since it became active.
     pub was_reached: bool,
     /// Whether the broker is active, but not on the listener that the controller would use.
@@ -70,6 +72,9 @@ impl Sizes {
         self.disks.retain(|id, _| image.broker(*id).is_some());
         for broker in image.brokers().filter(|_| image.cluster.brokers.size() > 1) {
             let disk = self.disks.or_default(broker.id);
+            let rate = image.dynamic_number(broker.id, "confluent.balancer.throttle.bytes.per.second");
+            let rate = rate.map_or(config.confluent_balancer_throttle_bytes_per_second, i64::from);
+            disk.throttled_ms = i64::from(config.replica_fetch_max_bytes) * 1_000 / rate.max(1);
             let endpoint = broker.serves(&config.inter_broker_listener_name);
             disk.lacks_listener = endpoint.is_none() && !broker.fenced;
             let Some(at) = endpoint else {
@@ -172,10 +177,12 @@ impl Disk {
             |id, size| *self.grown_at.get(id).filter(|_| before.get(id) == Some(size)).unwrap_or(&now);
         let added = self.replicas.iter().filter(|(id, _)| is_being_added(id));
         self.grown_at = added.map(|(id, size)| (*id, grown_at(id, size))).collect();
+        // The new replicas share the throttle's rate.
+        let stuck_ms = STUCK_MS.max(self.throttled_ms.saturating_mul(2 * self.grown_at.len() as i64));
         self.stuck = self
             .grown_at
             .iter()
-            .filter(|(_, at)| now.ms_since(**at) >= STUCK_MS)
+            .filter(|(_, at)| now.ms_since(**at) >= stuck_ms)
             .map(|(id, _)| *id)
             .collect();
         self.dropped.retain(|(at, _)| now.ms_since(*at) < DELETION_MS);
