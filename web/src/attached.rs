@@ -53,6 +53,7 @@ pub fn run() -> bool {
     true
 }
 
+/// The web worker's state for showing a real cluster, with its WebSockets to the server.
 struct Driver {
     me: Weak<RefCell<Driver>>,
     scope: DedicatedWorkerGlobalScope,
@@ -81,6 +82,7 @@ impl Driver {
         Socket::open(&self.scope, path, hear).ok()
     }
 
+    /// Opens the WebSocket of the server's event feed.
     fn watch(&mut self) {
         self.lost_at_ms = None;
         self.events = self.open("/events", Self::handle_feed);
@@ -106,6 +108,7 @@ impl Driver {
         }
     }
 
+    /// Applies a batch of feed events, attaching to the node when the feed first announces its id.
     fn hear(&mut self, news: Vec<Feed>) {
         match (&mut self.attached, news.first()) {
             (Some(attached), _) => attached.hear(news),
@@ -148,6 +151,7 @@ impl Driver {
         }
     }
 
+    /// Passes a WebSocket event on as an event of the Kafka connection that it carries.
     fn arrived(&mut self, line: Line, heard: Heard) {
         let event = match heard {
             Heard::Opened => LinkEvent::Opened(line.1),

@@ -79,6 +79,7 @@ impl Caption {
     }
 }
 
+/// Returns the caption's sentence and detail line for an event.
 fn of_event(lang: Lang, view: &View, event: &Event, used: Option<&str>) -> (String, String) {
     let name = |topic: &str, index: i32| match own_topics(view).count() {
         1 => format!("P{index}"),
@@ -160,6 +161,8 @@ fn of_event(lang: Lang, view: &View, event: &Event, used: Option<&str>) -> (Stri
     }
 }
 
+/// Returns the caption when there is no event to describe: the state of a transaction, a consumer
+/// or a topic, preferably `used`.
 fn of_topics(lang: Lang, view: &View, used: Option<&str>) -> (String, String) {
     if let Some(sentences) = of_transaction(lang, view).or_else(|| of_reader(lang, view)) {
         return sentences;

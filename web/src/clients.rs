@@ -4,10 +4,12 @@ use crate::draw::shorten;
 use crate::i18n::{Lang, Text};
 use crate::playground::{ClientView, View};
 
+/// Tells whether the client counts as a producer.
 pub fn writes(client: &ClientView) -> bool {
     client.instance.is_some() || client.program.contains("producer")
 }
 
+/// Tells whether the client counts as a consumer, which a producer never does.
 pub fn reads(client: &ClientView) -> bool {
     !writes(client) && client.program.contains("consumer") && client.program != "kafka-consumer-groups"
 }

@@ -243,6 +243,7 @@ pub fn complete(line: &str, view: &View) -> Completion {
     settle(before, word, candidates)
 }
 
+/// Returns one completion candidate for each broker, made from its id by `text`.
 fn brokers(view: &View, text: impl Fn(i32) -> String) -> Vec<String> {
     view.brokers.iter().map(|broker| text(broker.id)).collect()
 }
@@ -265,6 +266,8 @@ fn options(tool: &str, line: &str) -> Vec<String> {
         .collect()
 }
 
+/// Completes `word` to the only matching candidate or to the matches' common prefix, or else lists
+/// the matches.
 fn settle(before: &str, word: &str, candidates: Vec<String>) -> Completion {
     let mut fitting: Vec<String> =
         candidates.into_iter().filter(|candidate| candidate.starts_with(word)).collect();

@@ -363,6 +363,8 @@ impl Lane {
     }
 }
 
+/// Condenses the replica's records before offset `first` into at most `BARS_MAX` bars, coloured by
+/// key.
 fn strip(replica: &ReplicaView, first: i64, hues: &Hues) -> Strip {
     let (start, end) = (replica.log_start_offset, first.min(replica.log_end_offset));
     let count = (end - start).clamp(1, BARS_MAX);

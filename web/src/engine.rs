@@ -203,6 +203,7 @@ impl Engine {
         }
     }
 
+    /// Switches to a new session, resets the playback state and notifies the page.
     fn begin(&mut self, session: Session) {
         self.files.begin(&session);
         self.forget_python();
@@ -273,6 +274,8 @@ impl Engine {
         self.ticked_at_ms = wall_ms(&self.scope);
     }
 
+    /// Fast-forwards until the target or the wall-clock deadline is reached, and pauses at the
+    /// target.
     fn run(&mut self, fast_forward: FastForward, deadline_ms: f64) {
         let (FastForward::Link(until_us) | FastForward::Moment(until_us)) = fast_forward;
         let (mut is_there, mut is_quiet) = (false, false);
@@ -300,6 +303,8 @@ impl Engine {
         }
     }
 
+    /// Runs `owed_us` of virtual time in slices, dropping the remainder once the wall-clock
+    /// deadline has passed.
     fn advance(&mut self, owed_us: u64, deadline_ms: f64) {
         let slice_us = (owed_us / SLICES).max(1);
         self.held_us = owed_us;
@@ -320,6 +325,8 @@ impl Engine {
         }
     }
 
+    /// Sends the page the current timeline, annotations and view, unless the session is being
+    /// handed to the larger engine.
     fn report(&mut self) {
         if self.hands_over() {
             return;

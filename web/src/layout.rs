@@ -120,6 +120,7 @@ impl Layout {
         layout
     }
 
+    /// Lays out the heading and partition rows of the topic at index `at`, below the rows so far.
     fn add_rows(&mut self, view: &View, at: usize, is_folded: bool) {
         let topic = &view.topics[at];
         let runs = |id: &i32| view.brokers.iter().any(|broker| broker.id == *id && broker.is_running);
@@ -135,6 +136,8 @@ impl Layout {
         }
     }
 
+    /// Lays out a column for each broker not in `spare`, and chooses the zoom for the available
+    /// space.
     fn add_columns(&mut self, view: &View, room: &Room, spare: &[i32]) {
         let brokers = || view.brokers.iter().filter(|broker| !spare.contains(&broker.id));
         let topics: Vec<&TopicView> = self.topics.iter().map(|(at, _)| &view.topics[*at]).collect();

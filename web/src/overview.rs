@@ -49,6 +49,7 @@ pub fn topics(view: &View) -> Vec<(&str, i64)> {
     ranked(worst)
 }
 
+/// Sorts by lag, largest first, and then by name.
 fn ranked(lags: Vec<(&str, i64)>) -> Vec<(&str, i64)> {
     sorted(lags, |(name, lag)| (Reverse(*lag), *name))
 }

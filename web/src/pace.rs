@@ -55,6 +55,7 @@ impl Debt {
         whole as u64
     }
 
+    /// Discards the backlog of virtual time, so that the simulation does not try to catch up.
     pub fn forgive(&mut self) {
         self.owed_us = 0.0;
     }

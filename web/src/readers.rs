@@ -12,6 +12,7 @@ pub struct Reader<'a> {
     pub printed: &'a [i64],
 }
 
+/// The status of one record from a consumer's point of view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
     Received,
@@ -52,6 +53,8 @@ impl<'a> Reader<'a> {
             .count()
     }
 
+    /// Tells whether the consumer is `read_committed` and an open transaction holds the last stable
+    /// offset below the high watermark.
     pub fn waits(&self) -> bool {
         self.client.is_read_committed && self.log.last_stable_offset < self.log.high_watermark
     }

@@ -68,6 +68,7 @@ pub fn caption(lang: Lang, view: &View) -> Caption {
     Caption { sentence, numbers }
 }
 
+/// Returns the caption's sentence and detail line for a Streams application.
 fn of_application(lang: Lang, view: &View, it: &ApplicationView) -> (String, String) {
     let parts = || it.subtopologies.iter();
     let mut sources = parts().flat_map(|part| &part.sources);

@@ -78,6 +78,7 @@ impl Scale {
         Self { knots, width }
     }
 
+    /// Converts a virtual time to its horizontal position on the timeline.
     pub fn x(&self, at_us: u64) -> f64 {
         let (from, to) = self.around(self.knots.partition_point(|knot| knot.0 <= at_us));
         from.1 + (to.1 - from.1) * at_us.saturating_sub(from.0) as f64 / (to.0 - from.0).max(1) as f64
@@ -89,6 +90,7 @@ impl Scale {
         from.0 + ((to.0 - from.0) as f64 * (x - from.1) / (to.1 - from.1).max(f64::EPSILON)).round() as u64
     }
 
+    /// Returns the scale's `(time, x)` points before and at index `next`, clamped to its ends.
     fn around(&self, next: usize) -> ((u64, f64), (u64, f64)) {
         (self.knots[next.saturating_sub(1)], self.knots[next.min(self.knots.len() - 1)])
     }

@@ -7,6 +7,7 @@ use crate::playground::{GroupPast, OffsetView};
 /// Virtual µs without a commit after which a lag is said to stand.
 const STALL_US: u64 = 12_000_000;
 
+/// An assessment of a group's progress on a partition, made from its lag over time.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {

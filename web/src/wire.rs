@@ -97,10 +97,13 @@ pub fn succession(layout: &Layout, partition: &str, from: i32, to: i32) -> Optio
     Some(Line(corners))
 }
 
+/// Returns the Manhattan distance between two points.
 fn distance(a: (f64, f64), b: (f64, f64)) -> f64 {
     (a.0 - b.0).abs() + (a.1 - b.1).abs()
 }
 
+/// Returns the point at distance `length` from `from` in the direction of `to`, going no further
+/// than `to`.
 fn toward(from: (f64, f64), to: (f64, f64), length: f64) -> (f64, f64) {
     let share = (length / distance(from, to).max(f64::EPSILON)).clamp(0.0, 1.0);
     (from.0 + (to.0 - from.0) * share, from.1 + (to.1 - from.1) * share)
@@ -185,6 +188,8 @@ impl<'a> Ends<'a> {
     }
 }
 
+/// Returns the leaders of the partitions that the client uses and, for a producer, any preferred
+/// leaders that are down.
 fn brokers_of(view: &View, client: &ClientView) -> Vec<i32> {
     let topic = view.topics.iter().find(|topic| client.topic.as_ref() == Some(&topic.name));
     let partitions = topic.map_or(&[][..], |topic| &topic.partitions).iter();

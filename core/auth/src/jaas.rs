@@ -116,6 +116,7 @@ fn expand(value: &str, property: &impl Fn(&str) -> Option<String>) -> Option<Str
 struct Reader<'a>(&'a str);
 
 impl Reader<'_> {
+    /// Parses the sections of a JAAS file into the login modules of each, by section name.
     fn sections(&mut self) -> Result<BTreeMap<String, Vec<Module>>, &'static str> {
         let mut sections = BTreeMap::new();
         while self.peek().is_some() {
@@ -129,6 +130,7 @@ impl Reader<'_> {
         Ok(sections)
     }
 
+    /// Parses login modules up to a closing brace or the end of the text.
     fn modules(&mut self) -> Result<Vec<Module>, &'static str> {
         let mut modules = Vec::new();
         while self.peek().is_some_and(|next| next != '}') {
@@ -161,11 +163,13 @@ impl Reader<'_> {
         }
     }
 
+    /// Consumes `sign` if it is the next token, and returns whether it was.
     fn take(&mut self, sign: char) -> bool {
         self.peek();
         self.0.strip_prefix(sign).map(|rest| self.0 = rest).is_some()
     }
 
+    /// Reads a quoted or bare word. Returns `None` if there is none, or its quote is not closed.
     fn word(&mut self) -> Option<String> {
         if let Some(quote) = ['"', '\''].into_iter().find(|quote| self.take(*quote)) {
             return self.quoted(quote);
@@ -176,6 +180,7 @@ impl Reader<'_> {
         (!word.is_empty()).then(|| word.to_owned())
     }
 
+    /// Reads and unescapes a string whose opening quote has been consumed.
     fn quoted(&mut self, quote: char) -> Option<String> {
         let (mut word, mut letters) = (String::new(), self.0.chars());
         loop {

@@ -10,6 +10,7 @@ use crate::properties::parse_properties;
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Keys(BTreeMap<String, Given>);
 
+/// A setting's value, and where it was set.
 #[derive(Clone, PartialEq, Eq)]
 struct Given {
     value: String,

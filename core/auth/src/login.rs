@@ -38,6 +38,7 @@ pub struct Login {
     awaited: Awaited,
 }
 
+/// The server message that a login expects next.
 #[derive(Clone, Debug)]
 enum Awaited {
     Handshake,
@@ -129,6 +130,7 @@ fn decode<R: Response>(frame: Bytes) -> Result<R, String> {
     input.i32().and_then(|_correlation_id| R::decode(&mut input, VERSION)).map_err(|error| error.to_string())
 }
 
+/// Encodes the request as a frame for the caller to send.
 fn send(request: &impl Request) -> Progress {
     let mut output = Encoder::new();
     let encoded = encode_request(&mut output, VERSION, CORRELATION_ID, Some("ottla".into()), request);

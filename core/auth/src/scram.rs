@@ -69,6 +69,8 @@ impl Scram {
         self.iterate(key, text, 1)
     }
 
+    /// Computes `rounds` chained HMACs with this mechanism's hash and XORs them together, as PBKDF2
+    /// does.
     fn iterate(self, key: &[u8], text: &[u8], rounds: i32) -> Vec<u8> {
         let sum = match self {
             Self::Sha256 => Hmac::<Sha256>::new_from_slice(key).map(|mac| iterate(&mac, text, rounds)),
@@ -86,6 +88,7 @@ impl Scram {
     }
 }
 
+/// Computes `rounds` chained HMACs, starting from `text`, and XORs them together, as PBKDF2 does.
 fn iterate<M: Mac + Clone>(keyed: &M, text: &[u8], rounds: i32) -> Vec<u8> {
     let mut last = keyed.clone().chain_update(text).finalize().into_bytes();
     let mut sum = last.to_vec();
@@ -138,6 +141,7 @@ impl Hello {
         })
     }
 
+    /// Returns the client-first message, without an authorisation identity.
     pub fn message(&self) -> String {
         format!("n,,{}", self.bare)
     }

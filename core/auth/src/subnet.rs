@@ -19,6 +19,7 @@ pub fn contains(subnet: &str, address: IpAddr) -> Option<bool> {
     Some(its_width == width && (network ^ address).unbounded_shr(free) == 0)
 }
 
+/// Returns the address's width in bits and its numeric value.
 fn bits(address: IpAddr) -> (u32, u128) {
     match address {
         IpAddr::V4(address) => (32, address.to_bits().into()),

@@ -21,6 +21,7 @@ pub fn of_file(bytes: &[u8]) -> String {
     }
 }
 
+/// Decodes UTF-16 lossily, in the byte order that `unit` reads.
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
     let units = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
     char::decode_utf16(units).map(|letter| letter.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
@@ -45,6 +46,7 @@ pub fn push(text: &mut String, bytes: &[u8]) {
     }
 }
 
+/// Returns the private-use character that represents a byte of invalid UTF-8.
 fn stand_in(byte: u8) -> char {
     char::from_u32(FIRST + u32::from(byte)).unwrap_or(char::REPLACEMENT_CHARACTER)
 }

@@ -126,6 +126,8 @@ pub fn quoted(text: &str) -> String {
     quoted
 }
 
+/// Parses one JSON value and advances `rest`. Returns `None` if it is malformed or nested deeper
+/// than `depth`.
 fn value(rest: &mut &str, depth: usize) -> Option<Json> {
     *rest = rest.trim_start();
     match rest.chars().next()? {
@@ -171,6 +173,7 @@ fn sequence(rest: &mut &str, end: char, mut item: impl FnMut(&mut &str) -> Optio
     }
 }
 
+/// Parses a number, `true`, `false` or `null`, and advances `rest`.
 fn word(rest: &mut &str) -> Option<Json> {
     let is_of_word = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '+' | '-' | '.');
     let end = rest.find(|letter| !is_of_word(letter)).unwrap_or(rest.len());
@@ -186,6 +189,7 @@ fn word(rest: &mut &str) -> Option<Json> {
     })
 }
 
+/// Parses a quoted string and advances `rest`.
 fn text(rest: &mut &str) -> Option<String> {
     let mut text = String::new();
     let mut letters = rest.strip_prefix('"')?.chars();

@@ -60,6 +60,7 @@ pub fn read(
     items(&mut pattern.chars().peekable(), has_sections, count_max, 0)
 }
 
+/// Parses a pattern up to its end, or to the `]` that closes the current optional section.
 fn items(
     letters: &mut Peekable<Chars<'_>>,
     has_sections: bool,

@@ -101,6 +101,7 @@ impl JavaPattern {
         Ok(())
     }
 
+    /// Appends `replacement` to `output`, resolving its group references and backslash escapes.
     fn expand(&self, replacement: &str, groups: &Captures<'_, str>, output: &mut String) {
         let mut letters = replacement.chars();
         while let Some(letter) = letters.next() {

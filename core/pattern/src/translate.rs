@@ -30,6 +30,7 @@ pub(crate) enum Dialect {
     Re2,
 }
 
+/// A pattern rewritten in the syntax of Rust's regex engines.
 pub(crate) struct Translated {
     pub(crate) text: String,
     /// The name of each capturing group; empty if it has none. RE2's groups capture nothing.
@@ -157,6 +158,8 @@ impl Translator<'_> {
         }))
     }
 
+    /// Translates a group after its opening parenthesis. Returns `None` if it only sets flags, as
+    /// `(?i)` does.
     fn group(&mut self) -> Result<Option<Piece>, PatternError> {
         let outer = self.flags;
         let special = ["?=", "?!", "?<=", "?<!", "?>"].into_iter().find(|kind| self.rest.starts_with(kind));
@@ -250,6 +253,8 @@ impl Translator<'_> {
         Ok(Piece { text: format!("{}{{{min},{most}}}{mode}", atom.text), size, is_assertion: false })
     }
 
+    /// Reads a quantifier as its minimum and optional maximum count. Returns `None` if no
+    /// quantifier follows.
     fn repetition(&mut self) -> Result<Option<(usize, Option<usize>)>, PatternError> {
         let (next, before) = (self.peek(), self.rest);
         self.next();
@@ -282,6 +287,7 @@ impl Translator<'_> {
         Some(bounds)
     }
 
+    /// Translates the literal character with this code point.
     fn letter(&self, code: u32) -> Piece {
         let items = self.items(&[(code, code)], false);
         let is_single = char::from_u32(code).is_some_and(|letter| items == class::written(letter));
@@ -298,6 +304,7 @@ impl Translator<'_> {
         if self.is_java() { 8 + 400 * properties } else { 1 }
     }
 
+    /// Translates `.` under the current flags.
     fn dot(&self) -> String {
         match self.flags {
             Flags { dot_all: true, .. } => r"[\x{0}-\x{10ffff}]".to_owned(),
@@ -306,6 +313,7 @@ impl Translator<'_> {
         }
     }
 
+    /// Translates `^` under the current flags.
     fn line_start(&self) -> &'static str {
         match self.flags {
             Flags { multiline: false, .. } => r"\A",
@@ -326,6 +334,7 @@ impl Translator<'_> {
         }
     }
 
+    /// Calls `read` one nesting level deeper, or fails at the depth limit.
     fn nested<T>(&mut self, read: fn(&mut Self) -> Result<T, PatternError>) -> Result<T, PatternError> {
         if self.depth == DEPTH_MAX {
             return Err("expression nests too deeply".into());
@@ -357,6 +366,7 @@ impl Translator<'_> {
         letter
     }
 
+    /// Consumes `text` if it comes next, and returns whether it did.
     fn take(&mut self, text: &str) -> bool {
         self.rest.strip_prefix(text).map(|rest| self.rest = rest).is_some()
     }

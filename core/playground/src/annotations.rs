@@ -96,6 +96,8 @@ fn spare(progress: &Progress, view: &View, cuts: &[cuts::Cut]) -> Vec<i32> {
     spare.map(|broker| broker.id).collect()
 }
 
+/// Marks the gaps, tombstones and segments of the leader's log. Returns `None` if the log is
+/// unavailable or shows no sign of cleanup or tombstones.
 fn log(world: &Machines, topic: &str, partition: &PartitionView, sheet: Sheet) -> Option<LogAnnotation> {
     let (image, led) = (&view::newest(world)?.image, partition.led()?);
     let (start, end) = (led.log_start_offset, led.log_end_offset);

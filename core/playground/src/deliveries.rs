@@ -78,6 +78,7 @@ impl Deliveries {
         }
     }
 
+    /// Adds a delivery for each record acquired in a ShareFetch response.
     fn acquire(&mut self, world: &Machines, answer: &Flight, process: ProcessId, terminal: u8) -> Option<()> {
         let response: ShareFetchResponse = frames::body(answer)?;
         let partitions =
@@ -106,6 +107,7 @@ impl Deliveries {
         Some(())
     }
 
+    /// Applies the acknowledgements in a ShareFetch or ShareAcknowledge request to the deliveries.
     fn acknowledge(&mut self, request: &Flight, process: ProcessId) -> Option<()> {
         // The two requests have the same fields, in types of their own.
         macro_rules! acknowledge {

@@ -75,6 +75,7 @@ impl Files {
         self.directories.iter().chain(self.links.keys()).map(String::as_str)
     }
 
+    /// Creates a symbolic link at `path` that points to `target`.
     pub(crate) fn link(&mut self, path: String, target: &str) -> Result<(), String> {
         self.check_room(&path).map(|()| _ = self.links.insert(path, target.to_owned()))
     }
@@ -95,14 +96,17 @@ impl Files {
         linked.unwrap_or(path)
     }
 
+    /// Returns the path and contents of each file under the directory.
     pub(crate) fn all_below(&self, directory: &str) -> impl Iterator<Item = (&str, &str)> {
         self.all().filter(move |(path, _)| below(directory, path).is_some())
     }
 
+    /// Counts the files, directories and links.
     fn names(&self) -> usize {
         self.texts.len() + self.directories.len() + self.links.len()
     }
 
+    /// Fails if the limit on the number of files is reached, or the path is too long.
     fn check_room(&self, path: &str) -> Result<(), String> {
         match self.names() < NAMES_MAX && path.len() <= PATH_BYTES_MAX {
             true => Ok(()),

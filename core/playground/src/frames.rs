@@ -97,6 +97,7 @@ fn is_own(name: &str) -> bool {
     name.is_empty() || is_internal(name)
 }
 
+/// Summarises a Produce request as each partition's record count.
 fn produced(flight: &Flight, names: Names<'_>) -> Option<Vec<String>> {
     let request: ProduceRequest = body(flight)?;
     let topics = request.topic_data.iter().flat_map(|topic| {
@@ -113,6 +114,7 @@ fn produced(flight: &Flight, names: Names<'_>) -> Option<Vec<String>> {
     Some(topics.collect())
 }
 
+/// Summarises a Produce response as each partition's base offset or error.
 fn acknowledged(flight: &Flight, names: Names<'_>) -> Option<Vec<String>> {
     let response: ProduceResponse = body(flight)?;
     let topics = response.responses.iter().flat_map(|topic| {
@@ -142,6 +144,7 @@ fn wanted(flight: &Flight, names: Names<'_>) -> Option<Vec<String>> {
     Some(topics.collect())
 }
 
+/// Summarises a Fetch response as each partition's offset range, high watermark or error.
 fn fetched(flight: &Flight, names: Names<'_>) -> Option<Vec<String>> {
     let response: FetchResponse = body(flight)?;
     let topics = response.responses.iter().map(|topic| (name_of(names, &topic.topic, topic.topic_id), topic));
@@ -165,6 +168,7 @@ fn fetched(flight: &Flight, names: Names<'_>) -> Option<Vec<String>> {
     Some(topics.collect())
 }
 
+/// Summarises an OffsetCommit request as each partition's offset.
 fn committed(flight: &Flight, names: Names<'_>) -> Option<Vec<String>> {
     let request: OffsetCommitRequest = body(flight)?;
     let topics = request.topics.iter().flat_map(|topic| {
@@ -176,6 +180,7 @@ fn committed(flight: &Flight, names: Names<'_>) -> Option<Vec<String>> {
     Some(topics.collect())
 }
 
+/// Summarises an AlterPartition request as each partition's proposed ISR.
 fn in_sync(flight: &Flight, names: Names<'_>) -> Option<Vec<String>> {
     let request: AlterPartitionRequest = body(flight)?;
     let topics = request.topics.iter().map(|topic| (name_of(names, &Str::default(), topic.topic_id), topic));
@@ -190,6 +195,7 @@ fn in_sync(flight: &Flight, names: Names<'_>) -> Option<Vec<String>> {
     Some(topics.collect())
 }
 
+/// Returns the name of an error code.
 fn error(code: i16) -> String {
     ErrorCode::from_code(code).unwrap_or_default().name().to_owned()
 }
@@ -207,6 +213,8 @@ pub fn fields(flight: &Flight) -> Vec<FieldView> {
     fields
 }
 
+/// Appends a tree of decoded fields to `fields` depth first, expanding record batches, up to
+/// `FIELDS_MAX`.
 fn flatten(nodes: &[Node], depth: u8, frame: &Bytes, fields: &mut Vec<FieldView>) {
     for node in nodes {
         if fields.len() == FIELDS_MAX {

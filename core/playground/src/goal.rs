@@ -357,6 +357,7 @@ impl Sight<'_> {
     }
 }
 
+/// Sums the log end offsets of the topic's partition leaders.
 fn ends(topic: &TopicView) -> i64 {
     let led = topic.partitions.iter().filter_map(|partition| partition.led());
     led.map(|replica| replica.log_end_offset).sum()
@@ -378,6 +379,7 @@ fn lag(group: &GroupView, topics: &[TopicView]) -> i64 {
     lags.sum()
 }
 
+/// Returns the displayed records of each leader replica, with their partition index.
 fn cells(topic: &TopicView) -> impl Iterator<Item = (i32, &CellView)> {
     let led = topic.partitions.iter().filter_map(|partition| Some((partition.index, partition.led()?)));
     led.flat_map(|(index, replica)| replica.cells.iter().map(move |cell| (index, cell)))
@@ -542,6 +544,7 @@ impl Goal {
     }
 }
 
+/// Parses the next word as a number; `text` is only for the error message.
 fn number<T: FromStr>(text: &str, words: &mut SplitWhitespace<'_>) -> Result<T, String> {
     words.next().and_then(|word| word.parse().ok()).ok_or_else(|| format!("{text}: a number is missing"))
 }

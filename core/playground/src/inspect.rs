@@ -82,6 +82,7 @@ pub fn inspect(world: &Machines, subject: &Subject) -> Option<Detail> {
     }
 }
 
+/// Builds a name and value pair for a `Detail`.
 pub fn fact(name: &str, value: impl ToString) -> (String, String) {
     (name.to_owned(), value.to_string())
 }
@@ -109,6 +110,7 @@ fn broker(world: &Machines, id: i32) -> Option<Detail> {
     Some(Detail { title: format!("broker {id}"), facts, files, commands, ..Detail::default() })
 }
 
+/// Appends the directory's entries to `files` recursively, up to `FILES_MAX`.
 fn list(store: &mut MemoryStore, directory: &str, depth: u8, files: &mut Vec<FileView>) {
     for entry in store.list(directory).unwrap_or_default() {
         if files.len() == FILES_MAX {
@@ -305,6 +307,7 @@ pub fn frame(
     Some(Detail { title, facts, commands, frame: Some(frame), ..Detail::default() })
 }
 
+/// Formats microseconds as seconds, such as `1.250 s`.
 fn seconds(us: u64) -> String {
     format!("{}.{:03} s", us / 1_000_000, us / 1_000 % 1_000)
 }

@@ -21,6 +21,7 @@ impl Job {
         if let Self::Tool(tool) = self { Some(tool) } else { None }
     }
 
+    /// Returns the Streams instance, if the job is one.
     pub fn instance(&self) -> Option<&Instance> {
         if let Self::Streams(instance) = self { Some(instance) } else { None }
     }

@@ -291,6 +291,7 @@ fn strings(json: &Json, name: &str) -> Result<Vec<String>, String> {
     json.get(name).map_or(Ok(Vec::new()), |list| texts(list, name))
 }
 
+/// Reads a JSON array of strings; `name` is only for the error message.
 fn texts(list: &Json, name: &str) -> Result<Vec<String>, String> {
     let error = || format!("{name}: a list of texts is wanted");
     let Json::List(items) = list else { return Err(error()) };

@@ -185,6 +185,8 @@ impl Playground {
         Self::of(world, Some(View::default()))
     }
 
+    /// Creates a playground with one terminal. `elsewhere` is the view of a remote cluster, if it
+    /// is attached to one.
     fn of(mut world: Machines, elsewhere: Option<View>) -> Self {
         world.watch_flights();
         let watcher = Watcher::new(&world);
@@ -264,6 +266,7 @@ impl Playground {
         self.notice();
     }
 
+    /// Handles a line that the visitor typed, and tells the lesson's progress unless it is blank.
     fn typed(&mut self, terminal: u8, text: &str, dialect: Dialect) {
         if !text.trim().is_empty() {
             self.progress.iter_mut().for_each(Progress::typed);
@@ -366,6 +369,7 @@ impl Playground {
         self.look_at_groups();
     }
 
+    /// Samples the consumer groups and updates their lag status, if a sample is due.
     fn look_at_groups(&mut self) {
         let now_us = self.now_us();
         if self.group_pasts.is_due(now_us) {

@@ -59,6 +59,7 @@ impl Logs {
     }
 }
 
+/// Returns the lines that a broker logs at start-up.
 fn start_lines(config: &BrokerConfig) -> [String; 2] {
     let listeners = config.advertised_listeners.iter();
     let listeners: Vec<_> = listeners.map(|it| format!("{}://{}:{}", it.name, it.host, it.port)).collect();

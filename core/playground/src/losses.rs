@@ -39,6 +39,7 @@ pub struct LossView {
     pub cells: Vec<CellView>,
 }
 
+/// An acknowledged batch, tracked to detect its loss after a leader change.
 #[derive(Clone, Debug)]
 struct Batch {
     topic: Uuid,
@@ -95,6 +96,7 @@ impl Losses {
         grown
     }
 
+    /// Starts tracking the batches that a Produce response acknowledges.
     fn remember(&mut self, world: &Machines, answer: &Flight) -> Option<()> {
         let Party::Host(broker) = answer.from else { return None };
         let image = &view::newest(world)?.image;
@@ -154,6 +156,8 @@ impl Batch {
         Some(!is_there && self.offset >= log.log_start_offset())
     }
 
+    /// Describes the batch as lost, with its records recovered from the Produce request if that was
+    /// kept.
     fn loss(&self, topic: &TopicImage) -> LossView {
         let request = self.request.as_ref().and_then(frames::body::<ProduceRequest>);
         let topics = request.iter().flat_map(|request| &request.topic_data);

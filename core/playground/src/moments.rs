@@ -94,6 +94,7 @@ pub struct DeedView {
     pub partition: String,
 }
 
+/// A kind of broker action or state change, recorded for display.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeedKind {
     /// The broker has appended records.
@@ -146,6 +147,7 @@ impl Watcher {
         self.deeds.iter()
     }
 
+    /// Records a broker's action, dropping the oldest one at the limit.
     fn did(&mut self, at_us: u64, broker: i32, kind: DeedKind, partition: String) {
         if self.deeds.len() == DEEDS_MAX {
             self.deeds.pop_front();
@@ -174,6 +176,7 @@ impl Watcher {
         self.add(Moment { at_us, kind, what, event: Some(event) });
     }
 
+    /// Records a notice event with this headline.
     pub fn announce(&mut self, at_us: u64, headline: Headline) {
         self.record_event(at_us, headline.en.sentence.clone(), Event::Notice(Box::new(headline)));
     }
@@ -235,6 +238,8 @@ impl Watcher {
         }
     }
 
+    /// Records a commit event if the group is a Streams application and its previous commit is not
+    /// within `COMMIT_PAUSE_US`.
     fn hear_commit(&mut self, world: &Machines, at: u64, group: Str) {
         let mut instances = world.programs().filter_map(|(_, program)| program.job.instance());
         if instances.any(|instance| group == instance.application_id())
@@ -261,6 +266,7 @@ impl Watcher {
         self.look_at_links(world, at);
     }
 
+    /// Records a moment if a network link has been cut or restored since the last call.
     fn look_at_links(&mut self, world: &Machines, at_us: u64) {
         let before = std::mem::replace(&mut self.cuts, cuts::of(world));
         let (kind, headline) = match self.cuts.iter().find(|cut| !before.contains(cut)) {
@@ -272,6 +278,7 @@ impl Watcher {
         self.add(Moment { at_us, kind, what, event: Some(Event::Link(Box::new(headline))) });
     }
 
+    /// Replaces the set of unavailable brokers, and records each new fault and recovery.
     fn are_unwell(&mut self, at: u64, unwell: Vec<i32>) {
         let before = std::mem::replace(&mut self.unwell, unwell.clone());
         for id in unwell.iter().filter(|id| !before.contains(id)) {
@@ -284,6 +291,7 @@ impl Watcher {
         }
     }
 
+    /// Records the controller, leader and ISR changes in the metadata that `host` has published.
     fn look_at_partitions(&mut self, world: &Machines, at: u64, host: i32) {
         let node = world.hosts().find(|(id, _)| *id == host).and_then(|(_, host)| host.node());
         let Some(published) = node.map(|node| &node.published) else { return };
@@ -313,12 +321,14 @@ impl Watcher {
         }
     }
 
+    /// Notes the active controller, and records an event if it has changed.
     fn controls(&mut self, at: u64, id: i32) {
         if id >= 0 && self.controller.replace(id).is_some_and(|before| before != id) {
             self.record_event(at, format!("controller → {id}"), Event::Controls(id));
         }
     }
 
+    /// Records an election if the partition's leader has changed, or else any change of its ISR.
     fn look_at_partition(
         &mut self,
         at: u64,

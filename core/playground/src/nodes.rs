@@ -167,6 +167,7 @@ pub fn text(config: &BrokerConfig) -> String {
     lines.into_iter().map(|(_, text)| text).collect()
 }
 
+/// Formats a disk for a new node, adds the node to the world and starts it.
 fn add<P: Program>(
     world: &mut World<MemoryStore, P>,
     config: BrokerConfig,
@@ -230,6 +231,7 @@ pub fn zookeeper_port(id: i32) -> u16 {
     port(ZOOKEEPER_PORT, id)
 }
 
+/// Returns the port of node `id`, where node 1 has `first`.
 fn port(first: u16, id: i32) -> u16 {
     first.saturating_add(u16::try_from(id - 1).unwrap_or(0))
 }

@@ -158,6 +158,7 @@ impl OwnFiles {
         (!changes.is_empty()).then_some(Input::Files { terminal, changes, keeps_others })
     }
 
+    /// Returns the input's terminal if the input may read or write the visitor's files.
     fn terminal_using_files(&self, playground: &Playground, input: &Input) -> Option<u8> {
         match input {
             Input::ShellLine { terminal, text } => {
@@ -232,11 +233,13 @@ impl OwnFiles {
         }
     }
 
+    /// Applies the edit to the local copy and queues it for the page to store.
     fn store(&mut self, edit: FileEdit) {
         self.note(edit.path.clone(), edit.after.clone());
         self.edits.push(edit);
     }
 
+    /// Sets a file's text in the local copy, or removes it for `None`, and drops its unsaved edits.
     fn note(&mut self, path: String, text: Option<String>) {
         self.unsaved.retain(|edit| edit.path != path);
         self.texts.retain(|(other, _)| *other != path);

@@ -147,11 +147,13 @@ impl Slot {
         self.misses += u32::from(self.parts.is_none() && goals.any(|goal| matches!(goal, Goal::Part(_))));
     }
 
+    /// Returns whether a lesson's goal about Connect or SQL is met; false if they are not loaded.
     pub(crate) fn holds(&self, sight: Sight<'_>, cluster: &View, goal: &str) -> bool {
         let words: Vec<_> = goal.split_whitespace().collect();
         self.parts.as_ref().is_some_and(|parts| parts.holds(sight, cluster, &words))
     }
 
+    /// Draws the Connect and SQL boards, or placeholders if those parts are not loaded.
     pub(crate) fn boards(&self, sight: Sight<'_>, cluster: &View) -> Boards {
         let mut boards = Boards::vacant();
         self.parts.iter().for_each(|parts| parts.draw(sight, cluster, &mut boards));
@@ -159,6 +161,7 @@ impl Slot {
     }
 }
 
+/// Returns the failure of a command whose part is unavailable.
 fn absent(name: &str, is_simulated: bool) -> Exit {
     let reason = match is_simulated {
         true => NOT_LOADED,
@@ -207,6 +210,7 @@ impl PartJob {
 }
 
 impl Job {
+    /// Returns the job's running Connect or SQL process, if it has one.
     pub(crate) fn part(&self) -> Option<&dyn Process> {
         if let Self::Part(job) = self { job.process() } else { None }
     }

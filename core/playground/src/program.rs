@@ -86,6 +86,7 @@ impl ToolProgram {
         }
     }
 
+    /// Prints one warning when connections to a node have kept failing for `UNREACHABLE_MS`.
     fn watch_connection(&mut self, now: Instant, event: &LinkEvent) {
         let (LinkEvent::Opened(link) | LinkEvent::Closed(link, _)) = event else { return };
         let Some(target) = self.connecting.remove(link) else { return };
@@ -125,6 +126,7 @@ impl ToolProgram {
         }
     }
 
+    /// Runs the next step of a scripted producer or slow consumer, if one is due.
     fn follow_script(&mut self, now: Now, compressors: &Compressors) {
         let is_due = self.due.take_if(|due| *due <= now.monotonic).is_some();
         let has_polled = self.has_polled();

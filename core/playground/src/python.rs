@@ -34,6 +34,7 @@ pub struct Turn {
     pub(crate) actions: Vec<Action>,
 }
 
+/// One effect of a Python program, such as network I/O, output, a file change or its exit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Action {
     Open {
@@ -101,6 +102,7 @@ pub(crate) enum Frame {
 struct RecentFrames(VecDeque<Vec<u8>>);
 
 impl RecentFrames {
+    /// Encodes a frame as its differences from a recent one, if that is smaller.
     fn shorten(&mut self, frame: Vec<u8>) -> Frame {
         let changes = |old: &[u8]| {
             Vec::from_iter(
@@ -118,6 +120,7 @@ impl RecentFrames {
             .map_or(Frame::Whole(frame), |(at, changes)| Frame::Like(at, changes))
     }
 
+    /// Reverses `shorten`. Returns `None` if the frame refers to an unknown frame or position.
     fn expand(&mut self, frame: Frame) -> Option<Vec<u8>> {
         let (mut frame, changes) = match frame {
             Frame::Whole(frame) => (frame, Vec::new()),
@@ -130,6 +133,7 @@ impl RecentFrames {
         Some(frame)
     }
 
+    /// Remembers a frame of at most 255 bytes as the most recent one.
     fn keep(&mut self, frame: &[u8]) {
         if u8::try_from(frame.len()).is_ok() {
             self.0.truncate(RECENT_MAX - 1);
@@ -173,6 +177,8 @@ impl Process {
         self.events.push_back(event);
     }
 
+    /// Marks the program as started and drops the first `seen` events, which its interpreter has
+    /// received.
     pub(crate) fn begin_turn(&mut self, seen: usize) {
         self.command = None;
         self.events.drain(..seen.min(self.events.len()));
@@ -197,6 +203,8 @@ impl Process {
         self.effects.extend(self.links.remove(&link).then_some(LinkEffect::Close { link: LinkId(link) }));
     }
 
+    /// Updates the state of the program's Kafka client, and notes the records consumed since the
+    /// last update.
     pub(crate) fn describe(&mut self, client: Client) {
         for (topic, partition, from) in self.client.take().into_iter().flat_map(|it| it.positions) {
             let to = client.positions.iter().find(|it| (&it.0, it.1) == (&topic, partition));

@@ -43,6 +43,7 @@ struct Sent {
 }
 
 impl Sent {
+    /// Returns whether the sent record matches this stored one by topic, timestamp and value.
     fn is_of(&self, topic: &str, cell: &CellView) -> bool {
         self.topic == topic && (self.record.0, &self.record.1) == (cell.timestamp, &cell.value)
     }
@@ -82,6 +83,7 @@ impl Receipts {
         self.records.drain(..surplus);
     }
 
+    /// Remembers the first record for each partition in a Produce request.
     fn note_sent(&mut self, world: &Machines, flight: &Flight) {
         let Some(request) = frames::body::<ProduceRequest>(flight) else { return };
         for topic in &request.topic_data {
@@ -119,6 +121,7 @@ impl Receipts {
         sent.any(|sent| sent.to == Party::Host(broker) && sent.acks == -1 && sent.at_us <= before_us)
     }
 
+    /// Records the acknowledged records and the errors of a Produce response.
     fn take(&mut self, world: &Machines, answer: &Flight, topics: &[TopicView]) -> Option<()> {
         let names = |id| view::name_of_topic(world, id);
         let request: ProduceRequest = frames::body(request_of(world, answer)?)?;
@@ -195,6 +198,7 @@ impl Receipts {
     }
 }
 
+/// Returns whether this is a Produce request or response that is no longer in flight.
 fn is_produce(flight: &Flight) -> bool {
     flight.is_over && flight.question.is_some_and(|question| question.api == ApiKey::Produce)
 }
@@ -219,6 +223,7 @@ fn written_in(world: &Machines, broker: Party, topic: &str, index: i32, offset: 
     partition.log().leader_epochs().epoch_for_offset(offset)
 }
 
+/// Returns the values of the records in these batches as text.
 fn values(records: &Bytes) -> Vec<String> {
     let batches = batches(records).flatten();
     let records = batches.filter_map(|batch| batch.records(&Compressors::default()).ok()).flatten().flatten();

@@ -7,6 +7,7 @@ use ottla_protocol::ApiKey;
 use crate::headline::{Headline, counted, short};
 use crate::{Machines, view};
 
+/// The reason why records were removed from a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
     Compaction,
@@ -40,6 +41,7 @@ fn is_housekeeping(topic: &str) -> bool {
         || ["-changelog", "-repartition"].iter().any(|end| topic.ends_with(end))
 }
 
+/// Returns the headline for a compaction that removed `count` records.
 fn compacted(partition: &TopicPartition, count: u64) -> Headline {
     let (topic, records) = (short(&partition.topic), counted(&count, "record"));
     Headline::new(
@@ -48,6 +50,7 @@ fn compacted(partition: &TopicPartition, count: u64) -> Headline {
     )
 }
 
+/// Returns the cause and headline for an advance of the log start offset to `start`.
 fn trimmed(world: &Machines, partition: &TopicPartition, start: i64) -> (Removal, Headline) {
     let mut requests = world.present_flights().filter(|(_, flight)| !flight.is_response);
     let is_asked = requests.any(|(_, it)| it.question.is_some_and(|it| it.api == ApiKey::DeleteRecords));

@@ -24,6 +24,7 @@ pub struct Scaling {
     removed: SmallSet<i32>,
 }
 
+/// A completed reassignment of one partition.
 #[derive(Clone, Debug)]
 struct Move {
     at_us: u64,
@@ -88,6 +89,7 @@ impl Scaling {
         has_news
     }
 
+    /// Returns the headline for the reassignments within the last `TOGETHER_US`, if any.
     fn moved(&self, world: &Machines, image: &MetadataImage, now_us: u64) -> Option<Headline> {
         let recent: Vec<&Move> = self.moves.iter().filter(|it| it.at_us + TOGETHER_US > now_us).collect();
         let ends = |ids: &[i32]| if ids.is_empty() { "–".to_owned() } else { listed(ids) };
@@ -126,6 +128,7 @@ pub fn replicas_on(image: &MetadataImage, broker: i32) -> usize {
     partitions.filter(|partition| partition.replicas.contains(&broker)).count()
 }
 
+/// Returns the headline for a broker that joined the cluster.
 fn has_joined(image: &MetadataImage, id: i32) -> Headline {
     let count = replicas_on(image, id);
     let (ko, en) = match Goals::stored(image).is_automatic {
@@ -146,6 +149,7 @@ fn has_joined(image: &MetadataImage, id: i32) -> Headline {
     )
 }
 
+/// Returns the headline for an unregistered broker; `others` is the number that remain.
 fn has_left(id: i32, others: usize) -> Headline {
     Headline::new(
         ["등록 해제", &format!("브로커 {id}의 등록을 해제했습니다"), &format!("남은 브로커 {others}대")],

@@ -37,6 +37,7 @@ pub struct Session {
     revision: u32,
 }
 
+/// One timeline of a session, with its inputs, moments and checkpoints.
 #[derive(Clone, Debug, Default)]
 struct Branch {
     inputs: Vec<Recorded>,
@@ -47,6 +48,7 @@ struct Branch {
     ends_us: u64,
 }
 
+/// A snapshot of the playground, from which later inputs can be replayed.
 #[derive(Clone, Debug)]
 struct Checkpoint {
     at_us: u64,
@@ -236,6 +238,8 @@ impl Session {
         true
     }
 
+    /// Cuts the current branch off at the present. Saves the old branch if it had later inputs or
+    /// moments.
     fn fork(&mut self) {
         let now_us = self.now_us();
         if now_us >= self.branch.ends_us {
@@ -277,6 +281,7 @@ impl Session {
         }
     }
 
+    /// Advances the playground to `until_us`, replaying the recorded inputs on the way.
     fn run(&mut self, until_us: u64) {
         while let Some(next) = self.branch.inputs.get(self.position).filter(|next| next.at_us <= until_us) {
             self.playground.advance(next.at_us);
@@ -362,6 +367,7 @@ impl Session {
         self.branch.ends_us = self.branch.ends_us.max(self.now_us());
     }
 
+    /// Returns the interval between checkpoints, which grows with the session's length.
     fn checkpoint_us(&self) -> u64 {
         (self.branch.ends_us / (CHECKPOINTS_MAX as u64 / 2)).max(CHECKPOINT_US)
     }

@@ -346,6 +346,7 @@ impl Terminal {
         Ok(())
     }
 
+    /// Reports a syntax error with exit code 2, adding a hint for an unfilled placeholder.
     fn refuse_syntax(&mut self, error: SyntaxError) {
         if error == SyntaxError::Placeholder {
             self.explain(
@@ -362,6 +363,7 @@ impl Terminal {
         self.editor.is_none() && !self.pipe.has_input && self.process().is_none_or(reads)
     }
 
+    /// Echoes a typed line after its prompt.
     fn print_typed(&mut self, kind: LineKind, prompt: &str, text: &str) {
         let typed = format!("{prompt}{text}");
         self.print(kind, if typed.is_empty() { " " } else { &typed });
@@ -372,6 +374,7 @@ impl Terminal {
         self.print(LineKind::Err, reason);
     }
 
+    /// Runs the built-in command or tool that the first word names.
     fn command(&mut self, world: &mut Machines, files: &mut Files, words: &[String]) {
         let Some((command, arguments)) = words.split_first() else { return };
         let has_run = match self.dialect {
@@ -442,6 +445,7 @@ impl Terminal {
         }
     }
 
+    /// Starts a Kafka tool, giving it the files that its arguments name.
     fn run(&mut self, world: &mut Machines, files: &Files, tool: &str, arguments: &[String]) {
         let arguments = &match self.dialect {
             Dialect::Current => {
@@ -516,6 +520,8 @@ impl Terminal {
         }
     }
 
+    /// Stores the records that a consumer has printed, replacing the last entry if it is from the
+    /// same process.
     fn keep_reading(&mut self, reading: Reading) {
         self.readings.pop_if(|last| last.process == reading.process);
         self.readings.push(reading);

@@ -108,6 +108,7 @@ pub fn run(world: &mut Machines, files: &Files, arguments: &[String]) -> Result<
     Ok(done?)
 }
 
+/// Fails with an explanation if `was` is false, meaning that the message was not in flight.
 fn on_its_way(was: bool) -> Result<(), String> {
     was.then_some(()).ok_or_else(|| "that message is not in flight".to_owned())
 }
@@ -116,6 +117,7 @@ fn number<T: std::str::FromStr>(word: &str) -> Result<T, String> {
     word.parse().map_err(|_| format!("{word}: expected a whole number in range"))
 }
 
+/// Parses the two ends of a network link, each a broker id or `clients`.
 fn way(world: &Machines, from: &str, to: &str) -> Result<(i32, i32), String> {
     let end = |word: &str| match word {
         "clients" => Ok(CLIENTS),
@@ -125,6 +127,7 @@ fn way(world: &Machines, from: &str, to: &str) -> Result<(i32, i32), String> {
     Ok((end(from)?, end(to)?))
 }
 
+/// Parses the id of an existing broker.
 fn broker(world: &Machines, word: &str) -> Result<i32, String> {
     let id = number(word)?;
     let is_there = world.hosts().any(|(other, _)| other == id);

@@ -68,12 +68,14 @@ impl Sheet {
         Self { is_korean, width }
     }
 
+    /// Picks the Korean or the English text, by the sheet's language.
     pub(crate) fn say<'a>(self, ko: &'a str, en: &'a str) -> &'a str {
         if self.is_korean { ko } else { en }
     }
 }
 
 impl Sketch {
+    /// Creates an empty sketch as wide as the sheet, within the width limits.
     fn on(sheet: Sheet) -> Self {
         Self { width: sheet.width.clamp(WIDTH_MIN, WIDTH_MAX).into(), ..Self::default() }
     }
@@ -128,6 +130,7 @@ impl Axis {
         Self { from_ms, to_ms: to_ms.max(from_ms + 1_000), length: sketch.width - TICK_MIN }
     }
 
+    /// Converts a time to its horizontal position in pixels.
     fn x(self, at_ms: i64) -> i64 {
         TICK_MIN / 2 + (at_ms - self.from_ms) * self.length / (self.to_ms - self.from_ms)
     }

@@ -38,6 +38,7 @@ pub struct Verdicts {
     pub report: Report,
 }
 
+/// A committed offset as it was last observed.
 #[derive(Clone, Copy, Debug)]
 struct Seen {
     offset: i64,

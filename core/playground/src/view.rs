@@ -286,6 +286,7 @@ pub enum MessageKind {
     Control,
 }
 
+/// A request or response frame on the network, as the page draws it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FlightView {
     /// Grows with every frame that is sent.
@@ -408,6 +409,7 @@ pub fn of_flight(number: u64, flight: &Flight, terminals: &[Terminal]) -> Option
     })
 }
 
+/// Adds the newest `FLIGHTS_MAX` frames to the view, and counts the others by sender and receiver.
 fn view_flights(view: &mut View, world: &Machines, terminals: &[Terminal]) {
     let mut counts: SmallMap<(Place, Place), u32> = SmallMap::new();
     let names = |id: Uuid| {
@@ -658,6 +660,7 @@ pub fn read_cells(batches_of: &Bytes, from: i64, cells: &mut Vec<CellView>) -> O
     behind
 }
 
+/// Returns the first offset of the log's displayed tail.
 fn cells_from(partition: &Partition<MemoryStore>) -> i64 {
     let log = partition.log();
     (log.log_end_offset() - CELLS_MAX).max(log.log_start_offset())

@@ -146,6 +146,7 @@ pub fn visit(seed: u64, acks: Acks) -> Visit {
     Visit { hash: session.playground().trace_hash(), harms, exercised, broken, recording }
 }
 
+/// Returns whether all replicas of `TOPIC` are in sync.
 fn is_whole(session: &Session) -> bool {
     let view = session.view();
     let mut partitions =

@@ -16,6 +16,7 @@ mod generated {
 
 pub use generated::ApiKey;
 
+/// The static properties of an API key.
 struct Facts {
     name: &'static str,
     specs: generated::Specs,

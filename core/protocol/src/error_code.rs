@@ -10,6 +10,7 @@ mod generated {
 
 pub use generated::ErrorCode;
 
+/// The static properties of an error code.
 struct Facts {
     name: &'static str,
     message: &'static str,

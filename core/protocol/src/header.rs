@@ -67,6 +67,7 @@ pub fn encode_response<R: Response>(
     })
 }
 
+/// Prefixes the output of `write` with its size.
 fn framed(
     encoder: &mut Encoder,
     write: impl FnOnce(&mut Encoder) -> Result<(), EncodeError>,

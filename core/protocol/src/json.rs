@@ -36,6 +36,7 @@ pub fn write_with(out: &mut String, message: &dyn Struct, version: i16, embedded
     out.push('}');
 }
 
+/// Writes a field as a JSON name and value.
 fn member(out: &mut String, field: &Field, value: Ref<'_>, version: i16, embedded: Embedded<'_>) {
     let mut name = field.name.to_owned();
     if let Some(first) = name.get_mut(..1) {
@@ -89,6 +90,7 @@ fn list(out: &mut String, list: &dyn List, version: i16, embedded: Embedded<'_>)
     out.push(']');
 }
 
+/// Writes a quoted and escaped JSON string.
 fn text(out: &mut String, text: &str) {
     out.push('"');
     for letter in text.chars() {

@@ -111,6 +111,7 @@ impl Builder {
         self.done
     }
 
+    /// Starts a child node at byte offset `at`, unless the tree has reached `NODES_MAX`.
     #[cold]
     fn open(&mut self, name: fmt::Arguments<'_>, at: usize) {
         if self.count >= NODES_MAX {
@@ -121,6 +122,7 @@ impl Builder {
         }
     }
 
+    /// Ends the innermost open node at byte offset `at`.
     #[cold]
     fn close(&mut self, at: usize) {
         if self.skipped > 0 {
@@ -131,6 +133,7 @@ impl Builder {
         }
     }
 
+    /// Sets the displayed value of the innermost open node.
     #[cold]
     fn value(&mut self, value: fmt::Arguments<'_>) {
         if self.skipped > 0 {
@@ -144,6 +147,7 @@ impl Builder {
 
 /// With tracing off, decoding pays one comparison for each field. The builder's methods are cold.
 impl Trace {
+    /// Starts a field's node at byte offset `at`, if a tree is being built.
     #[inline]
     pub(crate) fn open(&mut self, name: &str, at: usize) {
         if let Self::Tree(builder) = self {
@@ -158,6 +162,7 @@ impl Trace {
         }
     }
 
+    /// Ends the innermost open node at byte offset `at`, if a tree is being built.
     #[inline]
     pub(crate) fn close(&mut self, at: usize) {
         if let Self::Tree(builder) = self {
@@ -165,6 +170,7 @@ impl Trace {
         }
     }
 
+    /// Sets the displayed value of the innermost open node, if a tree is being built.
     #[inline]
     pub(crate) fn value(&mut self, value: fmt::Arguments<'_>) {
         if let Self::Tree(builder) = self {
@@ -172,6 +178,7 @@ impl Trace {
         }
     }
 
+    /// Adds a node for the number of tagged fields, if a tree is being built.
     #[inline]
     pub(crate) fn tag_count(&mut self, from: usize, to: usize, count: u32) {
         if let Self::Tree(builder) = self {
@@ -181,6 +188,7 @@ impl Trace {
         }
     }
 
+    /// Adds a node for a tagged field that the schema lacks, if a tree is being built.
     pub(crate) fn unknown_tag(&mut self, from: usize, to: usize, tag: u32, size: usize) {
         if let Self::Tree(builder) = self {
             builder.open(format_args!("tag {tag}"), from);

@@ -107,6 +107,7 @@ impl fmt::Debug for Bucket<'_> {
 }
 
 impl Setting {
+    /// Builds an error about this setting with the given explanation.
     fn because(self, sentence: impl fmt::Display) -> Fault {
         Fault { setting: self, sentence: sentence.to_string() }
     }

@@ -24,6 +24,7 @@ use crate::upload::{Upload, silence};
 
 const REDIRECTS_MAX: usize = 10;
 
+/// The factory from which `object_store` gets its HTTP client.
 #[derive(Debug)]
 pub(crate) struct Connector;
 
@@ -38,6 +39,7 @@ struct Service {
     allows_http: bool,
 }
 
+/// A response body with an overall deadline and a timeout for each read.
 struct TimedBody {
     body: Incoming,
     deadline: Pin<Box<Sleep>>,

@@ -179,6 +179,7 @@ impl Catalogue {
         })
     }
 
+    /// Resolves the transform `alias` together with its optional predicate and `negate` setting.
     pub(crate) fn transform_step(&self, alias: &str, config: &Properties) -> Result<TransformStep> {
         let mut transform = self.transform(alias, config)?;
         let (predicate_key, negate_key) = (transform.key("predicate"), transform.key("negate"));
@@ -238,6 +239,7 @@ impl Catalogue {
         Ok(Step { is_inherited: true, ..self.step(classes, key, prefix, &inherited)? })
     }
 
+    /// Resolves the plugin class that `class_key` names, with its settings under `prefix`.
     fn step<P: Clone>(
         &self,
         classes: &Classes<P>,
@@ -258,6 +260,8 @@ impl Catalogue {
         Ok(Step { plugin: plugin.clone(), settings: below(config, &prefix), prefix, is_inherited: false })
     }
 
+    /// Returns whether built-in plugins are preferred, by the connector's runtime setting or else
+    /// the worker's default.
     fn is_native(&self, config: &Properties) -> bool {
         let own = config.get(common::RUNTIME).map(|runtime| runtime.trim().eq_ignore_ascii_case("native"));
         own.unwrap_or(self.prefers_built_in)
@@ -299,6 +303,7 @@ fn paths(value: &str) -> Vec<String> {
     paths
 }
 
+/// Percent-decodes the text, replacing invalid UTF-8.
 fn decoded(text: &str) -> String {
     percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
 }

@@ -219,6 +219,8 @@ impl Config {
         self.values.get(key).unwrap_or(&Parsed::Null)
     }
 
+    /// Returns the type's default for a key without a value of that type. In strict mode, panics if
+    /// the key has a value of another type.
     fn empty<T: Default>(&self, key: &str) -> T {
         assert!(!self.is_strict || !self.has(key), "the ConfigDef has another type for {key}");
         T::default()

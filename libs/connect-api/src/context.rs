@@ -49,6 +49,7 @@ impl Environment {
 #[derive(Clone, Debug)]
 pub struct Context(Arc<Shared>);
 
+/// The state shared by all clones of a `Context`.
 #[derive(Debug)]
 struct Shared {
     environment: Environment,
@@ -211,6 +212,7 @@ impl Context {
         *self.notices().counts.entry(name).or_default() += increment;
     }
 
+    /// Locks the status updates that have yet to be sent to the worker.
     #[doc(hidden)]
     pub fn notices(&self) -> MutexGuard<'_, Notices> {
         locked(&self.0.notices)
@@ -235,6 +237,7 @@ impl Context {
         self.0.stopping.store(true, Ordering::Relaxed);
     }
 
+    /// Updates the cached source offsets; a null offset removes its partition.
     pub(crate) fn store(&self, offsets: &[SourceOffset]) {
         let mut stored = locked(&self.0.offsets);
         for offset in offsets {
@@ -246,6 +249,7 @@ impl Context {
         }
     }
 
+    /// Queues a request from the task to the worker.
     pub(crate) fn request(&self, request: Request) {
         locked(&self.0.requests).push(request);
     }

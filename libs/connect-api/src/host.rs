@@ -194,6 +194,8 @@ impl TopicInfo {
         Command::Committed(vec![SourceOffset::new(partition, offset)])
     }
 
+    /// Decodes the partition, offset and topic details stored in a single source offset. Returns
+    /// `None` for any other shape.
     pub(crate) fn of_position(offsets: &[SourceOffset]) -> Option<(TopicPartition, i64, Self)> {
         let [SourceOffset { partition, offset: Some(offset) }] = offsets else { return None };
         let partition = TopicPartition::new(
@@ -209,6 +211,7 @@ impl TopicInfo {
 }
 
 impl Notices {
+    /// Wraps the notices in an `Event::Retrying`, which carries them to the worker.
     pub(crate) fn into_event(self) -> Event {
         Event::Retrying(Error {
             notices: Some(Box::new(self)),

@@ -75,6 +75,8 @@ impl Catalogue {
         Session::ask_briefly(jvm, &Call::Provide { worker: worker.clone(), provider, path, key })
     }
 
+    /// Registers the plugins that a child process provides, except Kafka's classes that are built
+    /// in.
     fn add_process(&mut self, process: &Arc<Process>) -> Result<()> {
         let described: Vec<Described> = Session::describe(process)?;
         let steps: Arc<[_]> =

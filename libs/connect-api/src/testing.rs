@@ -217,6 +217,8 @@ impl<'a> SinkHarness<'a> {
         &self.state.reported
     }
 
+    /// Applies the task's pending seeks and bad-record reports to the harness, and discards other
+    /// requests.
     fn take_requests(&mut self) {
         for request in self.context.take_requests() {
             match request {
@@ -230,6 +232,7 @@ impl<'a> SinkHarness<'a> {
     }
 }
 
+/// Returns the task, or an error if it failed to start.
 fn running<T>(task: &mut Option<T>) -> Result<&mut T> {
     task.as_mut().ok_or_else(|| Error::failed("The task has failed to start."))
 }

@@ -87,6 +87,7 @@ trait PartTransform {
     fn apply(&mut self, data: SchemaAndValue, record: &mut Record) -> Result<SchemaAndValue>;
 }
 
+/// An adapter that applies a transform to either the key or the value of a record.
 struct OnPart<T> {
     transform: T,
     is_key: bool,

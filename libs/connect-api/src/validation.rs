@@ -188,6 +188,7 @@ impl Validation {
         }
     }
 
+    /// Sets a key's recommended values, and its value if one is given.
     fn recommend(&mut self, key: &str, value: Option<&str>, values: Vec<&str>) {
         if let Some(config) = self.configs.iter_mut().find(|config| config.value.name == key) {
             config.value.recommended_values = values.into_iter().map(str::to_owned).collect();
@@ -195,6 +196,7 @@ impl Validation {
         }
     }
 
+    /// Adds the error, unless it is a duplicate, under its key or else under `connector.class`.
     fn report(&mut self, error: Option<Error>) {
         let Some(Error { key, message, .. }) = error else { return };
         let key = key.as_deref().unwrap_or("connector.class");
@@ -203,6 +205,8 @@ impl Validation {
         }
     }
 
+    /// Checks that exactly one of `topics` and `topics.regex` is set, and that it excludes the dead
+    /// letter topic.
     fn check_subscription(&mut self, config: &Properties) {
         let text = |key: &str| config.get(key).map(|text| text.trim()).filter(|text| !text.is_empty());
         let (topics, regex) = (text("topics"), text("topics.regex"));

@@ -70,10 +70,12 @@ pub(crate) fn parse_date(text: &str) -> Option<i64> {
     days_of(date, is_bc)
 }
 
+/// Strips a trailing ` BC`, and returns whether there was one.
 fn without_era(text: &str) -> (&str, bool) {
     text.strip_suffix(" BC").map_or((text, false), |text| (text, true))
 }
 
+/// Parses `YYYY-MM-DD` into days since 1970.
 fn days_of(date: &str, is_bc: bool) -> Option<i64> {
     let mut parts = date.rsplitn(3, '-');
     let (day, month) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
@@ -91,6 +93,7 @@ fn offset_micros(text: &str) -> Option<i64> {
     }
 }
 
+/// Parses `HH:MM:SS.ffffff`, whose later parts are optional, into microseconds.
 fn clock_micros(text: &str) -> Option<i64> {
     let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
     let mut micros = 0_i64;

@@ -87,6 +87,7 @@ pub(crate) struct DatabaseError {
     pub(crate) code: String,
 }
 
+/// The category of a database error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
     /// The connection is lost, or another session is in the way.
@@ -118,6 +119,7 @@ impl DatabaseError {
         Self::new(Cause::Transient, "the task was stopped while it waited for the database")
     }
 
+    /// Prefixes the message with the action that failed.
     pub(crate) fn within(self, action: impl fmt::Display) -> Self {
         Self { message: format!("{action}: {}", self.message), ..self }
     }

@@ -168,6 +168,7 @@ impl Records {
     }
 }
 
+/// Reads a schema file as text, up to a size limit.
 fn read(context: &Context, path: &str) -> std::io::Result<String> {
     let mut bytes = Vec::new();
     // Twice the bound, since the file may be in UTF-16.

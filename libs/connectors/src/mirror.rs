@@ -64,6 +64,7 @@ fn divided(config: &Config, key: &str, items: &[String], tasks_max: usize) -> Ve
     (0..tasks).map(task).collect()
 }
 
+/// Returns the items of the comma-separated assignment under `key` in a task's configuration.
 fn assigned<'a>(config: &'a Config, key: &str) -> impl Iterator<Item = &'a str> {
     config.originals().get(key).into_iter().flat_map(|list| list.split(',')).filter(|item| !item.is_empty())
 }
@@ -79,6 +80,7 @@ impl ByteSchemas {
         Self { required: Schema::bytes(), optional: Schema::bytes().optional() }
     }
 
+    /// Wraps the bytes as a Connect value, whose schema is optional only for null.
     fn of(&self, bytes: Option<Bytes>) -> SchemaAndValue {
         let schema = if bytes.is_some() { &self.required } else { &self.optional };
         SchemaAndValue::new(schema.clone(), bytes.map_or(Value::Null, Value::Bytes))

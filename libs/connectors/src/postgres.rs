@@ -58,11 +58,13 @@ pub(crate) struct Column {
 pub(crate) struct Row(DataRowBody);
 
 impl Row {
+    /// Returns each column's value as text, with `None` for null.
     pub(crate) fn texts(&self) -> Result<Vec<Option<&str>>> {
         let text = |range| str::from_utf8(&self.0.buffer()[range]).map_err(io::Error::other);
         Ok(self.0.ranges().map(|range| range.map(text).transpose()).collect()?)
     }
 
+    /// Returns the size of the row in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.0.buffer().len()
     }
@@ -132,6 +134,7 @@ impl Connection {
         self.command("SHOW server_version_num")?.concat().concat().parse().map_err(|_| unexpected())
     }
 
+    /// Reads the remaining rows of the current query, with nulls as empty strings.
     fn all_rows(&mut self) -> Result<Vec<Vec<String>>> {
         let mut rows = Vec::new();
         while let Some(row) = self.next_row()? {
@@ -175,6 +178,7 @@ impl Connection {
         self.start(&set_path(session_path), [], write_text)
     }
 
+    /// Starts a query with text parameters; `next_row` reads its rows.
     pub(crate) fn start_with_texts(&mut self, sql: &str, parameters: &[&str]) -> Result<()> {
         self.start(sql, parameters.iter().copied().map(Some), write_text)
     }
@@ -195,6 +199,7 @@ impl Connection {
         if out.len() >= SEND_BYTES { self.socket.send() } else { Ok(()) }
     }
 
+    /// Queues the messages that prepare a statement, and caches its name if statements are kept.
     fn prepare(&mut self, sql: &str) -> Result<()> {
         if self.prepared.len() == PREPARED_MAX {
             self.prepared
@@ -274,6 +279,7 @@ impl Connection {
     }
 }
 
+/// Appends to `out` the messages that parse, bind, describe and execute an unnamed statement.
 fn execute<T>(
     sql: &str,
     parameters: impl IntoIterator<Item = T>,
@@ -319,6 +325,7 @@ fn server_error(error: &ErrorResponseBody) -> DatabaseError {
     error
 }
 
+/// Builds the error for a response that PostgreSQL would not give.
 pub(crate) fn unexpected() -> DatabaseError {
     DatabaseError::new(Cause::Other, "the server does not answer as PostgreSQL does")
 }

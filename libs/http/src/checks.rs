@@ -16,6 +16,7 @@ use crate::{ErrorFormat, hosts, plain_error};
 /// Further names by which clients may call the server, beside those of `listeners`.
 pub(crate) const HOST_NAMES: &str = "ottla.http.host.names";
 
+/// The settings for the checks that a request passes before it reaches its route.
 #[derive(Clone, Debug)]
 pub(crate) struct Checks {
     pub(crate) own_names: Vec<String>,
@@ -42,6 +43,8 @@ impl Checks {
     }
 }
 
+/// Checks a request's `Host`, `Origin`, login and body size, then runs its route and audits a 403
+/// response.
 pub(crate) async fn check(
     State((checks, cluster)): State<(Arc<Checks>, Arc<Cluster>)>,
     Extension(Client(client)): Extension<Client>,

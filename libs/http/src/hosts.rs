@@ -98,6 +98,7 @@ pub async fn protect(mut response: Response<Body>) -> Response<Body> {
     response
 }
 
+/// Returns the `Host` header, or an empty string if it is missing or not text.
 fn authority(headers: &HeaderMap) -> &str {
     headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default()
 }

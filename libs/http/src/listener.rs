@@ -97,6 +97,7 @@ struct ActiveBody {
     _activity: Option<Arc<()>>,
 }
 
+/// Marks the connection as active until the response's body is dropped.
 async fn keep_active(State(activity): State<Activity>, request: Request, next: Next) -> Response<ActiveBody> {
     let activity = activity.upgrade();
     next.run(request).await.map(|body| ActiveBody { body, _activity: activity })

@@ -86,6 +86,7 @@ pub struct Cluster {
     questions: Semaphore,
 }
 
+/// A cache of the permissions that brokers have reported for callers.
 #[derive(Debug, Default)]
 struct Verdicts {
     /// The cached permissions, by the hash of a login and its addresses, and by resource.
@@ -193,6 +194,7 @@ impl Cluster {
         self.admit(caller, by_password(name, password)).await
     }
 
+    /// Authenticates the caller's credentials with the cluster, if it requires a login.
     async fn admit(&self, mut caller: Caller, given: Option<Credentials>) -> Result<Caller, Refusal> {
         if self.has_logins {
             // A listener that authenticates only by certificates cannot check a password.
@@ -291,6 +293,7 @@ impl Cluster {
         acls.map_err(|_| Refusal::Unreachable)
     }
 
+    /// Tries `ask` on each bootstrap server in turn, until one responds or refuses the login.
     async fn ask_any_broker<'a, T, Answer: Future<Output = io::Result<T>>>(
         &'a self,
         ask: impl Fn(&'a Target) -> Answer,
@@ -322,6 +325,7 @@ impl Verdict {
     }
 }
 
+/// Parses a `Basic` or `Bearer` authorization header; `None` if it is missing or malformed.
 fn credentials(headers: &HeaderMap) -> Option<Credentials> {
     let (scheme, value) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     if scheme.eq_ignore_ascii_case("bearer") {

@@ -22,6 +22,7 @@ const TOTALS: [&str; 11] =
 /// A reading is no longer tried after so many values have not fitted it.
 const MISFITS_MAX: u64 = 100;
 
+/// One way to interpret a column's text: as booleans, numbers or dates in some notation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reading {
     Boolean,
@@ -30,6 +31,7 @@ enum Reading {
 }
 
 impl Reading {
+    /// Lists the interpretations that the options allow.
     fn all(options: &Options) -> impl Iterator<Item = Self> {
         let marks = options.decimal.map_or(vec![DecimalMark::Point, DecimalMark::Comma], |only| vec![only]);
         let orders = options
@@ -39,6 +41,7 @@ impl Reading {
         [Self::Boolean].into_iter().chain(numbers).chain(orders.into_iter().map(Self::Time))
     }
 
+    /// Converts the text to its normalised form; `None` if it does not fit this interpretation.
     fn read(self, text: &str) -> Option<String> {
         match self {
             Self::Boolean => {
@@ -54,6 +57,7 @@ impl Reading {
         result.contains(if matches!(self, Self::Time(_)) { 'T' } else { '.' })
     }
 
+    /// Returns the type's name for use in messages.
     fn noun(self) -> &'static str {
         match self {
             Self::Boolean => "boolean",
@@ -62,6 +66,8 @@ impl Reading {
         }
     }
 
+    /// Returns the command-line option that selects this interpretation, which is empty for
+    /// booleans.
     fn option(self) -> &'static str {
         match self {
             Self::Boolean => "",
@@ -234,6 +240,8 @@ pub(crate) fn position(names: &[String], name: &str, option: &str) -> Result<usi
 }
 
 impl Observations {
+    /// Tries one value of the column with each remaining interpretation, and updates the
+    /// statistics.
     fn observe(&mut self, line: u64, field: &str, options: &Options) {
         let text = field.trim();
         if is_null(text, options) {
@@ -346,6 +354,7 @@ impl Observations {
         ))
     }
 
+    /// Builds the remarks for the user on anything surprising in the column's type or conversion.
     fn notes(&self, name: &str, chosen: Option<&Trial>) -> Vec<String> {
         let (column, mut notes) = (quoted(name), Vec::new());
         let nearest = self.trials.iter().rev().max_by_key(|trial| trial.fits);
@@ -385,10 +394,12 @@ impl Observations {
 const POINT: Reading = Reading::Number(DecimalMark::Point);
 const COMMA: Reading = Reading::Number(DecimalMark::Comma);
 
+/// Returns whether the text is empty or is named by `--null`.
 fn is_null(text: &str, options: &Options) -> bool {
     text.is_empty() || options.nulls.iter().any(|null| null == text)
 }
 
+/// Returns whether the text is a common word for a missing value, such as `NA` or `NULL`.
 fn is_null_marker(text: &str) -> bool {
     NULL_MARKERS.iter().any(|marker| marker.eq_ignore_ascii_case(text))
 }
@@ -421,6 +432,7 @@ fn refuse_second_header(input: &Input, all: &[Observations], line: u64) -> Resul
     ))
 }
 
+/// Fails if the last row looks like a row of totals rather than a record.
 fn refuse_totals(input: &Input, last: &Row, first_line: u64) -> Result<()> {
     let mut values = last.fields.iter().map(str::trim).filter(|text| !text.is_empty());
     let is_label = |text: &str| TOTALS.contains(&&*text.trim_end_matches(':').to_lowercase());

@@ -24,12 +24,14 @@ pub(crate) struct Contents {
     pub(crate) has_keys: bool,
 }
 
+/// An input file with its detected layout, which can be read as records.
 pub(crate) struct Document<'a> {
     pub(crate) input: Input,
     options: &'a Options,
     layout: Layout,
 }
 
+/// The detected format of a file, with its columns or fields.
 enum Layout {
     Csv {
         table: Table,
@@ -99,6 +101,7 @@ impl<'a> Document<'a> {
         Ok(Record { line: row.line, key, value: object(&fields) })
     }
 
+    /// Converts one CSV field to JSON text by its column's type.
     fn json(&self, column: &Column, field: &str) -> Result<String> {
         Ok(match column.convert(field, self.options)? {
             None => "null".to_owned(),
@@ -154,6 +157,7 @@ pub(crate) fn key(fields: &[(&str, &str)]) -> Result<Option<String>> {
     })
 }
 
+/// Builds a JSON object from names and values that are already JSON text.
 fn object(fields: &[(&str, &str)]) -> String {
     let members = Vec::from_iter(fields.iter().map(|(name, value)| format!("{}:{value}", json_string(name))));
     format!("{{{}}}", members.join(","))

@@ -23,6 +23,7 @@ const SIGNATURES: [(&[u8], &str); 4] = [
 /// Opens the bytes at their start.
 type Open = Box<dyn Fn() -> io::Result<Box<dyn Read>>>;
 
+/// The file to import, which can be read repeatedly as UTF-8.
 pub(crate) struct Input {
     pub(crate) name: String,
     encoding: &'static Encoding,
@@ -71,6 +72,8 @@ impl Input {
         Ok(input)
     }
 
+    /// Keeps the assumed encoding if the whole file decodes, or else switches to CP949 if the file
+    /// is Korean, or else fails.
     fn find_encoding(&mut self) -> Result<()> {
         let Err(refusal) = self.text("Reading").and_then(|mut text| io::copy(&mut text, &mut io::sink()))
         else {

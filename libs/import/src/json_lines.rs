@@ -68,6 +68,7 @@ pub(crate) fn records<'a>(
     }))
 }
 
+/// Yields the lines that are not blank, trimmed and with their numbers.
 fn lines(input: &Input, activity: &'static str) -> Result<impl Iterator<Item = Result<(u64, String)>>> {
     let text = input.text(activity).map_err(|error| input.error(&error))?;
     Ok((1..).zip(text.lines()).filter_map(|(line, text)| match text {
@@ -76,6 +77,7 @@ fn lines(input: &Input, activity: &'static str) -> Result<impl Iterator<Item = R
     }))
 }
 
+/// Yields the lines that are not blank and that `--lines` selects, with their numbers.
 fn taken_lines<'a>(
     input: &'a Input,
     options: &'a Options,

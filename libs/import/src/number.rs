@@ -85,6 +85,8 @@ fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
+/// Removes the thousands separators from an integer; `None` if it is malformed or has a leading
+/// zero.
 fn without_groups(whole: &str, group_marks: &[char]) -> Option<String> {
     let groups = match whole.chars().find(|letter| group_marks.contains(letter)) {
         Some(mark) => Vec::from_iter(whole.split(mark)),

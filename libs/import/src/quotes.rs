@@ -7,6 +7,7 @@ use std::io::{self, BufRead, Read};
 
 use crate::input::fault;
 
+/// The scanner's position within a CSV field.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     /// The field has only spaces so far, and these are held back.
@@ -21,6 +22,7 @@ enum State {
     Closed,
 }
 
+/// A reader that validates the quotes of CSV text, and removes the spaces around quoted fields.
 pub(crate) struct Quotes<R> {
     text: R,
     separator: u8,
@@ -58,6 +60,7 @@ impl<R: BufRead> Quotes<R> {
         Ok(true)
     }
 
+    /// Processes one byte, appends any output to `prepared` and returns the next state.
     fn step(&mut self, byte: u8, prepared: &mut Vec<u8>) -> io::Result<State> {
         let ends_field = byte == self.separator || byte == b'\n';
         let next = match (self.state, byte) {

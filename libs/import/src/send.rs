@@ -172,6 +172,7 @@ impl Sender {
         self.stored
     }
 
+    /// Counts a record as stored, or remembers its error if that is the first.
     fn settle(&mut self, line: u64, outcome: std::result::Result<(), ottla_kafka::Error>) {
         match outcome {
             Ok(()) => self.stored += 1,

@@ -34,6 +34,7 @@ impl Row {
     }
 }
 
+/// The layout of a CSV file: its separator, its header and any title above that.
 pub(crate) struct Table {
     pub(crate) separator: u8,
     /// `None` if the names are from `--columns`.
@@ -47,6 +48,7 @@ pub(crate) struct Table {
 }
 
 impl Table {
+    /// Detects the separator and the header, where the options do not give them.
     pub(crate) fn find(input: &Input, options: &Options) -> Result<Self> {
         let lines = |count: u64| {
             let lines = input.text("Reading")?.lines().take(count as usize);
@@ -116,6 +118,8 @@ impl Table {
         Ok(rows.map(|row| self.check_width(row?, input, options)))
     }
 
+    /// Rejects a row with values beyond the header's columns, or with too few fields unless
+    /// `--short-rows` is given.
     fn check_width(&self, row: Row, input: &Input, options: &Options) -> Result<Row> {
         let named = self.header.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
         let advice = if row.fields.iter().skip(self.header.len()).any(|field| !field.trim().is_empty()) {
@@ -143,6 +147,7 @@ struct Sample {
 }
 
 impl Sample {
+    /// Reads the first rows with a candidate separator, stopping at the first error.
     fn read(input: &Input, separator: u8, first_line: u64) -> Result<Self> {
         let mut sample = Self { separator, rows: Vec::new(), fault: None };
         for row in Rows::open(input, separator, first_line, "Reading")?.take(SAMPLE_ROWS) {
@@ -200,6 +205,7 @@ impl<'a> Rows<'a> {
         Ok(Self { input, reader })
     }
 
+    /// Returns the number of the line that the reader has reached.
     fn next_line(&self) -> u64 {
         self.reader.position().line()
     }

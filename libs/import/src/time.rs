@@ -95,6 +95,7 @@ fn month_by_name(name: &str) -> Option<i8> {
     MONTHS.iter().position(is_named).filter(|_| name.len() >= 3).map(|index| index as i8 + 1)
 }
 
+/// Converts a time of day, with an optional AM or PM and zone, to ISO 8601.
 fn time_with_zone(text: &str) -> Option<String> {
     let (before, rest) = take(text, |letter| !letter.is_ascii_digit());
     let (clock, rest) = take(rest, |letter| letter.is_ascii_digit() || ":.".contains(letter));
@@ -118,6 +119,8 @@ fn time_with_zone(text: &str) -> Option<String> {
     Some(format!("{time}{}", offset(zone.trim_start())?))
 }
 
+/// Normalises a zone to `Z` or the form `+09:00`, leaving an empty one empty; `None` if it is
+/// invalid.
 fn offset(zone: &str) -> Option<String> {
     let digits = match zone {
         "" => return Some(String::new()),
@@ -129,6 +132,7 @@ fn offset(zone: &str) -> Option<String> {
     is_valid.then(|| format!("{}{hours}:{minutes}", &zone[..1]))
 }
 
+/// Parses a number of one or two digits.
 fn small_number(text: &str) -> Option<i8> {
     text.parse().ok().filter(|_| text.len() <= 2 && text.bytes().all(|byte| byte.is_ascii_digit()))
 }

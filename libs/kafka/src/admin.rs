@@ -52,6 +52,7 @@ enum Route {
 impl Route {
     const ANY: Self = Self::To(Destination::Any);
 
+    /// Returns the route to the group's coordinator.
     fn group(group_id: &str) -> Self {
         Self::Group(Coordinator::of(group_id.into()))
     }
@@ -109,6 +110,7 @@ impl Admin {
         Ok(reply.await?.decode()?)
     }
 
+    /// Returns the deadline of a call that starts now, by `default.api.timeout.ms`.
     fn give_up(&self) -> Instant {
         self.worker.now().monotonic.plus_ms(self.api_timeout_ms)
     }
@@ -131,6 +133,8 @@ impl Admin {
         self.exchange(self.give_up(), route, versions, request, judge).await
     }
 
+    /// Sends a request and converts its response with `judge`. Transient errors are retried until
+    /// `give_up`, if the route allows it.
     async fn exchange<R: Request + Clone + Send + Sync + 'static, T>(
         &self,
         give_up: Instant,
@@ -171,6 +175,7 @@ impl Admin {
     }
 }
 
+/// Returns `Ok` once the session is ready, a timeout error after `give_up`, and `None` until then.
 fn is_ready(session: &Session, clock: &mut Clock, give_up: Instant) -> Option<Result<(), Error>> {
     match session.is_ready() {
         true => Some(Ok(())),
@@ -195,6 +200,7 @@ struct PendingCall<'a> {
 }
 
 impl PendingCall<'_> {
+    /// Sends the request when it can, and returns its response; `None` while that is pending.
     fn poll<R: Request + Send + Sync + 'static>(
         &mut self,
         requests: &mut AdminLoop,
@@ -230,6 +236,7 @@ impl PendingCall<'_> {
         }
     }
 
+    /// Returns whether the request is to be retried after this error.
     fn repeats_after(&mut self, error: &Error) -> bool {
         match (&mut self.route, error.code()) {
             (Route::Once(_), _) => false,

@@ -205,6 +205,7 @@ impl Config {
         self.dialer.clone().map_or_else(|| Dialer::of_program(&self.security), Ok).map_err(Error::Invalid)
     }
 
+    /// Returns the reconnect backoffs and the write timeout for connections.
     pub(crate) fn timing(&self, session: &Session) -> Result<Timing, Error> {
         Ok(Timing {
             reconnect_backoff: Duration::from_millis(self.number("reconnect.backoff.ms", 50)?),

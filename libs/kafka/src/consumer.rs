@@ -263,6 +263,8 @@ impl Consumer {
         self.hold(partitions, false)
     }
 
+    /// Pauses or resumes the partitions. Fails if one is not assigned, but still changes the
+    /// others.
     fn hold(&self, partitions: &[TopicPartition], is_held: bool) -> Result<(), Error> {
         let foreign = self.worker.change(|reading, _| {
             partitions.iter().fold(None, |foreign, partition| {
@@ -286,10 +288,13 @@ impl Consumer {
         .await
     }
 
+    /// Returns the deadline of a call that starts now, by `default.api.timeout.ms`.
     fn give_up(&self) -> Instant {
         self.worker.now().monotonic.plus_ms(self.api_timeout_ms)
     }
 
+    /// Repeats `attempt` until it gives a result, or fails with `sentence` after
+    /// `default.api.timeout.ms`.
     async fn within_api_timeout<T>(
         &self,
         sentence: &str,
@@ -341,11 +346,13 @@ impl Reading {
         self.take(poll)
     }
 
+    /// Returns the fatal error if there is one, or else takes the oldest queued error.
     fn next_failure(&mut self) -> Option<Error> {
         self.note_events();
         self.fatal.clone().or_else(|| self.failures.pop_front().map(|(_, error)| error))
     }
 
+    /// Drains the consumer's events, and keeps the errors among them for the caller.
     fn note_events(&mut self) {
         for event in self.consumer.take_events() {
             let failure = match event {
@@ -396,14 +403,17 @@ impl Driven for Reading {
     }
 }
 
+/// Takes up to `records_max` fetched records; `None` if there are none.
 fn poll(consumer: &mut consumer::Consumer, records_max: usize) -> Option<Vec<ConsumerRecord>> {
     Some(consumer.poll(records_max)).filter(|records| !records.is_empty())
 }
 
+/// Converts a partition to the inner consumer's pair of topic and index.
 fn place(partition: &TopicPartition) -> Place {
     (partition.topic.clone(), partition.partition)
 }
 
+/// Converts pairs of topic and index to `TopicPartition` values.
 fn named(places: impl IntoIterator<Item = Place>) -> Vec<TopicPartition> {
     places.into_iter().map(|(topic, partition)| TopicPartition { topic, partition }).collect()
 }

@@ -32,6 +32,7 @@ const STICKY_BYTES: usize = 16_384;
 #[derive(Clone, Debug)]
 pub struct Producer(Arc<Shared>);
 
+/// The state that all clones of a producer share.
 #[derive(Debug)]
 struct Shared {
     worker: Worker<Sending>,
@@ -195,12 +196,14 @@ impl Producer {
         self.0.worker.access(|sending, _| sending.producer.buffered_bytes()).unwrap_or(0)
     }
 
+    /// Returns the deadline of a call that starts now, by `max.block.ms`.
     fn give_up(&self) -> Instant {
         self.0.worker.now().monotonic.plus_ms(self.0.max_block_ms)
     }
 }
 
 impl Sending {
+    /// Buffers a record for sending. If the buffer is full, ends lingering and returns `None`.
     fn try_enqueue(&mut self, clock: &Clock, record: BorrowedRecord<'_>) -> Option<Delivery> {
         if !self.producer.has_room_for(record) {
             // Lingering would only keep the memory from being freed.
@@ -210,11 +213,13 @@ impl Sending {
         Some(self.deliveries.expect(self.producer.send_borrowed(clock.now(), record)))
     }
 
+    /// Returns whether every record before `end` has its outcome.
     fn has_settled_until(&self, end: RecordId) -> bool {
         self.producer.has_delivered_until(end)
             && self.unwritten.iter().all(|batch| batch.ids.first() >= Some(&end))
     }
 
+    /// Completes the futures of a batch's records with its outcome, and collects their wakers.
     fn settle(&mut self, BatchDelivery { ids, topic, outcome, .. }: BatchDelivery, wakers: &mut Vec<Waker>) {
         let outcome = outcome.map_err(|error| match error {
             DeliveryError::Refused(code) => Error::of(&topic, code),
@@ -267,6 +272,7 @@ impl Driven for Sending {
 struct InLine<'a>(&'a AtomicUsize);
 
 impl<'a> InLine<'a> {
+    /// Counts the caller as waiting for buffer memory until the guard is dropped.
     fn enter(count: &'a AtomicUsize) -> Self {
         count.fetch_add(1, Ordering::Relaxed);
         Self(count)

@@ -154,6 +154,8 @@ impl ShareConsumer {
             .await
     }
 
+    /// Waits until `is_done`, then reports any refused acknowledgement. Fails with `sentence` after
+    /// `default.api.timeout.ms`.
     async fn when(&self, sentence: &str, is_done: impl Fn(&Sharing) -> bool) -> Result<(), Error> {
         let give_up = self.worker.now().monotonic.plus_ms(self.api_timeout_ms);
         let outcome = self.worker.until(|sharing, clock| match is_done(sharing) {
@@ -176,6 +178,7 @@ impl Sharing {
         self.consumer.acknowledge(receipt, outcome);
     }
 
+    /// Accepts all unacknowledged records, if the acknowledgement mode is implicit.
     fn accept_implicitly(&mut self) {
         while let Some(receipt) = self.held.first().copied().filter(|_| self.is_implicit) {
             self.acknowledge(receipt, AcknowledgeType::Accept);

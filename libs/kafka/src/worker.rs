@@ -79,6 +79,7 @@ impl Clock {
 #[derive(Debug)]
 pub(crate) struct Worker<C>(Arc<Shared<C>>);
 
+/// The data that a client's thread shares with its callers and connections.
 #[derive(Debug)]
 struct Shared<C> {
     state: Mutex<State<C>>,
@@ -89,6 +90,7 @@ struct Shared<C> {
     events: Mutex<Vec<(LinkEvent, Option<String>)>>,
 }
 
+/// A client and the scheduling state of its thread, under one lock.
 #[derive(Debug)]
 struct State<C> {
     client: C,
@@ -199,6 +201,8 @@ impl<C: Driven> Worker<C> {
         })
     }
 
+    /// Runs `work` under the client's lock, then wakes the thread if it has to tick earlier than
+    /// planned.
     fn locked<T>(&self, work: impl FnOnce(&mut State<C>, &mut Clock) -> T) -> T {
         let (mut state, mut clock) = (lock(&self.0.state), Clock { started: self.0.started, alarm: NEVER });
         let outcome = work(&mut state, &mut clock);
@@ -220,6 +224,7 @@ impl<C> Drop for Worker<C> {
 }
 
 impl<C: Driven> Shared<C> {
+    /// Runs the thread's loop, which ticks the client and wakes callers until the client stops.
     async fn serve(&self, mut connections: Connections) {
         let (compressors, mut wakers) = (compressors(), Vec::new());
         while let Some((next_tick, awaits_writes)) = self.tick(&mut connections, &compressors, &mut wakers) {

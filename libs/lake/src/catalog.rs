@@ -34,8 +34,11 @@ pub(crate) struct Version {
     pub(crate) references: HashMap<String, SnapshotReference>,
 }
 
+/// An Iceberg catalog, which knows each table's current metadata and commits changes to it
+/// atomically.
 #[async_trait]
 pub(crate) trait Catalog: fmt::Debug + Send + Sync {
+    /// Loads a table's current metadata; `None` if the table does not exist.
     async fn load(&self, name: &TableName) -> Result<Option<Version>>;
 
     /// Whether other engines may change its tables.

@@ -102,6 +102,7 @@ pub(crate) fn run(arguments: &[String]) -> Option<Result<(), String>> {
     Some(text.map(|text| _ = writeln!(stdout(), "{text}")))
 }
 
+/// Runs `ottla lake add`, and returns the text to print.
 fn add(options: Add) -> Result<String, String> {
     let Add { connection, topic, mode, commit_ms, partition_by, errors, no_wait, .. } = options;
     let given = [
@@ -147,6 +148,8 @@ impl Client {
         json.is_object().then_some(json).ok_or_else(|| format!("{} is no lake", self.endpoint.url))
     }
 
+    /// Adds a table for the topic, waits for it to catch up if `waits` is set, and returns the text
+    /// to print.
     async fn add(&self, topic: &str, settings: &Given, waits: bool) -> Result<String, String> {
         let body = json!({"topic": topic, "settings": settings}).to_string();
         let mut table = self.call(Method::POST, "/tables", body).await?;
@@ -219,10 +222,12 @@ fn listing(tables: &[Json]) -> String {
     rows.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
+/// Formats a table's progress as a whole percentage.
 fn percent(table: &Json) -> String {
     format!("{}%", (table["progress"].as_f64().unwrap_or(0.0) * 100.0).floor())
 }
 
+/// Formats a JSON value for the terminal, with `-` for null.
 fn text(value: &Json) -> String {
     match value {
         Json::Null => "-".to_owned(),

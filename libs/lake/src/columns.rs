@@ -41,6 +41,7 @@ pub(crate) const VALUE: &str = "value";
 const BATCH_ROWS_MAX: usize = 8_192;
 const BATCH_BYTES_MAX: usize = 2 << 20;
 
+/// A batch of rows being built column by column, in a schema that grows to fit them.
 #[derive(Debug)]
 pub(crate) struct Columns {
     fields: Fields,
@@ -185,6 +186,7 @@ impl Columns {
         self.rest();
     }
 
+    /// Returns the `_rest` column, creating it on first use.
     fn rest(&mut self) -> &mut Column {
         self.rest.get_or_insert_with(|| {
             Column::new(&self.growth.numbered(&NestedField::optional(0, REST, PrimitiveType::String.into())))

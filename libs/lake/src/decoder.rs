@@ -28,6 +28,7 @@ const SAMPLE_MAX: usize = 100;
 const VALUE_BYTES_MAX: usize = 64 << 20;
 const SCHEMAS_MAX: usize = 64;
 
+/// A decoder of one topic's records into table rows, by the table's mode.
 #[derive(Debug)]
 pub(crate) struct Decoder {
     topic: String,
@@ -64,6 +65,7 @@ pub(crate) enum Effect {
     Captured(Captured),
 }
 
+/// A record's parsed value, before it is written to the columns.
 enum Row<'a> {
     Json(Object<'a>),
     Decoded(Decoded<'a>),
@@ -255,6 +257,8 @@ impl Decoder {
         }
     }
 
+    /// Writes a record's value into the current row: its bytes in raw mode, and its parsed form if
+    /// there is one.
     fn set(
         &mut self,
         record: &ConsumerRecord,
@@ -272,6 +276,7 @@ impl Decoder {
         Ok(())
     }
 
+    /// Writes a decoded value into the current row, first declaring the columns of a new schema.
     fn set_decoded(&mut self, decoded: Decoded<'_>, columns: &mut Columns) -> Result<(), Refusal> {
         let has_logical_types = self.has_logical_types();
         // JSON may have properties that its schema does not name.
@@ -310,6 +315,8 @@ impl Decoder {
 }
 
 impl Versions {
+    /// Returns the schema with its field names matched to earlier versions, and calls `declare`
+    /// unless it was cached.
     fn align(&mut self, schema: &Schema, has_logical_types: bool, declare: impl FnOnce(&Schema)) -> Schema {
         if let Some((_, aligned)) = self.aligned.iter().rfind(|(known, _)| known == schema) {
             return aligned.clone();
@@ -334,10 +341,12 @@ impl From<topic::Error> for Refusal {
     }
 }
 
+/// Wraps JSON text in an object with the single member `name`.
 fn wrapped(name: &str, json: &[u8]) -> Vec<u8> {
     [b"{\"", name.as_bytes(), b"\":", json, b"}"].concat()
 }
 
+/// Builds the refusal for a record that cannot become a row.
 fn bad(reason: impl std::fmt::Display) -> Refusal {
     Refusal::Bad(reason.to_string())
 }

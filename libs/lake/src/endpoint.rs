@@ -14,6 +14,7 @@ use serde_json::Value as Json;
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
+/// An HTTP client for one server that responds in JSON.
 #[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
     /// Without a slash at its end.
@@ -22,6 +23,7 @@ pub(crate) struct Endpoint {
     client: Client,
 }
 
+/// The status and body of an HTTP response.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,

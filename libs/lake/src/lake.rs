@@ -24,6 +24,7 @@ const BACKLOGS_MAX: usize = 4;
 /// `ottla up` and Docker kill a process 10 s after they have asked it to stop.
 pub(crate) const LAST_COMMIT_MAX: Duration = Duration::from_secs(7);
 
+/// One running instance of the service that writes topics to Iceberg tables.
 #[derive(Debug)]
 pub(crate) struct Lake {
     pub(crate) settings: Settings,
@@ -102,11 +103,14 @@ impl Lake {
         self.positions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Waits until the shared state of the tables meets the condition.
     pub(crate) async fn until(&self, is_so: impl Fn(&Tables) -> bool) {
         let mut versions = self.state.versions();
         while !is_so(&self.state.read()) && versions.changed().await.is_ok() {}
     }
 
+    /// Fetches the start and end offsets of each topic's partitions, leaving out a topic for which
+    /// any is missing.
     pub(crate) async fn extents(&self, topics: &[TopicDescription]) -> Result<HashMap<String, Extent>> {
         let partitions = |topic: &TopicDescription| -> Vec<_> {
             topic.partitions.iter().map(|it| TopicPartition::new(&*topic.name, it.partition)).collect()

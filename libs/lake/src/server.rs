@@ -39,6 +39,7 @@ const CAPTURES_INTERVAL: Duration = Duration::from_secs(1);
 /// After this time the list of tables is returned without lags.
 const EXTENTS_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The state that the lake's HTTP handlers share.
 #[derive(Debug)]
 struct Service {
     lake: Arc<Lake>,
@@ -99,6 +100,8 @@ async fn serve(settings: Settings, writing: Handle) -> Result<(), String> {
 }
 
 impl Service {
+    /// Periodically adds tables for the topics that match a configured pattern or belong to a
+    /// capture.
     async fn watch_topics(&self) {
         loop {
             let has_captures = !self.lake.state.read().captures.is_empty();
@@ -112,6 +115,7 @@ impl Service {
         }
     }
 
+    /// Periodically refreshes the cached start and end offsets of the topics.
     async fn watch_extents(&self) {
         loop {
             let extents = self.measure().await;
@@ -136,6 +140,7 @@ impl Service {
         timeout(EXTENTS_TIMEOUT, ask).await.ok().and_then(Result::ok).unwrap_or_default()
     }
 
+    /// Locks the cached start and end offsets of the topics.
     fn last_extents(&self) -> MutexGuard<'_, HashMap<String, Extent>> {
         self.extents.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -207,6 +212,7 @@ impl From<Error> for Failure {
     }
 }
 
+/// Formats an error of the HTTP server's own checks as a response of the lake.
 fn refusal_of_server(status: StatusCode, sentence: &str) -> Response<Body> {
     Failure::new(status, sentence).into_response()
 }

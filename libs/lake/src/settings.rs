@@ -140,6 +140,7 @@ impl Settings {
     }
 }
 
+/// Parses the names and patterns in the `topics` setting, and returns each with its text.
 fn patterns(keys: &Keys) -> Result<Vec<(String, JavaPattern)>, String> {
     let parse = |text: &str| match JavaPattern::new(text) {
         Ok(pattern) => Ok((text.to_owned(), pattern)),
@@ -210,6 +211,7 @@ impl TableSettings {
         self.parse(name, value).ok_or_else(|| key.expectation())
     }
 
+    /// Parses and stores the value of a known setting; `None` if it is invalid.
     fn parse(&mut self, name: &str, text: &str) -> Option<()> {
         let value = &*text.to_ascii_lowercase();
         let second = |words: [&str; 2]| words.contains(&value).then_some(value == words[1]);

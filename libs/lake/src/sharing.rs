@@ -35,6 +35,7 @@ pub(crate) struct Share {
     writers: HashMap<String, Running>,
 }
 
+/// The writer task of one table on this instance.
 #[derive(Debug)]
 struct Running {
     entry: Entry,
@@ -81,6 +82,8 @@ impl Share {
         Consumer::subscribe(&config.set("auto.offset.reset", "latest"), &[&settings.state_topic.topic])
     }
 
+    /// Stays in the lake's group, and starts and stops writers as the tables' owners change. It
+    /// never returns.
     async fn share(&mut self, member: Consumer) -> String {
         let Self { lake, name, runtime, writers, .. } = self;
         let member = self.member.insert(member);
@@ -124,6 +127,8 @@ impl Share {
     }
 }
 
+/// Polls the group for its members' client ids and publishes them, always including this instance.
+/// It never returns.
 async fn watch_members(lake: &Lake, name: &str, members: watch::Sender<BTreeSet<String>>) -> String {
     loop {
         let mut names = match lake.admin.describe_group(&lake.settings.group).await {
@@ -140,6 +145,7 @@ async fn watch_members(lake: &Lake, name: &str, members: watch::Sender<BTreeSet<
     }
 }
 
+/// Returns the tables that the instance `name` is to write, given the group's members.
 fn owned(lake: &Lake, name: &str, members: &BTreeSet<String>) -> BTreeMap<String, Entry> {
     let tables = lake.state.read();
     let written: Vec<_> = tables.entries.iter().filter(|(_, entry)| !entry.is_removed).collect();

@@ -20,6 +20,7 @@ const VERSION: u32 = 1;
 pub(crate) const TABLES_MAX: usize = 1_000;
 const ERROR_CHARS_MAX: usize = 1_000;
 
+/// The lake's shared state, as replayed from its state topic.
 #[derive(Debug, Default)]
 pub(crate) struct Tables {
     pub(crate) entries: BTreeMap<String, Entry>,
@@ -30,6 +31,7 @@ pub(crate) struct Tables {
     pub(crate) is_newer: bool,
 }
 
+/// The stored registration of a topic's table, with its settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) settings: Given,
@@ -51,11 +53,13 @@ pub(crate) struct Capture {
     pub(crate) settings: Given,
 }
 
+/// The URL of a table's current metadata file in the built-in catalog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Location {
     pub(crate) metadata: String,
 }
 
+/// A table's state and statistics, as its writer last published them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Status {
@@ -82,6 +86,7 @@ pub(crate) struct Status {
     pub(crate) location: Option<String>,
 }
 
+/// The lifecycle state of a table's writer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Phase {
@@ -100,6 +105,7 @@ pub(crate) struct LastError {
     pub(crate) time_ms: i64,
 }
 
+/// A column's name and type, as a table's status shows them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ColumnText {
     pub(crate) name: String,
@@ -124,6 +130,7 @@ pub(crate) fn shortened(text: &str, chars_max: usize) -> String {
 pub(crate) trait Stored: Serialize + DeserializeOwned {
     const PREFIX: &str;
 
+    /// Builds the state topic's record that stores this value under `name`.
     fn record(&self, name: &str) -> Record {
         let mut value = serde_json::json!(self);
         value["version"] = VERSION.into();
@@ -160,6 +167,7 @@ impl State for Tables {
 }
 
 impl Tables {
+    /// Applies one record of the state topic; `None` if it is malformed or of an unknown kind.
     fn replay(&mut self, record: &ConsumerRecord) -> Option<()> {
         #[derive(Deserialize)]
         struct Versioned {
@@ -193,6 +201,8 @@ impl Tables {
     }
 }
 
+/// Stores the parsed value under `name`, or removes the entry for a tombstone; `None` if the value
+/// is malformed.
 fn update<T: Stored>(map: &mut BTreeMap<String, T>, name: &str, value: Option<&[u8]>) -> Option<()> {
     match value {
         Some(value) => map.insert(name.to_owned(), serde_json::from_slice(value).ok()?),

@@ -98,6 +98,8 @@ impl Table {
         Self::of_version(home, name, version).await
     }
 
+    /// Opens a table at this metadata version, and reads its current manifest list. Fails unless
+    /// its format is v2.
     pub(crate) async fn of_version(home: &Home, name: TableName, version: Version) -> Result<Self> {
         let format = version.metadata.format_version();
         if format != FormatVersion::V2 {
@@ -129,6 +131,7 @@ impl Table {
         (rows, files, self.summary_count(TOTAL_BYTES))
     }
 
+    /// Reads a number from the current snapshot's summary, or 0 if it is missing.
     fn summary_count(&self, key: &str) -> u64 {
         let summary = self.metadata().current_snapshot().map(|it| &it.summary().additional_properties);
         summary.and_then(|summary| summary.get(key)?.parse().ok()).unwrap_or(0)
@@ -187,6 +190,7 @@ impl Table {
         self.commit_files(Change { properties, changes_rows: true, ..Change::default() }, files, latest).await
     }
 
+    /// Closes the data files, writes any position deletes, and commits both as one snapshot.
     async fn commit_files(
         &mut self,
         mut change: Change,
@@ -236,6 +240,8 @@ impl Table {
         }
     }
 
+    /// Returns whether the table's last update lies further in the future than the tolerated clock
+    /// skew.
     fn is_ahead_of_clock(&self) -> bool {
         self.metadata().last_updated_ms() > now_ms().saturating_add(CLOCK_SKEW_MS)
     }
@@ -251,6 +257,7 @@ impl Table {
         Ok(builder.add_snapshot(dated.build())?.build()?.metadata)
     }
 
+    /// Returns the next snapshot's timestamp: now, but never before the table's last update.
     fn next_timestamp_ms(&self) -> i64 {
         now_ms().max(self.metadata().last_updated_ms())
     }
@@ -289,6 +296,8 @@ impl Table {
         Ok(())
     }
 
+    /// Builds a new snapshot's summary from its counts, the table's totals and the lake's own
+    /// properties.
     fn summary(
         &self,
         operation: Operation,
@@ -312,6 +321,7 @@ impl Table {
         Summary { operation, additional_properties: summary }
     }
 
+    /// Starts building the next metadata from the current version.
     fn builder(&self) -> TableMetadataBuilder {
         self.metadata().clone().into_builder(Some(self.version.location.clone()))
     }
@@ -323,6 +333,7 @@ impl Table {
         Ok(())
     }
 
+    /// Returns the URL for a new, uniquely named file in one of the table's folders.
     fn new_url(&self, folder: &str, extension: &str) -> String {
         format!("{}/{folder}/{}.{extension}", self.metadata().location(), FileName::new(self.metadata()))
     }

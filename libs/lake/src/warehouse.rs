@@ -31,6 +31,7 @@ const PART_BYTES: usize = 5 << 20;
 const RETRIES_MAX: usize = 5;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The storage of the tables' files, in a directory or an S3 bucket.
 #[derive(Clone, Debug)]
 pub(crate) struct Warehouse {
     pub(crate) store: Arc<dyn ObjectStore>,
@@ -41,6 +42,7 @@ pub(crate) struct Warehouse {
     pub(crate) place: Place,
 }
 
+/// The kind of storage behind a warehouse.
 #[derive(Clone, Debug)]
 pub(crate) enum Place {
     Directory(PathBuf),
@@ -62,6 +64,8 @@ impl Warehouse {
         }
     }
 
+    /// Opens a warehouse in a local directory, creating it if needed. With `is_served`, its files
+    /// get the `s3://` URLs under which the lake serves them.
     pub(crate) fn in_directory(path: &std::path::Path, is_served: bool) -> Result<Self, String> {
         let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
         let made = std::fs::create_dir_all(path).and_then(|()| path.canonicalize());
@@ -108,6 +112,7 @@ impl Warehouse {
         }
     }
 
+    /// Converts a file's URL to its path in the object store; fails if it is outside the store.
     pub(crate) fn path(&self, url: &str) -> Result<Path> {
         let path = url.strip_prefix(&self.root).and_then(|path| path.strip_prefix('/'));
         path.and_then(|path| Path::parse(path).ok()).ok_or_else(|| Error::MissingFile(url.to_owned()))
@@ -164,10 +169,12 @@ impl Warehouse {
         Ok(count)
     }
 
+    /// Returns Iceberg's handle for writing the file at this URL.
     pub(crate) fn output(&self, url: String) -> OutputFile {
         OutputFile::new(Arc::new(self.clone()), url)
     }
 
+    /// Returns a reader of byte ranges of the file at this URL.
     pub(crate) fn ranges(&self, url: &str) -> Result<Box<dyn FileRead>> {
         Ok(Box::new(Ranges(Arc::clone(&self.store), self.path(url)?)))
     }
@@ -190,6 +197,7 @@ pub(crate) fn reader_properties(
         .collect()
 }
 
+/// Converts a fault in the bucket's settings to a message that names the configuration key.
 fn blame(keys: &Keys, Fault { setting, sentence }: Fault) -> String {
     let key = match setting {
         Setting::Name => WAREHOUSE.name,
@@ -215,6 +223,7 @@ fn remove_unfinished(table: &std::path::Path, is_dead: &impl Fn(&str, i64) -> bo
     }
 }
 
+/// A reader of byte ranges of one file in the object store.
 struct Ranges(Arc<dyn ObjectStore>, Path);
 
 #[async_trait]

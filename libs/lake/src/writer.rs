@@ -78,6 +78,8 @@ impl Writer {
         }
     }
 
+    /// Writes the table until it is told to stop or an operator has to act, restarting with a
+    /// backoff after other failures.
     async fn write_until(&mut self, mut stop: watch::Receiver<()>) {
         loop {
             self.status = self.lake.state.read().status(&self.topic);
@@ -109,6 +111,8 @@ impl Writer {
         }
     }
 
+    /// Loads the tables, then consumes and commits until it is told to stop, the topic changes or
+    /// an error occurs.
     async fn run_once(&mut self, stop: &mut watch::Receiver<()>) -> Result<End> {
         let lake = Arc::clone(&self.lake);
         let settings = TableSettings::new(&lake.settings.defaults, &self.entry.settings);
@@ -188,6 +192,8 @@ impl Writer {
         Ok(End::Asked)
     }
 
+    /// Waits for a turn to catch up, opens the tables, and assigns a consumer at their stored
+    /// offsets.
     async fn start<'a>(&mut self, lake: &'a Lake, settings: TableSettings) -> Result<Run<'a>> {
         let turn = lake.backlogs.acquire().await.ok();
         let registry = lake.settings.registry.clone().map(|registry| registry as _);
@@ -221,12 +227,14 @@ impl Writer {
         Ok(Run { commit_interval, tables, consumer, partitions, ends: Some(ends), dated_ends, turn })
     }
 
+    /// Fetches the topic's id and its partitions' start and end offsets.
     async fn extent(&self) -> Result<Extent> {
         let topic =
             self.lake.admin.describe_topic(&self.topic).await.map_err(|error| self.of_topic(error))?;
         self.lake.extents(&[topic]).await?.remove(&self.topic).ok_or_else(|| self.is_missing())
     }
 
+    /// Commits the tables, resets the failure count and publishes the status.
     async fn commit(&mut self, run: &mut Run<'_>) -> Result {
         self.commit_tables(run).await?;
         if self.status.state == Phase::Waiting {
@@ -238,6 +246,8 @@ impl Writer {
         self.publish(&mut run.tables).await
     }
 
+    /// Commits any new progress unless the tables have to wait, then commits the group's offsets to
+    /// show the lag.
     async fn commit_tables(&mut self, run: &mut Run<'_>) -> Result {
         if !run.tables.has_news() || run.tables.must_wait() {
             return Ok(());
@@ -282,6 +292,7 @@ impl Writer {
         }
     }
 
+    /// Converts a Kafka error, with a clearer message if the topic does not exist.
     fn of_topic(&self, error: ottla_kafka::Error) -> Error {
         if error.code() == Some(ErrorCode::UnknownTopicOrPartition) {
             self.is_missing()
@@ -290,10 +301,12 @@ impl Writer {
         }
     }
 
+    /// Builds the error for a topic that does not exist.
     fn is_missing(&self) -> Error {
         Error::Table(format!("there is no topic {}; a new one of that name would be appended", self.topic))
     }
 
+    /// Logs the error and publishes it in the status, with the state `Stopped` or `Waiting`.
     async fn report(&mut self, error: &Error) {
         let message = error.to_string();
         warn_once(&format!("{}: {message}", self.topic));
@@ -312,6 +325,7 @@ impl Writer {
         }
     }
 
+    /// Updates the status from the tables, and writes it to the state topic if it has changed.
     async fn publish(&mut self, tables: &mut TopicTables) -> Result {
         tables.describe(&mut self.status);
         self.write_status().await

@@ -53,6 +53,7 @@ fn gunzip(input: &[u8], output_max: usize, output: &mut Vec<u8>) -> Result<(), D
     CONTEXT.with_borrow_mut(|context| gunzip_with(context, input, output_max, output))
 }
 
+/// Compresses with zstd, appending to `output`.
 fn compress(input: &[u8], level: Option<i32>, output: &mut Vec<u8>) {
     thread_local! {
         /// The context is reused, since creating one costs more than compressing a small batch.
@@ -76,6 +77,7 @@ fn compress(input: &[u8], level: Option<i32>, output: &mut Vec<u8>) {
     }
 }
 
+/// Decompresses zstd, appending to `output`; fails if the result exceeds `output_max` bytes.
 fn decompress(input: &[u8], output_max: usize, output: &mut Vec<u8>) -> Result<(), DecompressError> {
     thread_local!(static CONTEXT: RefCell<Option<DCtx<'static>>> = const { RefCell::new(None) });
     let (mut context, corrupt) = (CONTEXT.take().unwrap_or_default(), |_| DecompressError::Corrupt);

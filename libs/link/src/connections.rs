@@ -54,6 +54,7 @@ pub struct Connections {
     open: HashMap<LinkId, (mpsc::UnboundedSender<QueuedFrame>, AbortHandle)>,
 }
 
+/// The settings and state that the tasks of all connections share.
 struct Shared {
     dialer: Dialer,
     timing: Timing,
@@ -138,6 +139,8 @@ impl Drop for Connections {
 }
 
 impl Shared {
+    /// Waits out the reconnect backoff, serves one connection until it fails, and reports it as
+    /// closed.
     async fn run(self: Arc<Self>, link: LinkId, target: Target, queue: mpsc::UnboundedReceiver<QueuedFrame>) {
         let not_before = self.failures().get(&target).map(|(_, not_before)| *not_before);
         if let Some(not_before) = not_before {
@@ -148,6 +151,7 @@ impl Shared {
         (self.tell)(LinkEvent::Closed(link, error.to_string()), link::refusal(&error));
     }
 
+    /// Opens the connection, then sends and receives frames until it fails.
     async fn serve(
         &self,
         link: LinkId,
@@ -165,6 +169,7 @@ impl Shared {
         }
     }
 
+    /// Sends the queued frames until a write fails or times out.
     async fn write(
         &self,
         mut sender: Sender,
@@ -184,6 +189,8 @@ impl Shared {
         std::future::pending().await
     }
 
+    /// Passes received frames to the client until the connection ends. The first frame resets the
+    /// reconnect backoff.
     async fn read(&self, link: LinkId, target: &Target, mut receiver: Receiver) -> io::Result<Infallible> {
         let mut has_answered = false;
         while let Some(frame) = receiver.next().await? {
@@ -207,6 +214,7 @@ impl Shared {
         *not_before = now + backoff.count_failure(count) * percent / 100;
     }
 
+    /// Locks the reconnect backoff state of all addresses.
     fn failures(&self) -> MutexGuard<'_, HashMap<Target, (u32, Instant)>> {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }

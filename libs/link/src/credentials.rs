@@ -68,6 +68,7 @@ impl Source {
     }
 }
 
+/// Builds `OAUTHBEARER` credentials from a token.
 pub fn bearer(secret: String) -> Credentials {
     Credentials { mechanism: Mechanism::OAuthBearer, name: String::new(), secret, is_token: false }
 }
@@ -91,6 +92,7 @@ fn property(name: &str) -> Option<String> {
     })
 }
 
+/// Returns the path that the Java option `java.security.auth.login.config` names, if it is set.
 pub fn jaas_path() -> Option<String> {
     let (_, path) = java_options::find("java.security.auth.login.config")?;
     Some(path.trim_matches(['"', '\'', '=']).trim_start_matches("file:").to_owned())

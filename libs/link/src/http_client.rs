@@ -146,6 +146,7 @@ pub fn io_error(error: &legacy::Error) -> io::Error {
     }
 }
 
+/// Formats an error followed by its chain of sources.
 fn with_causes(error: &dyn Error) -> String {
     Vec::from_iter(iter::successors(Some(error), |&it| it.source()).map(ToString::to_string)).join(": ")
 }

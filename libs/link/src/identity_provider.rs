@@ -69,6 +69,8 @@ impl KeySet {
         if now_ms() - self.asked_at.load(Ordering::Relaxed) < due_ms { Ok(()) } else { self.fetch() }
     }
 
+    /// Reloads the provider's JSON Web Key Set, blocking meanwhile. On failure the old keys stay,
+    /// marked as stale.
     fn fetch(&self) -> Result<(), String> {
         self.asked_at.store(now_ms(), Ordering::Relaxed);
         self.is_stale.store(true, Ordering::Relaxed);
@@ -92,6 +94,8 @@ impl Signers for KeySet {
     }
 }
 
+/// Checks the signature `signed` of `text` with a JSON Web Key; `None` if it is wrong or the key
+/// does not suit the algorithm.
 fn verify(key: &Json, algorithm: &str, text: &[u8], signed: &[u8]) -> Option<()> {
     if key.text("use").is_some_and(|it| it != "sig") || key.text("alg").is_some_and(|it| it != algorithm) {
         return None;
@@ -133,6 +137,7 @@ struct Grant {
     form: String,
 }
 
+/// A cached OAuth token and the state of its renewal.
 #[derive(Default)]
 struct HeldToken {
     token: Option<String>,
@@ -196,6 +201,8 @@ impl Tokens {
         self.token().await.map(|token| token.value).map_err(|error| error.sentence)
     }
 
+    /// Returns the cached token, renewing it when due. If renewal fails, returns the old token as
+    /// stale until it expires.
     pub(crate) async fn token(&self) -> Result<Token, TokenError> {
         let mut held = self.held.lock().await;
         if held.renews_ms <= now_ms() {
@@ -267,6 +274,7 @@ impl std::fmt::Debug for Tokens {
     }
 }
 
+/// The file or URL from which tokens or public keys are read.
 #[derive(Debug)]
 enum Endpoint {
     File(String),
@@ -293,6 +301,7 @@ impl Endpoint {
         }
     }
 
+    /// Requests an access token from the provider, or reads it from the file.
     async fn token(&self, grant: &Grant, patience: Duration) -> Result<String, TokenError> {
         let answer = self.ask(Some(grant), patience).await?;
         if let Self::File(path) = self {

@@ -30,6 +30,7 @@ pub fn find(name: &str) -> Option<(&'static str, String)> {
     })
 }
 
+/// Splits the text at whitespace outside quotes, and removes the quotes.
 fn split_quoted(text: &str) -> Vec<String> {
     let (mut options, mut option, mut quote) = (Vec::new(), String::new(), None);
     for letter in text.chars() {

@@ -135,6 +135,8 @@ impl Sender {
         self.writer.flush().await
     }
 
+    /// Performs the SASL exchange, and schedules re-authentication at three quarters of the
+    /// session's lifetime.
     async fn log_in(&mut self, source: Source) -> io::Result<()> {
         let failed = |sentence: String, is_final| match is_final {
             true => io::Error::other(Refused(sentence)),
@@ -181,6 +183,8 @@ impl Receiver {
         }
     }
 
+    /// Takes the next frame from the buffer, without its length prefix; `None` if it is still
+    /// incomplete.
     fn take_frame(&mut self) -> io::Result<Option<Bytes>> {
         let Some(prefix) = self.buffer.first_chunk::<4>() else { return Ok(None) };
         let len = usize::try_from(u32::from_be_bytes(*prefix)).ok().filter(|len| *len <= RESPONSE_BYTES_MAX);
@@ -222,6 +226,7 @@ pub async fn transport(target: &Target, tls: Option<&Connector>) -> io::Result<T
     shake_hands(connect(target).await?, target, tls).await
 }
 
+/// Performs the TLS handshake if there is a connector, or else wraps the stream as plaintext.
 pub(crate) async fn shake_hands(
     stream: TcpStream,
     target: &Target,

@@ -29,6 +29,8 @@ pub fn exit_always() {
     exit_if(|| true);
 }
 
+/// Installs a panic hook that runs the previous hook, then exits the process if `is_fatal` returns
+/// true.
 fn exit_if(is_fatal: fn() -> bool) {
     let print = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {

@@ -33,6 +33,8 @@ enum Provider {
 struct AllowedPaths(Option<String>);
 
 impl AllowedPaths {
+    /// Returns whether the path may be read: no list is set, or it is under a listed path and has
+    /// no `..`.
     fn allow(&self, path: &str) -> bool {
         let climbs = Path::new(path).components().any(|part| part == Component::ParentDir);
         self.0.as_deref().is_none_or(|allowed| {
@@ -79,11 +81,14 @@ impl Providers {
         self.expand_with(value, &|_| Ok(None))
     }
 
+    /// Returns whether any provider is a class from `plugin.path`.
     #[doc(hidden)]
     pub fn has_installed(&self) -> bool {
         self.0.iter().any(|(_, provider)| matches!(provider, Provider::Installed))
     }
 
+    /// Replaces the `${...}` references in a value, asking `installed` for those of plugin
+    /// providers.
     #[doc(hidden)]
     pub fn expand_with(&self, value: &str, installed: &LookUp<'_>) -> Result<String, String> {
         let mut expanded = String::new();

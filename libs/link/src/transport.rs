@@ -174,6 +174,8 @@ impl Writer {
         }
     }
 
+    /// Repeats a write attempt until it does not block, waiting in between for the socket to be
+    /// writable.
     fn poll<T>(&self, cx: &mut Context<'_>, attempt: impl Fn() -> io::Result<T>) -> Poll<io::Result<T>> {
         loop {
             match attempt() {
@@ -220,6 +222,7 @@ impl AsyncWrite for Writer {
     }
 }
 
+/// Writes the pending TLS records to the socket, without waiting.
 fn send_sealed(tls: &mut Connection, socket: &TcpStream) -> io::Result<()> {
     while tls.wants_write() {
         tls.write_tls(&mut Unwaiting(socket))?;

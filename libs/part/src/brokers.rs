@@ -16,6 +16,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Each further broker is asked this much later, so a healthy cluster mostly sees one connection.
 const NEXT_BROKER_DELAY: Duration = Duration::from_millis(100);
 
+/// A check that some broker is reachable, with its last result.
 #[derive(Debug)]
 pub(crate) struct Brokers {
     pub(crate) cluster: Arc<Cluster>,
@@ -52,6 +53,8 @@ impl Brokers {
         async { task.await.map_err(|error| error.to_string())? }
     }
 
+    /// Asks the advertised and bootstrap brokers for the list of brokers, with staggered starts,
+    /// and returns the first list received.
     async fn ask(&self, advertised: &[Target]) -> Result<Vec<Target>, String> {
         let (bootstrap, mut requests) = (self.cluster.bootstrap(), JoinSet::new());
         let targets = advertised.iter().chain(bootstrap.iter().filter(|it| !advertised.contains(it)));

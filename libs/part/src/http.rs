@@ -33,6 +33,7 @@ pub struct Http {
     _listeners: JoinSet<()>,
 }
 
+/// The state that the port's request handlers share.
 #[derive(Debug)]
 struct Shared {
     phase: watch::Sender<Phase>,
@@ -121,6 +122,8 @@ async fn ready(State(shared): State<Arc<Shared>>) -> Response {
     }
 }
 
+/// Passes a request to the part's routes, or responds with 503. During startup it first waits for a
+/// limited time, if a broker is reachable.
 async fn forward(State(shared): State<Arc<Shared>>, request: Request) -> Response {
     let has_started = |phase: &Phase| !matches!(phase, Phase::Starting);
     let is_starting = !has_started(&shared.phase.borrow());
@@ -132,6 +135,7 @@ async fn forward(State(shared): State<Arc<Shared>>, request: Request) -> Respons
 }
 
 impl Shared {
+    /// Passes a request to the part's routes. Fails while the part is starting or stopping.
     async fn call(&self, request: Request) -> Result<Response, Unavailable> {
         let phase = self.phase.borrow().clone();
         match phase {

@@ -208,6 +208,7 @@ kinds! {
     Prefix => |_| "", "";
 }
 
+/// Describes a range in words, such as "a number from 1 to 9".
 fn numbers(bounds: &RangeInclusive<i64>) -> String {
     match (*bounds.start(), *bounds.end()) {
         (i64::MIN, i64::MAX) => "a number".to_owned(),

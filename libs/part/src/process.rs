@@ -73,6 +73,7 @@ pub async fn until_shutdown<T>(work: impl Future<Output = T>) -> Option<T> {
     }
 }
 
+/// Requests a shutdown at the first SIGINT or SIGTERM, and returns an error at the second.
 async fn handle_signals() -> Result<(), String> {
     let listen = |kind| signal(kind).map_err(|error| format!("signals cannot be handled: {error}"));
     let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);

@@ -218,6 +218,7 @@ impl<'a> Call<'a> {
         self.scene.readable.as_ref().is_none_or(|readable| readable.contains(subject))
     }
 
+    /// Builds the response body for a version, in the format that the request asks for.
     fn show<'v>(self, subject: &'v str, version: &'v Version) -> Result<Shown<'v>, Error> {
         let (content, format) = (&*version.content, self.request.parameter("format").unwrap_or_default());
         let mut references = content.references.clone();
@@ -274,10 +275,12 @@ fn answer(body: &impl Serialize) -> Result<Answer, Error> {
     answer_after(Vec::new(), body)
 }
 
+/// Builds a JSON response that is sent once `records` are committed.
 fn answer_after(records: Vec<Record>, body: &impl Serialize) -> Result<Answer, Error> {
     Ok(Answer { body: encode(body), records })
 }
 
+/// Builds a response whose body is the text itself, not encoded as JSON.
 fn text(text: String) -> Result<Answer, Error> {
     Ok(Answer { body: text.into_bytes(), records: Vec::new() })
 }

@@ -63,6 +63,7 @@ impl Error {
         Self::new(Code::InvalidSubject, format!("The specified subject '{subject:.200}' is not valid."))
     }
 
+    /// Returns the error for a feature that this registry does not implement.
     pub(crate) fn not_built(feature: &str) -> Self {
         Self::new(Code::NotPermitted, format!("This registry does not have {feature}."))
     }

@@ -77,6 +77,7 @@ impl<'a> Parser<'a> {
         content.forms.get_or_init(compute).as_deref()
     }
 
+    /// Parses the schema that a reference points to, and caches it.
     fn referred(
         &mut self,
         context: &str,
@@ -108,6 +109,7 @@ impl<'a> Parser<'a> {
     }
 }
 
+/// Returns the error for a reference to a version that does not exist.
 pub(crate) fn missing(Reference { name, subject, version, .. }: &Reference) -> Error {
     Error::invalid_schema(format!(
         "No schema reference found for subject \"{subject}\" and version {version} (the reference {name}): \

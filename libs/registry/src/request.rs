@@ -44,6 +44,7 @@ pub(crate) enum Route {
     Mode(String, Verb),
 }
 
+/// The kind of response that a lookup by schema id asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IdView {
     Whole,
@@ -121,6 +122,8 @@ impl Request {
         }
     }
 
+    /// Finds the route for a method and path, qualifying subjects with `context`. Returns `None` if
+    /// no route matches.
     fn route_in(&self, context: Option<&str>, method: &str, path: &[&str]) -> Result<Option<Route>, Error> {
         let qualified = |name: &str| subject::within(context.unwrap_or(DEFAULT_CONTEXT), name);
         let prefix = |default| qualified(self.parameter("subjectPrefix").unwrap_or(default));
@@ -234,6 +237,7 @@ impl VersionId {
         }
     }
 
+    /// Returns the version number, or -1 for the latest.
     pub(crate) fn number(self) -> i32 {
         match self {
             Self::Latest => -1,

@@ -97,6 +97,7 @@ async fn respond(
 }
 
 impl Registry {
+    /// Authorises and handles a request, writes its records if any, and returns the response body.
     async fn answer(
         self: &Arc<Self>,
         caller: &Caller,
@@ -126,6 +127,7 @@ impl Registry {
         self.state.write(|| async { self.decide(&call).await.map(|it| (it.records, it.body)) }).await
     }
 
+    /// Computes a request's response and records on a blocking thread, without writing them.
     async fn decide(self: &Arc<Self>, call: &Arc<(Request, Scene)>) -> Result<Answer, Error> {
         let (registry, call) = (Arc::clone(self), Arc::clone(call));
         let decided = tokio::task::spawn_blocking(move || registry.state.read().answer(&call.0, &call.1));

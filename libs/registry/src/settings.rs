@@ -49,6 +49,7 @@ impl Settings {
     }
 }
 
+/// Reads the settings of the topic that stores the schemas.
 fn topic(keys: &Keys, client: &Keys) -> Result<Config, String> {
     let mut topic = Config::from_keys(client, key::TOPIC.get(keys), &[("cleanup.policy", "compact")])?;
     topic.is_checked = !key::SKIP_VALIDATION.get(keys)?;

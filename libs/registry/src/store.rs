@@ -112,6 +112,7 @@ impl Store {
         versions.get(versions.binary_search_by_key(&number, |version| version.number).ok()?)
     }
 
+    /// Returns the subject's newest version that is not soft-deleted.
     pub(crate) fn latest(&self, subject: &str) -> Option<&Version> {
         self.versions(subject).iter().rfind(|version| !version.is_deleted)
     }
@@ -151,11 +152,14 @@ impl Store {
         members
     }
 
+    /// Returns the effective configuration of a scope, including inherited settings.
     pub(crate) fn config_in_scope(&self, scope: &str) -> Config {
         // Each configuration was validated before it was stored.
         Config::of(&self.members_in_scope(scope)).unwrap_or_default()
     }
 
+    /// Returns the mode of the nearest scope that has one, unless any enclosing scope has
+    /// `READONLY_OVERRIDE`.
     pub(crate) fn mode_in_scope(&self, scope: &str) -> Mode {
         let modes = enclosing(scope).map(|scope| self.modes.get(&scope).copied());
         match modes.contains(&Some(Mode::ReadOnlyOverride)) {
@@ -249,6 +253,8 @@ impl Store {
         versions.filter(|(_, version)| version.is_deleted).map(|(name, version)| version.key(name)).collect()
     }
 
+    /// Remembers a key's bytes if they differ from this registry's encoding, so that a tombstone
+    /// can match them. A tombstone removes them again.
     fn note_spelling(&mut self, key: &Key, bytes: &[u8], has_value: bool) {
         let can_be_deleted =
             matches!(key, Key::Schema { .. } | Key::Config(_) | Key::Mode(_) | Key::Context(_));

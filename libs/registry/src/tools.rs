@@ -65,6 +65,7 @@ pub struct Encoder {
     value: Side,
 }
 
+/// The format in which the console producer writes record keys.
 #[derive(Debug)]
 enum Key {
     Schema(Side),
@@ -170,6 +171,8 @@ impl Side {
         Ok(Self { registry, definition, codec, settings, writer: OnceLock::new() })
     }
 
+    /// Serialises one key or value from JSON, and adds the schema id to `headers` if it is sent
+    /// there.
     fn write(
         &self,
         topic: &str,
@@ -232,6 +235,7 @@ fn definition(
     Ok((source, Definition::new(format, text).with_references(references.unwrap_or_default())))
 }
 
+/// Parses a key as a signed integer and encodes it big-endian in `bytes` bytes.
 fn integer(text: &[u8], bytes: usize) -> Result<Bytes, String> {
     let (text, unused_bits) = (String::from_utf8_lossy(text), 64 - 8 * bytes);
     let number = text.parse::<i64>().ok().filter(|number| number << unused_bits >> unused_bits == *number);
@@ -310,6 +314,7 @@ impl Decoder {
     }
 }
 
+/// Collects the `--property` options, with a default for the registry's URL.
 fn keys<'a>(properties: impl Iterator<Item = (&'a str, &'a str)>) -> Keys {
     let mut keys = Keys::default();
     properties.for_each(|(key, value)| keys.set(key, value, "--property"));
@@ -322,6 +327,7 @@ fn is_set(keys: &Keys, key: &str) -> bool {
     keys.flag(key, false) == Ok(true)
 }
 
+/// Returns "key" or "value".
 fn side(is_key: bool) -> &'static str {
     if is_key { "key" } else { "value" }
 }

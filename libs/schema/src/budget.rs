@@ -35,6 +35,7 @@ impl Budget {
         Self { values, values_max: values }
     }
 
+    /// Creates a budget of a fixed size, independent of any record's length.
     #[cfg(feature = "formats")]
     pub(crate) fn of_schema() -> Self {
         Self { values: MAX_SPARE_VALUES, values_max: MAX_SPARE_VALUES }
@@ -56,6 +57,7 @@ impl Budget {
         self.spend(Self::cost(value)).map(|()| value.clone())
     }
 
+    /// Counts a value and all values inside it, with extra for long strings and bytes.
     pub(crate) fn cost(value: &Value) -> usize {
         1 + match value {
             Value::Array(values) | Value::Struct(values) => values.iter().map(Self::cost).sum(),

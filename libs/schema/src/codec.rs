@@ -46,6 +46,7 @@ pub struct Codec {
     options: Options,
 }
 
+/// The Avro schema, Protobuf message or JSON Schema that a codec reads and writes.
 enum Target<'a> {
     Avro(&'a AvroSchema),
     Protobuf(&'a MessageDescriptor),
@@ -328,6 +329,7 @@ impl<Id: PartialEq> Translation<Id> {
         Self { budget: Budget::of_schema(), open: Vec::new(), repeated: None }
     }
 
+    /// Begins the translation of a type. Fails if the type contains itself or is nested too deeply.
     fn enter(&mut self, id: Id, name: &str) -> Result<(), DataError> {
         self.repeated = self.open.iter().position(|open| *open == id);
         if self.repeated.is_some() {
@@ -353,6 +355,7 @@ impl<Id: PartialEq> Translation<Id> {
         translated
     }
 
+    /// Ends the translation of the innermost type, and charges its schema to the budget.
     fn leave(&mut self, schema: Schema) -> Result<Schema, DataError> {
         self.open.pop();
         self.pay(&schema).map(|()| schema)

@@ -130,6 +130,7 @@ impl Compatibility {
     }
 }
 
+/// Formats the `oldSchema` entry of a compatibility error, truncating a long schema.
 fn old_schema(text: &str) -> String {
     match &text[..text.floor_char_boundary(MAX_OLD_SCHEMA_BYTES)] {
         start if start.len() < text.len() => format!("{{oldSchema: <truncated> '{start}...'}}"),
@@ -187,6 +188,7 @@ impl Incompatibility {
         Self { rule, path, description, fix, additional_info: String::new(), format: Some(format) }
     }
 
+    /// Creates the incompatibility of two schemas in different formats.
     pub(crate) fn other_format(reader: Format, writer: Format) -> Self {
         let description = format!("A schema of type {reader} cannot read one of type {writer}");
         let fix = "Use another subject, or set this one's compatibility to NONE";
@@ -261,6 +263,7 @@ impl Comparison {
         if self.depth > 2 * MAX_DEPTH { Err(TooComplex) } else { self.spend(1) }
     }
 
+    /// Leaves the level of nesting that `enter` began.
     pub(crate) fn leave(&mut self) {
         self.depth -= 1;
     }

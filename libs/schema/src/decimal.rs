@@ -67,6 +67,7 @@ pub fn to_i64(value: &BigDecimal) -> Option<i64> {
     rescale(value, 0).ok()?.into_bigint_and_scale().0.try_into().ok()
 }
 
+/// Checks a decimal's length in bytes and its scale against the limits, and returns the scale.
 fn check(length: usize, scale: i64) -> Result<i64, DataError> {
     if length > MAX_BYTES {
         return Err(DataError::new(format_args!("a decimal is longer than {MAX_BYTES} bytes")));

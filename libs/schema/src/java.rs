@@ -23,6 +23,7 @@ pub fn float(value: f32) -> String {
     }
 }
 
+/// Returns Java's text for NaN or an infinity.
 fn not_finite(value: f64) -> String {
     let infinity = if value > 0.0 { "Infinity" } else { "-Infinity" };
     if value.is_nan() { "NaN" } else { infinity }.into()
@@ -56,6 +57,8 @@ pub fn parse_float(text: &str) -> Option<f32> {
     float_literal(text)?.parse().ok()
 }
 
+/// Strips the whitespace and type suffix from a Java floating-point literal. Returns `None` if it
+/// has characters that no decimal literal has.
 fn float_literal(text: &str) -> Option<&str> {
     let text = text.trim_matches(|character| character <= ' ');
     if matches!(text.strip_prefix(['-', '+']).unwrap_or(text), "NaN" | "Infinity") {
@@ -88,12 +91,14 @@ pub fn plain_decimal(value: &BigDecimal) -> String {
     }
 }
 
+/// Splits a decimal into its sign, unscaled digits and scale.
 fn parts(value: &BigDecimal) -> (&'static str, String, i64) {
     let (unscaled, scale) = value.as_bigint_and_scale();
     let sign = if unscaled.sign() == bigdecimal::num_bigint::Sign::Minus { "-" } else { "" };
     (sign, unscaled.magnitude().to_string(), scale)
 }
 
+/// Formats a number with `scale` digits after the decimal point.
 fn with_point(sign: &str, digits: &str, scale: usize) -> String {
     match digits.len().checked_sub(scale) {
         _ if scale == 0 => format!("{sign}{digits}"),

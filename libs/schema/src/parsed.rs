@@ -77,12 +77,14 @@ pub struct SchemaError {
 #[derive(Clone)]
 pub struct ParsedSchema(Arc<Parsed>);
 
+/// The shared contents of a `ParsedSchema`.
 struct Parsed {
     body: Body,
     canonical: String,
     references: Vec<(String, ParsedSchema)>,
 }
 
+/// The format-specific part of a parsed schema.
 enum Body {
     Avro(AvroSchema),
     Protobuf(ProtobufSchema),
@@ -223,6 +225,7 @@ impl ParsedSchema {
         self.compare(writer, &mut Comparison::new(Direction::Backward, policy))
     }
 
+    /// Returns the reasons why this schema cannot read data written with `writer`.
     pub(crate) fn compare(&self, writer: &Self, comparison: &mut Comparison) -> Vec<Incompatibility> {
         let found = match (&self.0.body, &writer.0.body) {
             (Body::Avro(reader), Body::Avro(writer)) => avro::compare(reader, writer, comparison),
@@ -345,6 +348,7 @@ pub struct UnknownName {
 }
 
 impl UnknownName {
+    /// Finds the item with this name, ignoring case. The error lists the known names.
     pub(crate) fn find<T: Copy>(name: &str, all: &[T], name_of: fn(T) -> &'static str) -> Result<T, Self> {
         all.iter().copied().find(|&one| name_of(one).eq_ignore_ascii_case(name)).ok_or_else(|| Self {
             name: shortened(name),
@@ -375,6 +379,7 @@ impl SchemaError {
         Self::new(format!("/{step}{}", self.place), self.message)
     }
 
+    /// Prefixes the error's location with the name of the reference in which it occurred.
     fn in_reference(self, name: &str) -> Self {
         Self::new(format!("reference '{name}' {}", self.place).trim_end(), self.message)
     }

@@ -40,6 +40,7 @@ const CACHED_SCHEMAS: usize = 1000;
 
 /// The calls of a schema registry. Each blocks until it has its response.
 pub trait Registry: Debug + Send + Sync {
+    /// Returns whether a record may only use a schema that is registered under its topic's subject.
     #[doc(hidden)]
     fn is_restricted(&self) -> bool {
         false
@@ -130,6 +131,7 @@ impl From<&ParsedSchema> for Definition {
     }
 }
 
+/// Parses a schema, fetching its references recursively and caching them in `fetched`.
 fn resolve<R: Registry + ?Sized>(
     registry: &R,
     definition: &Definition,

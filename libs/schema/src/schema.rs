@@ -259,6 +259,7 @@ impl Schema {
         })
     }
 
+    /// Modifies the schema, copying it first if it is shared.
     fn change(mut self, change: impl FnOnce(&mut Inner)) -> Self {
         change(Arc::make_mut(&mut self.0));
         self
@@ -368,6 +369,7 @@ impl Schema {
         }
     }
 
+    /// Checks a value's type, without checking the values inside it.
     pub(crate) fn validate_outermost(&self, value: &Value) -> Result<(), DataError> {
         let fits = match value {
             Value::Null => self.is_optional(),

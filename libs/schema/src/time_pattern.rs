@@ -70,6 +70,7 @@ impl TimePattern {
     }
 }
 
+/// Returns how many times a pattern letter may occur in a row, or 0 if it is unsupported.
 fn count_max(letter: char, dialect: Dialect) -> usize {
     match (dialect, letter) {
         (Dialect::SimpleDateFormat, 'X') => 3,

@@ -51,6 +51,7 @@ pub struct Decoded<'a> {
     pub has_unread: bool,
 }
 
+/// The source of a decoded record's schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin<'a> {
     /// A `JsonConverter` envelope, with the JSON of its schema.

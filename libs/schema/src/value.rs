@@ -237,6 +237,7 @@ impl Hash for Value {
     }
 }
 
+/// Returns the bits of a float, with one pattern for all NaNs.
 fn bits(value: f64) -> u64 {
     if value.is_nan() { f64::NAN.to_bits() } else { value.to_bits() }
 }

@@ -29,6 +29,7 @@ pub(crate) struct Barriers {
 }
 
 impl Barriers {
+    /// Returns a barrier that passes once the reader has everything committed before this call.
     pub(crate) fn set(&mut self) -> Barrier {
         self.latest = Barrier(self.asked.0 + 1);
         self.latest

@@ -33,6 +33,7 @@ impl fmt::Display for Error {
 impl std::error::Error for Error {}
 
 impl Error {
+    /// Creates the error for a missing permission.
     pub(crate) fn lacks(operation: &str, resource: &str, name: &str) -> Self {
         Self::Refused(format!("its Kafka user lacks the permission {operation} on the {resource} {name}"))
     }

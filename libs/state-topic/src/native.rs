@@ -133,12 +133,14 @@ impl<S: State + Send + Sync + 'static> SharedState<S> {
         error
     }
 
+    /// Runs `change` on the locked topic, then wakes the background task.
     fn change<T>(&self, change: impl FnOnce(&mut StateTopic) -> T) -> T {
         let outcome = change(&mut lock(&self.shared.topic));
         self.shared.wake.notify_one();
         outcome
     }
 
+    /// Calls `attempt` now and after each tick, until it returns a value or the topic fails.
     async fn until<T>(&self, mut attempt: impl FnMut(&mut StateTopic) -> Option<T>) -> Result<T, Error> {
         loop {
             let ticked = self.shared.ticked.notified();
@@ -179,6 +181,8 @@ impl<S: State> Shared<S> {
         }
     }
 
+    /// Handles connection events, applies new records and performs the topic's IO. Returns the time
+    /// of the next tick.
     fn tick(&self, connections: &mut Connections, news: &mut Vec<(LinkEvent, Option<String>)>) -> Instant {
         let (mut topic, now) = (lock(&self.topic), process::now(self.started));
         for (event, refusal) in news.drain(..) {

@@ -34,6 +34,7 @@ enum Step {
     Done,
 }
 
+/// The state machine that creates or checks the topic at startup.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Preparation {
     step: Step,
@@ -75,6 +76,8 @@ impl Preparation {
         }
     }
 
+    /// Checks the topic's existence, partition count and permissions. Returns the next step, or
+    /// `None` while waiting.
     fn describe(&mut self, tick: &mut Tick<'_>) -> Result<Option<Step>, Error> {
         let Config { topic: name, is_read_only, .. } = tick.config;
         let request = || MetadataRequest {
@@ -110,6 +113,7 @@ impl Preparation {
         Ok(Some(if is_checked { Step::CheckSettings } else { finding_coordinator(tick.now) }))
     }
 
+    /// Creates the topic. Returns the next step, or `None` while waiting.
     fn create(&mut self, tick: &mut Tick<'_>) -> Result<Option<Step>, Error> {
         let Config { topic: name, settings, replication_factor: wanted, .. } = tick.config;
         let brokers = tick.admin.session().cluster().brokers.len();
@@ -187,6 +191,8 @@ impl Preparation {
         Ok(Some(finding_coordinator(tick.now)))
     }
 
+    /// Looks up the transaction coordinator, and warns if writes will fail. Returns `None` while
+    /// waiting.
     fn find_coordinator(&mut self, tick: &mut Tick<'_>, warn_at: Instant) -> Option<Step> {
         let id = &tick.config.transactional_id;
         let request =
@@ -205,6 +211,7 @@ impl Preparation {
         Some(Step::Done)
     }
 
+    /// Polls a request to any broker. Returns `None` while it is pending, or if it was lost.
     fn ask<R: Request + Send + Sync + 'static>(
         &mut self,
         tick: &mut Tick<'_>,
@@ -223,6 +230,7 @@ fn finding_coordinator(now: Instant) -> Step {
     Step::FindCoordinator { warn_at: now.plus_ms(COORDINATOR_PATIENCE_MS) }
 }
 
+/// Returns `Ok(None)` for a retriable error, so that the step is repeated, and fails for any other.
 fn retry_or_refuse(error: ErrorCode, operation: &str, topic: &str) -> Result<Option<Step>, Error> {
     match error {
         ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {

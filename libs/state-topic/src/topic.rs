@@ -166,6 +166,7 @@ impl StateTopic {
         .collect()
     }
 
+    /// Advances the topic's preparation, then the reader, the barriers and the writer.
     fn work(
         &mut self,
         now: Now,

@@ -48,6 +48,7 @@ pub(crate) struct Writer {
     retired: Option<Producer>,
 }
 
+/// An append in progress, with the version of the state that its records are based on.
 #[derive(Clone, Debug)]
 struct Append {
     version: i64,
@@ -82,6 +83,7 @@ impl Writer {
         Self { rng, producer: None, generation: 0, append: None, outcome: None, failures: 0, retired: None }
     }
 
+    /// Starts appending records that are based on the state at `version`.
     pub(crate) fn begin(&mut self, deadline: Instant, version: i64, records: Vec<Record>) {
         self.append = Some(Append { version, records, step: Step::Fencing, deadline });
         self.outcome = None;
@@ -95,6 +97,7 @@ impl Writer {
         self.outcome.take()
     }
 
+    /// Returns the current producer, or `None` if there is none of this generation.
     pub(crate) fn producer(&mut self, generation: u64) -> Option<&mut Producer> {
         self.producer.as_mut().filter(|_| generation == self.generation)
     }

@@ -78,10 +78,12 @@ impl Pipeline {
         [format!("capture-{}", self.name), format!("capture-{}.to", self.name)]
     }
 
+    /// Returns the name of the capture's PostgreSQL replication slot.
     pub(super) fn slot(&self) -> String {
         format!("ottla_{}", self.name.to_ascii_lowercase().replace('-', "_"))
     }
 
+    /// Returns the error message for a capture that does not exist.
     pub(super) fn unknown(&self) -> String {
         format!("the node has no capture {}", self.name)
     }
@@ -147,6 +149,7 @@ impl Pipeline {
         keys.retain(|key, _| key != IDENTITIES || !keeps_identity);
     }
 
+    /// Builds the initial configuration of the source connector.
     fn new_source(&self) -> Keys {
         let (slot, prefix) = (self.slot(), format!("capture.{}", self.name));
         with_common_keys(&[
@@ -168,6 +171,7 @@ impl Pipeline {
         ])
     }
 
+    /// Builds the initial configuration of the JDBC sink connector.
     fn new_sink(&self) -> Keys {
         with_common_keys(&[
             ("connector.class", "io.confluent.connect.jdbc.JdbcSinkConnector"),
@@ -177,6 +181,7 @@ impl Pipeline {
         ])
     }
 
+    /// Connects to the source database, and to the target database if there is one.
     pub(super) fn open(&self) -> Result<(Source, Option<Target>), String> {
         let advise = |why: String| match why.contains("password") {
             true => format!("{why}; the password is that in the URL, or else PGPASSWORD"),
@@ -340,6 +345,7 @@ impl Pipeline {
         Ok(None)
     }
 
+    /// Fetches the status of the node's lake tables, by topic.
     fn lake_tables(&self) -> Result<BTreeMap<String, CopyStatus>, String> {
         let listed = self.node.call("GET", "lake/tables", &Value::Null)?;
         let copy = |table: &Value| {
@@ -362,6 +368,7 @@ impl Pipeline {
     }
 }
 
+/// Fetches the status of the copies in the target database, by topic.
 fn database_tables(target: &mut Target) -> Result<BTreeMap<String, CopyStatus>, String> {
     let copy =
         |(topic, (lsn, rows, problem))| (topic, CopyStatus { lsn, rows, problem, ..CopyStatus::default() });
@@ -388,6 +395,7 @@ struct Display {
 }
 
 impl Display {
+    /// Replaces the progress line on a terminal, or otherwise prints it at intervals.
     fn progress(&mut self, line: &str) {
         if stderr().is_terminal() {
             _ = write!(stderr(), "\r\x1b[K{}", printable(line));
@@ -397,6 +405,7 @@ impl Display {
         }
     }
 
+    /// Prints a warning unless it was already shown.
     fn warn(&mut self, warning: &str) {
         if self.shown.insert(warning.to_owned()) {
             Self::clear();

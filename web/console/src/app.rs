@@ -48,6 +48,7 @@ fn not_found() -> Html {
     page(t("없는 페이지", "No such page"), None, Html::default(), empty(sentence, None))
 }
 
+/// Renders the logo and product name as a link to the cluster page.
 fn name() -> Html {
     let logo = [icon("M1 3h14M1 8h9M1 13h12"), icon("M13 0v8"), words("Ottla")];
     el("div", "name", [link(&Route::to("cluster"), all(logo))])
@@ -62,6 +63,7 @@ fn navigation(open: &str) -> Html {
     )
 }
 
+/// Renders the user's name, the link to the addresses, and the language and theme buttons.
 fn settings(redraw: &UseForceUpdateHandle) -> Html {
     let choose = |attribute: &'static str, value: &'static str| {
         let redraw = redraw.clone();

@@ -11,6 +11,7 @@ pub(crate) fn tuple<'a>(class: &str, cells: impl IntoIterator<Item = &'a str>) -
     Card::group(&format!("tuple {class}"), cells.into_iter().map(|text| Card::new("", short(text), "")))
 }
 
+/// Truncates the text to `LETTERS_MAX` characters.
 pub(crate) fn short(text: &str) -> String {
     text.chars().take(LETTERS_MAX).collect()
 }

@@ -34,6 +34,7 @@ pub(crate) struct Workers {
     history: History,
 }
 
+/// The sender of a REST request: `curl`, or a worker with its own number for the call.
 #[derive(Clone, Copy, Debug)]
 enum Caller {
     Curl(ProcessId),
@@ -50,6 +51,8 @@ impl Workers {
         Ok(Box::new(WorkerProcess::new(command, &ports, &self.files, host.rng())?))
     }
 
+    /// Delivers requests, responses and file changes between `curl` and the workers until none is
+    /// left, then updates the history.
     pub(crate) fn exchange(&mut self, host: &mut Host<'_>) {
         loop {
             if running(host.sight()).next().is_some() {
@@ -76,6 +79,7 @@ impl Workers {
         }
     }
 
+    /// Sends the latest changes of the playground's files to every running worker.
     fn share_files(&mut self, host: &mut Host<'_>) {
         let changes = self.files.update(host.files);
         if !changes.is_empty() {
@@ -85,6 +89,7 @@ impl Workers {
         }
     }
 
+    /// Forwards the unsent request of a `curl` process to its worker.
     fn take_request(&mut self, host: &mut Host<'_>, id: ProcessId) {
         if let Some((port, request)) =
             host.process::<Curl>(id).and_then(|curl| Some((curl.port, curl.request.take()?)))
@@ -93,6 +98,7 @@ impl Workers {
         }
     }
 
+    /// Carries out a worker's queued responses, REST calls and file writes.
     fn take_outbox(&mut self, host: &mut Host<'_>, id: ProcessId) {
         let outbox = host.process::<WorkerProcess>(id).map(|worker| std::mem::take(&mut worker.outbox));
         for outgoing in outbox.unwrap_or_default() {
@@ -117,6 +123,8 @@ impl Workers {
         }
     }
 
+    /// Delivers a request to the worker on `port`, or tells the caller that the connection was
+    /// refused.
     fn call(&mut self, host: &mut Host<'_>, port: u16, request: Request, caller: Caller) {
         let listener = running(host.sight()).find(|(_, worker)| worker.port == port).map(|(id, _)| id);
         let Some(id) = listener else {
@@ -127,12 +135,14 @@ impl Workers {
         tell(host, id, Incoming::Request(self.next_call, request));
     }
 
+    /// Completes the pending request with this number by passing the outcome to its caller.
     fn respond(&mut self, host: &mut Host<'_>, number: u64, outcome: Result<Response, Unreachable>) {
         if let Some((_, caller)) = self.calls.remove(&number) {
             answer(host, caller, outcome);
         }
     }
 
+    /// Tells whether a Connect goal, given as words, is met. An unknown goal is not.
     pub(crate) fn holds(&self, sight: Sight<'_>, goal: &[&str]) -> bool {
         match *goal {
             ["workers", group, count] => {
@@ -159,6 +169,7 @@ fn running(sight: Sight<'_>) -> impl Iterator<Item = (ProcessId, &WorkerProcess)
     sight.processes::<WorkerProcess>().filter(|(_, worker)| worker.exit_code().is_none())
 }
 
+/// Puts a message in a worker's inbox and wakes the worker.
 fn tell(host: &mut Host<'_>, id: ProcessId, incoming: Incoming) {
     if let Some(worker) = host.process::<WorkerProcess>(id) {
         worker.inbox.push(incoming);
@@ -166,6 +177,7 @@ fn tell(host: &mut Host<'_>, id: ProcessId, incoming: Incoming) {
     }
 }
 
+/// Delivers the outcome of a request to its caller and wakes the caller.
 fn answer(host: &mut Host<'_>, caller: Caller, outcome: Result<Response, Unreachable>) {
     match caller {
         Caller::Worker(id, number) => tell(host, id, Incoming::Answer(number, outcome)),

@@ -164,6 +164,7 @@ fn options(arguments: &[String]) -> Result<Vec<(char, &str)>, String> {
     Ok(options)
 }
 
+/// Resolves a data argument: the content of the file for `@path`, or else the value itself.
 fn data<'a>(command: &'a Command, value: &'a str) -> Result<&'a str, Exit> {
     let Some(path) = value.strip_prefix('@') else { return Ok(value) };
     let text = command.files.get(path).map(String::as_str);
@@ -188,6 +189,7 @@ pub(crate) fn locate(url: &str) -> Result<(u16, String), Exit> {
     Err(refused(code, format!("curl: ({code}) {reason}")))
 }
 
+/// Formats the status line and headers of the response.
 fn head(port: u16, response: &Response) -> String {
     let reason = StatusCode::from_u16(response.status).ok().and_then(|status| status.canonical_reason());
     let mut head = format!("HTTP/1.1 {} {}\n", response.status, reason.unwrap_or_default());

@@ -36,6 +36,7 @@ pub fn new() -> Box<dyn Parts> {
     Box::new(Machine::default())
 }
 
+/// The simulated computer that runs the Connect workers, SQL and their daemons.
 #[derive(Clone, Debug, Default)]
 struct Machine {
     connect: connect::Workers,
@@ -82,6 +83,7 @@ fn printed(text: impl Into<String>) -> Exit {
     Exit { stdout: text.into() + "\n", stderr: String::new(), code: 0 }
 }
 
+/// Builds the exit of a command that fails with `reason` on standard error.
 fn refused(code: i32, reason: impl Into<String>) -> Exit {
     Exit { stdout: String::new(), stderr: reason.into() + "\n", code }
 }
@@ -92,6 +94,7 @@ fn earliest(now: Now, deadlines: impl IntoIterator<Item = Option<Instant>>) -> O
     Some(deadlines.into_iter().flatten().min()?.max(Instant(now.monotonic.0 + MOMENT_US)))
 }
 
+/// Locks the mutex, even if it is poisoned.
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

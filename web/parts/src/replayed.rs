@@ -33,6 +33,8 @@ impl<M: Deterministic> Replayed<M> {
         Self { start: Arc::new(start), inputs: VectorSync::new_sync(), machine: None }
     }
 
+    /// Applies and records an input, first rebuilding the state machine from the earlier inputs if
+    /// this copy has none.
     pub(crate) fn apply(&mut self, input: M::Input) -> M::Output {
         let machine = self.machine.get_or_insert_with(|| {
             let mut machine = (self.start)();

@@ -82,6 +82,8 @@ pub(crate) fn start_prompt(
 }
 
 impl Queries {
+    /// Gives each waiting prompt the server's state and any table rows that it asked for, and
+    /// collects its notifications.
     pub(crate) fn exchange(&mut self, host: &mut Host<'_>) {
         while let Some(id) = unserved(host.sight()) {
             let (sight, server) = (host.sight(), server(host.sight()));
@@ -98,6 +100,8 @@ impl Queries {
         }
     }
 
+    /// Records a prompt's notification: a query's result, its start offsets, or a change of the
+    /// catalogue.
     fn hear(&mut self, from: ProcessId, news: News) {
         match news {
             News::Answered(answer) => {

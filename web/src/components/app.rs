@@ -82,6 +82,7 @@ impl Pane {
     }
 }
 
+/// The loading or running state of the engine behind the page.
 #[derive(Clone, PartialEq, Debug)]
 pub enum State {
     Loading {
@@ -601,10 +602,12 @@ impl App {
         self.settings.lang.text(key)
     }
 
+    /// Returns a click handler that sends the message.
     fn click(&self, message: Msg) -> Callback<MouseEvent> {
         emits(&self.calls.on_message, message)
     }
 
+    /// Returns the default tab of the current lesson or setup.
     fn home_tab(&self) -> Tab {
         Tab::home(self.settings.lesson, self.settings.setup)
     }

@@ -39,6 +39,7 @@ pub fn head(props: &ClusterProps, broker: &BrokerView, cut: Option<&str>) -> Htm
     )
 }
 
+/// Tells whether the broker is stopped, paused or cut off from the network.
 pub fn is_unwell(broker: &BrokerView) -> bool {
     !broker.is_running || broker.is_paused || broker.is_cut_off
 }

@@ -208,6 +208,8 @@ pub struct Highlight {
     pub mark: String,
 }
 
+/// Returns the offsets of this partition that the current notice points to, with their broker and
+/// label.
 fn highlight(props: &ClusterProps, topic: &str, partition: &PartitionView) -> Highlight {
     let Some(Event::Notice(headline)) = &props.event else { return Highlight::default() };
     let here = headline.records.iter().filter(|it| it.0 == topic && it.1 == partition.index);
@@ -265,6 +267,8 @@ fn PartitionRow(row: &Row) -> Html {
     html! { <div class={classes!("grid", "partition", row.is_folded.then_some("folded"))} ref={place}>{ for children }</div> }
 }
 
+/// Renders the heading of a partition's row: its number, its ISR size or lack of a leader, and any
+/// lost records.
 fn name(row: &Row) -> Html {
     let PartitionView { index, leader, leader_epoch, ref isr, ref replicas } = row.partition;
     let subject = Some(Subject::Partition { topic: row.topic.clone(), index });

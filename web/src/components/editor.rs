@@ -117,6 +117,7 @@ fn foot(props: &EditorProps) -> Html {
     element("div", "editor-foot", parts)
 }
 
+/// Returns the last component of the path.
 fn name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }

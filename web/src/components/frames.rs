@@ -156,10 +156,12 @@ fn Frame(props: &FrameProps) -> Html {
     [element("section", "bytes", bytes), element("section", "fields", fields)].into_iter().collect()
 }
 
+/// Returns the index of the most deeply nested field that contains the byte at `at`, if any.
 fn innermost(fields: &[FieldView], at: u32) -> Option<usize> {
     fields.iter().rposition(|field| (field.from..field.to).contains(&at))
 }
 
+/// Formats the field's byte positions as an inclusive range, or as one number.
 fn range(field: &FieldView) -> String {
     match field.to.saturating_sub(field.from) {
         0 | 1 => field.from.to_string(),

@@ -59,6 +59,7 @@ pub fn Lag(props: &LagProps) -> Html {
     })
 }
 
+/// Renders the groups tab, taking each partition's status from the verdicts in the annotations.
 #[component]
 pub fn JudgedLag(JudgedLagProps { lag, annotations }: &JudgedLagProps) -> Html {
     groups(lag, &use_state(|| None), &|group, offset, _| {
@@ -155,6 +156,7 @@ fn groups(props: &LagProps, chosen: &UseStateHandle<Option<String>>, judge: Judg
 struct Names(Vec<String>);
 
 impl Names {
+    /// Collects the ids of the group's past and present members in order of first appearance.
     fn of(group: &GroupView, past: &GroupPast) -> Self {
         let past = past.shares.iter().flat_map(|share| &share.owners).map(|(.., id)| id);
         let mut names = Vec::new();
@@ -166,11 +168,13 @@ impl Names {
         Self(names)
     }
 
+    /// Returns a member's short name, such as `c1`, or an empty string if the id is unknown.
     fn name(&self, id: &str) -> String {
         self.0.iter().position(|own| own == id).map_or_else(String::new, |at| format!("c{}", at + 1))
     }
 }
 
+/// Returns the member to which the offset's partition is assigned, if any.
 fn owner<'a>(group: &'a GroupView, offset: &OffsetView) -> Option<&'a MemberView> {
     group.members.iter().find(|member| {
         member.partitions.iter().any(|(topic, index)| *topic == offset.topic && *index == offset.partition)
@@ -240,6 +244,7 @@ fn bar(offset: &OffsetView) -> Html {
     drawing(classes!("bar"), BAR + 16.0, 26.0, shapes)
 }
 
+/// Draws a sparkline of one minute of lag.
 fn spark(lags: &[(u64, i64)]) -> Html {
     let (width, height) = SPARK;
     let highest = lags.iter().map(|(_, lag)| *lag).max().unwrap_or(0).max(1) as f64;

@@ -92,6 +92,7 @@ pub fn cell_text(record: &CellView, width: f64) -> String {
     }
 }
 
+/// Draws the `L` badge that marks a leader.
 fn badge(class: &'static str, x: f64, y: f64) -> Html {
     group(class, x, y, vec![rect("", [0.5, 0.5, 14.0, 14.0], 3.0), label("", 7.5, 12.0, "L")])
 }
@@ -169,6 +170,7 @@ impl Replica<'_> {
         shapes
     }
 
+    /// Draws the replica at full size, with its records, watermarks and labels.
     fn whole(&self) -> Vec<Html> {
         let (lane, cell) = (&self.lane, self.scale.cell);
         let cells = lane.cells.iter().map(|(x, record)| self.cell(*x, record)).collect();
@@ -411,6 +413,7 @@ fn gap(Missing { from_x, to_x, count }: Missing) -> Html {
     )
 }
 
+/// Draws a range of records condensed into thin coloured bars, labelled with their offsets.
 fn density(strip: &Strip, labels: &mut Labels) -> Html {
     let pitch = 22.0 / strip.bars.len() as f64;
     let mut shapes = vec![rect("well", [6.0, CELL_TOP, 26.0, 31.0], 3.0)];

@@ -23,6 +23,8 @@ pub struct MirrorProps {
     pub view: Rc<View>,
 }
 
+/// Renders the cluster's replicas as a visually hidden table for screen readers, with throttled
+/// updates.
 #[component]
 pub fn Mirror(props: &MirrorProps) -> Html {
     let shown = (props.lang, use_throttled(&props.view));

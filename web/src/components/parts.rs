@@ -101,10 +101,12 @@ pub fn target(
     html! { <g {key} {class} transform={translate(x, y)} {onclick}>{ for children }</g> }
 }
 
+/// Formats an SVG `translate` transform.
 fn translate(x: f64, y: f64) -> String {
     format!("translate({} {})", Px(x), Px(y))
 }
 
+/// Formats a number for use as an attribute's value.
 pub fn px(number: f64) -> String {
     Px(number).to_string()
 }

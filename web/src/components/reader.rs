@@ -41,6 +41,7 @@ pub fn row(props: &ClusterProps, reader: &Reader<'_>) -> Html {
     drawing(classes!("reader"), layout.width, READER, shapes)
 }
 
+/// Draws a partition's records as this consumer sees them: received, skipped or awaited.
 fn lane(props: &ClusterProps, reader: &Reader<'_>, width: f64) -> Vec<Html> {
     let at = reader.position;
     let losses =

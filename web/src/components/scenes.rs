@@ -8,6 +8,7 @@ use crate::i18n::{Lang, Text};
 use crate::infra::address::window;
 use crate::pace;
 
+/// Renders the loading or error screen for the engine's state, or nothing while it runs.
 pub fn scene(lang: Lang, state: &State, on_message: &Callback<Msg>) -> Html {
     let (title, why, detail, way_out) = match state {
         State::Running => return html! {},

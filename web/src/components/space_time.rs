@@ -24,6 +24,7 @@ pub struct SpaceTimeProps {
     pub on_select: Callback<Option<Subject>>,
 }
 
+/// Renders the sequence diagram of the messages between clients and brokers.
 #[component]
 pub fn SpaceTime(props: &SpaceTimeProps) -> Html {
     let SpaceTimeProps { lang, view, now_us, .. } = props;

@@ -117,6 +117,8 @@ impl<'a> Sheet<'a> {
         Card { instance, goes_on: goes_on.map(|goes_on| goes_on && !self.wraps), tasks }
     }
 
+    /// Draws a topic's partitions side by side, with the positions of the sub-topology that reads
+    /// them, if given.
     fn topic(&self, name: &str, reader: Option<&SubtopologyView>) -> Html {
         let (lang, count) = (self.props.lang, partitions(&self.props.view, name));
         let (title, about) = match name.ends_with("-repartition") {
@@ -201,14 +203,17 @@ impl<'a> Sheet<'a> {
         drawing(Classes::new(), width, 41.0, shapes)
     }
 
+    /// Returns the x coordinate of a column's centre.
     fn middle(&self, column: usize) -> f64 {
         (self.column + GAP) * column as f64 + self.column / 2.0
     }
 
+    /// Renders connecting lines as a full-width drawing, or nothing if the columns wrap.
     fn wires(&self, height: f64, shapes: Vec<Html>) -> Html {
         if self.wraps { Html::default() } else { drawing(classes!("flow"), self.width, height, shapes) }
     }
 
+    /// Draws a downward arrow in each of the first `count` columns.
     fn arrows(&self, count: usize) -> Html {
         self.wires(
             16.0,

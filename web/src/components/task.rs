@@ -19,6 +19,7 @@ pub struct Card {
     pub tasks: usize,
 }
 
+/// Wraps a rendered task in its part of the instance's card, which may span adjacent tasks.
 pub fn card(lang: Lang, Card { instance, goes_on, tasks }: Card, task: Html) -> Html {
     let [above, .., left] = goes_on;
     let name = match instance {
@@ -60,6 +61,7 @@ pub fn task(lang: Lang, hues: &Hues, part: &SubtopologyView, partition: usize) -
     element("div", class, parts)
 }
 
+/// Renders a state store's name and entries.
 fn store(lang: Lang, hues: &Hues, store: &StoreView) -> Html {
     let rows = store.rows.iter().map(|row| {
         let cells = vec![

@@ -183,6 +183,7 @@ struct ScrollPosition {
 }
 
 impl ScrollPosition {
+    /// Scrolls to the end of the log, unless the user has scrolled away.
     fn follow(&mut self, log: &Element) {
         if !self.is_away {
             log.set_scroll_top(log.scroll_height());
@@ -266,6 +267,7 @@ struct Keys {
 }
 
 impl Keys {
+    /// Handles a key press at the prompt, unless an input method is composing text.
     fn pressed(&self, event: &KeyboardEvent) {
         // While a syllable is composed, every key belongs to the input method.
         if event.is_composing() || event.key_code() == KEY_CODE_COMPOSING {
@@ -320,11 +322,13 @@ impl Keys {
         }
     }
 
+    /// Returns all unsent input: the held lines, then the line being edited.
     fn value(&self) -> String {
         let input = self.field.cast::<HtmlInputElement>();
         (*self.held).clone() + &input.map_or_else(|| (*self.line).clone(), |input| input.value())
     }
 
+    /// Replaces the unsent input, putting its last line in the field and holding the earlier lines.
     fn set(&self, mut text: String) {
         let line = text.split_off(text.rfind('\n').map_or(0, |at| at + 1));
         focus_at_end(&self.field, &line);
@@ -333,6 +337,7 @@ impl Keys {
         self.line.set(line);
     }
 
+    /// Submits the current input.
     fn enter(&self) {
         self.send(self.value());
     }
@@ -358,6 +363,7 @@ impl Keys {
         }
     }
 
+    /// Clears the input and, unless it had held lines, sends Ctrl-C to the terminal.
     fn interrupt(&self) {
         if self.held.is_empty() {
             self.on_input.emit(Input::Interrupt { terminal: self.id });
@@ -365,11 +371,13 @@ impl Keys {
         self.set(String::new());
     }
 
+    /// Replaces the input with the previous line of the history, if any.
     fn older(&self) {
         let older = self.history.borrow_mut().older(&self.value());
         older.into_iter().for_each(|line| self.set(line));
     }
 
+    /// Replaces the input with the next line of the history, if any.
     fn newer(&self) {
         let newer = self.history.borrow_mut().newer();
         newer.into_iter().for_each(|line| self.set(line));

@@ -33,6 +33,7 @@ pub fn Wire(props: &WireProps) -> Html {
     wires(props, &[])
 }
 
+/// Draws the clients, the connections and the frames in flight as an overlay on the cluster.
 pub fn wires(props: &WireProps, cuts: &Cuts) -> Html {
     let WireProps { lang, ref view, ref layout, clock, shows_all, .. } = *props;
     let ends = Ends::new(lang, layout, view, !clock.is_playing || clock.speed < 0.5);
@@ -76,6 +77,7 @@ fn rail(layout: &Layout, rail: &Rail, cuts: &Cuts) -> Html {
     element("g", "", shapes)
 }
 
+/// Draws a broken connection, with a cross at the given point.
 fn severed(line: &Line, (x, y): (f64, f64)) -> Html {
     let cross = path("cross", "M# #m-5-5l10 10m0-10l-10 10", &[x, y]);
     element("g", "severed", vec![path("", &line.path(), &[]), cross])
@@ -134,6 +136,7 @@ fn group_name(props: &WireProps, ends: &Ends<'_>) -> Option<Html> {
     Some(group("", x, props.layout.foot + 38.5, shapes))
 }
 
+/// Draws the clickable symbol of a frame in flight.
 fn shape(props: &WireProps, mark: &Mark, names: &mut Labels) -> Html {
     let mut shapes = vec![outline(mark.kind)];
     let name = if props.clock.is_playing { "" } else { &mark.api };

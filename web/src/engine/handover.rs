@@ -19,6 +19,7 @@ use crate::playground::{Handover, Input, Session, Sheet};
 const LOAD_PARTS: &str = "loadParts";
 const STATE: &str = "handedOver";
 
+/// The engine state that is handed over to the larger engine.
 #[derive(Serialize, Deserialize)]
 struct State {
     session: Handover,
@@ -70,6 +71,7 @@ impl Engine {
         self.is_handed_over.get()
     }
 
+    /// Asks the worker's script to load the larger engine, passing it the serialised state.
     fn load_parts(&self, state: &[u8]) -> Result<Promise, JsValue> {
         let load: Function = Reflect::get(&self.scope, &LOAD_PARTS.into())?.dyn_into()?;
         load.call1(&self.scope, &Uint8Array::from(state))?.dyn_into()

@@ -20,6 +20,8 @@ impl Engine {
     }
 }
 
+/// Starts, messages or ends a Python interpreter through the worker's script, or reports a `Keep`
+/// order to the page.
 fn perform(reporter: &Reporter, order: Order) {
     let (name, id, text) = match order {
         Order::Keep(position, next) => return reporter.post(&Report::Next(position as u32, next)),

@@ -96,6 +96,7 @@ impl Lang {
     }
 }
 
+/// The key of a translated string of the page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Text {
     Title,

@@ -21,6 +21,7 @@ pub enum Theme {
 }
 
 impl Theme {
+    /// Returns the theme's name in the URL.
     pub fn tag(self) -> &'static str {
         match self {
             Theme::Light => "light",
@@ -71,6 +72,7 @@ impl Tab {
         }
     }
 
+    /// Returns the tab's name in the URL.
     pub fn tag(self) -> &'static str {
         Self::BAR.iter().find(|(tab, _)| *tab == self).map_or("", |(_, tag)| tag)
     }
@@ -149,6 +151,7 @@ impl Settings {
         }
     }
 
+    /// Encodes the settings as a URL query string, including the `?`.
     pub fn query(&self) -> String {
         let lesson = if (1..OWN_LESSON).contains(&self.lesson) {
             format!("&lesson={}", self.lesson)
@@ -228,6 +231,7 @@ pub fn remember_solved(solved: &[u8]) {
     remember("solved", &listed(solved));
 }
 
+/// Joins lesson numbers with commas.
 fn listed(solved: &[u8]) -> String {
     solved.iter().map(u8::to_string).collect::<Vec<_>>().join(",")
 }
@@ -249,6 +253,7 @@ fn remembered(name: &str) -> Option<String> {
     window().local_storage().ok().flatten()?.get_item(&format!("ottla.{name}")).ok().flatten()
 }
 
+/// Saves a value in local storage under `ottla.NAME`, ignoring failure.
 fn remember(name: &str, value: &str) {
     if let Ok(Some(storage)) = window().local_storage() {
         let _ = storage.set_item(&format!("ottla.{name}"), value);

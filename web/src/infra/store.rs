@@ -74,6 +74,7 @@ impl Store {
         changes
     }
 
+    /// Updates the in-memory copy of a file, or removes it if `text` is `None`.
     fn note(&mut self, path: &str, text: Option<&str>) {
         match (self.files.iter().position(|(other, _)| other == path), text) {
             (Some(at), Some(text)) => text.clone_into(&mut self.files[at].1),

@@ -18,11 +18,13 @@ pub fn read(lesson: u8, file: Option<&str>) -> Option<String> {
     entry.strip_prefix(&head(lesson, file)).map(str::to_owned)
 }
 
+/// Saves the recording of the open lesson in session storage, ignoring failure.
 pub fn write(lesson: u8, file: Option<&str>, recording: &str) {
     // Storage that is full or refused only costs the work at a reload.
     storage().inspect(|storage| _ = storage.set_item(KEY, &(head(lesson, file) + recording)));
 }
 
+/// Tells whether the saved work is marked as free of input from links and from opened lesson files.
 pub(crate) fn is_trusted() -> bool {
     storage().and_then(|storage| storage.get_item(TRUSTED_KEY).ok()?).is_some_and(|text| text == "true")
 }
@@ -35,6 +37,7 @@ pub(crate) fn set_trusted(trusts: bool) {
     }
 }
 
+/// Returns the header of the stored entry, which identifies the format version and the lesson.
 fn head(lesson: u8, file: Option<&str>) -> String {
     format!("{VERSION} {lesson} {}\n", file.unwrap_or_default())
 }

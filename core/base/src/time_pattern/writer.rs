@@ -39,6 +39,8 @@ impl Writer<'_> {
         self.items(items, &time, &mut text).map(|()| text)
     }
 
+    /// Appends the formatted time to `text`. Fails with the letter of an unsupported field, unless
+    /// it is in an optional section, which is then left out.
     fn items(&self, items: &[Item], time: &Time, text: &mut String) -> Result<(), char> {
         for item in items {
             match *item {
@@ -59,6 +61,7 @@ impl Writer<'_> {
         Ok(())
     }
 
+    /// Returns the value of the numeric field written as `count` repetitions of `letter`.
     fn number(&self, time: &Time, letter: char, count: usize) -> i64 {
         let (hour, nanos) = (time.day_ms / 3_600_000, time.day_ms % 1000 * 1_000_000);
         let year = |year: i64| if count == 2 { year.rem_euclid(100) } else { year };
@@ -92,6 +95,7 @@ impl Writer<'_> {
         }
     }
 
+    /// Formats a textual field, such as a month name or a zone offset.
     fn word(&self, time: &Time, letter: char, count: usize) -> String {
         let name = |full: &str| match count {
             ..=3 => full[..3].to_owned(),

@@ -38,6 +38,7 @@ impl Translator<'_> {
         }
     }
 
+    /// Translates the next member of a class: a character, a range or an inner class.
     fn class_member(&mut self) -> Result<String, PatternError> {
         if self.is_java() && self.take("[") {
             return self.nested(Self::class);
@@ -63,6 +64,7 @@ impl Translator<'_> {
         }
     }
 
+    /// Reads one character or escape sequence inside a class.
     fn class_letter(&mut self) -> Result<Escape, PatternError> {
         match self.next().ok_or("missing closing ]")? {
             '\\' => self.escape(true),

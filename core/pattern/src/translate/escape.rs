@@ -115,6 +115,8 @@ impl Translator<'_> {
         Some((first.to_digit(8)? << (3 * (before - self.rest.len()))) + low)
     }
 
+    /// Reads a number of at most `count_max` digits. Consumes nothing and returns `None` if there
+    /// are too few or the number overflows.
     fn digits(&mut self, radix: u32, count_min: usize, count_max: usize) -> Option<u32> {
         let count = self.rest.chars().take(count_max).take_while(|letter| letter.is_digit(radix)).count();
         let (digits, rest) = self.rest.split_at(count);
@@ -124,10 +126,12 @@ impl Translator<'_> {
     }
 }
 
+/// Wraps the translation of an escape that is not a character, a class or an assertion.
 fn other(text: String) -> Escape {
     Escape::Other(Piece { text, size: 8, is_assertion: false })
 }
 
+/// Returns the error for an escape that Ottla does not support.
 fn not_built(escape: &str) -> PatternError {
     PatternError(format!(r"Ottla does not have {escape}: name the letters by \x{{…}} or \p{{…}}"))
 }

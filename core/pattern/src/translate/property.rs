@@ -118,6 +118,7 @@ impl Translator<'_> {
         Ok(negated(items, is_negated))
     }
 
+    /// Returns the dialect's error for an unknown character property.
     fn unknown(&self, name: &str) -> PatternError {
         match self.is_java() {
             true => PatternError(format!("unknown character property {name}")),

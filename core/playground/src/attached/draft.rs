@@ -183,6 +183,8 @@ impl Draft {
         Ok(())
     }
 
+    /// Builds a group's view from its description and committed offsets. Returns `None` if the
+    /// description is missing or has an error.
     fn group(
         &self,
         described: &DescribeGroupsResponse,
@@ -223,6 +225,7 @@ impl Draft {
         })
     }
 
+    /// Builds a view of the cluster from the responses collected so far.
     pub fn draw(&self) -> View {
         let mut topics = self.topics.clone();
         for topic in &mut topics {

@@ -166,6 +166,7 @@ impl Attached {
         self.playground.next_event_at().into_iter().chain(observer).min()
     }
 
+    /// Makes a newly polled view the current one, and adds it to the history if it has changed.
     fn learn(&mut self, mut view: View) {
         view.now_us = self.playground.now_us();
         // The other nodes list a dead broker until its session expires.

@@ -37,6 +37,7 @@ pub struct Observer {
     ended_at: Instant,
 }
 
+/// A stage in one round of polling the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     /// Brokers, leaders and topics.
@@ -91,6 +92,7 @@ impl Observer {
         }
     }
 
+    /// Starts a new round of polling.
     fn begin(&mut self, now: Instant) {
         (self.step, self.is_asked) = (Step::Cluster, false);
         self.admin.proceed(now);
@@ -101,6 +103,7 @@ impl Observer {
         self.admin.hurry(self.ended_at.plus_ms(BUSY_MS).max(now));
     }
 
+    /// Sends the requests of the current step.
     fn ask(&mut self, now: Instant) {
         let admin = &mut self.admin;
         match self.step {

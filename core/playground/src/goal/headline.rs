@@ -11,6 +11,7 @@ use crate::view::{self, CellView, Fate, TopicView};
 /// Values that a sentence lists at most.
 const VALUES_MAX: usize = 12;
 
+/// Returns the headline for a goal that has just been reached, if it has one.
 pub fn of(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     match goal {
         Goal::By(text) => {
@@ -37,6 +38,7 @@ pub fn of(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     }
 }
 
+/// Returns the headline specific to reaching the goal by this cause, if there is one.
 fn of_cause(goal: &Goal, cause: &Cause, sight: &Sight<'_>) -> Option<Headline> {
     Some(match (goal, cause) {
         (Goal::Empty { group }, Cause::Crash) => Headline::new(
@@ -70,6 +72,7 @@ fn of_cause(goal: &Goal, cause: &Cause, sight: &Sight<'_>) -> Option<Headline> {
     })
 }
 
+/// Returns the headline for a known word in a tool's error output.
 fn of_warning(word: &str) -> Option<Headline> {
     Some(match word {
         "UnknownHostException" => Headline::new(
@@ -88,6 +91,7 @@ fn of_warning(word: &str) -> Option<Headline> {
     })
 }
 
+/// Returns the headline for a goal about record keys or the partition count.
 fn of_keys(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     let marked = |topic: &TopicView, key: &str, ko: [&str; 2], en: [&str; 2]| {
         let (mark, keyed) = (format!("key {}", short(key)), cells(topic));
@@ -194,6 +198,7 @@ fn of_group(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     })
 }
 
+/// Returns the headline for a goal about producing records.
 fn of_write(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     Some(match goal {
         Goal::Withheld { topic } => {
@@ -256,6 +261,7 @@ fn of_write(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     })
 }
 
+/// Returns the headline for a goal about consuming or copying records.
 fn of_read(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     Some(match goal {
         Goal::Reordered { topic } => {
@@ -309,6 +315,7 @@ fn of_read(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     })
 }
 
+/// Returns the record's value, shortened and in double quotes.
 fn quoted(cell: &CellView) -> String {
     format!("\"{}\"", short(&cell.value))
 }

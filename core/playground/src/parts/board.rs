@@ -67,6 +67,7 @@ impl Card {
         Self::new(class, "", "").with(cards)
     }
 
+    /// Appends child cards.
     #[must_use]
     pub fn with(mut self, cards: impl IntoIterator<Item = Card>) -> Self {
         self.cards.extend(cards);
@@ -100,6 +101,7 @@ impl Boards {
 }
 
 impl Board {
+    /// Builds a placeholder board with an explanation and a button that runs `line`.
     fn vacant(sentence: Phrase, why: Phrase, button: Phrase, line: &str) -> Self {
         let action = Some((Card::new("go", button, ""), line.to_owned()));
         Self { sentence, numbers: Phrase::default(), action, cards: vec![Card::new("explanation", "", why)] }

@@ -50,6 +50,7 @@ impl<'a> Sight<'a> {
 }
 
 impl Host<'_> {
+    /// Returns a read-only view of the world and the files.
     pub fn sight(&self) -> Sight<'_> {
         Sight { world: self.world, files: self.files }
     }
@@ -90,6 +91,7 @@ impl Host<'_> {
         self.watcher.note(self.world.now().monotonic.0, kind, what);
     }
 
+    /// Returns whether the brokers are simulated, rather than those of an attached cluster.
     pub(super) fn is_simulated(&self) -> bool {
         self.world.hosts().next().is_some()
     }
@@ -102,6 +104,8 @@ impl Host<'_> {
         })
     }
 
+    /// Installs the started process, or its early exit, as the job of program `id`, and delivers
+    /// the queued input.
     pub(super) fn begin(
         &mut self,
         id: ProcessId,

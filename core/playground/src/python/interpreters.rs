@@ -125,6 +125,8 @@ impl Interpreters {
         Some(limit?.min(next_event.unwrap_or(u64::MAX)).max(session.now_us() + 1))
     }
 
+    /// Collects each Python program's pending actions by terminal, and starts interpreters for new
+    /// programs where allowed.
     fn take_turns(
         &mut self,
         playground: &Playground,
@@ -161,6 +163,7 @@ impl Interpreters {
 }
 
 impl Interpreter {
+    /// Parses a line from the interpreter. Returns `None` if it is not a valid action.
     fn read(&mut self, words: &[&str]) -> Option<Action> {
         let text = |word: &str| Some(String::from_utf8_lossy(&decode_base64url(word)?).into_owned());
         Some(match *words {
@@ -198,6 +201,8 @@ impl Interpreter {
         })
     }
 
+    /// Takes the pending actions, if any, adding an exit if Ctrl-C was pressed while the
+    /// interpreter is unresponsive.
     fn take_turn(&mut self, process: &Process, now_ms: f64) -> Option<Turn> {
         let is_deaf = match self.state {
             State::Loading => true,
@@ -265,6 +270,7 @@ fn processes(playground: &Playground) -> impl Iterator<Item = (u8, u32, &Process
     })
 }
 
+/// Encodes text in base64url, as one word of the interpreter's protocol.
 fn word(text: &str) -> String {
     to_base64url(text.as_bytes())
 }

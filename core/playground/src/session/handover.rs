@@ -36,6 +36,7 @@ impl Session {
         self.playground.parts.misses
     }
 
+    /// Exports the inputs and branches so that another engine can replay the session.
     pub fn hand_over(&self) -> Handover {
         let others = self.others.iter().map(|other| (other.inputs.clone(), other.forked_us, other.ends_us));
         Handover {

@@ -160,6 +160,7 @@ fn bare_name(path: &str) -> &str {
     [".sh", ".bat", ".cmd", ".exe"].iter().find_map(|it| name.strip_suffix(it)).unwrap_or(name)
 }
 
+/// Returns whether this names one of Kafka's tools or server scripts.
 fn is_script(name: &str) -> bool {
     TOOLS.iter().chain(&MORE_TOOLS).chain(&SERVER_SCRIPTS).any(|script| *script == name)
 }
@@ -227,6 +228,7 @@ impl Terminal {
         true
     }
 
+    /// Runs the alias `name`. Returns false if there is none.
     fn run_alias(&mut self, name: &str, arguments: &[String]) -> bool {
         let Some(text) = self.aliases.value(name) else { return false };
         // An alias such as `ls='ls -l'` means the command of its own name.

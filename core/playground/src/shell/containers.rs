@@ -15,6 +15,7 @@ const COMPANIONS: &str = "ui cat kcat manager drop registry rest connect exporte
     consumer client init db postgres mysql redis";
 
 impl Terminal {
+    /// Runs a `docker` command as tutorials write it, dispatching on its subcommand.
     pub(super) fn containers(&mut self, world: &mut Machines, files: &mut Files, arguments: &[String]) {
         let words = arguments.strip_prefix(&["container".to_owned()]).unwrap_or(arguments);
         let Some((verb, rest)) = words.split_first() else { return self.docker(world, files, arguments) };
@@ -39,6 +40,7 @@ impl Terminal {
         }
     }
 
+    /// Runs a `docker compose` command on the playground's brokers.
     pub(super) fn compose(&mut self, world: &mut Machines, files: &mut Files, arguments: &[String]) {
         let Some((verb, rest)) = skip_options(arguments).split_first() else { return self.needs_no_docker() };
         let has_service = rest.iter().any(|word| broker_of(world, files, word).is_some());
@@ -94,6 +96,7 @@ impl Terminal {
         }
     }
 
+    /// Runs a command inside the container, or stays there if the command is an interactive shell.
     fn run_inside(&mut self, world: &Machines, files: &Files, command: &[String], directory: Option<&str>) {
         let is_shell =
             |word: &String| ["bash", "sh", "zsh"].contains(&word.rsplit('/').next().unwrap_or(word));
@@ -196,11 +199,13 @@ impl Terminal {
         }
     }
 
+    /// Runs `docker cp` as a plain `cp`, ignoring container names.
     fn copy_with_container(&mut self, world: &Machines, files: &mut Files, arguments: &[String]) {
         let paths = names(arguments).into_iter().map(|it| it.split_once(':').map_or(it, |(_, path)| path));
         self.copy(world, files, "cp", &Vec::from_iter(paths.map(str::to_owned)));
     }
 
+    /// Tells the visitor that the command is unnecessary, since Kafka's containers already exist.
     fn needs_no_docker(&mut self) {
         self.explain(
             "이 탭에서는 필요 없습니다. Kafka 컨테이너가 이미 있습니다: docker ps",
@@ -208,6 +213,7 @@ impl Terminal {
         );
     }
 
+    /// Tells the visitor that images other than Kafka's cannot run here.
     fn has_no_image(&mut self) {
         self.lacks(
             "이 탭에는 Kafka 브로커의 컨테이너만 있고, 다른 이미지는 실행할 수 없습니다.",

@@ -49,6 +49,7 @@ impl Terminal {
     }
 }
 
+/// The terminal, machines and files on which a disk tool runs.
 struct Here<'a> {
     shell: &'a Terminal,
     world: &'a mut Machines,

@@ -97,6 +97,7 @@ impl Terminal {
         }
     }
 
+    /// Tells the visitor that following a log with `-f` is not supported.
     pub(super) fn explain_no_follow(&mut self) {
         self.explain(
             "-f는 지원하지 않습니다. 새 로그는 명령을 다시 실행해서 봅니다.",

@@ -59,6 +59,7 @@ pub struct Values<'a> {
 }
 
 impl Values<'_> {
+    /// Expands the words and redirections of a pipeline stage into a command.
     pub fn command(&self, stage: Stage) -> Result<Command, String> {
         // The values that these commands assign are not split at blanks.
         let assigns = stage.words.first().is_some_and(|it| it.is("export") || it.is("set") || it.is("local"));
@@ -169,6 +170,7 @@ impl Values<'_> {
         computed.map(|(_, value)| value.as_str()).or_else(|| self.variables.value(name))
     }
 
+    /// Evaluates the integer arithmetic inside `$((…))`.
     fn compute(&self, formula: &str) -> Result<i64, String> {
         let bare = formula.replace(['$', '{', '}', ' '], "");
         let rest = &mut bare.as_str();
@@ -177,6 +179,8 @@ impl Values<'_> {
             .ok_or_else(|| format!("$(({formula})): expected whole numbers with + - * / % and parentheses"))
     }
 
+    /// Parses and evaluates terms joined by `+` or `-`. Returns `None` on a syntax or arithmetic
+    /// error.
     fn sum(&self, rest: &mut &str, depth: usize) -> Option<i64> {
         let mut sum = self.product(rest, depth)?;
         while let Some(sign) = take_sign(rest, "+-") {
@@ -186,6 +190,7 @@ impl Values<'_> {
         Some(sum)
     }
 
+    /// Parses and evaluates factors joined by `*`, `/` or `%`.
     fn product(&self, rest: &mut &str, depth: usize) -> Option<i64> {
         let mut product = self.factor(rest, depth)?;
         while let Some(sign) = take_sign(rest, "*/%") {
@@ -199,6 +204,7 @@ impl Values<'_> {
         Some(product)
     }
 
+    /// Parses and evaluates a number, a variable, a negation or a parenthesised expression.
     fn factor(&self, rest: &mut &str, depth: usize) -> Option<i64> {
         match take_sign(rest, "(-") {
             Some(_) if depth == FORMULA_DEPTH_MAX => None,
@@ -215,6 +221,7 @@ impl Values<'_> {
     }
 }
 
+/// Consumes and returns the next character if it is one of `signs`.
 fn take_sign(rest: &mut &str, signs: &str) -> Option<char> {
     let sign = rest.chars().next().filter(|sign| signs.contains(*sign))?;
     *rest = &rest[1..];

@@ -99,6 +99,7 @@ impl Terminal {
         }
     }
 
+    /// Runs `cp`, `mv` or `ln` for one source path.
     fn copy_one(
         &mut self,
         world: &Machines,
@@ -212,6 +213,7 @@ impl Terminal {
         }
     }
 
+    /// Tells the visitor that the playground's Kafka and its data are not removed.
     pub(super) fn keeps_data(&mut self) {
         self.explain(
                 "이 탭의 Kafka와 데이터는 지우지 않습니다. 처음부터 하려면 시나리오에서 빈 클러스터를 고릅니다.",

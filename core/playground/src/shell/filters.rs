@@ -81,6 +81,7 @@ impl Filter {
         is_filter.then(|| Self::named(name, arguments).map_err(|reason| format!("{name}: {reason}")))
     }
 
+    /// Parses the arguments of the filter `name`, and returns the filter with its file operands.
     fn named(name: &str, arguments: &[String]) -> Result<(Self, Vec<String>), String> {
         if matches!(name, "head" | "tail") {
             return Self::counted(name, arguments);
@@ -134,6 +135,7 @@ impl Filter {
         Ok(out)
     }
 
+    /// Feeds one line to the filter and appends any output to `out`.
     fn read(&mut self, line: String, out: &mut Vec<String>) -> Result<(), String> {
         match self {
             Self::Cat | Self::Skip { left: 0 } => out.push(line),
@@ -283,6 +285,7 @@ fn sorted(mut lines: Vec<String>, flags: &Flags) -> Vec<String> {
     lines
 }
 
+/// Formats a line with its repeat count, as `uniq -c` does.
 fn counted_run((line, count): (String, usize)) -> String {
     format!("{count:7} {line}")
 }

@@ -159,6 +159,7 @@ impl Terminal {
         }
     }
 
+    /// Reports an unknown command, and suggests a similar one if there is any.
     pub(super) fn not_found(&mut self, command: &str, name: &str) {
         self.fail(127, &format!("{command}: command not found"));
         if command.split_once('=').is_some_and(|(key, _)| key.contains('.')) {

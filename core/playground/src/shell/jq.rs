@@ -14,6 +14,7 @@ pub struct Jq {
     text: String,
 }
 
+/// One component of a `jq` path: `.name`, `[N]` or `[]`.
 #[derive(Clone, Debug)]
 enum Step {
     Member(String),
@@ -42,6 +43,7 @@ impl Jq {
         self.finish()
     }
 
+    /// Parses the buffered JSON, applies the path and returns the output lines.
     pub fn finish(&mut self) -> Result<Vec<String>, String> {
         let text = std::mem::take(&mut self.text);
         if text.trim().is_empty() {
@@ -76,6 +78,7 @@ impl Step {
     }
 }
 
+/// Parses a `jq` path. Returns `None` for unsupported syntax.
 fn path(mut rest: &str) -> Option<Vec<Step>> {
     let mut steps = Vec::new();
     rest.starts_with('.').then_some(())?;

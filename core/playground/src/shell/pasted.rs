@@ -24,6 +24,7 @@ pub struct Line {
     pub origin: Origin,
 }
 
+/// The way in which an input line reached the terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Origin {
@@ -135,6 +136,7 @@ impl Terminal {
         line.map(|line| (line.text, line.dialect))
     }
 
+    /// Takes the next queued line for the shell, skipping pasted comments and sample output.
     fn line_for_shell(&mut self) -> Option<Line> {
         let mut has_skipped = false;
         while let Some(line) = self.ahead.pop_front() {
@@ -161,6 +163,8 @@ impl Terminal {
         None
     }
 
+    /// Takes the next queued line if it is input for the running program. Signals the end of input
+    /// when pasted data is followed by a command.
     fn line_for_program(&mut self, world: &mut Machines) -> Option<Line> {
         let listens = self.listens(world);
         let is_producer = self.running() == Some("kafka-console-producer");
@@ -224,12 +228,14 @@ impl Terminal {
         next.is_some_and(|line| line.origin != Origin::Keyboard && syntax::continues(&line.text))
     }
 
+    /// Returns whether the running program goes on until the visitor ends it.
     fn is_endless(&self, world: &Machines) -> bool {
         let is_named = |name| ENDLESS.contains(&name) && !self.arguments.iter().any(|it| is_limit(it));
         self.running().is_some_and(|name| is_named(name) || self.listens(world))
     }
 }
 
+/// Returns whether the option makes a consumer exit after a message count or a timeout.
 fn is_limit(option: &str) -> bool {
     option.starts_with("--max-messages") || option.starts_with("--timeout-ms")
 }

@@ -93,6 +93,7 @@ pub struct Pipe {
     rest: VecDeque<Command>,
 }
 
+/// The destination of a command's standard output.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 enum Sink {
     #[default]
@@ -163,6 +164,7 @@ impl Pending {
 }
 
 impl Pipe {
+    /// Creates a pipe that captures the output of a `$(…)`.
     pub fn of_substitution() -> Self {
         Self { sink: Sink::Substitution, ..Self::default() }
     }
@@ -172,6 +174,7 @@ impl Pipe {
         self.rest.clear();
     }
 
+    /// Returns whether output goes to the screen unfiltered.
     fn is_direct(&self) -> bool {
         self.filters.is_empty() && self.sink == Sink::Screen
     }
@@ -280,6 +283,7 @@ impl Terminal {
         }
     }
 
+    /// Tells the visitor that the next program starts only when this one has ended.
     pub(super) fn explain_sequence(&mut self) {
         self.explain(
             "이 터미널에서는 앞 프로그램이 끝나야 다음 프로그램이 시작합니다. 컨슈머에는 --max-messages를 붙입니다.",
@@ -395,6 +399,8 @@ impl Terminal {
             };
     }
 
+    /// Chooses the destination of a command's output from its redirection and its place in the
+    /// pipeline.
     fn sink(&self, world: &Machines, files: &Files, file: Option<&(String, bool)>, has_next: bool) -> Sink {
         let is_current = self.dialect == Dialect::Current;
         match file.filter(|(path, _)| !is_current || path != OUTPUT_DEVICE) {

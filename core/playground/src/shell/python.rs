@@ -101,6 +101,7 @@ impl Terminal {
         }
     }
 
+    /// Applies a batch of actions from the terminal's running Python program.
     pub fn take_turn(&mut self, world: &mut Machines, files: &mut Files, Turn { seen, mut actions }: Turn) {
         let Some(id) = self.process() else { return };
         for action in &mut actions {

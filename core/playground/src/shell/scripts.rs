@@ -22,6 +22,7 @@ const CALLS_MAX: usize = 24;
 /// hang the tab.
 const STEPS_MAX: usize = 30_000;
 
+/// A queued unit of shell execution: a command to run or a piece of control flow.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Step {
@@ -62,6 +63,7 @@ pub struct Call {
     is_tested: bool,
 }
 
+/// The shell state that is restored when a subshell returns.
 #[derive(Clone, Debug)]
 struct Scope {
     directory: String,
@@ -263,6 +265,7 @@ impl Terminal {
         }
     }
 
+    /// Sets a shell variable, or fails the command if the variables would exceed their size limit.
     pub(super) fn assign(&mut self, name: &str, value: &str) {
         self.variables.set(name, value).unwrap_or_else(|reason| self.fail(1, &reason));
     }

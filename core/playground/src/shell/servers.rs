@@ -168,6 +168,7 @@ impl Terminal {
         arguments
     }
 
+    /// Tells the visitor that the playground's address `own` is used in place of `typed`.
     pub(super) fn explain_address(&mut self, typed: &str, own: &str) {
         self.explain(
             &format!("{typed} 대신 이 탭의 주소 {own}에 연결합니다."),

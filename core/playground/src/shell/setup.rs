@@ -35,6 +35,7 @@ pub fn is_server(name: &str) -> bool {
     is_about_kafka(name) && words.all(|word| is_among(SERVER_WORDS, word))
 }
 
+/// Returns whether the URL looks like a download of Kafka or related software.
 fn is_download(address: &str) -> bool {
     is_about_kafka(address) && DOWNLOADS.split(' ').any(|part| address.contains(part))
 }
@@ -51,6 +52,7 @@ pub fn is_archive(path: &str) -> bool {
         && [".tgz", ".tar.gz", ".tar", ".zip", ".rpm", ".deb"].iter().any(|it| name.ends_with(it))
 }
 
+/// Returns whether `name` is one of the whitespace-separated words in `list`.
 fn is_among(list: &str, name: &str) -> bool {
     list.split_whitespace().any(|known| known == name)
 }
@@ -133,6 +135,8 @@ impl Terminal {
         true
     }
 
+    /// Simulates a package manager, explaining that the packages are either not needed or not
+    /// available.
     fn install(&mut self, operands: &[&str]) {
         // Docker's guide begins by removing its older packages.
         if matches!(operands, ["remove" | "purge" | "uninstall", name, ..] if !name.contains("docker")) {
@@ -207,6 +211,8 @@ impl Terminal {
         }
     }
 
+    /// Tells the visitor that Kafka is already running, and notes that they are following a
+    /// tutorial.
     pub(super) fn is_started(&mut self, files: &mut Files) {
         files.follows_tutorial = true;
         self.explain(
@@ -215,6 +221,7 @@ impl Terminal {
         );
     }
 
+    /// Tells the visitor that Kafka is already installed.
     pub(super) fn is_installed(&mut self) {
         self.explain(
             "이 탭에서는 필요 없습니다. Kafka가 /opt/kafka에 이미 설치되어 있습니다.",
@@ -222,6 +229,7 @@ impl Terminal {
         );
     }
 
+    /// Tells the visitor that ZooKeeper is built into the brokers.
     pub(super) fn has_zookeeper(&mut self) {
         self.explain(
             "이 탭에서는 필요 없습니다. 주키퍼는 브로커에 들어 있고, 주소는 localhost:2181입니다.",
@@ -229,6 +237,7 @@ impl Terminal {
         );
     }
 
+    /// Tells the visitor that Python and kafka-python are already installed.
     pub(super) fn needs_no_environment(&mut self) {
         self.explain(
             "이 탭에서는 필요 없습니다. Python과 kafka-python이 이미 설치되어 있습니다.",
@@ -236,6 +245,7 @@ impl Terminal {
         );
     }
 
+    /// Tells the visitor that there are no users, permissions, services or firewall to set up.
     fn has_one_user(&mut self) {
         self.explain(
             "이 탭에서는 필요 없습니다. 설정할 사용자, 권한, 서비스, 방화벽이 없습니다.",

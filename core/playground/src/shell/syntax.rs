@@ -45,6 +45,7 @@ pub struct Stage {
     pub error_file: Option<(Word, bool)>,
 }
 
+/// A shell command that contains other commands: a loop, a conditional or a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Compound {
@@ -122,6 +123,7 @@ impl Parser {
         Ok((script, end))
     }
 
+    /// Parses one pipeline, with an optional leading `!`.
     fn statement(&mut self, condition: Condition) -> Result<Statement, SyntaxError> {
         let outer = take(&mut self.substitutions);
         // PowerShell's call operator.
@@ -146,6 +148,7 @@ impl Parser {
         })
     }
 
+    /// Parses one command of a pipeline, with its assignments and redirections.
     fn stage(&mut self) -> Result<Stage, SyntaxError> {
         let mut stage = Stage::default();
         stage.compound = self.compound(&mut stage.words)?;
@@ -231,6 +234,7 @@ impl Parser {
         }
     }
 
+    /// Parses the rest of an `if` or `elif`, up to and including its `fi`.
     fn branches(&mut self) -> Result<Compound, SyntaxError> {
         let test = self.script(&["then"])?.0;
         let (then, end) = self.script(&["elif", "else", "fi"])?;
@@ -284,6 +288,7 @@ impl Parser {
         Ok(true)
     }
 
+    /// Parses the word that must follow a redirection operator.
     fn operand(&mut self) -> Result<Word, SyntaxError> {
         self.skip_blanks()?;
         match self.rest().chars().next() {
@@ -348,12 +353,14 @@ impl Parser {
         Ok(())
     }
 
+    /// Consumes `keyword` if it comes next as a whole word, and returns whether it did.
     fn keyword(&mut self, keyword: &str) -> bool {
         let ends_word = |it: char| it.is_whitespace() || words::SIGNS.contains(it);
         let after = self.rest().strip_prefix(keyword);
         after.is_some_and(|after| after.chars().next().is_none_or(ends_word)) && self.eat(keyword)
     }
 
+    /// Consumes `sign` if it comes next, and returns whether it did.
     fn eat(&mut self, sign: &str) -> bool {
         let is_there = self.rest().starts_with(sign);
         self.at += if is_there { sign.len() } else { 0 };
@@ -375,6 +382,7 @@ pub fn is_continued(text: &str) -> bool {
     text.trim_end_matches(' ').ends_with(words::CONTINUATIONS)
 }
 
+/// Returns whether the text is a valid variable name.
 pub fn is_name(text: &str) -> bool {
     words::split_name(text).is_some_and(|(_, rest)| rest.is_empty())
 }

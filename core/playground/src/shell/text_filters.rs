@@ -23,6 +23,7 @@ pub enum TextFilter {
     },
 }
 
+/// One `sed` command: a substitution or a deletion.
 #[derive(Clone, Debug)]
 pub struct Edit {
     pattern: JavaPattern,
@@ -31,6 +32,7 @@ pub struct Edit {
     is_global: bool,
 }
 
+/// One element of the output of `awk` or `cut`: literal text or a field.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Piece {
@@ -147,6 +149,7 @@ impl Edit {
         })
     }
 
+    /// Returns the edited line, or `None` if it is deleted.
     fn apply(&self, line: &str) -> Result<Option<String>, String> {
         let groups =
             (0..=self.pattern.group_count().min(9)).map(|number| self.pattern.find_group(line, number));

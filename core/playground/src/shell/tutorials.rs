@@ -6,6 +6,8 @@
 
 use crate::{Input, LineKind, Playground};
 
+/// Pastes a tutorial block by block, and asserts that each shows its expected output without
+/// errors.
 fn follow(tutorial: &str) {
     let playground = &mut Playground::new(7);
     for block in tutorial.split("\n---\n") {

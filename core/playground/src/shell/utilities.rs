@@ -81,6 +81,7 @@ impl Terminal {
         }
     }
 
+    /// Runs the shell's `test` or `[` command, whose result is the exit code.
     pub(super) fn test(&mut self, world: &Machines, files: &Files, arguments: &[String]) {
         let mut words = Vec::from_iter(arguments.iter().map(String::as_str));
         words.pop_if(|last| ["]", "]]"].contains(last));

@@ -76,6 +76,8 @@ fn address(listener: &Listener) -> String {
     format!("{}:{}", short(&listener.host), listener.port)
 }
 
+/// Describes the producer or consumer running in the terminal, if there is one with a bootstrap
+/// address.
 fn client(world: &Machines, terminal: &Terminal) -> Option<Client> {
     let name = ["consumer", "producer"]
         .into_iter()

@@ -18,6 +18,7 @@ const ROW: i64 = 46;
 #[derive(Clone, Debug, Default)]
 pub struct Polls(Vec<Poll>);
 
+/// The timeline of a consumer's work on its first polled record.
 #[derive(Clone, Debug)]
 struct Poll {
     process: ProcessId,
@@ -52,6 +53,7 @@ impl Polls {
         self.0.drain(..self.0.len().saturating_sub(POLLS_MAX));
     }
 
+    /// Updates each poll whose commit has neither succeeded nor failed yet.
     pub fn look(&mut self, world: &Machines) {
         self.0.iter_mut().filter(|poll| poll.is_committed.is_none()).for_each(|poll| poll.look(world));
     }
@@ -85,6 +87,7 @@ impl Polls {
 }
 
 impl Poll {
+    /// Updates the processing time and heartbeats, and detects a failed commit.
     fn look(&mut self, world: &Machines) {
         let since_ms = |us: u64| (us.saturating_sub(self.at_us) / 1_000) as i64;
         let worked_ms = since_ms(world.now().monotonic.0).min(self.pace.work_ms);

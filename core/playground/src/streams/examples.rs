@@ -70,11 +70,13 @@ fn count(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Res
     Ok("count".into())
 }
 
+/// Builds the topology that copies one topic to another, and returns the example's name.
 fn copy(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Result<String, String> {
     builder.stream::<Option<Bytes>, Option<Bytes>>(from).to(options.needed("--to")?);
     Ok("copy".into())
 }
 
+/// Builds the topology that joins a stream with a table, and returns the example's name.
 fn join(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Result<String, String> {
     let (table, to) = (options.needed("--table")?, options.needed("--to")?);
     let (stream, tables) = (builder.stream::<Option<String>, String>(from), builder.materialized(table));
@@ -132,19 +134,23 @@ pub fn event_time(timestamp: i64, value: &str) -> i64 {
 struct Options<'a>(Vec<&'a str>);
 
 impl<'a> Options<'a> {
+    /// Removes the flag from the options, and returns whether it was present.
     fn flag(&mut self, name: &str) -> bool {
         self.0.extract_if(.., |word| *word == name).count() > 0
     }
 
+    /// Removes the option and returns its value.
     fn value(&mut self, name: &str) -> Option<&'a str> {
         let at = self.0.windows(2).position(|pair| pair[0] == name)?;
         self.0.drain(at..at + 2).next_back()
     }
 
+    /// Removes a required option and returns its value, or fails with the usage text.
     fn needed(&mut self, name: &str) -> Result<&'a str, String> {
         self.value(name).ok_or_else(|| format!("{USAGE}\n{name} is missing"))
     }
 
+    /// Removes the option and parses its value as a number from 1 to `max`.
     fn number(&mut self, name: &str, max: u16) -> Result<Option<u16>, String> {
         let Some(word) = self.value(name) else { return Ok(None) };
         let number = word.parse().ok().filter(|number| (1..=max).contains(number));

@@ -54,6 +54,7 @@ pub struct StoreView {
     pub has_more: bool,
 }
 
+/// One entry of a state store, formatted for display.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowView {
     pub key: String,
@@ -127,6 +128,7 @@ fn task(thread: &StreamThread, id: TaskId, instance: u8) -> TaskView {
     }
 }
 
+/// Builds the view of a state store from its `ROWS_MAX` newest rows.
 fn store(name: &str, rows: Vec<Row>) -> StoreView {
     let mut by_age: Vec<(i64, usize)> = rows.iter().map(|row| row.timestamp).zip(0..).collect();
     by_age.sort_unstable();
@@ -141,6 +143,8 @@ fn store(name: &str, rows: Vec<Row>) -> StoreView {
     StoreView { name: name.to_owned(), rows: shown.collect(), has_more: rows.len() > ROWS_MAX }
 }
 
+/// Formats a window's bounds in minutes and seconds, or as its start and length if it spans an hour
+/// or more.
 fn window((start, end): (i64, i64)) -> String {
     // A sliding window begins a millisecond after a record.
     let clock = |ms: i64| match (ms / 60_000 % 60, ms / 1_000 % 60, ms % 1_000) {

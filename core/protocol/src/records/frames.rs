@@ -27,6 +27,8 @@ impl From<UnregisterControllerRecord> for MetadataRecord {
 }
 
 impl MetadataRecord {
+    /// Returns the controller unregistration that a specially marked `RegisterController` record
+    /// stands for, or `None` for any other record.
     #[doc(hidden)]
     pub fn unregistration(&self) -> Option<UnregisterControllerRecord> {
         let Self::RegisterController(record) = self else { return None };

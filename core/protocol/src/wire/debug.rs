@@ -32,6 +32,7 @@ impl fmt::Debug for dyn Optional + '_ {
     }
 }
 
+/// A wrapper that implements `Debug` for a field's value.
 struct Shown<'a>(Ref<'a>);
 
 impl fmt::Debug for Shown<'_> {

@@ -75,10 +75,12 @@ impl Decoder {
         end
     }
 
+    /// Restores the end position that `narrow` returned.
     pub(crate) fn widen(&mut self, end: usize) {
         self.end = end;
     }
 
+    /// Skips `count` bytes and returns the position at which they start.
     #[inline]
     fn advance(&mut self, count: usize) -> Result<usize, DecodeError> {
         let remaining = self.remaining();

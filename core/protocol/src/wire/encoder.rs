@@ -105,6 +105,7 @@ impl Encoder {
         start
     }
 
+    /// Fills in the size prefix that `start_frame` reserved.
     pub(crate) fn end_frame(&mut self, start: FrameStart) -> Result<(), EncodeError> {
         let size = self.len() - start.len - size_of::<i32>();
         let size = i32::try_from(size).map_err(|_| EncodeError::new(EncodeErrorKind::TooLong(size)))?;
@@ -132,6 +133,7 @@ impl Encoder {
         }
     }
 
+    /// Leaves a gap of `len` bytes, to be filled from a log when the frame is sent.
     pub(crate) fn put_hole(&mut self, len: u32) {
         if self.counting {
             self.inserted += len as usize;
@@ -140,6 +142,7 @@ impl Encoder {
         }
     }
 
+    /// Adds a piece at the current position without copying it into the buffer.
     fn insert(&mut self, piece: Piece, len: usize) {
         self.inserts.push((self.buffer.len(), piece));
         self.inserted += len;

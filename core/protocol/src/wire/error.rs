@@ -10,6 +10,7 @@ pub struct DecodeError(Box<Detail<DecodeErrorKind>>);
 #[derive(Clone, PartialEq, Eq)]
 pub struct EncodeError(Box<Detail<EncodeErrorKind>>);
 
+/// A codec error's kind, field path and byte position.
 #[derive(Clone, PartialEq, Eq)]
 struct Detail<K> {
     kind: K,
@@ -79,11 +80,13 @@ impl DecodeError {
         self.0.position
     }
 
+    /// Prepends a field name to the error's path.
     pub(crate) fn in_field(mut self, name: &str) -> Self {
         self.0.prepend(name);
         self
     }
 
+    /// Prepends an array index to the error's path.
     pub(crate) fn in_element(mut self, at: usize) -> Self {
         self.0.prepend(&format!("[{at}]"));
         self
@@ -105,11 +108,13 @@ impl EncodeError {
         &self.0.path
     }
 
+    /// Prepends a field name to the error's path.
     pub(crate) fn in_field(mut self, name: &str) -> Self {
         self.0.prepend(name);
         self
     }
 
+    /// Prepends an array index to the error's path.
     pub(crate) fn in_element(mut self, at: usize) -> Self {
         self.0.prepend(&format!("[{at}]"));
         self

@@ -191,6 +191,7 @@ impl Reader<'_> {
         Ok(())
     }
 
+    /// Decodes `count` array elements, after checking that the rest of the frame can hold them.
     fn elements(
         &mut self,
         element: &'static Kind,
@@ -221,6 +222,7 @@ impl Reader<'_> {
         Ok(())
     }
 
+    /// Decodes a fixed-size value: a number, a boolean or a UUID.
     fn number(&mut self, kind: &Kind, slot: Mut<'_>) -> Result<(), DecodeError> {
         macro_rules! number {
             ($variant:ident, $value:expr) => {{
@@ -280,6 +282,7 @@ fn prefix(flexible: bool) -> Prefix {
     if flexible { Prefix::Compact } else { Prefix::Int32 }
 }
 
+/// Fills an optional slot and returns its inner slot. Any other slot is returned unchanged.
 fn present(slot: Mut<'_>) -> Mut<'_> {
     if let Mut::Optional(slot) = slot { slot.fill() } else { slot }
 }

@@ -108,6 +108,7 @@ impl Schema {
 }
 
 impl Kind {
+    /// Returns the smallest encoded size of a value of this kind.
     pub(crate) fn bytes_min(&self, version: i16, flexible: bool, nullable: bool) -> usize {
         match self {
             Self::Bool | Self::Int8 => 1,

@@ -147,6 +147,7 @@ impl Writer<'_> {
         Ok(())
     }
 
+    /// Writes the length prefix of an array, bytes or records.
     fn length(&mut self, count: usize, flexible: bool) -> Result<(), EncodeError> {
         let count = length(count)?;
         if flexible {

@@ -24,6 +24,7 @@ pub(crate) fn definition(kind: ConnectorKind) -> ConfigDef {
     }
 }
 
+/// Defines the keys for a connector's name, class, tasks, converters and reload action.
 fn general() -> Vec<ConfigKey> {
     let name = ConfigKey::string("name").high().display_name("Connector name");
     let name = name.doc("The connector's name, unique in the cluster.").check(|name| match name {
@@ -71,18 +72,22 @@ fn general() -> Vec<ConfigKey> {
     keys
 }
 
+/// Defines the key by which a connector can prefer built-in plugins.
 pub(crate) fn runtime() -> ConfigKey {
     ConfigKey::string(RUNTIME).default("auto").one_of(&["auto", "native"])
 }
 
+/// Defines a key that selects among the installed versions of a plugin.
 pub(crate) fn version(name: &str) -> ConfigKey {
     ConfigKey::string(name).optional().doc("The version of the class, if several are installed.")
 }
 
+/// Defines a key that lists distinct aliases, such as `transforms`.
 fn aliases(name: &str, label: &str, of: &str) -> ConfigKey {
     ConfigKey::list(name).default("").distinct().low().display_name(label).doc(format!("Names for the {of}."))
 }
 
+/// Defines a sink's `topics` and `topics.regex` keys.
 fn subscription() -> Vec<ConfigKey> {
     vec![
         ConfigKey::list("topics").default("").high().display_name("Topics").doc("The topics to read."),
@@ -92,6 +97,7 @@ fn subscription() -> Vec<ConfigKey> {
     ]
 }
 
+/// Defines the `errors.*` keys.
 fn errors() -> Vec<ConfigKey> {
     vec![
         ConfigKey::long("errors.retry.timeout").default(0).display_name("Retry Timeout for Errors").doc(
@@ -130,6 +136,7 @@ fn errors() -> Vec<ConfigKey> {
     ]
 }
 
+/// Adds the keys that only source connectors have.
 fn of_sources(all: ConfigDef) -> ConfigDef {
     let groups = "groups of topics that are created with settings of their own";
     let exactly_once = [

@@ -246,6 +246,7 @@ impl ConfigKey {
         Self { group: Some(group.to_owned()), order, ..self }
     }
 
+    /// Adds a validator that rejects duplicate list items.
     pub(crate) fn distinct(self) -> Self {
         self.validator(|value| match value {
             Parsed::List(items) if items.iter().collect::<BTreeSet<_>>().len() < items.len() => {
@@ -255,10 +256,12 @@ impl ConfigKey {
         })
     }
 
+    /// Prepends `prefix` to the key's name.
     pub(super) fn below(self, prefix: &str) -> Self {
         Self { name: format!("{prefix}{}", self.name), ..self }
     }
 
+    /// Builds the key's entry in a validation response, with passwords hidden.
     pub(super) fn value(&self, written: Option<&String>) -> ConfigValue {
         let typed = written.or(self.default_value.as_ref()).and_then(|text| self.typed(text.trim()).ok());
         let value = typed.and_then(|value| match value {
@@ -291,6 +294,7 @@ impl ConfigKey {
         })
     }
 
+    /// Parses the text as the key's type, without running its validators.
     fn typed(&self, text: &str) -> Result<Parsed, String> {
         let integer = |number: Option<i64>, name: &str| {
             number.map(Parsed::Integer).ok_or_else(|| format!("Not a number of type {name}"))

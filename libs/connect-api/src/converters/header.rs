@@ -47,10 +47,12 @@ pub(crate) fn convert_to_string(schema: Option<&Schema>, value: &Value) -> Strin
     }
 }
 
+/// Formats the entries as `{key:value,…}`.
 fn object(entries: impl Iterator<Item = (String, String)>) -> String {
     format!("{{{}}}", entries.map(|(key, value)| format!("{key}:{value}")).collect::<Vec<_>>().join(","))
 }
 
+/// Formats a value nested in a collection, quoting strings and bytes.
 fn embedded(schema: Option<&Schema>, value: &Value) -> String {
     let text = convert_to_string(schema, value);
     if matches!(value, Value::String(_) | Value::Bytes(_)) { quote(&text) } else { text }
@@ -100,6 +102,7 @@ impl Parser<'_> {
         }
     }
 
+    /// Consumes `punctuation` if it is next after any whitespace, and returns whether it did.
     fn eat(&mut self, punctuation: char) -> bool {
         self.rest.trim_ascii_start().strip_prefix(punctuation).map(|rest| self.rest = rest).is_some()
     }
@@ -116,6 +119,7 @@ impl Parser<'_> {
         Some(typed(time(&text.replace("\\:", ":")).unwrap_or_else(|| text.into())))
     }
 
+    /// Parses an unquoted null, boolean, date, time, timestamp or number.
     fn word(&mut self) -> Option<SchemaAndValue> {
         let rest = self.rest.trim_ascii_start();
         // Timestamps and times have colons of their own.
@@ -160,10 +164,12 @@ impl Parser<'_> {
     }
 }
 
+/// Pairs a value with its inferred schema.
 fn typed(value: Value) -> SchemaAndValue {
     SchemaAndValue { schema: Schema::of_value(&value), value }
 }
 
+/// Parses an ISO 8601 date, or a UTC time or timestamp with milliseconds.
 fn time(text: &str) -> Option<Value> {
     let shaped = |shape: &str| {
         let fits =
@@ -184,6 +190,8 @@ fn time(text: &str) -> Option<Value> {
     }
 }
 
+/// Parses a number as the narrowest integer or float type whose range holds it, or else as a
+/// decimal.
 fn number(text: &str) -> Option<Value> {
     let number = decimal::parse(text).ok().filter(|_| !text.starts_with('.'))?;
     if let Some(whole) = decimal::to_i64(&number) {
@@ -212,6 +220,8 @@ fn align(items: Vec<SchemaAndValue>) -> Option<(Option<Schema>, Vec<Value>)> {
     Some((common, values))
 }
 
+/// Returns the wider of two numeric schemas. For other schemas, returns `b` if the types match and
+/// `None` if not.
 fn wider<'a>(a: &'a Schema, b: &'a Schema) -> Option<&'a Schema> {
     let is_number = |schema: &Schema| schema.kind() <= Type::Float64 && schema.logical().is_none();
     match is_number(a) && is_number(b) {

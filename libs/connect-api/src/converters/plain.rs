@@ -30,6 +30,7 @@ struct PlainConverter {
 }
 
 impl PlainConverter {
+    /// Returns the error for a value whose type this converter cannot write.
     fn refusal(&self, found: &str) -> Error {
         let (class, kind) = (self.class.rsplit('.').next().unwrap_or_default(), self.schema.kind());
         Error::record(format_args!(

@@ -80,6 +80,7 @@ impl Charset {
         })
     }
 
+    /// Encodes the text, or returns `None` if the character set lacks one of its characters.
     fn encode(self, text: &str) -> Option<Vec<u8>> {
         let units = text.encode_utf16();
         match self {

@@ -61,6 +61,7 @@ impl Follower {
         Ok(has_news)
     }
 
+    /// Reads more from standard input, opening it on first use.
     fn fill_from_input(&mut self) -> io::Result<bool> {
         let file = match &mut self.file {
             Some(file) => file,
@@ -72,6 +73,8 @@ impl Follower {
         file.lines.fill()
     }
 
+    /// Opens the current or rotated file that matches the saved position. If none does, warns and
+    /// opens `path` from its start.
     fn find_mark(&mut self, path: &str) -> io::Result<Option<OpenFile>> {
         let named = self.open(path, self.mark);
         if matches!(named, Ok(Some(_))) || self.mark.position == 0 {

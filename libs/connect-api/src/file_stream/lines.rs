@@ -74,6 +74,7 @@ impl Lines {
         self.mark_at(self.buffer.len())
     }
 
+    /// Returns the file position of a buffer index, with a fingerprint of the bytes before it.
     fn mark_at(&self, index: usize) -> Mark {
         let hash =
             twox_hash::XxHash64::oneshot(0, &self.buffer[index.saturating_sub(FINGERPRINT_BYTES)..index]);

@@ -99,6 +99,7 @@ impl Connector for FileStreamSource {
     }
 }
 
+/// Extracts and validates the byte position in a source offset.
 fn position(offset: &crate::Fields) -> Result<u64> {
     let problem = match offset.get("position").map(serde_json::Value::as_i64) {
         Some(Some(position @ 0..)) => return Ok(position.unsigned_abs()),

@@ -16,6 +16,7 @@ pub(crate) trait Running {
     /// Returns when [`work`](Self::work) is due, or `None` to wait for a command.
     fn deadline_ms(&self) -> Option<i64>;
 
+    /// Does the work that is due once the deadline has been reached.
     fn work(&mut self, now_ms: i64, events: &mut Vec<Event>) -> Result<()>;
 }
 
@@ -71,12 +72,14 @@ impl Instance {
         }
     }
 
+    /// Runs the instance's scheduled work if its deadline has been reached.
     pub(crate) fn maybe_work(&mut self, now_ms: i64, events: &mut Vec<Event>) {
         if self.deadline_ms().is_some_and(|due_ms| due_ms <= now_ms) {
             self.run(events, |running, events| running.work(now_ms, events));
         }
     }
 
+    /// Calls the running plugin, emits its notices, and fails the instance on an error.
     fn run(
         &mut self,
         events: &mut Vec<Event>,

@@ -21,6 +21,7 @@ pub struct ThreadHost {
     shared: Arc<Shared>,
 }
 
+/// The state shared by the host and its instances' threads.
 struct Shared {
     catalogue: Arc<Catalogue>,
     events: Box<dyn Fn(InstanceId, Event) + Send + Sync>,

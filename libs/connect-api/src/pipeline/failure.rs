@@ -187,6 +187,7 @@ impl Policy {
         Some(letter)
     }
 
+    /// Returns the class that failed, defaulting to the task's class.
     fn class<'a>(&'a self, failure: &'a Failure) -> &'a str {
         if failure.class.is_empty() { &self.task_class } else { &failure.class }
     }
@@ -207,6 +208,7 @@ impl Policy {
 }
 
 impl RetryState {
+    /// Counts a failed attempt and returns the time of the next one, with exponential backoff.
     fn next_ms(&mut self, now_ms: i64, delay_max_ms: i64) -> i64 {
         if self.count == 0 {
             self.first_ms = now_ms;

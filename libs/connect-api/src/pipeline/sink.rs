@@ -105,6 +105,8 @@ impl SinkPipeline {
         Ok(())
     }
 
+    /// Converts and transforms the oldest queued batch for the task, stopping at `PUT_BYTES_MAX` or
+    /// at a record that must be retried.
     fn convert(&mut self, now_ms: i64, events: &mut Vec<Event>) -> Result<()> {
         self.delivery.records.reserve(self.queue.front().map_or(0, VecDeque::len));
         while self.delivery.bytes < PUT_BYTES_MAX
@@ -159,6 +161,8 @@ impl SinkPipeline {
         Ok(())
     }
 
+    /// Sends a bad record to the dead letter queue, if there is one, then skips it or fails
+    /// according to the error policy.
     fn skip(&self, failure: &Failure, consumed: &ConsumedRecord, events: &mut Vec<Event>) -> Result<()> {
         let ConsumedRecord { partition, offset, timestamp, key, value, headers } = consumed.clone();
         let TopicPartition { topic, partition } = partition;
@@ -208,6 +212,8 @@ impl SinkPipeline {
         Ok(())
     }
 
+    /// Closes the partitions in the task and drops their state, flushing first unless they were
+    /// `lost`.
     fn close(&mut self, partitions: Vec<TopicPartition>, lost: bool, events: &mut Vec<Event>) -> Result<()> {
         match lost {
             true => events.push(Event::Flushed(SinkOffsets::new())),
@@ -239,6 +245,8 @@ impl SinkPipeline {
         Ok(())
     }
 
+    /// Applies the error policy to a record that the task reported as bad, ignoring repeated
+    /// reports.
     fn report(
         &mut self,
         consumed: &ConsumedRecord,
@@ -261,12 +269,14 @@ impl SinkPipeline {
         self.delivery.offsets.remove(partition);
     }
 
+    /// Drops the partition's queued records and asks the worker to fetch from `offset`.
     fn seek(&mut self, partition: TopicPartition, offset: i64, events: &mut Vec<Event>) {
         self.queue.iter_mut().for_each(|batch| batch.retain(|record| record.partition != partition));
         *self.seeks.entry(partition.clone()).or_default() += 1;
         events.push(Event::Seek(partition, offset));
     }
 
+    /// Handles the task's pending requests, and flushes if they call for it.
     fn act_on_requests(&mut self, events: &mut Vec<Event>) -> Result<()> {
         if self.take_requests(events)? { self.flush(None, events) } else { Ok(()) }
     }

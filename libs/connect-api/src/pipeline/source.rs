@@ -179,6 +179,7 @@ impl SourcePipeline {
         ProducedRecord { topic, partition: None, timestamp, key, value, headers }
     }
 
+    /// Adds one polled record's result and source offset to the batch being built.
     fn add(&mut self, produced: Option<ProducedRecord>, fate: RecordOutcome, offset: Option<SourceOffset>) {
         self.receipt.fates.push(if produced.is_some() { fate } else { RecordOutcome::Dropped });
         self.receipt.bytes += RECORD_OVERHEAD_BYTES + produced.as_ref().map_or(0, ProducedRecord::size);
@@ -190,6 +191,7 @@ impl SourcePipeline {
         }
     }
 
+    /// Hands the current batch to the worker, unless it is empty and ends no transaction.
     fn send(&mut self, boundary: Option<Boundary>, events: &mut Vec<Event>) {
         if self.receipt.fates.is_empty() && self.batch.offsets.is_empty() && boundary.is_none() {
             return;
@@ -204,6 +206,8 @@ impl SourcePipeline {
         }));
     }
 
+    /// Completes the oldest unacknowledged batch, and tells the task where each of its records was
+    /// written.
     fn acknowledge(&mut self, written: Vec<Option<Written>>) -> Result<()> {
         let Some(receipt) = self.unacknowledged.pop_front() else { return Ok(()) };
         self.unacknowledged_bytes -= receipt.bytes;

@@ -36,6 +36,7 @@ impl Steps {
         }
     }
 
+    /// Sets `key` for every transform and converter that has no value for it.
     fn set_default(&mut self, key: &str, value: &str) {
         let transforms = self.transforms.iter_mut().map(|step| &mut step.transform.settings);
         for settings in transforms.chain(self.converters.iter_mut().flatten().map(|step| &mut step.settings))
@@ -99,6 +100,7 @@ pub(crate) struct Step<P> {
 }
 
 impl<F: ?Sized> Step<Plugin<F>> {
+    /// Returns the full configuration key of this step's setting `name`.
     pub(crate) fn key(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
     }
@@ -224,6 +226,7 @@ impl Chain {
         })
     }
 
+    /// Applies the transforms in order. Returns `None` if one drops the record.
     fn transform(&mut self, mut record: Record) -> Result<Option<Record>, Box<Failure>> {
         for conditional in &mut self.transforms {
             match conditional.apply(record)? {
@@ -248,6 +251,8 @@ impl Conditional {
         Ok(Self { step, transform, predicate: predicate.transpose()?, negate })
     }
 
+    /// Applies the transform unless its predicate excludes the record. Returns `None` if the
+    /// transform drops it.
     fn apply(&mut self, record: Record) -> Result<Option<Record>, Box<Failure>> {
         if let Some((step, predicate)) = &mut self.predicate
             && predicate.test(&record).map_err(|error| step.failure(Stage::Transformation, error))?
@@ -268,6 +273,7 @@ impl Conversion {
         Ok(Self { role, converter: converter.transpose()? })
     }
 
+    /// Tells the converter the name of the header that it converts next.
     fn of_header(&mut self, name: &str) -> &mut Self {
         self.converter.iter_mut().for_each(|(_, converter)| converter.set_header_name(name));
         self

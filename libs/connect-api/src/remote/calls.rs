@@ -174,6 +174,7 @@ pub(super) struct HostedSteps {
     pub(super) converters: [Option<HostedStep>; 3],
 }
 
+/// A transform and its optional predicate, to be run inside the plugin process.
 #[derive(Serialize, Deserialize)]
 pub(super) struct HostedTransform {
     pub(super) transform: HostedStep,
@@ -181,6 +182,7 @@ pub(super) struct HostedTransform {
     pub(super) negate: bool,
 }
 
+/// The class and settings of a pipeline step that runs inside the plugin process.
 #[derive(Serialize, Deserialize)]
 pub(super) struct HostedStep {
     pub(super) class: Class,

@@ -102,6 +102,8 @@ impl Encoder {
         }
     }
 
+    /// Encodes the partition and offset of each produced record, or -1 for one that was not
+    /// written.
     pub(super) fn written(&mut self, written: &[Option<Written>]) {
         self.count(written.len());
         for place in written {
@@ -124,6 +126,7 @@ impl Encoder {
         }
     }
 
+    /// Encodes a value with its schema, referring to the schema by number if it is cached.
     pub(super) fn data(&mut self, SchemaAndValue { schema, value }: &SchemaAndValue) {
         match schema.as_ref().map(|schema| (schema, self.schemas.get(schema).copied())) {
             None => self.body.put_i32(NO_SCHEMA),
@@ -263,6 +266,7 @@ impl Decoder {
         })
     }
 
+    /// Decodes a sink record's original timestamp, key, value and headers.
     pub(super) fn consumed(body: Bytes, partition: TopicPartition, offset: i64) -> Result<ConsumedRecord> {
         let mut own = Self::new(body);
         let (timestamp, key, value) = (own.number()?, own.bytes()?, own.bytes()?);
@@ -273,6 +277,8 @@ impl Decoder {
         self.list(|this| Ok((this.text()?.unwrap_or_default().to_string(), this.bytes()?)))
     }
 
+    /// Decodes the partition and offset of each produced record, with `None` for one that was not
+    /// written.
     pub(super) fn written(&mut self) -> Result<Vec<Option<Written>>> {
         self.list(|this| {
             let (partition, offset) = (this.body.try_get_i32()?, this.body.try_get_i64()?);
@@ -290,6 +296,7 @@ impl Decoder {
         Ok(Record { topic, partition, offset, key, value, timestamp, headers })
     }
 
+    /// Decodes a value with its schema, which may be a reference to an earlier one.
     pub(super) fn data(&mut self) -> Result<SchemaAndValue> {
         let schema = match self.body.try_get_i32()? {
             NO_SCHEMA => None,
@@ -366,6 +373,7 @@ impl Decoder {
         Ok(items)
     }
 
+    /// Decodes an optional integer. Returns `None` if it is absent or does not fit `T`.
     fn number<T: TryFrom<i64>>(&mut self) -> Result<Option<T>> {
         let number = self.body.try_get_i64()?;
         Ok(T::try_from(number).ok().filter(|_| number != ABSENT))
@@ -395,6 +403,7 @@ impl Decoder {
     }
 }
 
+/// Returns the next nesting depth, or fails at `DEPTH_MAX`.
 fn deeper(depth: usize) -> Result<usize> {
     if depth < DEPTH_MAX {
         Ok(depth + 1)

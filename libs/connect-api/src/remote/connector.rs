@@ -59,15 +59,18 @@ impl RemoteConnector {
             .then(|| Error::setting("connector.class", message))
     }
 
+    /// Opens a new session with the plugin process, unless the connector is refused.
     fn begin(&self, context: &Context) -> Result<Session> {
         self.refusal().map_or(Ok(()), Err)?;
         Session::begin(&self.process, &self.class, context)
     }
 
+    /// Makes one call to the plugin process in a session of its own.
     fn ask<T: DeserializeOwned>(&self, call: &Call, context: &Context) -> Result<T> {
         self.begin(context)?.call(call)
     }
 
+    /// Starts a task in the plugin process and returns its proxy.
     fn task(
         &self,
         config: &Config,
@@ -109,6 +112,8 @@ impl RemoteConnector {
         HostedSteps { transforms, converters }
     }
 
+    /// Describes the step for the plugin process, or returns `None` if that process lacks its
+    /// class.
     fn hosted<F: ?Sized>(&self, kind: PluginKind, step: &Step<Plugin<F>>) -> Option<HostedStep> {
         let class = Class { name: step.plugin.class.clone(), version: step.plugin.version.clone() };
         let is_there = self.classes.iter().any(|known| known.0 == kind && known.1 == class.name);

@@ -74,6 +74,7 @@ pub(super) fn program(jar: &Path, list: &str, worker: &Properties) -> Result<Pro
     })
 }
 
+/// Returns whether this `java` has the compiler module, in version `JAVA_VERSION_MIN` or later.
 fn has_compiler(java: &Path) -> bool {
     let modules =
         Command::new(java).arg("--list-modules").output().map(|output| output.stdout).unwrap_or_default();
@@ -83,6 +84,8 @@ fn has_compiler(java: &Path) -> bool {
     major.and_then(|major| major.parse::<u32>().ok()).is_some_and(|major| major >= JAVA_VERSION_MIN)
 }
 
+/// Finds the folder with Kafka's Connect runtime JAR: the configured one, or else under
+/// `KAFKA_HOME` or in a usual location.
 fn kafka_libs(worker: &Properties) -> Option<PathBuf> {
     let has_runtime = |folder: &PathBuf| {
         let mut files = folder.read_dir().into_iter().flatten().flatten();

@@ -53,6 +53,7 @@ pub(crate) struct Process {
     running: Mutex<Option<Running>>,
 }
 
+/// A started child process and the private folder that holds its socket.
 #[derive(Debug)]
 struct Running {
     child: Child,
@@ -68,6 +69,7 @@ impl Process {
         &self.program.name
     }
 
+    /// Connects to the child process, starting or restarting it if necessary.
     pub(super) fn connect(&self) -> Result<UnixStream> {
         let mut running = locked(&self.running);
         if let Some(Ok(socket)) = running.as_ref().map(Running::connect) {

@@ -10,6 +10,7 @@ const DEPTH_MAX: usize = 6;
 /// Kafka's own JARs whose classes are built in. Its quickstart puts the first in `plugin.path`.
 const BUILT_IN_JARS: [&str; 3] = ["connect-file-", "connect-mirror-", "connect-transforms-"];
 
+/// The result of scanning `plugin.path`.
 #[derive(Default)]
 pub(super) struct Found {
     /// Programs that call [`serve`](crate::serve), in the order of their paths.
@@ -39,6 +40,8 @@ pub(super) fn on_class_path() -> Option<PathBuf> {
 }
 
 impl Found {
+    /// Scans a file or folder for plugins, skipping built-in JARs and turning read errors into
+    /// warnings.
     fn visit(&mut self, path: &Path, depth: usize) {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let is_built_in =

@@ -54,6 +54,7 @@ pub fn serve(connectors: &[&dyn Connector]) -> ExitCode {
     })
 }
 
+/// Waits until the worker closes standard input, then removes the socket and exits the process.
 fn exit_with_worker(socket: &Path) {
     io::stdin().read_exact(&mut [0]).ok();
     fs::remove_file(socket).ok();
@@ -105,6 +106,7 @@ fn run_session(connectors: &[&dyn Connector], socket: &UnixStream) -> io::Result
     })
 }
 
+/// A guard that shuts the socket down when dropped.
 struct Closer<'a>(&'a UnixStream);
 
 impl Drop for Closer<'_> {
@@ -134,6 +136,7 @@ fn json(result: impl Serialize) -> serde_json::Value {
     serde_json::to_value(result).unwrap_or_default()
 }
 
+/// The plugin process's end of one connection from the worker.
 struct Session<'a> {
     connector: &'a dyn Connector,
     context: Context,
@@ -153,6 +156,7 @@ enum State {
 }
 
 impl Session<'_> {
+    /// Handles a call, catching panics, and builds the reply with the plugin's pending requests.
     fn reply(&mut self, call: Call) -> Reply {
         let handled = contain(|| self.handle(call)).unwrap_or_else(|panic| {
             // Without its task the session can confirm no further offset.

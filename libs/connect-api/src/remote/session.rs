@@ -34,6 +34,7 @@ pub(super) struct Session {
 }
 
 impl Session {
+    /// Asks the process which plugins it provides.
     pub(super) fn describe(process: &Arc<Process>) -> Result<Vec<Described>> {
         Self::connect(process, &Self::no_context())?.call(&Call::Describe)
     }
@@ -50,6 +51,7 @@ impl Session {
         Context::new(Environment::native(Properties::new()), "", 0, &[])
     }
 
+    /// Opens a session for a plugin class, and sends it the context and log levels.
     pub(super) fn begin(process: &Arc<Process>, class: &Class, context: &Context) -> Result<Self> {
         let mut session = Self::connect(process, context)?;
         let (connector, task) = (context.connector().to_owned(), context.task());
@@ -96,6 +98,7 @@ impl Session {
         }
     }
 
+    /// Decodes the plugin's report of a bad record and queues it on the context.
     fn report(&self, Report { partition, offset, consumed, copy, failure }: Report) -> Result<()> {
         let bytes = |text| BASE64_STANDARD.decode(text).map(Into::into).map_err(Error::failed);
         self.context.request(match (consumed, copy) {

@@ -38,6 +38,7 @@ pub(super) fn converter(process: Arc<Process>, class: Class, definition: ConfigD
     plugin.with_version(version)
 }
 
+/// A proxy for a transform, predicate or converter that runs in a plugin process.
 struct RemoteStep {
     session: Session,
     /// The source offset of the next record.

@@ -103,6 +103,7 @@ impl PartTransform for Cast {
     }
 }
 
+/// Prefixes the error's message with the field's name.
 fn in_field(error: Error, name: &str) -> Error {
     Error { message: format!("Field {name}: {}", error.message), ..error }
 }
@@ -116,6 +117,7 @@ fn with_retyped_fields(schema: &Schema, casts: &[(String, Type)]) -> Result<Sche
     Ok(structure(schema, fields)?.with_optional(schema.is_optional()))
 }
 
+/// Returns a schema of the target type with the same optionality and a cast default.
 fn retyped(schema: &Schema, target: Type) -> Result<Schema> {
     let default = cast(schema.default_value().unwrap_or(&Value::Null), target)?;
     Ok(Schema::of(target).with_optional(schema.is_optional()).with_default(default))

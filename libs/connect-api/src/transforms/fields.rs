@@ -21,6 +21,7 @@ impl<T> Default for SchemaCache<T> {
 }
 
 impl<T: Clone> SchemaCache<T> {
+    /// Returns the cached value for the schema, calling `derive` on a miss.
     pub(super) fn get(&mut self, schema: &Schema, derive: impl FnOnce() -> Result<T>) -> Result<T> {
         if let Some(derived) = self.0.get(schema) {
             return Ok(derived.clone());
@@ -41,6 +42,7 @@ pub(super) struct Defaults(pub(super) bool);
 impl Defaults {
     const KEY: &str = "replace.null.with.default";
 
+    /// Defines the setting that decides whether null fields take their defaults.
     pub(super) fn key() -> ConfigKey {
         ConfigKey::boolean(Self::KEY).default(true).doc("Whether a field that is null counts as its default.")
     }
@@ -95,6 +97,7 @@ pub(super) fn structure(
     }
 }
 
+/// Returns the field's name and schema.
 pub(super) fn named(field: &Field) -> (Arc<str>, Schema) {
     (field.name().into(), field.schema().clone())
 }
@@ -107,6 +110,7 @@ pub(super) fn field<'a>(schema: &'a Schema, name: &str, key: &str) -> Result<&'a
     })
 }
 
+/// Returns the entries of a schemaless map. Any other value is an error that names `purpose`.
 pub(super) fn entries(value: Value, purpose: &str) -> Result<Vec<(Value, Value)>> {
     let Value::Map(entries) = value else {
         let found = value.kind();
@@ -153,6 +157,7 @@ impl Object {
         self.entries.retain(|(key, _)| key.as_str() != Some(name));
     }
 
+    /// Returns the entries as a schemaless map, in the order of Java's `HashMap`.
     pub(super) fn finish(mut self) -> SchemaAndValue {
         java::sort_as_hash_map(&mut self.entries, self.capacity, |(key, _)| java::hash(key));
         SchemaAndValue::schemaless(self.entries)

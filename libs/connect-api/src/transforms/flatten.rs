@@ -69,6 +69,7 @@ impl Names<'_> {
         if prefix.is_empty() { name.into() } else { [prefix, self.0, name].concat().into() }
     }
 
+    /// Flattens nested map entries into `flat`, joining their names with the delimiter.
     fn entries(
         &self,
         entries: Vec<(Value, Value)>,
@@ -122,6 +123,7 @@ impl Names<'_> {
     }
 }
 
+/// Appends the leaf values of a nested struct to `flat`, in schema order.
 fn values(schema: &Schema, value: Value, defaults: Defaults, flat: &mut Vec<Value>) -> Result<()> {
     let own = match value {
         Value::Null => vec![Value::Null; schema.fields().len()],

@@ -16,6 +16,7 @@ const KEYS: [(&str, Source, &str); 5] = [
     ("static.field", Source::Static, "static.value"),
 ];
 
+/// The origin of an inserted field's value.
 #[derive(Clone, Copy, PartialEq)]
 enum Source {
     Topic,

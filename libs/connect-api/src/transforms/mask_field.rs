@@ -63,6 +63,7 @@ impl PartTransform for MaskField {
     }
 }
 
+/// Returns the zero or empty value of the same type, or `None` for null, bytes and structs.
 fn zero(value: &Value) -> Option<Value> {
     Some(match value {
         Value::Null | Value::Bytes(_) | Value::Struct(_) => return None,
@@ -77,6 +78,8 @@ fn zero(value: &Value) -> Option<Value> {
     })
 }
 
+/// Converts the replacement text to the value's type. Returns `None` if that type is not a string
+/// or a number, or the text does not parse.
 fn replaced(value: &Value, text: &str) -> Option<Value> {
     let number = || decimal::parse(text).ok().map(Value::Decimal);
     match value {

@@ -19,6 +19,7 @@ pub(super) fn definition() -> ConfigDef {
         .define(Defaults::key())
 }
 
+/// Parses an `OLD:NEW` mapping.
 fn rename(item: &str) -> Result<(String, Arc<str>), String> {
     match colon_parts(item)[..] {
         [old, new] => Ok((old.to_owned(), new.into())),
@@ -105,6 +106,7 @@ impl Selection {
         Ok(Self { schema: structure(schema, fields.into_iter().flatten())?, is_kept })
     }
 
+    /// Selects all fields of the schema except those in `names`.
     pub(super) fn without(schema: &Schema, names: &[String]) -> Result<Self> {
         Self::new(schema, |name| names.iter().all(|dropped| dropped != name).then(|| name.into()))
     }

@@ -25,6 +25,7 @@ impl TopicPattern {
         self.pattern.matches(topic).map_err(|_| self.too_many_steps())
     }
 
+    /// Returns the error for a regular expression that exceeds the backtracking limit.
     fn too_many_steps(&self) -> Error {
         Error::setting(self.key, "The regular expression backtracks too much.")
     }
@@ -55,6 +56,7 @@ impl RegexRouter {
         Self::with_keys(config, "regex", "replacement")
     }
 
+    /// Builds a router from the two named settings, checking the replacement's group references.
     pub(super) fn with_keys(config: &Config, regex_key: &'static str, replacement_key: &str) -> Result<Self> {
         let (regex, replacement) = (config.string(regex_key), config.string(replacement_key));
         let whole = TopicPattern::new(regex, regex_key)?;
@@ -65,6 +67,7 @@ impl RegexRouter {
         Ok(Self { whole, first, replacement: replacement.to_owned(), last: None })
     }
 
+    /// Returns the topic's new name, or the old one if the pattern does not match all of it.
     pub(super) fn route(&self, topic: &Arc<str>) -> Result<Arc<str>> {
         if !self.whole.matches(topic)? {
             return Ok(topic.clone());

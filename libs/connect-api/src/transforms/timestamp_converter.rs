@@ -34,6 +34,7 @@ pub(super) fn definition() -> ConfigDef {
         .define(Defaults::key())
 }
 
+/// Defines a setting whose value must be a `SimpleDateFormat` pattern.
 pub(super) fn format_key(name: &str) -> ConfigKey {
     let check = |text: &str| TimePattern::new(text, Dialect::SimpleDateFormat).map(drop);
     ConfigKey::string(name).check(move |text| check(text).map_err(|error| error.to_string()))
@@ -144,6 +145,7 @@ impl Conversion {
         self.value(value)
     }
 
+    /// Converts a time value to the target type.
     fn value(&self, value: &Value) -> Result<Value> {
         let ms = match value {
             Value::Null => return Ok(Value::Null),
@@ -170,6 +172,7 @@ impl Conversion {
         })
     }
 
+    /// Parses text by the configured format into milliseconds since the epoch.
     fn parse(&self, text: &str) -> Result<i64> {
         let pattern = self.pattern.as_ref().ok_or_else(|| Error::record(NEEDS_FORMAT).with_key("format"))?;
         pattern.parse(text).and_then(|parsed| parsed.epoch_ms(&Zone::UTC)).map_err(|error| {

@@ -33,6 +33,7 @@ impl CapturedTable {
         format!("{}.{}", self.schema, self.name)
     }
 
+    /// Returns the schema-qualified name, quoted for SQL.
     pub(super) fn quoted(&self) -> String {
         format!("{}.{}", escape_identifier(&self.schema), escape_identifier(&self.name))
     }
@@ -74,6 +75,7 @@ pub(super) fn leaves(connection: &mut Connection, oid: u32) -> Result<Vec<Captur
     tables(connection, &rest)
 }
 
+/// Queries `pg_class` for tables, with `rest` appended to the SQL.
 fn tables(connection: &mut Connection, rest: &str) -> Result<Vec<CapturedTable>> {
     let sql = format!(
         "SELECT c.oid, nspname, relname, relpersistence, relkind, ascii(relreplident::text) FROM pg_class c \

@@ -26,11 +26,15 @@ pub(super) struct Reading<'a> {
 }
 
 impl Reading<'_> {
+    /// Borrows the state of exact copies and the resources that they need, or returns `None` if
+    /// they are disabled.
     pub(super) fn exact(&mut self) -> Option<(&mut Copies, Parts<'_>)> {
         let parts = Parts { sql: self.catalogue, settings: self.settings, events: self.events };
         Some((self.copies.as_deref_mut()?, parts))
     }
 
+    /// Builds the table for a relation in the stream, allowing for columns that later migrations
+    /// add.
     pub(super) fn table(&mut self, oid: u32, relation: Relation, row: &[Datum<'_>]) -> Result<Table> {
         let name = relation.full_name();
         let is_later = |column: &str| self.migrations.is_later_column(&name, column);
@@ -76,6 +80,8 @@ impl Reading<'_> {
         self.events.update(table, old, &Vec::from_iter(whole))
     }
 
+    /// Queries the unchanged large values that the log omits, after waiting for the transaction to
+    /// become visible.
     fn read_unchanged(&mut self, table: &Table, tuple: &[Datum<'_>]) -> Result<Option<Row>> {
         catalogue::await_visible(self.catalogue, self.events.source.xid.unwrap_or_default() as u32)?;
         table.read_unchanged(tuple, self.catalogue)

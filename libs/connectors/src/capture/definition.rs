@@ -79,6 +79,7 @@ fn choice(name: &str, values: &[&str], doc: &str) -> ConfigKey {
     ConfigKey::string(name).default(values[0]).one_of(values).doc(doc)
 }
 
+/// Defines an optional string setting.
 fn text(name: &str, doc: &str) -> ConfigKey {
     ConfigKey::string(name).optional().doc(doc)
 }
@@ -87,10 +88,12 @@ fn flag(name: &str, default: bool, doc: &str) -> ConfigKey {
     ConfigKey::boolean(name).default(default).doc(doc)
 }
 
+/// Returns a validator that accepts only allowed characters; `letters` describes them in its error.
 fn only_of(letters: &'static str, is_allowed: fn(char) -> bool) -> impl Fn(&str) -> Result<(), String> {
     move |text| if text.chars().all(is_allowed) { Ok(()) } else { Err(format!("It may have only {letters}")) }
 }
 
+/// Defines the `database.*` settings.
 fn connection() -> [ConfigKey; 11] {
     let modes = ["prefer", "disable", "allow", "require", "verify-ca", "verify-full"];
     [
@@ -120,6 +123,7 @@ fn connection() -> [ConfigKey; 11] {
     ]
 }
 
+/// Defines the settings for the replication slot, the publication and heartbeats.
 fn replication() -> [ConfigKey; 14] {
     let slot = only_of("a-z, 0-9 and _", |letter| matches!(letter, 'a'..='z' | '0'..='9' | '_'));
     [
@@ -182,6 +186,8 @@ fn replication() -> [ConfigKey; 14] {
     ]
 }
 
+/// Defines the settings that select the schemas, tables, columns, messages and operations to
+/// capture.
 fn filters() -> [ConfigKey; 10] {
     let list = |name, doc| ConfigKey::list(name).optional().doc(doc);
     [
@@ -214,6 +220,7 @@ fn filters() -> [ConfigKey; 10] {
     ]
 }
 
+/// Defines the settings for snapshots and exact copies.
 fn snapshot() -> [ConfigKey; 6] {
     [
         ConfigKey::string(super::exact::ID_KEY)
@@ -249,6 +256,7 @@ fn snapshot() -> [ConfigKey; 6] {
     ]
 }
 
+/// Defines the settings for the topics, keys and format of events.
 fn events() -> [ConfigKey; 13] {
     let topic = || {
         only_of("letters, digits, '.', '_' and '-'", |letter| {
@@ -302,6 +310,7 @@ fn events() -> [ConfigKey; 13] {
     ]
 }
 
+/// Defines the settings that map PostgreSQL's types to Connect's.
 fn types() -> [ConfigKey; 9] {
     let precisions =
         ["adaptive", "adaptive_time_microseconds", "connect", "isostring", "microseconds", "nanoseconds"];

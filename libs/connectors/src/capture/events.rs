@@ -153,6 +153,7 @@ impl Events {
         Ok(())
     }
 
+    /// Returns whether `skipped.operations` lists this operation code.
     pub(super) fn skips(&self, operation: &str) -> bool {
         self.skipped.contains(operation)
     }
@@ -161,6 +162,8 @@ impl Events {
         self.change(table, SchemaAndValue::NULL, [Value::Null, Value::Null], "t", None);
     }
 
+    /// Emits a change event unless its operation is skipped, with a tombstone after a delete if
+    /// configured.
     fn change(
         &mut self,
         table: &Table,
@@ -188,6 +191,8 @@ impl Events {
         }
     }
 
+    /// Queues a record whose envelope begins with `start`: its `before`, `after`, `source` and
+    /// `transaction` fields.
     fn push(
         &mut self,
         table: &Table,
@@ -216,6 +221,7 @@ impl Events {
         with_operation_and_time([before, after, self.source_block(names, snapshot), Value::Null], operation)
     }
 
+    /// Emits the event for a logical decoding message.
     pub(super) fn message(&mut self, prefix: &str, content: &[u8]) {
         let transaction = if self.source.xid.is_some() { self.count(String::new) } else { Value::Null };
         let message = Value::Struct(vec![prefix.into(), self.binary.value(content.to_vec())]);
@@ -224,6 +230,7 @@ impl Events {
         self.records.push(self.messages.record(prefix.into(), value));
     }
 
+    /// Emits a transaction's `BEGIN` event, if transaction metadata is enabled.
     pub(super) fn begin(&mut self) {
         if let Some(counts) = &mut self.counts {
             counts.clear();
@@ -231,6 +238,7 @@ impl Events {
         }
     }
 
+    /// Emits a transaction's `END` event with its event counts, if transaction metadata is enabled.
     pub(super) fn commit(&mut self) {
         let Some(counts) = &mut self.counts else { return };
         java::sort_as_hash_map(counts, 16, |(table, _)| java::string_hash(table));
@@ -240,6 +248,7 @@ impl Events {
         self.transaction("END", total.into(), Value::Array(tables));
     }
 
+    /// Emits a record to the transaction metadata topic.
     fn transaction(&mut self, status: &str, count: Value, tables: Value) {
         let value =
             vec![status.into(), self.transaction_id(), count, tables, (self.source.time / 1000).into()];
@@ -270,6 +279,7 @@ impl Events {
         format!("{}:{}", self.source.xid.unwrap_or_default(), self.source.lsn).into()
     }
 
+    /// Builds an event's `source` field for the current log position.
     fn source_block(&self, [schema, table]: &[Value; 2], snapshot: Value) -> Value {
         let (Source { time, xid, lsn, last_commit, origin }, [version, connector, name, database]) =
             (&self.source, self.constants.clone());
@@ -311,14 +321,17 @@ pub(super) fn now_nanos() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_nanos() as i64)
 }
 
+/// Returns the schema of an optional `INT64`.
 fn maybe_long() -> Schema {
     Schema::int64().optional()
 }
 
+/// Builds a struct schema with this name and version 1.
 fn named<const N: usize>(name: &str, fields: [(&str, Schema); N]) -> Schema {
     Schema::structure(fields).with_name(name).with_version(1)
 }
 
+/// Builds the schema of a change event for the given row schema.
 pub(super) fn envelope(row: Schema) -> Schema {
     let rows = [("before", row.clone()), ("after", row)];
     let about =

@@ -55,6 +55,8 @@ const LOCK_RETRY: Duration = Duration::from_secs(1);
 /// Fewer failures in a row may come from migrations that ran at the same moment.
 const LASTING_FAILURES: u32 = 3;
 
+/// The state of exact copies: the tables that await a copy, the copy in progress and the tables
+/// being streamed.
 pub(super) struct Copies {
     stored: Stored,
     /// The stored state as JSON for the offset; `None` after it has changed.
@@ -80,6 +82,7 @@ pub(super) struct Copies {
     transaction: Transaction,
 }
 
+/// The state of exact copies that is saved in the source offset.
 #[derive(Default, Serialize, Deserialize)]
 struct Stored {
     /// Counts the times that a table became due.
@@ -92,6 +95,7 @@ struct Stored {
     tables: BTreeMap<String, Entry>,
 }
 
+/// The saved copy state of one table.
 #[derive(Default, Serialize, Deserialize)]
 struct Entry {
     /// The digest of the structure that was last copied.
@@ -170,6 +174,7 @@ impl Copies {
         &self.stored.history
     }
 
+    /// Records the LSN at which streaming starts, and the server's start time.
     pub(super) fn note_stream_start(&mut self, lsn: u64, sql: &mut Connection) -> Result<()> {
         self.writers.stream_start_lsn = lsn;
         self.text = None;
@@ -181,6 +186,7 @@ impl Copies {
         self.copy.is_none() && self.has_due() && self.writers.need_stream_from(lsn)
     }
 
+    /// Returns whether any table is waiting for a copy or being copied.
     fn has_due(&self) -> bool {
         self.streamed.len() < self.stored.tables.len()
     }
@@ -207,6 +213,8 @@ impl Copies {
         }
     }
 
+    /// Schedules the table for a new copy, stops streaming it, and marks any running copy of it as
+    /// outdated.
     fn make_due(&mut self, topic: &str) {
         let entry = self.stored.tables.entry(topic.to_owned()).or_default();
         self.copy.iter_mut().for_each(|copy| copy.is_outdated |= *copy.table.topic == *topic);
@@ -218,6 +226,7 @@ impl Copies {
         }
     }
 
+    /// Starts forwarding the table's changes from the log.
     fn stream(&mut self, table: Rc<ExactTable>) {
         for leaf in table.leaves.keys() {
             self.by_leaf.insert(*leaf, Rc::clone(&table));
@@ -296,6 +305,7 @@ impl Copies {
         Ok(())
     }
 
+    /// Returns a message about a copy that waits for an open transaction, if there is one.
     fn describe_wait(&self) -> Option<String> {
         let due = self.structures.iter().filter(|(topic, _)| !self.streamed.contains_key(*topic));
         due.filter_map(|(_, table)| table.as_ref()).find_map(|table| {
@@ -370,6 +380,7 @@ impl Copies {
         parts.settings.context.warn(topic, text);
     }
 
+    /// Returns the topic of the next table whose copy can start now.
     fn next_due(&self) -> Option<String> {
         let is_ready =
             |table: &Option<Structure>| table.as_ref().is_some_and(|table| self.writers.allow_copy(table));
@@ -381,6 +392,8 @@ impl Copies {
         self.has_due().then(|| self.stored.tables.iter().find(is_next))?.map(|(topic, _)| topic.clone())
     }
 
+    /// Starts copying the topic's table, or marks it as dropped if it is gone. Schedules a retry if
+    /// the copy cannot start yet.
     fn begin(
         &mut self,
         topic: &str,
@@ -417,6 +430,8 @@ impl Copies {
         Ok(())
     }
 
+    /// Ends the current copy. Unless it was a dry run, writes the `end` mark and, if the copy is
+    /// not outdated, starts streaming the table.
     fn finish(&mut self, parts: &mut Parts<'_>) {
         let Some(Copy { table, snapshot, is_outdated, is_dry_run: false, .. }) = self.copy.take() else {
             return;
@@ -437,6 +452,7 @@ impl Copies {
         self.transaction = Transaction { xid, commit_lsn, changes: 0 };
     }
 
+    /// Stores a relation message from the stream, and brings the next check of the tables forward.
     pub(super) fn describe(&mut self, oid: u32, relation: Relation) {
         self.relations.insert(oid, (relation, None));
         self.schedule.hurry();
@@ -512,6 +528,7 @@ impl Copies {
     }
 }
 
+/// Returns the prefix of the logical messages that carry signals for this slot.
 fn signal_prefix(settings: &Settings) -> String {
     format!("ottla.v1.{}", settings.config.string("slot.name"))
 }

@@ -77,6 +77,7 @@ impl Shape {
         }
     }
 
+    /// Converts PostgreSQL's text for this shape to Debezium's struct; `None` if it is malformed.
     pub(super) fn value(self, text: &str) -> Option<Value> {
         if matches!(self, Self::Geometry | Self::Geography) {
             let wkb = hex::decode(text).ok()?;

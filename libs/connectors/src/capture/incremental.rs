@@ -26,6 +26,7 @@ pub(super) const OFFSET_FIELD: &str = "ottla_incremental_snapshot_v1";
 const RECENT_MAX: usize = 16_384;
 const SUBJECT: &str = "incremental snapshot";
 
+/// The state of a task's incremental snapshots.
 #[derive(Default)]
 pub(super) struct Incremental {
     pub(super) progress: Progress,
@@ -36,6 +37,7 @@ pub(super) struct Incremental {
     pub(super) completed: Vec<String>,
 }
 
+/// The part of the incremental snapshots' state that is stored in the source offset.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Progress {
     scans: VecDeque<Scan>,
@@ -44,6 +46,7 @@ pub(super) struct Progress {
     pub(super) next_signal: Option<i64>,
 }
 
+/// A requested incremental snapshot of one table, and how far it has got.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct Scan {
     oid: u32,
@@ -54,6 +57,7 @@ struct Scan {
     after: Vec<(String, String)>,
 }
 
+/// The rows of one snapshot query, held until the stream has reached `due_lsn`.
 struct Chunk {
     table: Table,
     key: Vec<String>,
@@ -103,6 +107,7 @@ impl Incremental {
         Ok(())
     }
 
+    /// Queues an incremental snapshot of each captured table that a signal names.
     fn add(&mut self, data: &Data, connection: &mut Connection, settings: &Settings) -> Result<()> {
         // The table may be newer than the task.
         publication::prepare(connection, settings)?;
@@ -131,6 +136,7 @@ impl Incremental {
         Ok(())
     }
 
+    /// Sets or clears the warning that lists the tables whose incremental snapshot is incomplete.
     pub(super) fn show(&self, settings: &Settings) {
         let tables = Vec::from_iter(self.progress.scans.iter().map(|scan| scan.table.as_str())).join(", ");
         settings.context.warn(
@@ -140,6 +146,7 @@ impl Incremental {
         );
     }
 
+    /// Remembers a streamed transaction, which the query of a later chunk has to see.
     pub(super) fn note_transaction(&mut self, xid: u32, connection: &mut Connection) -> Result<()> {
         if self.recent.len() >= RECENT_MAX {
             let running = catalogue::running_transactions(connection)?;
@@ -237,6 +244,7 @@ impl Incremental {
 }
 
 impl Scan {
+    /// Reads the table's next chunk of rows in key order.
     fn read(&self, connection: &mut Connection, settings: &Settings) -> Result<Chunk> {
         let refusal = |message| Error::new(ErrorKind::Setting, message);
         let captured = catalogue::lineage(connection, self.oid)?

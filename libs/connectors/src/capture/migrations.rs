@@ -20,6 +20,8 @@ const DROPPED_MAX: usize = 100;
 /// The number of digits in the digest of a column's name.
 const NAME_DIGITS: usize = 4;
 
+/// A watcher of the captured tables' structure, which warns of DDL that changes rows without
+/// events.
 pub(super) struct Migrations {
     tables: BTreeMap<String, Known>,
     /// The changes that the status has.
@@ -47,6 +49,7 @@ struct Known {
 #[derive(Clone, Copy, Serialize, Deserialize)]
 struct Numbers(i16, u32, u32);
 
+/// A kind of migration that gives no events for a table's existing rows.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Change {
@@ -87,6 +90,8 @@ impl Migrations {
         })
     }
 
+    /// Compares the captured tables with their last known structure, updates the warnings and
+    /// schedules the next check.
     pub(super) fn check(&mut self, connection: &mut Connection, settings: &Settings) -> Result<()> {
         let started = Instant::now();
         let oids = Vec::from_iter(catalogue::captured_tables(connection, settings)?.iter().map(|it| it.oid));
@@ -137,6 +142,8 @@ impl Known {
         }
     }
 
+    /// Returns the state for the table's current structure, with any migration that the comparison
+    /// reveals.
     fn updated(self, table: &Structure, known_oids: &BTreeSet<u32>) -> Self {
         let Numbers(last_column, _, last_leaf) = self.last;
         let has_attached_rows =
@@ -176,6 +183,7 @@ fn name_digest(name: &str) -> String {
     digest(&name)[..NAME_DIGITS].to_owned()
 }
 
+/// Sets the table's migration warning, or clears it if `change` is `None`.
 fn warn(table: &str, change: Option<Change>, settings: &Settings) {
     let text = change.map(|change| {
         let cause = match change {

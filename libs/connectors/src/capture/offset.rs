@@ -3,6 +3,7 @@
 use ottla_connect_api::{Fields, json};
 use serde_json::Value;
 
+/// The point in the write-ahead log up to which changes have been read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Position {
     /// Transactions that committed before this have been read. During a snapshot, those are in it.
@@ -13,6 +14,7 @@ pub(super) struct Position {
     pub(super) time: i64,
 }
 
+/// The place of a position relative to the snapshot and to transaction boundaries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Stage {
     /// Nothing has been read.
@@ -61,6 +63,7 @@ impl Position {
         })
     }
 
+    /// Encodes the position as a source offset in Debezium's format.
     pub(super) fn offset(&self) -> Value {
         let (start, is_done) = (self.lsn, self.stage == Stage::AfterSnapshot);
         let mut offset = match self.stage {

@@ -5,6 +5,7 @@ use crate::calendar::SECOND;
 /// PostgreSQL counts time from 2000.
 const EPOCH_MICROS: i64 = 946_684_800 * SECOND;
 
+/// A message from the server in the streaming replication protocol.
 #[derive(Debug, PartialEq)]
 pub(super) enum Frame<'a> {
     /// A message, and its place in the log.
@@ -70,6 +71,7 @@ impl Relation {
         format!("{}.{}", self.schema, self.name)
     }
 
+    /// Returns the index of the column with this name.
     pub(super) fn place(&self, column: &str) -> Option<usize> {
         self.columns.iter().position(|it| it.name == column)
     }
@@ -84,6 +86,7 @@ pub(super) struct RelationColumn {
     pub(super) identifies: bool,
 }
 
+/// The value of one column in a replicated row.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Datum<'a> {
     Null,

@@ -46,6 +46,8 @@ pub(super) struct Selection {
 }
 
 impl Publication {
+    /// Reads the configured publication and its tables; `None` if it does not exist or the
+    /// connector does not stream.
     pub(super) fn find(connection: &mut Connection, settings: &Settings) -> Result<Option<Self>> {
         let name = settings.config.string("publication.name");
         let found =
@@ -66,6 +68,8 @@ impl Publication {
         self.pubgencols == "s"
     }
 
+    /// Describes the columns and rows of a table that a snapshot reads, by the publication's column
+    /// lists and row filters.
     pub(super) fn select(
         &self,
         table: &CapturedTable,
@@ -151,6 +155,8 @@ pub(super) fn prepare(connection: &mut Connection, settings: &Settings) -> Resul
     tables.iter().try_for_each(|table| set_identity(connection, table, lacks_generated, settings))
 }
 
+/// Returns whether the server is too old to publish generated columns, or the existing publication
+/// leaves them out.
 fn lacks_generated(found: Option<&Publication>, connection: &mut Connection) -> Result<bool> {
     Ok(connection.version()? < GENERATED_VERSION || found.is_some_and(|it| !it.has_generated_columns()))
 }
@@ -175,6 +181,7 @@ fn alterations(connection: &mut Connection, tables: &[CapturedTable], settings: 
     Ok(statements)
 }
 
+/// Applies the `REPLICA IDENTITY` that `replica.identity.autoset.values` gives the table, if any.
 fn set_identity(
     connection: &mut Connection,
     table: &CapturedTable,

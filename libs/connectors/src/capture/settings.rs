@@ -50,6 +50,7 @@ pub(super) enum Disguise {
     Mask(usize),
 }
 
+/// An include list and an exclude list of name patterns.
 pub(super) struct Filter {
     pub(super) included: Patterns,
     excluded: Patterns,
@@ -65,6 +66,8 @@ impl Filter {
         Ok(Self { included, excluded })
     }
 
+    /// Returns whether the name is included and not excluded. An empty include list includes every
+    /// name.
     pub(super) fn takes(&self, name: &str) -> bool {
         (self.included.is_empty() || self.included.matches(name)) && !self.excluded.matches(name)
     }
@@ -107,6 +110,7 @@ impl Settings {
         })
     }
 
+    /// Returns whether the table passes the schema and table filters.
     pub(super) fn captures(&self, schema: &str, table: &str) -> bool {
         // PostGIS has this table in every database.
         table != "spatial_ref_sys"
@@ -114,6 +118,7 @@ impl Settings {
             && self.tables.takes(&format!("{schema}.{table}"))
     }
 
+    /// Returns whether `message.key.columns` has an entry for the table.
     pub(super) fn has_own_key(&self, table: &str) -> bool {
         self.keys.iter().any(|(tables, _)| tables.matches(table))
     }
@@ -122,6 +127,7 @@ impl Settings {
         self.config.boolean(exact::KEY)
     }
 
+    /// Returns whether the connector streams changes, rather than only taking a snapshot.
     pub(super) fn streams(&self) -> bool {
         self.config.string("snapshot.mode") != "initial_only"
     }
@@ -158,10 +164,12 @@ impl Settings {
         replaced(&name, escapes, |_, letter| letter.is_ascii_alphanumeric() || ".-".contains(letter))
     }
 
+    /// Adjusts the name of a Connect schema by `schema.name.adjustment.mode`.
     pub(super) fn schema_name(&self, name: &str) -> String {
         adjusted(name, self.config.string("schema.name.adjustment.mode"), ".")
     }
 
+    /// Adjusts the name of a field by `field.name.adjustment.mode`.
     pub(super) fn field_name(&self, name: &str) -> String {
         adjusted(name, self.config.string("field.name.adjustment.mode"), "")
     }
@@ -185,6 +193,7 @@ fn by_table<T>(
     config.string(key).split(separator).filter(|entry| !entry.trim().is_empty()).map(entry).collect()
 }
 
+/// Converts a configured replica identity to the SQL that follows `REPLICA IDENTITY`.
 fn identity(key: &str, text: &str) -> Result<String> {
     match text.split_once(' ') {
         Some((word, index)) if word.eq_ignore_ascii_case("INDEX") => {
@@ -197,6 +206,7 @@ fn identity(key: &str, text: &str) -> Result<String> {
     }
 }
 
+/// Parses the settings that mask or truncate columns.
 fn disguises(config: &Config) -> Result<Vec<(Patterns, Disguise)>> {
     let kinds: [(_, fn(usize) -> Disguise); 2] =
         [("column.mask.with.", Disguise::Mask), ("column.truncate.to.", Disguise::Truncate)];

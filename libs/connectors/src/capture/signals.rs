@@ -12,6 +12,7 @@ use super::settings::Settings;
 const CHANNELS: &str = "signal.enabled.channels";
 const SERVERS: &str = "signal.kafka.bootstrap.servers";
 
+/// Defines the configuration keys for signals and incremental snapshots.
 pub(super) fn keys() -> [ConfigKey; 5] {
     [
         ConfigKey::string("signal.data.collection")
@@ -41,6 +42,7 @@ pub(super) struct Signal {
     pub(super) data: Data,
 }
 
+/// The arguments of a signal: the tables and rows that it concerns.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub(super) struct Data {
@@ -51,6 +53,7 @@ pub(super) struct Data {
     pub(super) surrogate_key: String,
 }
 
+/// An SQL row filter for the incremental snapshot of the matching tables.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) struct Condition {
@@ -59,6 +62,7 @@ pub(super) struct Condition {
 }
 
 impl Signal {
+    /// Parses a row of the signal table; `None` if its data is malformed.
     pub(super) fn of_row(kind: &str, data: &str) -> Option<Self> {
         let data = if data.trim().is_empty() { Data::default() } else { serde_json::from_str(data).ok()? };
         Some(Self { kind: kind.to_owned(), data })

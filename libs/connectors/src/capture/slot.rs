@@ -55,6 +55,7 @@ pub(super) struct Slot {
     pub(super) confirmed: u64,
 }
 
+/// Looks up the configured replication slot; `None` if it does not exist.
 pub(super) fn find(connection: &mut Connection, settings: &Settings) -> Result<Option<Slot>> {
     let name = settings.config.string("slot.name");
     let sql = "SELECT plugin, database, restart_lsn, confirmed_flush_lsn FROM pg_replication_slots \

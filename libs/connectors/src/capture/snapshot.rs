@@ -38,6 +38,8 @@ struct Scan {
     has_rows: bool,
 }
 
+/// A snapshot row that is held back until it is known whether it is the last of its table or of the
+/// snapshot.
 struct HeldRow {
     table: Rc<Table>,
     key: SchemaAndValue,
@@ -132,6 +134,8 @@ impl Snapshot {
         Ok(Some(row.bytes()))
     }
 
+    /// Emits the held row's event and holds `next` instead, which is `None` at the end of the
+    /// snapshot.
     fn release(&mut self, events: &mut Events, next: Option<HeldRow>) {
         let ends_table = next.as_ref().map(|next| next.is_first_of_table);
         let Some(row) = std::mem::replace(&mut self.held, next) else { return };

@@ -82,6 +82,8 @@ impl Stream {
         Ok(self.connection.send_copy(&status)?)
     }
 
+    /// Returns whether the stream has reached the LSN of a repeated snapshot; false if there is
+    /// none.
     pub(super) fn has_caught_up(&self) -> bool {
         self.until.is_some_and(|lsn| self.received >= lsn)
     }
@@ -263,6 +265,7 @@ impl Stream {
         written.and_then(|()| self.note(kind, length, reading))
     }
 
+    /// Ends the current transaction at the LSN of its commit.
     fn end(&mut self, lsn: u64, reading: &mut Reading<'_>) {
         (self.transaction, self.last_commit) = (None, Some(lsn));
         self.advance(lsn, reading.position);
@@ -273,6 +276,8 @@ impl Stream {
         }
     }
 
+    /// Handles a `Relation` message: stores the table's description, or notes that it is not
+    /// captured.
     fn describe(&mut self, oid: u32, mut relation: Relation, reading: &mut Reading<'_>) -> Result<()> {
         let settings = reading.settings;
         if settings.is_signal_table(&relation.schema, &relation.name) {
@@ -290,6 +295,7 @@ impl Stream {
         Ok(())
     }
 
+    /// Rebuilds the table's description if the row shows that it is outdated.
     fn refresh(&mut self, oid: u32, tuple: &[Datum<'_>], reading: &mut Reading<'_>) -> Result<()> {
         if let Some(Some(table)) = self.tables.get_mut(&oid)
             && table.is_outdated_by(tuple)
@@ -299,6 +305,8 @@ impl Stream {
         Ok(())
     }
 
+    /// Handles a message from `pg_logical_emit_message`, with an event if its prefix passes the
+    /// filter.
     fn message(
         &mut self,
         lsn: u64,
@@ -324,6 +332,7 @@ impl Stream {
         Ok(())
     }
 
+    /// Counts a change in the current transaction, and calls `write` if its table is captured.
     fn change(
         &mut self,
         lsn: u64,
@@ -340,6 +349,7 @@ impl Stream {
         self.note(kind, length, reading)
     }
 
+    /// Moves on to the transaction's next event, numbering the events that share an LSN.
     fn count(&mut self, lsn: u64, reading: &mut Reading<'_>) {
         reading.events.source.lsn = lsn;
         if let Some((_, event)) = &mut self.transaction {

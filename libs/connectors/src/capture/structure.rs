@@ -68,6 +68,7 @@ const TYPES: &str = "WITH RECURSIVE used(root, id) AS (
         JOIN pg_attribute ON attrelid = typrelid AND attnum > 0
     ORDER BY 1, 2, 3";
 
+/// A table's definition and permissions, as read from PostgreSQL's catalogue.
 #[derive(Clone, Deserialize)]
 pub(super) struct Structure {
     pub(super) oid: u32,
@@ -103,6 +104,7 @@ pub(super) struct Structure {
     pub(super) type_parts: Vec<TypePart>,
 }
 
+/// A table's entry in the connector's publication.
 #[derive(Clone, Deserialize)]
 pub(super) struct Membership {
     /// It changes if the table leaves the publication for a moment, or the publication is altered.
@@ -113,6 +115,7 @@ pub(super) struct Membership {
     pub(super) is_whole: bool,
 }
 
+/// A column as `pg_attribute` describes it.
 #[derive(Clone, Deserialize)]
 pub(super) struct Attribute {
     pub(super) number: i16,
@@ -127,6 +130,7 @@ pub(super) struct Attribute {
     pub(super) generated: String,
 }
 
+/// A unique index that can identify a table's rows.
 #[derive(Clone, Deserialize)]
 pub(super) struct Key {
     pub(super) oid: u32,
@@ -135,6 +139,7 @@ pub(super) struct Key {
     pub(super) columns: Vec<String>,
 }
 
+/// An enum label or a composite attribute within a column's type.
 #[derive(Clone, Serialize)]
 pub(super) struct TypePart {
     /// The number of the column.
@@ -217,6 +222,8 @@ impl Structure {
         })
     }
 
+    /// Returns digests of the table's file numbers and column versions, for detecting a later
+    /// rewrite.
     pub(super) fn rewrites(&self) -> Rewrites {
         let files = Vec::from_iter(self.leaves().iter().map(|leaf| leaf.file));
         let versions = Vec::from_iter(self.columns.iter().map(|column| &column.version));
@@ -225,12 +232,15 @@ impl Structure {
 }
 
 impl Attribute {
+    /// Returns the column's number, name, type OID and type modifier.
     pub(super) fn declaration(&self) -> (i16, &str, u32, i32) {
         (self.number, &self.name, self.type_oid, self.modifier)
     }
 }
 
 impl Rewrites {
+    /// Returns whether both the table's files and its columns have changed, as when an `ALTER`
+    /// converts a column's values.
     pub(super) fn has_converted_since(&self, before: &Self) -> bool {
         self.0 != before.0 && self.1 != before.1
     }
@@ -242,6 +252,7 @@ pub(super) fn digest(value: &impl Serialize) -> String {
 }
 
 impl Schedule {
+    /// Creates a schedule that is due at once.
     pub(super) fn now() -> Self {
         Self::after_pause(Duration::ZERO, Duration::ZERO)
     }
@@ -251,6 +262,7 @@ impl Schedule {
         Self::after_pause(started.elapsed() * CHECK_SHARE, CHECK_INTERVAL)
     }
 
+    /// Creates a schedule that is due after `usual`, and never before `least` has passed.
     fn after_pause(least: Duration, usual: Duration) -> Self {
         Self { earliest: Instant::now() + least, due: Instant::now() + least.max(usual) }
     }

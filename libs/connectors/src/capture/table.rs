@@ -240,6 +240,7 @@ impl Table {
         self.row(&self.value, tuple)
     }
 
+    /// Converts the given columns of a tuple to a struct, masked or truncated as configured.
     fn row(&self, columns: &[Column], tuple: &[Datum<'_>]) -> Result<Value> {
         let mut values = Vec::with_capacity(columns.len());
         for column in columns {
@@ -266,12 +267,15 @@ impl Table {
         Ok(Value::Struct(values))
     }
 
+    /// Warns that a `bit varying` column loses its leading zeros.
     fn warn_of_zeros(&self, column: &Column) {
         let name = format!("{}.{}", self.relation.full_name(), self.relation.columns[column.index].name);
         self.context
             .warn(&name, format!("Values of {name} begin with zeros, which its field does not keep."));
     }
 
+    /// Handles a value that its field cannot hold: returns null with a warning if that is allowed,
+    /// or else an error.
     fn unconverted(&self, column: &Column, tuple: &[Datum<'_>]) -> Result<Value> {
         let name = format!("{}.{}", self.relation.full_name(), self.relation.columns[column.index].name);
         if !self.fails_on_values && column.schema.is_optional() {
@@ -299,6 +303,7 @@ impl Table {
     }
 }
 
+/// Builds the error for a key that includes a generated column.
 pub(super) fn generated_key(column: &str) -> Error {
     Error::setting(
         "message.key.columns",
@@ -367,6 +372,8 @@ impl Column {
         })
     }
 
+    /// Marks the schema with `NO_BACKFILL` if its default is not the value of the rows that predate
+    /// the column.
     fn added_later(self, current: &CurrentColumn) -> Self {
         let older = text::array(&current.older_value).and_then(|mut one| self.form.value(&one.pop()??));
         match self.schema.default_value().is_some_and(|default| Some(default) != older.as_ref()) {
@@ -375,6 +382,7 @@ impl Column {
         }
     }
 
+    /// Returns the column with masking or truncation switched on, if that applies to its type.
     fn disguised(self, disguise: Option<Disguise>, kind: &ColumnType) -> Self {
         let declared_length =
             usize::try_from(kind.modifier.saturating_sub(4)).ok().filter(|_| kind.name.ends_with("char"));
@@ -391,6 +399,7 @@ impl Column {
     }
 }
 
+/// Masks or truncates a value.
 fn disguised(value: Value, disguise: &Disguise) -> Value {
     match (value, *disguise) {
         (_, Disguise::Mask(count)) => "*".repeat(count).into(),

@@ -110,6 +110,8 @@ impl CaptureTask {
         Ok(task)
     }
 
+    /// Opens a session: prepares the publication and the slot, and starts the snapshot and the
+    /// stream, each as needed.
     fn connect(&mut self) -> Result<Session> {
         let mut sql = slot::connect(&self.settings)?;
         if !self.settings.streams() {
@@ -412,6 +414,7 @@ fn measure_lag(sql: &mut Connection, settings: &Settings) -> Result<()> {
     Ok(())
 }
 
+/// Returns the source partition under which the task's offset is stored.
 fn partition(settings: &Settings) -> serde_json::Value {
     json!({"server": settings.config.string("topic.prefix")})
 }

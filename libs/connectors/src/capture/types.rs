@@ -95,10 +95,13 @@ pub(super) fn enumeration(labels: &str) -> Schema {
     named(Schema::string(), "data.Enum").with_parameter("allowed", labels)
 }
 
+/// Gives the schema the name `io.debezium.{name}` and version 1.
 pub(super) fn named(schema: Schema, name: &str) -> Schema {
     schema.with_name(format!("io.debezium.{name}")).with_version(1)
 }
 
+/// Chooses the schema and conversion for a type that is not an array; `None` if the type is
+/// unknown.
 fn scalar(column: &ColumnType, config: &Config) -> Option<(Schema, Form)> {
     if let Some(labels) = &column.labels {
         return Some((enumeration(&labels.join(",")), Form::Text));
@@ -170,6 +173,7 @@ fn scalar(column: &ColumnType, config: &Config) -> Option<(Schema, Form)> {
     })
 }
 
+/// Chooses the schema and representation of decimals by `decimal.handling.mode`.
 fn decimal(precision: Option<i32>, scale: Option<i32>, config: &Config) -> (Schema, Number) {
     match (config.string("decimal.handling.mode"), scale) {
         ("double", _) => (Schema::float64(), Number::Double),
@@ -183,6 +187,7 @@ fn decimal(precision: Option<i32>, scale: Option<i32>, config: &Config) -> (Sche
     }
 }
 
+/// Chooses the schema and encoding of binary values by `binary.handling.mode`.
 pub(super) fn binary(config: &Config) -> (Schema, Binary) {
     match config.string("binary.handling.mode") {
         "base64" => (Schema::string(), Binary::Base64),
@@ -192,6 +197,7 @@ pub(super) fn binary(config: &Config) -> (Schema, Binary) {
     }
 }
 
+/// Chooses the schema and conversion of a date, time or timestamp by `time.precision.mode`.
 fn temporal(name: &str, digits: usize, config: &Config) -> (Schema, Form) {
     let unit = match config.string("time.precision.mode") {
         "connect" => Unit::Connect,

@@ -54,6 +54,7 @@ pub(super) enum Form {
     },
 }
 
+/// The representation of a decimal number in an event.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Number {
     Precise,
@@ -63,6 +64,7 @@ pub(super) enum Number {
     Text,
 }
 
+/// The encoding of binary values, as `binary.handling.mode` chooses it.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Binary {
     Bytes,
@@ -71,6 +73,7 @@ pub(super) enum Binary {
     Hex,
 }
 
+/// The unit or format of a date, time or timestamp in an event.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Unit {
     Connect,
@@ -143,6 +146,8 @@ impl Form {
         })
     }
 
+    /// Converts the pairs of an `hstore` to a map or a JSON string, in the order of a Java
+    /// `HashMap`.
     fn hstore(&self, pairs: Vec<(Value, Value)>) -> Value {
         let pairs = java::hash_map(pairs);
         if matches!(self, Self::HstoreMap) {
@@ -213,6 +218,8 @@ impl Placeholder {
         Self { texts: [text(Form::Text), text(Form::HstoreJson), name_uuid(&bytes)], bytes }
     }
 
+    /// Returns whether the value is the placeholder in any of its forms: string, bytes, map or
+    /// array.
     pub(crate) fn matches(&self, value: &Value) -> bool {
         let number = |item: &Value| item.as_i64().map(|it| it as f64).or(item.as_f64());
         !self.bytes.is_empty()

@@ -93,6 +93,8 @@ struct RandomWriter<'a> {
 }
 
 impl RandomWriter<'_> {
+    /// Writes a random value of the schema node; `None` if the step budget runs out or the rule
+    /// gives no valid value.
     fn value(&mut self, id: NodeId) -> Option<()> {
         self.spend(1)?;
         let (node, rule) = (&self.schema[id], self.rules.get(&id)?);
@@ -237,6 +239,7 @@ impl RandomWriter<'_> {
         Some(())
     }
 
+    /// Writes the items of an Avro array or map as one block, followed by the end marker.
     fn block<T>(
         &mut self,
         mut items: impl ExactSizeIterator<Item = T>,
@@ -248,6 +251,7 @@ impl RandomWriter<'_> {
         items.try_for_each(|item| write(self, item)).map(|()| self.long(0))
     }
 
+    /// Picks a random index below `count`; `None` if `count` is zero.
     fn index(&mut self, count: usize) -> Option<usize> {
         (count > 0).then(|| self.random.below(count as u64) as usize)
     }
@@ -257,6 +261,7 @@ impl RandomWriter<'_> {
         self.index(count).inspect(|index| self.long(*index as i64))
     }
 
+    /// Writes `length` random bytes; `None` if the step budget runs out.
     fn noise(&mut self, length: usize) -> Option<()> {
         self.spend(length).map(|()| self.out.extend((0..length).map(|_| self.random.next_u64() as u8)))
     }
@@ -275,6 +280,7 @@ impl RandomWriter<'_> {
         self.out.push(rest as u8);
     }
 
+    /// Deducts steps from the budget; `None` if too few are left.
     fn spend(&mut self, steps: usize) -> Option<()> {
         self.steps.checked_sub(steps).map(|left| self.steps = left)
     }
@@ -288,6 +294,8 @@ fn scale(node: &Node) -> i32 {
     }
 }
 
+/// Returns the default range of an integer type. It is narrower for dates and times if `is_free`,
+/// which means that no rule constrains them.
 fn bounds(node: &Node, is_free: bool) -> [i64; 2] {
     match (node.logical.filter(|_| is_free), &node.kind) {
         (Some(Logical::Date), _) => [0, DAYS],

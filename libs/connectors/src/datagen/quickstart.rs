@@ -29,6 +29,7 @@ pub(super) fn find(name: &str) -> Result<(String, &'static str), String> {
     Ok((schema(short).to_string(), short["key"].as_str().unwrap_or_default()))
 }
 
+/// Expands the quickstarts' shorthand notation into an Avro schema.
 fn schema(short: &Json) -> Json {
     let (mut attributes, rule) = match short {
         Json::Array(pair) => match schema(&pair[0]) {

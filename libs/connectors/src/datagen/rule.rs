@@ -11,6 +11,7 @@ const KEYS: [&str; 9] =
 /// The maximum length of `regex`. Parsed character classes take far more memory than their text.
 const MAX_REGEX_BYTES: usize = 1000;
 
+/// The parsed `arg.properties` of one Avro type.
 #[derive(Default)]
 pub(super) struct Rule {
     pub(super) options: Vec<Json>,
@@ -72,6 +73,7 @@ impl Rule {
         })
     }
 
+    /// Picks a random length in the rule's range, by default `8..16`.
     pub(super) fn length(&self, random: &mut Rng) -> u64 {
         let Range { start, end } = self.length.clone().unwrap_or(8..16);
         start + random.below(end - start)
@@ -93,6 +95,8 @@ impl Rule {
         min.wrapping_add(random.below(max.abs_diff(min).max(1)) as i64)
     }
 
+    /// Generates a floating-point number from the rule's iteration or range, by default between 0
+    /// and 1.
     pub(super) fn real(&self, random: &mut Rng, iteration: i64) -> f64 {
         let [min, max] = self.range.each_ref().map(|bound| bound.as_ref().and_then(Json::as_f64));
         let (share, largest) = (fraction(random), f64::from(f32::MAX));
@@ -138,6 +142,7 @@ impl Iteration {
         })
     }
 
+    /// Returns the value of the sequence after this many steps.
     fn at(&self, iteration: i64) -> i128 {
         let distance = self.initial.wrapping_add(self.step.wrapping_mul(iteration.into()));
         self.start.wrapping_add(self.period.map_or(distance, |period| distance % period))
@@ -158,6 +163,7 @@ fn field<'a, T>(
     given.get(key).map(|value| read(value).ok_or_else(|| format!("'{key}' must be {expected}"))).transpose()
 }
 
+/// Parses `min` and `max`; `None` if both are missing, one is not a number, or the range is empty.
 fn range(given: &Json) -> Option<[Option<Json>; 2]> {
     let bounds = ["min", "max"].map(|key| given.get(key).cloned());
     let is_right = match bounds.each_ref().map(|bound| bound.as_ref().map(Json::as_f64)) {
@@ -168,6 +174,7 @@ fn range(given: &Json) -> Option<[Option<Json>; 2]> {
     is_right.then_some(bounds)
 }
 
+/// Parses an exact length or a range of lengths; `None` if it is invalid.
 fn length(given: &Json) -> Option<Range<u64>> {
     let count = |json: &Json| u64::try_from(json.as_i64()?).ok();
     if let Some(exact) = count(given) {

@@ -49,6 +49,7 @@ impl Dialect {
         }
     }
 
+    /// Returns the table's quoted name, qualified by its schema if it has one.
     pub(super) fn table(self, table: &TableId) -> String {
         let parts: Vec<String> =
             table.schema.iter().chain([&table.name]).map(|part| self.quote(part)).collect();
@@ -147,6 +148,7 @@ impl Dialect {
         }
     }
 
+    /// Converts days since 1970 to a date parameter for this database.
     pub(super) fn date(self, days: i32) -> Cell<'static> {
         match self {
             Self::Postgres if days == i32::MAX || days == i32::MIN => infinity(days > 0),
@@ -245,6 +247,7 @@ fn infinity(is_future: bool) -> Cell<'static> {
     Cell::Text(if is_future { "infinity" } else { "-infinity" }.into())
 }
 
+/// Formats days since 1970 as a date followed by `rest`, and by `BC` before year 1.
 fn day_and(days: i64, rest: &str) -> Cell<'static> {
     Cell::Text(match calendar::civil(days) {
         (year @ 1.., month, day) => format!("{year:04}-{month:02}-{day:02}{rest}").into(),

@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use super::dialect::{Dialect, TableId};
 use crate::database::Result;
 
+/// A connection to PostgreSQL, MySQL or SQLite.
 pub(super) trait Driver: Send {
     /// Runs a statement without parameters.
     fn run(&mut self, sql: &str) -> Result<()>;
@@ -43,6 +44,7 @@ impl Cell<'_> {
         }
     }
 
+    /// Returns the approximate size of the value in bytes.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Null | Self::Integer(_) | Self::Float(_) => size_of::<i64>(),
@@ -133,6 +135,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
+    /// Classifies a column by the name of its SQL type.
     pub(super) fn of(type_name: &str, dialect: Dialect) -> Self {
         let size =
             type_name.split(['(', ')']).nth(1).and_then(|size| size.rsplit(',').next()?.parse::<i64>().ok());

@@ -63,6 +63,7 @@ impl MySql {
         })
     }
 
+    /// Runs an asynchronous call on the connection, blocking until it ends or the task is stopped.
     fn call(&mut self, call: impl AsyncFnOnce(&mut Conn) -> mysql_async::Result<()>) -> Result<()> {
         let ended =
             self.connection.as_mut().and_then(|it| unless_stopped(&self.runtime, &self.context, call(it)));

@@ -165,6 +165,7 @@ impl Connector for JdbcSink {
     }
 }
 
+/// The sink task, which writes each batch of records in one transaction.
 struct Writer {
     /// None after a failure.
     driver: Option<Box<dyn Driver>>,
@@ -196,6 +197,7 @@ struct Refusals<'a> {
 }
 
 impl Refusals<'_> {
+    /// Returns whether the task has to fail: a record was refused, and errors are not tolerated.
     fn end_the_task(&self) -> bool {
         !self.are_tolerated && !self.records.is_empty()
     }
@@ -287,6 +289,7 @@ impl Writer {
         driver.run("COMMIT")
     }
 
+    /// Counts and warns of rounded values, and of updates that changed no row.
     fn warn_of(&self, Refusals { rounded, missed, .. }: &Refusals<'_>) {
         for column in rounded {
             self.context.count("rounded_values", 1);
@@ -319,6 +322,8 @@ impl Writer {
         Ok(refusals)
     }
 
+    /// Writes the rows under a savepoint, halving them after each data error to isolate the records
+    /// that the database refuses.
     fn bisect<'a>(
         &self,
         driver: &mut dyn Driver,
@@ -367,6 +372,7 @@ impl Writer {
         self.bisect(driver, later, refusals)
     }
 
+    /// Converts records to rows, and collects the records that cannot be converted.
     fn rows<'a>(
         &mut self,
         driver: &mut dyn Driver,

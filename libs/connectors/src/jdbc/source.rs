@@ -121,6 +121,7 @@ impl Connector for JdbcSource {
     }
 }
 
+/// Defines the configuration keys that choose the tables or the query to read.
 fn table_keys() -> [ConfigKey; 10] {
     let list = |name, doc| ConfigKey::list(name).default("").doc(doc);
     [
@@ -151,6 +152,7 @@ fn table_keys() -> [ConfigKey; 10] {
     ]
 }
 
+/// Defines the configuration keys that control how new rows are polled for.
 fn mode_keys() -> [ConfigKey; 10] {
     let levels = ["DEFAULT", "READ_UNCOMMITTED", "READ_COMMITTED", "REPEATABLE_READ", "SERIALIZABLE"];
     [
@@ -198,6 +200,7 @@ fn mode_keys() -> [ConfigKey; 10] {
     ]
 }
 
+/// Defines the configuration keys for the records' topic, batch size and types.
 fn record_keys() -> [ConfigKey; 5] {
     let mappings = ["none", "precision_only", "best_fit", "best_fit_eager_double"];
     [
@@ -236,6 +239,7 @@ fn connect(settings: &Settings, context: &Context) -> Result<Box<dyn Driver>> {
     Ok(driver)
 }
 
+/// The source task, which queries its tables in turn.
 struct Poller {
     /// The idle readers, in the order in which they are due.
     waiting: VecDeque<(Instant, Reader)>,
@@ -291,6 +295,7 @@ impl SourceTask for Poller {
 }
 
 impl Poller {
+    /// Starts the next reader's query on its own thread; `None` if no reader is due.
     fn start(&mut self) -> Result<Option<Query>> {
         let Some((_, mut reader)) = self.waiting.pop_front_if(|(due, _)| *due <= Instant::now()) else {
             return Ok(None);

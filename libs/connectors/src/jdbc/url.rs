@@ -66,6 +66,7 @@ impl Parameters {
         found.map(|(_, value)| value.as_str())
     }
 
+    /// Returns whether the parameter has this value, ignoring ASCII case.
     pub(super) fn is(&self, name: &str, value: &str) -> bool {
         self.get(name).is_some_and(|given| given.eq_ignore_ascii_case(value))
     }
@@ -191,6 +192,7 @@ fn tls(parameters: &Parameters) -> Result<Tls> {
     })
 }
 
+/// Decodes percent escapes.
 fn decoded(text: &str) -> String {
     percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
 }

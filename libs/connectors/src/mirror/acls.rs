@@ -72,12 +72,14 @@ pub(super) fn key(source_alias: &str, acl: &Acl) -> String {
     )
 }
 
+/// Copies the ACL, with `topic` as its literal resource name.
 fn for_topic(acl: &Acl, topic: &str) -> Acl {
     let mut copy = acl.clone();
     (copy.resource_name, copy.pattern_type) = (topic.to_owned(), PatternType::Literal);
     copy
 }
 
+/// Returns whether the ACL's resource pattern matches the topic's name.
 fn covers(acl: &Acl, topic: &str) -> bool {
     match acl.pattern_type {
         PatternType::Prefixed => topic.starts_with(&acl.resource_name),

@@ -187,6 +187,8 @@ struct Groups {
 }
 
 impl Groups {
+    /// Records an offset sync. If the topic ids have changed or the target offset went back, first
+    /// drops the partition's earlier syncs and checkpoints.
     fn add(&mut self, upstream: TopicPartition, run: Run, ids: Option<String>) {
         let at = TopicPartition::new(self.policy.counterpart(&upstream.topic), upstream.partition);
         let (runs, known) = self.runs.entry(upstream).or_default();

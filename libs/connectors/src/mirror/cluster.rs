@@ -70,11 +70,13 @@ impl Side {
         }
     }
 
+    /// Reports an error as a configuration error of this cluster's `bootstrap.servers`.
     fn wrong_key(self, error: &impl ToString) -> Error {
         Error::setting(format!("{}.cluster.bootstrap.servers", self.name()), error.to_string())
     }
 }
 
+/// An admin client for the source or target cluster of a flow.
 pub(super) struct Cluster {
     pub(super) admin: Admin,
     side: Side,

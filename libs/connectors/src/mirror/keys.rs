@@ -5,6 +5,7 @@ use ottla_pattern::JavaPattern;
 
 pub(super) const PACKAGE: &str = "org.apache.kafka.connect.mirror";
 
+/// Defines the configuration keys that the three connectors share.
 pub(super) fn common() -> ConfigDef {
     let policies =
         ["DefaultReplicationPolicy", "IdentityReplicationPolicy"].map(|name| format!("{PACKAGE}.{name}"));
@@ -106,6 +107,8 @@ pub(super) fn with_repeated(
         )
 }
 
+/// Defines a configuration key for a replication factor; `topics` describes the topics in its
+/// documentation.
 pub(super) fn replication_factor(key: &str, default: i16, topics: &str) -> ConfigKey {
     let doc = format!("The replicas of {topics}. Unless it is set, there are no more than brokers.");
     ConfigKey::short(key).default(default).low().doc(doc)
@@ -123,6 +126,7 @@ impl Filter {
         Ok(Self { include: patterns(config, name)?, exclude: patterns(config, &format!("{name}.exclude"))? })
     }
 
+    /// Returns whether the name matches an include pattern and no exclude pattern.
     pub(super) fn takes(&self, name: &str) -> bool {
         matches_any(&self.include, name) && !matches_any(&self.exclude, name)
     }

@@ -37,6 +37,7 @@ struct TopicCopy<'a> {
 }
 
 impl TopicCopy<'_> {
+    /// Returns whether this replicates the schema registry's topic under its own name.
     fn is_of_schemas(&self) -> bool {
         self.route.topic == SCHEMAS && *self.route.destination == *SCHEMAS
     }
@@ -51,6 +52,7 @@ impl TopicCopy<'_> {
     }
 }
 
+/// Access to the records in both clusters that say where replicated topics and ACLs came from.
 pub(super) struct Origins<'a> {
     pub(super) source: &'a Cluster,
     pub(super) target: &'a Cluster,
@@ -58,6 +60,7 @@ pub(super) struct Origins<'a> {
 }
 
 impl Origins<'_> {
+    /// Reads the keys in a cluster's origins topic.
     pub(super) fn read(&self, cluster: &Cluster) -> Result<BTreeSet<String>> {
         Ok(cluster.read_table(TOPIC, self.config)?.into_keys().collect())
     }
@@ -225,10 +228,12 @@ fn by_name(topic: &str) -> String {
     format!("name:{topic}")
 }
 
+/// Builds the record key which says that the topic `copy` is replicated from `origin`.
 fn key(copy: &str, origin: &str) -> String {
     format!("v1 topic {copy} {origin}")
 }
 
+/// Parses JSON, giving null if it is malformed.
 fn parsed(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_default()
 }

@@ -72,6 +72,7 @@ impl Policy {
         self.is_identity && self.has_aliases(topic) && !self.is_heartbeats(topic)
     }
 
+    /// Returns the name of the checkpoints topic.
     pub(super) fn checkpoints(&self) -> String {
         [&self.source, "checkpoints", "internal"].join(&self.internal_separator)
     }
@@ -83,6 +84,7 @@ impl Policy {
         ["mm2-offset-syncs", other, "internal"].join(&self.internal_separator)
     }
 
+    /// Returns whether the policy reads the prefixes of this topic's name as cluster aliases.
     fn has_aliases(&self, topic: &str) -> bool {
         !self.separator.is_empty() && (!self.is_identity || topic.ends_with(HEARTBEATS))
     }

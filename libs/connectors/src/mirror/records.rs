@@ -17,15 +17,18 @@ fn string(text: &str) -> Vec<u8> {
     [&(text.len() as u16).to_be_bytes(), text.as_bytes()].concat()
 }
 
+/// Encodes a topic name and a partition number.
 fn partition(partition: &TopicPartition) -> Vec<u8> {
     [&string(&partition.topic)[..], &partition.partition.to_be_bytes()].concat()
 }
 
+/// Encodes the key and value of a heartbeat.
 pub(super) fn heartbeat(source: &str, target: &str, now_ms: i64) -> [Bytes; 2] {
     [[string(source), string(target)].concat(), [&VERSION_0[..], &now_ms.to_be_bytes()].concat()]
         .map(Bytes::from)
 }
 
+/// Encodes the key and value of a checkpoint; `offsets` are the upstream and the downstream offset.
 pub(super) fn checkpoint(
     group: &str,
     downstream: &TopicPartition,
@@ -60,6 +63,8 @@ pub(super) fn read_offset_sync(record: &ConsumerRecord) -> Option<(TopicPartitio
     read(record.key.as_ref()?, record.value.as_ref()?, first)
 }
 
+/// Decodes an offset sync from its key, value and run header; `None` if the key or value is
+/// malformed.
 fn read(key: &[u8], value: &[u8], first: Option<&[u8]>) -> Option<(TopicPartition, Run)> {
     let (length, key) = key.split_first_chunk()?;
     let (topic, partition) = key.split_at_checked(u16::from_be_bytes(*length).into())?;

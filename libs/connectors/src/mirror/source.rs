@@ -153,6 +153,7 @@ struct MirrorSourceTask {
     context: Context,
 }
 
+/// The replication state of one source partition.
 struct Partition {
     upstream: TopicPartition,
     remote: Arc<str>,
@@ -187,6 +188,8 @@ impl Partition {
         );
     }
 
+    /// Builds the Connect source offset for this Kafka offset, with the topic ids. The result is
+    /// always `Some`.
     fn offset(&self, offset: i64) -> Option<SourceOffset> {
         Some(SourceOffset::new(
             self.source_partition.clone(),
@@ -277,12 +280,14 @@ impl MirrorSourceTask {
         Ok(())
     }
 
+    /// Resets a partition's progress, and forgets the source offsets of its records in flight.
     fn begin_anew(&mut self, index: usize) -> &mut Partition {
         self.unacknowledged.iter_mut().filter(|(of, _)| *of == index).for_each(|(_, offset)| *offset = None);
         self.partitions[index].progress = Progress::default();
         &mut self.partitions[index]
     }
 
+    /// Converts a consumed record to a record for the same partition of the remote topic.
     fn copy(&self, read: ConsumerRecord, partition: &Partition) -> SourceRecord {
         let mut record = Record::new(partition.remote.clone(), self.schemas.of(read.value))
             .with_key(self.schemas.of(read.key));
@@ -373,6 +378,8 @@ impl SyncWriter {
         self.send(partition, run);
     }
 
+    /// Sends an offset sync for the run, if there is one. The sync is dropped if too many are in
+    /// flight.
     fn send(&mut self, partition: &Partition, run: Option<Run>) {
         if let Some(run) = run.filter(|_| self.in_flight.len() < MAX_SYNCS_IN_FLIGHT) {
             let sync = records::offset_sync(&self.topic, &partition.upstream, run);

@@ -69,6 +69,7 @@ impl Runs {
         self.0.push(run);
     }
 
+    /// Returns the target offset at which the latest run ends; `None` if there are no runs.
     pub(super) fn last_downstream(&self) -> Option<i64> {
         self.0.last().map(|run| run.last_downstream)
     }

@@ -20,6 +20,7 @@ type Entries = BTreeMap<String, ConfigEntry>;
 /// Topic settings by name. `None` means that the target's broker default applies.
 type Settings = BTreeMap<String, Option<String>>;
 
+/// The periodic jobs that keep remote topics, their configurations and their ACLs in sync.
 pub(super) struct Topics {
     flow: Flow,
     /// The source topics whose remote topics exist, with their partition counts.
@@ -89,6 +90,8 @@ impl Flow {
         )
     }
 
+    /// Returns whether the filter and the replication policy select this source topic for
+    /// replication.
     fn is_copied(&self, topic: &str) -> bool {
         let is_heartbeats =
             self.config.boolean("heartbeats.replication.enabled") && self.policy.is_heartbeats(topic);
@@ -154,6 +157,8 @@ impl Flow {
         Origins { source: &self.source, target: &self.target, config: &self.config }
     }
 
+    /// Creates the remote topic with the source topic's configuration, which is set afterwards if
+    /// the target rejects it as invalid.
     fn create(&self, topic: &str, bare: NewTopic) -> Result<Result<(), Refusal>> {
         // Without its retention, a copy could lose the old records that it is about to get.
         let settings = match self.entries_of(topic)? {
@@ -317,6 +322,7 @@ fn list_acls(cluster: &Cluster) -> Result<Option<Vec<Acl>>> {
     Ok(acls.ok())
 }
 
+/// Returns a configuration value only if it is set on the topic itself.
 fn own_value<'a>(entries: &'a Entries, key: &str) -> Option<&'a String> {
     entries.get(key).filter(|entry| entry.is_own)?.value.as_ref()
 }

@@ -71,6 +71,7 @@ impl Socket {
         }
     }
 
+    /// Performs the TLS handshake, after which all traffic is encrypted.
     pub(super) fn encrypt(&mut self, mut tls: ClientConnection) -> Result<()> {
         while tls.is_handshaking() {
             if unless_timed_out(tls.complete_io(&mut self.tcp))?.is_none() {
@@ -81,6 +82,8 @@ impl Socket {
         Ok(())
     }
 
+    /// Writes all of `output` to the server, reading responses whenever the write stalls so that
+    /// neither side deadlocks.
     pub(super) fn send(&mut self) -> Result<()> {
         while !self.output.is_empty() || self.tls.as_ref().is_some_and(|tls| tls.wants_write()) {
             let written = match &mut self.tls {
@@ -125,6 +128,7 @@ impl Socket {
         }
     }
 
+    /// Reads more bytes into the input buffer; returns false if none arrived within `wait`.
     fn fill(&mut self, wait: Duration) -> Result<bool> {
         if std::mem::replace(&mut self.read_timeout, wait) != wait {
             self.tcp.set_read_timeout(Some(wait))?;
@@ -178,6 +182,7 @@ fn read_encrypted(tls: &mut ClientConnection, tcp: &mut TcpStream, piece: &mut [
     tls.reader().read(piece)
 }
 
+/// Turns a timeout or an interrupted call into `None`.
 fn unless_timed_out<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Ok(None),

@@ -40,10 +40,12 @@ pub(crate) fn infinite_millis(text: &str) -> Option<i64> {
     }
 }
 
+/// Maps `infinity` and `-infinity` to the greatest and least day number; `None` for any other text.
 pub(crate) fn infinite_days(text: &str) -> Option<i32> {
     infinite_millis(text).map(|millis| if millis > 0 { i32::MAX } else { i32::MIN })
 }
 
+/// Decodes a `bytea` value in hex format.
 pub(crate) fn bytea(text: &str) -> Option<Vec<u8>> {
     hex::decode(text.strip_prefix("\\x")?).ok()
 }

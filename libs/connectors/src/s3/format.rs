@@ -18,6 +18,7 @@ use super::{class_key, parquet, short_class};
 /// A block of an Avro container ends at this size, as in Java.
 const AVRO_BLOCK_BYTES: usize = 64_000;
 
+/// Defines a configuration key whose value is one of Confluent's format classes.
 pub(super) fn class(key: &str) -> ConfigKey {
     class_key(
         key,
@@ -26,6 +27,7 @@ pub(super) fn class(key: &str) -> ConfigKey {
     )
 }
 
+/// Defines the configuration keys for the format and compression of objects.
 pub(super) fn keys() -> [ConfigKey; 10] {
     [
         class("format.class").doc("Lines of JSON, Avro containers, Parquet, or the values' own bytes."),
@@ -73,6 +75,7 @@ pub(super) fn keys() -> [ConfigKey; 10] {
     ]
 }
 
+/// The file format and compression for the values, keys or headers of records.
 pub(super) struct Format {
     pub(super) part: Part,
     pub(super) extension: String,
@@ -224,6 +227,8 @@ pub(super) enum Content {
 }
 
 impl Content {
+    /// Appends one record: `value` to a Parquet file, or the encoded bytes `record` in any other
+    /// format.
     pub(super) fn append(&mut self, record: &[u8], value: &Value) -> Result<()> {
         Ok(match self {
             Self::Parquet(file) => return file.append(value),
@@ -296,6 +301,7 @@ impl Container {
     }
 }
 
+/// Writes the bytes, preceded by their length as an Avro `long`.
 fn with_length(out: &mut Vec<u8>, bytes: &[u8]) {
     varint::write_signed(out, bytes.len() as i64);
     out.extend(bytes);

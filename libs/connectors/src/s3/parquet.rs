@@ -45,6 +45,7 @@ impl File {
         if self.rows_bytes >= ROWS_BYTES_MAX { self.encode() } else { Ok(()) }
     }
 
+    /// Passes the buffered rows to the Parquet writer, and ends the row group if it is full.
     fn encode(&mut self) -> Result<()> {
         let batch = batch(&self.schema, &Vec::from_iter(&self.rows)).map_err(Error::failed)?;
         (self.rows, self.rows_bytes) = Default::default();
@@ -61,6 +62,7 @@ impl File {
         self.writer.inner_mut()
     }
 
+    /// Estimates the size of the rows that are not yet in a finished row group.
     pub(super) fn unready_bytes(&self) -> usize {
         self.rows_bytes + self.writer.in_progress_size()
     }
@@ -83,6 +85,8 @@ pub(super) fn check(SchemaAndValue { schema, value }: &SchemaAndValue) -> Result
     }
 }
 
+/// Returns whether Parquet can hold the value: its decimals fit their precision and scale, and no
+/// map key is null.
 fn fits(schema: &Schema, value: &Value) -> bool {
     let inner = |schema: Option<&Schema>, value| schema.is_some_and(|schema| fits(schema, value));
     match value {
@@ -98,6 +102,7 @@ fn fits(schema: &Schema, value: &Value) -> bool {
     }
 }
 
+/// Returns a decimal's precision and scale; `None` if they do not suit a 128-bit decimal column.
 fn decimal_size(schema: &Schema) -> Option<(u8, i8)> {
     let digits =
         schema.parameter(Schema::PRECISION).map_or(Some(DIGITS_MAX), |digits| digits.parse().ok())?;
@@ -105,6 +110,7 @@ fn decimal_size(schema: &Schema) -> Option<(u8, i8)> {
     (scale.max(1)..=DIGITS_MAX).contains(&digits).then_some((digits, scale as i8))
 }
 
+/// Returns a decimal's unscaled integer at this precision and scale; `None` if it does not fit.
 fn unscaled(value: &Value, (digits, scale): (u8, i8)) -> Option<i128> {
     let Value::Decimal(number) = value else { return None };
     let number =
@@ -122,6 +128,7 @@ fn batch(schema: &Schema, rows: &[&Value]) -> Result<RecordBatch, ArrowError> {
     RecordBatch::try_new(Arc::new(arrow_schema::Schema::new(fields)), arrays)
 }
 
+/// Builds an Arrow field and array for each field of a struct.
 fn members(schema: &Schema, rows: &[&Value]) -> Result<(Vec<FieldRef>, Vec<ArrayRef>), ArrowError> {
     let member = |field: &ottla_schema::Field| {
         column(
@@ -141,6 +148,7 @@ fn entries(value: &Value) -> &[(Value, Value)] {
     if let Value::Map(entries) = value { entries } else { &[] }
 }
 
+/// Builds the Arrow field and array for the values of one column.
 fn column(name: &str, schema: &Schema, values: &[&Value]) -> Result<(FieldRef, ArrayRef), ArrowError> {
     let nulls = || Some(values.iter().map(|value| !value.is_null()).collect::<NullBuffer>());
     let array: ArrayRef = match (schema.kind(), schema.key_schema(), schema.value_schema()) {
@@ -185,6 +193,7 @@ fn column(name: &str, schema: &Schema, values: &[&Value]) -> Result<(FieldRef, A
     Ok((Arc::new(Field::new(name, array.data_type().clone(), true)), array))
 }
 
+/// Builds the Arrow array for values that are not nested.
 fn scalars(schema: &Schema, values: &[&Value]) -> Result<ArrayRef, ArrowError> {
     let all = || values.iter().copied();
     let longs = || {

@@ -16,6 +16,7 @@ const EXTRACTOR: &str = "timestamp.extractor";
 const TIME_FIELD: &str = "timestamp.field";
 const HOUR_MS: i64 = 3_600_000;
 
+/// Defines the configuration keys of the partitioners.
 pub(super) fn keys() -> [ConfigKey; 8] {
     let classes = [
         "DefaultPartitioner",
@@ -63,6 +64,7 @@ pub(super) struct Partitioner {
     delimiter: String,
 }
 
+/// The scheme by which records are divided into folders.
 enum Folders {
     Partition,
     Fields(Vec<String>),
@@ -77,6 +79,7 @@ enum Piece {
     Week(usize),
 }
 
+/// The source of a record's time, as `timestamp.extractor` chooses it.
 enum Clock {
     Wall,
     Record,
@@ -192,6 +195,7 @@ impl Partitioner {
     }
 }
 
+/// Builds the scheme for time-based folders from a duration and a Joda pattern.
 fn by_time(duration_ms: i64, format: &str, config: &Config) -> Result<Folders> {
     if duration_ms <= 0 {
         return Err(Error::setting(

@@ -8,6 +8,7 @@ use ottla_schema::{Field, Schema, SchemaAndValue, Value, java};
 
 use super::format::class;
 
+/// Defines the configuration keys for storing record keys, headers and tombstones.
 pub(super) fn keys() -> [ConfigKey; 7] {
     let avro = "io.confluent.connect.s3.format.avro.AvroFormat";
     [
@@ -32,6 +33,7 @@ pub(super) fn keys() -> [ConfigKey; 7] {
     ]
 }
 
+/// A part of a record that is stored in objects of its own.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Part {
     Value,

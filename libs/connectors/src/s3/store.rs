@@ -26,6 +26,7 @@ const TOPIC_ID: Attribute = Attribute::Metadata(Cow::Borrowed("ottla-topic-id-v1
 /// S3's minimum size for all parts of a multipart upload but the last.
 const PART_BYTES_MIN: i64 = 5 << 20;
 
+/// Defines the configuration keys for the bucket, its credentials and uploads.
 pub(super) fn keys() -> [ConfigKey; 14] {
     let text = |name, doc| ConfigKey::string(name).default("").doc(doc);
     let providers = [
@@ -112,6 +113,7 @@ pub(super) fn builder(config: &Config) -> Result<AmazonS3Builder> {
     )
 }
 
+/// Converts a fault in the bucket's settings to an error that names the configuration key.
 fn blame(Fault { setting, sentence }: Fault) -> Error {
     let key = match setting {
         Setting::Name => BUCKET,
@@ -123,6 +125,7 @@ fn blame(Fault { setting, sentence }: Fault) -> Error {
     Error::setting(key, sentence)
 }
 
+/// A blocking client of the S3 bucket.
 pub(super) struct Store {
     bucket: AmazonS3,
     runtime: Runtime,
@@ -146,12 +149,14 @@ impl Upload {
         Self { path, own_path, topic_id: topic_id.to_owned(), is_contested, parts: None }
     }
 
+    /// Switches to the object name that includes the topic id, unless a multipart upload has begun.
     pub(super) fn take_own_name(&mut self) {
         if self.parts.is_none() {
             self.path = self.own_path.clone();
         }
     }
 
+    /// Returns the object's metadata, which holds the topic id if that is known.
     fn attributes(&self) -> Attributes {
         Some((TOPIC_ID, self.topic_id.clone())).into_iter().filter(|(_, id)| !id.is_empty()).collect()
     }
@@ -210,6 +215,7 @@ impl Store {
         })
     }
 
+    /// Uploads one part. The first call chooses the object's name and begins the multipart upload.
     pub(super) fn add_part(&self, upload: &mut Upload, part: Vec<u8>) -> Result<()> {
         if upload.parts.is_none() {
             match self.existing(upload, &part)? {
@@ -241,6 +247,8 @@ impl Store {
         self.call(&upload.path, parts.complete()).map(|_| upload.path == upload.own_path)
     }
 
+    /// Uploads a whole object; returns true if it went under the alternative name that includes the
+    /// topic id.
     fn put(&self, upload: &Upload, bytes: &Bytes) -> Result<bool> {
         let put = |path, mode| {
             self.bucket.put_opts(

@@ -28,6 +28,7 @@ const NAME_BYTES_MAX: usize = 1024;
 const ON_NULL: &str = "behavior.on.null.values";
 const DAY_MS: i64 = 86_400_000;
 
+/// Defines the configuration keys for the rotation and naming of objects.
 pub(super) fn keys() -> [ConfigKey; 9] {
     [
         ConfigKey::int("flush.size")
@@ -131,6 +132,7 @@ impl Settings {
     }
 }
 
+/// The S3 sink task, with the open objects of each partition.
 pub(super) struct Writer {
     settings: Settings,
     store: Store,
@@ -159,6 +161,7 @@ struct Batch {
     objects: BTreeMap<(String, String), [Option<Object>; 3]>,
 }
 
+/// An S3 object that is still being written.
 struct Object {
     content: Content,
     upload: Upload,
@@ -245,6 +248,7 @@ impl Writer {
         differs == [false; 3]
     }
 
+    /// Opens an object for each stored part of the record, named by the record's offset.
     fn begin_objects(
         &self,
         record: &SinkRecord,
@@ -343,6 +347,7 @@ impl Writer {
         Ok(())
     }
 
+    /// Abandons the uploads of all the batch's objects.
     fn discard(&self, batch: Batch) {
         batch.objects.into_values().flatten().flatten().for_each(|object| self.store.abandon(object.upload));
     }

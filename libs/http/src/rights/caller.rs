@@ -31,6 +31,7 @@ pub struct Caller {
     audit: Arc<Mutex<Audit>>,
 }
 
+/// The state that one request keeps for the audit log.
 #[derive(Debug, Default)]
 struct Audit {
     /// The last permission that a check found missing. Not every such check fails the request.
@@ -167,14 +168,17 @@ impl Caller {
         tracing::info!(target: "audit", user, address, action, reason, "{outcome}");
     }
 
+    /// Builds the refusal for a missing permission, and remembers it for the audit log.
     fn lacks(&self, permission: String) -> Refusal {
         self.audit().lacked.insert(Refusal::Lacks(permission)).clone()
     }
 
+    /// Locks the request's audit state.
     fn audit(&self) -> MutexGuard<'_, Audit> {
         self.audit.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the names of the resources on which the caller is permitted the operation.
     async fn allowing<'a>(
         &self,
         operation: Operation,

@@ -41,6 +41,7 @@ async fn operations_on_groups(dialer: &Dialer, target: &Target, groups: &[&str])
     Ok(groups.iter().map(|id| i32::from(allowed.contains(id)) << Operation::Describe as i32).collect())
 }
 
+/// Fetches the bit set of authorized operations for each topic, in the order given.
 async fn operations_on_topics(dialer: &Dialer, target: &Target, topics: &[&str]) -> io::Result<Vec<i32>> {
     let named =
         topics.iter().map(|name| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() });
@@ -57,6 +58,7 @@ async fn operations_on_topics(dialer: &Dialer, target: &Target, topics: &[&str])
     Ok(topics.iter().map(|name| by_name.get(&Some(*name)).copied().unwrap_or(0)).collect())
 }
 
+/// Sends one request on a new connection, and decodes its response.
 pub(super) async fn call<R: Request>(
     dialer: &Dialer,
     target: &Target,

@@ -167,6 +167,7 @@ impl Acl {
         Self { pattern_type: PatternType::Prefixed, ..self }
     }
 
+    /// Builds an ACL from the fields of a response; `resource` is its type, name and pattern type.
     fn read(
         resource: (i8, &Str, i8),
         (principal, host): (&Str, &Str),

@@ -173,6 +173,8 @@ impl Admin {
         }
     }
 
+    /// Fetches metadata and groups the partitions by leader and topic, under `None` if they have no
+    /// leader.
     async fn by_leader(
         &self,
         give_up: Instant,

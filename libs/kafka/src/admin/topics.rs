@@ -213,6 +213,7 @@ impl Admin {
         .await
     }
 
+    /// Describes the named topics, or all topics for `None`, sorted by name.
     pub(super) async fn metadata(
         &self,
         give_up: Instant,
@@ -233,6 +234,7 @@ fn metadata_request(names: Option<Vec<Str>>) -> MetadataRequest {
     MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() }
 }
 
+/// Converts a topic of a metadata response to its description or its error.
 fn described(topic: MetadataResponseTopic) -> Result<TopicDescription, Error> {
     let name = String::from(topic.name.unwrap_or_default());
     if topic.error_code != 0 {

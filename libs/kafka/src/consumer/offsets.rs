@@ -44,6 +44,7 @@ impl Consumer {
         self.commit_by(|consumer| consumer.commit_offsets(offsets, give_up)).await
     }
 
+    /// Starts an offset commit with `commit`, and waits for its outcome.
     async fn commit_by(&self, commit: impl FnOnce(&mut consumer::Consumer) -> CommitId) -> Result<(), Error> {
         const LATE: &str = "the commit has had no response within default.api.timeout.ms";
         self.group_id()?;
@@ -175,6 +176,7 @@ impl Consumer {
             .ok_or_else(no_group)
     }
 
+    /// Returns the admin client for offset lookups, starting it on first use.
     fn admin(&self) -> Result<&Admin, Error> {
         if let Some(admin) = self.admin.get() {
             return Ok(admin);

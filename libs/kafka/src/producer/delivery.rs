@@ -24,6 +24,7 @@ pub struct Delivery {
 
 type Page = Mutex<Vec<Slot>>;
 
+/// The delivery state of one sent record.
 #[derive(Clone, Debug)]
 enum Slot {
     Pending(Option<Waker>),
@@ -51,6 +52,7 @@ impl Slot {
         }
     }
 
+    /// Stores the outcome and collects the waker, unless the slot already has an outcome.
     fn settle(&mut self, outcome: Self, wakers: &mut Vec<Waker>) {
         if let Self::Pending(waker) = self {
             wakers.extend(waker.take());

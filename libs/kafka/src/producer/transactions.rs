@@ -122,6 +122,8 @@ impl Producer {
 }
 
 impl Sending {
+    /// Returns the transaction's status, or an error if the producer has failed or is not
+    /// transactional.
     fn status(&self) -> Result<TransactionStatus, Error> {
         match self.producer.transaction_status() {
             None => Err(Error::Invalid("transactions need a transactional.id".into())),

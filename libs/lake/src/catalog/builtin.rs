@@ -19,6 +19,7 @@ use crate::warehouse::Warehouse;
 /// Every file of metadata repeats all snapshots, so only a few earlier ones are kept.
 const EARLIER_FILES_MAX: (&str, &str) = ("write.metadata.previous-versions-max", "20");
 
+/// The lake's own catalog, with metadata in the warehouse and its location in the state topic.
 #[derive(Debug)]
 pub(crate) struct Builtin {
     pub(crate) state: Arc<SharedState<Tables>>,
@@ -31,6 +32,8 @@ impl Builtin {
         tables.locations.get(&name.to_string()).map(|location| location.metadata.clone())
     }
 
+    /// Writes a metadata file and makes it current, or fails with a conflict if the table is no
+    /// longer at `base`. A `base` of `None` creates the table.
     async fn swap(
         &self,
         name: &TableName,

@@ -20,6 +20,7 @@ use crate::endpoint::{Answer, Endpoint};
 use crate::error::{Error, Result};
 use crate::keys as key;
 
+/// A client of an external Iceberg REST catalog.
 pub(crate) struct Rest {
     endpoint: Endpoint,
     /// The path of the configuration, which names the catalog's warehouse.
@@ -35,6 +36,7 @@ enum Login {
     Client(Endpoint, [String; 3]),
 }
 
+/// The authorization header and path prefix that a login to the catalog has yielded.
 #[derive(Clone)]
 struct Session {
     authorization: Option<String>,
@@ -68,6 +70,7 @@ impl Rest {
         Ok(Self { endpoint, config_path, login, session: Mutex::default() })
     }
 
+    /// Sends a request to the catalog, and retries once with a new login if the token has expired.
     async fn call(&self, method: Method, path: &str, body: String) -> Result<Answer> {
         let answer = self.call_once(false, (method.clone(), path), body.clone()).await;
         match answer {
@@ -80,6 +83,7 @@ impl Rest {
         .map_err(Error::Catalog)
     }
 
+    /// Sends one request, after logging in if `logs_in` is set or there is no session.
     async fn call_once(
         &self,
         logs_in: bool,
@@ -188,6 +192,7 @@ fn path(name: &TableName) -> String {
     format!("/namespaces/{}/tables/{table}", name.namespace)
 }
 
+/// Parses the table's metadata from a catalog response; status 409 becomes `Error::Conflict`.
 fn version(answer: &Answer) -> Result<Version> {
     #[derive(Deserialize)]
     #[serde(rename_all = "kebab-case")]

@@ -104,6 +104,7 @@ impl Column {
         }
     }
 
+    /// Appends nulls until the column has `rows` values in all.
     fn append_nulls(&mut self, rows: usize) {
         self.nulls.append_n_nulls(rows - self.len());
         match &mut self.data {
@@ -182,12 +183,14 @@ fn take<T>(values: &mut Vec<T>) -> Vec<T> {
     std::mem::replace(values, Vec::with_capacity(values.len() + values.len() / 8))
 }
 
+/// Moves the end offsets into an Arrow buffer, and resets them for the next batch.
 fn offsets<T: ArrowNativeType>(ends: &mut Vec<T>) -> OffsetBuffer<T> {
     let taken = take(ends);
     ends.push(T::default());
     OffsetBuffer::new(taken.into())
 }
 
+/// Moves the values into an Arrow primitive array of the given type.
 fn numbers<T: ArrowPrimitiveType>(
     values: &mut Vec<T::Native>,
     nulls: Option<NullBuffer>,
@@ -196,6 +199,7 @@ fn numbers<T: ArrowPrimitiveType>(
     Arc::new(PrimitiveArray::<T>::new(take(values).into(), nulls).with_data_type(kind.clone()))
 }
 
+/// Finishes the member columns, and combines them into an Arrow struct array.
 fn structs(
     members: &mut [Column],
     rows: usize,

@@ -29,6 +29,7 @@ const RESERVED: [&str; 9] = [
     "_last_updated_sequence_number",
 ];
 
+/// The columns of a table or a struct, indexed by name.
 #[derive(Debug)]
 pub(super) struct Fields {
     pub(super) columns: Vec<Column>,
@@ -114,6 +115,7 @@ impl Fields {
     }
 }
 
+/// Spells a type for use as the suffix of a column name, such as `list_string`.
 pub(super) fn suffix(kind: &Type) -> String {
     match kind {
         Type::Struct(_) => "struct".to_owned(),
@@ -131,6 +133,8 @@ pub(crate) fn is_column_of(column: &str, field: &str) -> bool {
     column == field || TYPES.split(' ').any(|word| Some(word) == suffix)
 }
 
+/// Returns whether the text may name a column: it is not empty or too long, and has no control
+/// characters.
 pub(super) fn is_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control)
 }
@@ -193,6 +197,7 @@ impl Growth {
         NestedField::new(id, &field.name, kind, field.required)
     }
 
+    /// Remembers the name of a field whose value did not fit its column.
     pub(super) fn note_misfit(&mut self, name: &str) {
         if self.misfits.len() < FIELDS_MAX && !self.misfits.contains(name) {
             self.misfits.insert(name.to_owned());

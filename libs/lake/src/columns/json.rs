@@ -48,6 +48,8 @@ impl<'a> Object<'a> {
 }
 
 impl Fields {
+    /// Reads a record's JSON object into a row, and returns the JSON of any values that fit no
+    /// column.
     pub(super) fn read_record(
         &mut self,
         row: usize,
@@ -57,6 +59,8 @@ impl Fields {
         self.read(row, &mut Reader::new(text.as_bytes()), 0, growth).unwrap_or_else(|_| Some(text.to_owned()))
     }
 
+    /// Reads a JSON object into a row, adding columns as needed, and returns the JSON of any values
+    /// that fit none.
     pub(super) fn read(
         &mut self,
         row: usize,
@@ -95,6 +99,8 @@ impl Fields {
         Ok(rest)
     }
 
+    /// Returns whether this struct has reached its limit of members, or the table its limit for
+    /// nested fields.
     fn is_crowded(&self, growth: &Growth) -> bool {
         self.columns.len() >= MEMBERS_MAX || growth.count >= NESTED_FIELDS_MAX
     }
@@ -137,6 +143,7 @@ impl Fields {
 }
 
 impl Column {
+    /// Reads JSON text into the column, and returns the JSON of any part that does not fit.
     pub(super) fn read_text(
         &mut self,
         row: usize,
@@ -161,6 +168,8 @@ impl Column {
         if self.push_scalar(&value) == Some(true) { Ok(None) } else { unplaced(&mut start) }
     }
 
+    /// Reads the next JSON value into the column, and returns the JSON of any part that does not
+    /// fit.
     #[inline]
     fn read(
         &mut self,
@@ -242,6 +251,8 @@ impl Column {
         Ok(rest.map(|elements| format!("[{}]", elements.trim_end_matches(','))))
     }
 
+    /// Appends a JSON number, turning a `long` column that is not yet written into `double` if
+    /// needed; `None` if it does not fit.
     #[inline]
     fn push_number(&mut self, text: &str, growth: &Growth) -> Option<()> {
         let is_unwritten = growth.is_unwritten(self);
@@ -320,6 +331,7 @@ fn infer(reader: &mut Reader<'_>, depth: usize) -> Result<Option<Type>, JsonErro
     Ok(kind)
 }
 
+/// Consumes the next value, and returns its JSON for the `_rest` column.
 #[cold]
 fn unplaced(reader: &mut Reader<'_>) -> Rest {
     Ok(Some(String::from_utf8_lossy(reader.raw()?).into_owned()))

@@ -15,6 +15,7 @@ pub(crate) const TIMESTAMP: &str = "_kafka.timestamp";
 /// The end of the year 9999. Python has no later time, and would refuse the whole table.
 const TIMESTAMP_MS_MAX: i64 = 253_402_300_799_999;
 
+/// Defines the Iceberg field of the `_kafka` column.
 pub(super) fn field() -> NestedField {
     let members = |members: Vec<NestedField>| {
         Type::Struct(StructType::new(members.into_iter().map(Into::into).collect()))

@@ -73,12 +73,14 @@ impl Column {
         Some(true)
     }
 
+    /// Appends the bytes as one value, and always returns `Some(true)`.
     fn push_whole(&mut self, bytes: &[u8]) -> Option<bool> {
         self.push_bytes(Some(bytes));
         Some(true)
     }
 }
 
+/// Converts a value to the unscaled integer of a decimal type; `None` if it does not fit.
 fn unscaled(value: &Value, kind: &Type) -> Option<i128> {
     let Type::Primitive(PrimitiveType::Decimal { precision, scale }) = *kind else { return None };
     let number = match value {

@@ -32,12 +32,15 @@ impl Level {
         Self { depth, is_json: false, has_logical_types: growth.has_logical_types }
     }
 
+    /// Returns the next deeper level of nesting.
     fn below(self) -> Self {
         Self { depth: self.depth + 1, ..self }
     }
 }
 
 impl Fields {
+    /// Adds or widens the columns for a record's schema. A schema that is no struct gets a single
+    /// column.
     pub(super) fn declare_record(&mut self, schema: &Schema, is_json: bool, growth: &mut Growth) {
         let level = Level { is_json, ..Level::at(0, growth) };
         match schema.kind() {
@@ -46,6 +49,8 @@ impl Fields {
         }
     }
 
+    /// Adds or widens a column for each field of a struct, unless the struct represents a logical
+    /// type.
     fn declare_members(&mut self, schema: &Schema, level: Level, growth: &mut Growth) {
         if Meaning::of(schema).is_none() {
             schema
@@ -55,10 +60,12 @@ impl Fields {
         }
     }
 
+    /// Adds or widens the column for one field at this depth of nesting.
     pub(super) fn declare_field(&mut self, name: &str, schema: &Schema, depth: usize, growth: &mut Growth) {
         self.declare(name, schema, Level::at(depth, growth), growth);
     }
 
+    /// Finds or adds the named column, and extends it to fit the schema where possible.
     fn declare(&mut self, name: &str, schema: &Schema, level: Level, growth: &mut Growth) {
         let index =
             self.find(name, 0).or_else(|| self.add(name, translate(schema, level)?, level.depth, growth));
@@ -81,6 +88,7 @@ impl Fields {
         }
     }
 
+    /// Writes typed values into a row, and returns the JSON of any that fit no column.
     pub(super) fn set<'a>(
         &mut self,
         row: usize,
@@ -155,6 +163,7 @@ impl Fields {
     }
 }
 
+/// Yields the name, schema and value of each field of a struct.
 fn members<'a>(
     schema: &'a Schema,
     values: &'a [Value],
@@ -163,6 +172,8 @@ fn members<'a>(
 }
 
 impl Column {
+    /// Extends the column to fit the schema, by adding members or widening its type where that is
+    /// allowed.
     fn declare(&mut self, schema: &Schema, level: Level, growth: &mut Growth) {
         match (&mut self.data, schema.value_schema()) {
             (Data::Struct(members), _) => members.declare_members(schema, level.below(), growth),
@@ -300,6 +311,7 @@ fn translate(schema: &Schema, level: Level) -> Option<Type> {
     }
 }
 
+/// Maps a schema to a primitive Iceberg type; `None` if it is nested or no such type holds it.
 fn primitive(schema: &Schema, level: Level) -> Option<PrimitiveType> {
     Some(match (Meaning::of(schema), schema.kind()) {
         _ if schema.logical() == Some(Logical::Decimal) => {

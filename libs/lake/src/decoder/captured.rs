@@ -8,6 +8,7 @@ const FIELD: &str = "ottla_v1";
 /// Ends the name of the key's schema where a table has no key, and equal rows have equal keys.
 pub(super) const ROW_DIGEST: &str = ".RowDigest";
 
+/// A decoded event of `ottla capture`.
 pub(crate) struct Captured {
     pub(crate) kind: Kind,
     /// Rises, as text, with each change after a copy.

@@ -13,6 +13,7 @@ const SIGNS: [&str; 5] = ["\"op\"", "__de", "X19k", "b68a35a7", "[95"];
 /// `ExtractNewRecordState` marks a deleted row so.
 const DELETED: &str = "__deleted";
 
+/// The effect of a change event on the table.
 pub(super) enum Change {
     Upsert { unchanged: Vec<String> },
     Delete,
@@ -58,6 +59,8 @@ pub(super) fn open(row: &mut Row<'_>) -> Result<Change, Refusal> {
     Ok(Change::Upsert { unchanged })
 }
 
+/// Classifies a change event that has a schema. For an upsert, leaves the new row in `decoded`,
+/// with nulls for Debezium's placeholders.
 fn open_typed(decoded: &mut Decoded<'_>) -> Result<Change, Refusal> {
     if let (Some(schema), Value::Struct(values)) = (decoded.schema.clone(), &mut decoded.value) {
         let field = |name| schema.field(name).map(|field| &values[field.index()]);

@@ -14,6 +14,7 @@ use crate::columns::{Columns, Object};
 const ID_BYTES_MAX: usize = 128;
 const FALSE_IDS_MAX: usize = 10_000;
 
+/// A decoder of one topic's record keys.
 #[derive(Debug)]
 pub(super) struct Keys {
     /// The second takes only the schemas of the topic's own subject.
@@ -48,6 +49,7 @@ impl Keys {
         })
     }
 
+    /// Decodes a key by its schema, or else as a JSON object, or else keeps its bytes.
     pub(super) fn read<'a>(&mut self, bytes: &'a [u8], headers: &Headers) -> Result<Key<'a>, Refusal> {
         let doubtful = topic::schema_id(bytes, headers, true).filter(|_| matches!(bytes.len(), 8 | 16));
         if doubtful.is_some_and(|id| self.false_ids.get(&id).is_some()) {
@@ -90,6 +92,7 @@ impl Key<'_> {
         }
     }
 
+    /// Writes the key into the current row's key columns, unless it is plain bytes.
     pub(super) fn set(&self, columns: &mut Columns) {
         match self {
             Self::Typed(schema, value, _) => columns.set_key(schema, value),
@@ -98,6 +101,7 @@ impl Key<'_> {
         }
     }
 
+    /// Returns the canonical bytes by which keys are compared.
     pub(super) fn id(&self) -> Vec<u8> {
         match self {
             Self::Typed(schema, value, _) => self.id_of(&topic::to_json(Some(schema), value)),
@@ -113,6 +117,8 @@ impl Key<'_> {
         Some(self.id_of(&decoded.unwrap_or_else(|| String::from_utf8_lossy(bytes).into_owned())))
     }
 
+    /// Builds the canonical bytes of this key from its JSON and, for an Avro or Protobuf struct,
+    /// its type name.
     fn id_of(&self, json: &str) -> Vec<u8> {
         // A topic may have keys of several types. Debezium's have one name in every format.
         let name = match self {

@@ -31,6 +31,7 @@ pub(super) fn routes() -> Router<Arc<Service>> {
     Router::new().route("/lake/{*path}", any(serve))
 }
 
+/// Handles a signed S3 `GET` or `HEAD` request for a table's file, or for a range of it.
 async fn serve(
     State(service): State<Arc<Service>>,
     (method, uri, headers): (Method, Uri, HeaderMap),

@@ -23,6 +23,7 @@ pub(super) fn routes() -> Router<Arc<Service>> {
     Router::new().route("/captures/{name}", put(add).delete(remove)).route("/tables/{topic}/rows", get(rows))
 }
 
+/// Handles `PUT /captures/{name}`, which registers a capture with its settings.
 async fn add(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,

@@ -109,10 +109,12 @@ async fn token(
     }
 }
 
+/// Handles `GET /iceberg/v1/config`, which lists the supported endpoints.
 async fn config(_: Reader) -> Response<Body> {
     reply(StatusCode::OK, &json!({"defaults": {}, "overrides": {}, "endpoints": ENDPOINTS}))
 }
 
+/// Lists the catalog's namespaces. None of them has children.
 async fn namespaces(_: Reader, State(service): State<Arc<Service>>, uri: Uri) -> Answer {
     let parent = parameter(uri.query().unwrap_or_default().as_bytes(), "parent").filter(|it| !it.is_empty());
     let children = match parent {
@@ -122,6 +124,7 @@ async fn namespaces(_: Reader, State(service): State<Arc<Service>>, uri: Uri) ->
     Ok(reply(StatusCode::OK, &json!({"namespaces": children})))
 }
 
+/// Describes a namespace, or for `HEAD` only confirms that it exists.
 async fn namespace(
     _: Reader,
     State(service): State<Arc<Service>>,
@@ -137,6 +140,7 @@ async fn namespace(
     })
 }
 
+/// Lists the tables of a namespace whose topics the caller may read.
 async fn tables(
     Reader(caller): Reader,
     State(service): State<Arc<Service>>,
@@ -151,6 +155,8 @@ async fn tables(
     Ok(reply(StatusCode::OK, &json!({"identifiers": identifiers})))
 }
 
+/// Responds with a table's metadata and the settings for reading its files, if the caller may read
+/// its topic.
 async fn table(
     Reader(caller): Reader,
     State(service): State<Arc<Service>>,
@@ -196,6 +202,7 @@ async fn table(
     Ok(([(header::CACHE_CONTROL, "no-store")], loaded).into_response())
 }
 
+/// Rejects an unsupported request: a read with 404, anything else with 403.
 async fn read_only(_: Reader, method: Method) -> Failure {
     match method {
         Method::GET | Method::HEAD => {

@@ -14,6 +14,7 @@ pub(super) const LIFETIME_S: i64 = 3_600;
 /// Tells a token of the lake from one that the brokers judge.
 pub(super) const TOKEN_PREFIX: &str = "ottla.";
 
+/// This process's secret keys, from which readers' catalog tokens and S3 credentials are made.
 #[derive(Debug)]
 pub(super) struct ReaderKeys {
     of_tokens: LessSafeKey,
@@ -60,6 +61,7 @@ impl ReaderKeys {
         (key, secret)
     }
 
+    /// Derives the S3 secret access key for an access key id.
     pub(super) fn secret(&self, key: &str) -> String {
         hex::encode(hmac::sign(&self.of_files, key.as_bytes()))
     }

@@ -24,6 +24,7 @@ pub(super) struct Signature<'a> {
 }
 
 impl<'a> Signature<'a> {
+    /// Parses the signature in the `Authorization` header; `None` if it is missing or malformed.
     pub(super) fn of(headers: &'a HeaderMap) -> Option<Self> {
         let fields = headers.get(header::AUTHORIZATION)?.to_str().ok()?.strip_prefix(ALGORITHM)?;
         let field =
@@ -49,6 +50,8 @@ impl<'a> Signature<'a> {
             .is_some_and(|text| hmac::verify(&key, text.as_bytes(), &self.code).is_ok())
     }
 
+    /// Builds AWS's string to sign; `None` if a header is missing or the list of signed headers is
+    /// invalid.
     fn signed_text(&self, method: &Method, uri: &Uri) -> Option<String> {
         let mut pairs: Vec<_> = uri
             .query()

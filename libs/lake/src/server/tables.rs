@@ -47,6 +47,7 @@ async fn list(
     Ok(reply(StatusCode::OK, &body))
 }
 
+/// Handles `GET /tables/{topic}`, which describes one table.
 async fn show(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,
@@ -87,6 +88,8 @@ async fn add(
     service.answer(if is_new { StatusCode::CREATED } else { StatusCode::OK }, &topic, &caller, &headers).await
 }
 
+/// Handles `DELETE /tables/{topic}`, which stops writing the table and with `purge=true` also
+/// deletes it.
 async fn remove(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,
@@ -129,12 +132,15 @@ async fn authorize(caller: &Caller, topic: &str, operation: Operation) -> Result
 }
 
 impl Service {
+    /// Builds a response that describes the topic's table.
     async fn answer(&self, status: StatusCode, topic: &str, caller: &Caller, headers: &HeaderMap) -> Answer {
         let may_read = caller.need_on_topic(Operation::Read, topic).await.is_ok();
         let table = self.describe(topic, may_read, &self.measure().await, &self.url_for(headers));
         Ok(reply(status, &table.ok_or_else(|| no_table(topic))?))
     }
 
+    /// Describes a topic's table in JSON, hiding the last error's message unless `may_read`; `None`
+    /// if there is no table.
     fn describe(
         &self,
         topic: &str,
@@ -192,6 +198,8 @@ pub(super) fn lag(status: &Status, topic: &Extent) -> i64 {
     distance(if status.topic_id == topic.id { &status.offsets } else { &[] }, topic)
 }
 
+/// Sums over all partitions how far `offsets` are behind the end. A missing or deleted offset
+/// counts as the partition's start.
 fn distance(offsets: &[i64], topic: &Extent) -> i64 {
     let partitions = topic.starts.iter().zip(&topic.ends).enumerate();
     partitions

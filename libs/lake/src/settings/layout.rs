@@ -6,6 +6,7 @@ use crate::columns::TIMESTAMP;
 
 const TYPE_BYTES_MAX: usize = 100;
 
+/// Parses the `columns` setting into names and types; `None` if it is malformed.
 pub(crate) fn columns(text: &str) -> Option<Vec<(String, Type)>> {
     let column = |text: &str| {
         let (name, kind) = match text.strip_prefix('`') {

@@ -57,6 +57,7 @@ impl DataFiles {
         self.open.is_empty() && self.closed.is_empty()
     }
 
+    /// Returns whether the column statistics held for the closed files have reached their limit.
     pub(crate) fn is_full(&self) -> bool {
         self.statistics >= STATISTICS_MAX
     }
@@ -155,6 +156,7 @@ impl DataFiles {
     }
 }
 
+/// Returns the Parquet writer's settings for a file of this schema.
 pub(super) fn properties(schema: &Schema) -> WriterProperties {
     let mut properties = WriterProperties::builder()
         .set_compression(Compression::ZSTD(ZstdLevel::default()))
@@ -199,6 +201,7 @@ fn for_lookups(schema: &Schema, first_rows: &RecordBatch) -> WriterProperties {
         .build()
 }
 
+/// Returns the column bounds without the strings and binary values longer than `BOUND_BYTES_MAX`.
 fn short(bounds: &HashMap<i32, Datum>) -> HashMap<i32, Datum> {
     let is_short = |bound: &Datum| match bound.literal() {
         PrimitiveLiteral::String(text) => text.len() <= BOUND_BYTES_MAX,

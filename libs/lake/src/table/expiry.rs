@@ -31,6 +31,7 @@ impl Table {
         expired.map(|(_, pair)| pair[0].snapshot_id()).filter(|id| !protected.contains(id)).collect()
     }
 
+    /// Returns the ids of the snapshots that branches and tags keep from expiring.
     fn protected_snapshots(&self) -> HashSet<i64> {
         let mut protected = HashSet::new();
         for (name, reference) in &self.version.references {
@@ -60,14 +61,18 @@ impl Table {
         protected
     }
 
+    /// Reads the table property `history.expire.{name}` as a number.
     fn policy(&self, name: &str) -> Option<i64> {
         self.metadata().properties().get(&format!("history.expire.{name}"))?.parse().ok()
     }
 
+    /// Returns whether the table property `gc.enabled` allows garbage collection.
     fn may_collect(&self) -> bool {
         self.metadata().properties().get("gc.enabled").is_none_or(|value| value.eq_ignore_ascii_case("true"))
     }
 
+    /// Expires old snapshots, and deletes the lake's old files that are unreferenced and can no
+    /// longer be committed.
     pub(super) async fn sweep(&mut self) -> Result {
         if !self.expired_snapshots().is_empty() && !self.is_ahead_of_clock() {
             self.commit(self.builder()).await?;
@@ -89,6 +94,7 @@ impl Table {
         Ok(())
     }
 
+    /// Collects the lake's files that the table's metadata or any snapshot still refers to.
     async fn named_files(&self) -> Result<HashSet<FileName>> {
         let (table, warehouse) = (self.metadata(), &self.home.warehouse);
         let (mut named, mut seen) = (HashSet::new(), HashSet::new());

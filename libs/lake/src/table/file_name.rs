@@ -14,6 +14,7 @@ pub(crate) const HINT: &str = "version-hint.text";
 pub(crate) const METADATA: &str = ".metadata.json";
 const RANDOM_BITS: u32 = 96;
 
+/// The name of one of the lake's files, which tells whether the file can still be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FileName {
     sequence: i64,
@@ -35,6 +36,7 @@ impl FileName {
         Self { sequence: last.map_or(0, |name| name.sequence + 1), ..Self::new(table) }
     }
 
+    /// Returns the sequence number in the name.
     pub(crate) fn number(self) -> i64 {
         self.sequence
     }

@@ -33,6 +33,8 @@ const UPDATES_MAX: usize = 8_192;
 const PARTIAL_UPDATES: RangeInclusive<usize> = 256..=2_048;
 const FILLED_BATCH_BYTES: usize = 16 << 20;
 
+/// The state of a table that keeps one row per key: the index of keys, and the live rows of each
+/// file.
 pub(crate) struct Latest {
     index: Index,
     /// The data files, by numbers that are never reused.
@@ -63,6 +65,7 @@ pub(crate) struct Update {
     pub(crate) timestamp: i64,
 }
 
+/// A data file, with a bitmap of the rows that are not deleted.
 struct File {
     url: String,
     is_live: BooleanBufferBuilder,
@@ -142,6 +145,7 @@ impl Latest {
         Ok(())
     }
 
+    /// Reads the keys of one data file into the index.
     async fn read_keys(&mut self, table: &Table, number: u32) -> Result {
         let schema = schema_to_arrow_schema(table.metadata().current_schema())?;
         let schema = Arc::new(schema.project(&[schema.index_of(ID)?, schema.index_of(KAFKA)?])?);
@@ -174,11 +178,13 @@ impl Latest {
         (number, file)
     }
 
+    /// Records a data file's size, partition spec and partition.
     fn describe(&mut self, spec: i32, data: &DataFile) {
         let (_, file) = self.file(data.file_path(), data.record_count() as usize);
         (file.bytes, file.spec, file.partition) = (data.file_size_in_bytes(), spec, data.partition().clone());
     }
 
+    /// Recomputes `rows`, the number of live rows.
     fn count_rows(&mut self) {
         self.rows = self.files.values().map(|file| (file.is_live.len() - file.deleted) as u64).sum();
     }
@@ -202,6 +208,8 @@ impl Latest {
         Ok(())
     }
 
+    /// Returns whether at least half of the data file's rows are deleted; false for an unknown
+    /// file.
     pub(super) fn is_mostly_deleted(&self, url: &str) -> bool {
         self.numbers
             .get(url)
@@ -218,6 +226,7 @@ impl Latest {
         self.updates.push(update);
     }
 
+    /// Returns whether the current batch has reached its limit of updates or of partial updates.
     pub(crate) fn is_full(&self) -> bool {
         self.updates.len() >= UPDATES_MAX || self.partial_updates >= self.partial_updates_max
     }
@@ -303,6 +312,7 @@ impl File {
         RowSelection::from_filters(&[self.is_live.finish_cloned().into()])
     }
 
+    /// Marks the row at this position as deleted.
     fn delete(&mut self, position: usize) {
         if position < self.is_live.len() && self.is_live.get_bit(position) {
             self.is_live.set_bit(position, false);

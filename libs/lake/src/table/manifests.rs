@@ -39,6 +39,7 @@ pub(super) async fn live_entries(
     Ok(entries.into_iter().filter(|entry| entry.is_alive()).map(Arc::unwrap_or_clone).map(inherit).collect())
 }
 
+/// Counts a manifest's added and existing files.
 pub(super) fn live_files(manifest: &ManifestFile) -> usize {
     [manifest.added_files_count, manifest.existing_files_count].into_iter().flatten().sum::<u32>() as usize
 }

@@ -30,6 +30,7 @@ const CANDIDATES_MAX: usize = 100_000;
 /// A file whose rows expire one by one is written anew so often during a retention.
 const REWRITES_MAX: i64 = 10;
 
+/// A data file that may be rewritten in a compaction.
 #[derive(Debug)]
 struct Candidate {
     url: String,

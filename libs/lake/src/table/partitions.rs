@@ -57,6 +57,7 @@ impl Table {
         .await
     }
 
+    /// Looks up a partition spec by its id.
     pub(super) fn spec(&self, id: i32) -> Result<PartitionSpecRef> {
         self.metadata()
             .partition_spec_by_id(id)
@@ -99,6 +100,7 @@ impl Table {
     }
 }
 
+/// Computes each row's value of a partition field, by applying its transform to the source column.
 fn transformed(field: &PartitionField, batch: &RecordBatch) -> Result<ArrayRef> {
     let source = column_by_id(batch.schema().fields(), batch.columns(), field.source_id);
     let source =

@@ -43,6 +43,8 @@ impl Table {
         Ok(builder.with_row_selection_policy(RowSelectionPolicy::Selectors))
     }
 
+    /// Prepares a Parquet reader for only the schema's columns, with batches sized by the width of
+    /// the rows.
     async fn projected<R: AsyncFileReader + Send + 'static>(
         reader: R,
         schema: &SchemaRef,
@@ -67,6 +69,7 @@ impl Table {
     }
 }
 
+/// Returns the Iceberg field id in an Arrow field's metadata.
 fn id(field: &Field) -> Option<i32> {
     field.metadata().get(PARQUET_FIELD_ID_META_KEY)?.parse().ok()
 }
@@ -79,6 +82,7 @@ pub(super) fn column_by_id(fields: &Fields, columns: &[ArrayRef], wanted: i32) -
     })
 }
 
+/// Converts a batch that was read from a file to the given, possibly newer schema.
 pub(super) fn conformed(batch: RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
     Ok(RecordBatch::try_new(
         Arc::clone(schema),
@@ -97,6 +101,7 @@ fn conform_members(old: &StructArray, fields: &Fields) -> Result<Vec<ArrayRef>, 
     fields.iter().map(|field| member(field)).collect()
 }
 
+/// Converts an array to the given type, descending into structs, lists and maps.
 fn conform(old: &ArrayRef, kind: &DataType) -> Result<ArrayRef, ArrowError> {
     let nulls = old.nulls().cloned();
     Ok(match (old.data_type(), kind) {

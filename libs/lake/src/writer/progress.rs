@@ -64,6 +64,8 @@ pub(super) struct Rejected {
 }
 
 impl Progress {
+    /// Parses the progress from a table's properties; fails if they are malformed, or from a later
+    /// release or another topic.
     pub(crate) fn read(properties: &Properties, topic: &str) -> Result<Self> {
         let text = |key| properties.get(key).map_or("", String::as_str);
         if !["", VERSION.1, TYPED_VERSION, CAPTURED_VERSION].contains(&text(VERSION.0)) {
@@ -90,6 +92,7 @@ impl Progress {
         })
     }
 
+    /// Encodes the progress as table properties.
     pub(super) fn properties(&self, topic: &str) -> Properties {
         let offsets: Vec<_> = self.offsets.iter().map(i64::to_string).collect();
         let (version, lsn) = match self.is_captured {
@@ -138,6 +141,8 @@ impl Progress {
 }
 
 impl Rejected {
+    /// Parses the rejected offsets from table properties, ignoring those stored for another topic
+    /// id.
     pub(super) fn read(properties: &Properties, topic_id: &str) -> Result<Self> {
         let is_same_topic = properties.get(TOPIC_ID).is_some_and(|id| id == topic_id);
         let runs = properties.get(REJECTED).filter(|_| is_same_topic).map_or("[]", String::as_str);
@@ -145,6 +150,7 @@ impl Rejected {
         Ok(Self { runs: runs.into_iter().map(|(partition, first, end)| ((partition, first), end)).collect() })
     }
 
+    /// Encodes the rejected offsets as table properties.
     pub(super) fn properties(&self, topic_id: &str) -> Properties {
         let runs: Vec<_> =
             self.runs.iter().map(|((partition, first), end)| (partition, first, end)).collect();
@@ -170,6 +176,7 @@ impl Rejected {
             .retain(|(partition, _), end| offsets.get(*partition as usize).is_none_or(|next| *end > *next));
     }
 
+    /// Returns whether the number of offset ranges has reached its limit.
     pub(super) fn is_full(&self) -> bool {
         self.runs.len() >= RUNS_MAX
     }

@@ -6,6 +6,7 @@ use ottla_kafka::admin::ConfigResource;
 /// Kafka's default, for a topic whose settings the lake may not read.
 const TOMBSTONE_MS: i64 = 86_400_000;
 
+/// The ways in which a topic's cleanup may remove records before a table has read them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Retention {
     /// Records before the topic's start may have been the last of their keys.
@@ -24,6 +25,8 @@ pub(crate) enum Doubt {
 }
 
 impl Retention {
+    /// Reads the topic's cleanup settings, assuming both deletion and compaction if they are
+    /// unavailable.
     pub(super) async fn of(topic: &str, admin: &Admin) -> Self {
         let configs = admin.describe_configs(ConfigResource::Topic(topic)).await.unwrap_or_default();
         let value = |key| configs.get(key)?.value.as_deref();
@@ -48,6 +51,7 @@ impl Doubt {
         }
     }
 
+    /// Explains to the user why the table may differ from its source, and what to do.
     pub(super) fn sentence(self) -> &'static str {
         match self {
             Self::Records => {

@@ -29,6 +29,7 @@ const SLACK_MS: i64 = 20_000;
 /// The length limit of a column's type in the list of tables.
 const TYPE_CHARS_MAX: usize = 200;
 
+/// A topic's table of records and its table of errors, with their uncommitted rows.
 pub(crate) struct TopicTables {
     topic: String,
     pub(super) records: Pending,
@@ -211,6 +212,7 @@ impl TopicTables {
         Ok(records.len())
     }
 
+    /// Decodes a record, and adds its row or change to the pending batch.
     fn add(&mut self, record: &ConsumerRecord) -> Result<(), Refusal> {
         let Pending { columns, latest, .. } = &mut self.records;
         let has_row = match latest {
@@ -239,6 +241,8 @@ impl TopicTables {
         Ok(())
     }
 
+    /// Adds a bad record to the table of errors, or fails with `errors=stop`. Skips a record that
+    /// was already read before a rollback.
     fn reject(&mut self, record: &ConsumerRecord, reason: &str) -> Result {
         if self.furthest.topic_id == self.progress.topic_id
             && Some(&record.offset) < self.furthest.offsets.get(record.partition as usize)
@@ -260,6 +264,7 @@ impl TopicTables {
         Ok(())
     }
 
+    /// Returns whether there is progress that has not been committed.
     pub(crate) fn has_news(&self) -> bool {
         self.progress != self.committed
     }
@@ -384,6 +389,8 @@ impl TopicTables {
 }
 
 impl Pending {
+    /// Applies the configured columns and partitioning to the table, and loads its index of keys
+    /// for `keep=latest`.
     async fn open(mut table: Table, settings: &TableSettings) -> Result<Self> {
         let columns_of =
             |table: &Table| Columns::of_table(table.metadata(), settings.has_logical_types == Some(true));

@@ -71,6 +71,7 @@ impl Proxies {
         Some(Self { matcher: Some(Arc::new(matcher)), includes_local: true })
     }
 
+    /// Returns the proxy for this URI; `None` means a direct connection.
     pub(super) fn find(&self, uri: &Uri) -> Option<Intercept> {
         self.matcher.as_ref()?.intercept(uri).filter(|_| self.includes_local || !is_local(host(uri)))
     }
@@ -128,6 +129,7 @@ impl Dialer {
         Ok(Stream::new(tokio::io::join(reader, writer)))
     }
 
+    /// Returns the TLS connector for an `https` URI, or `None` for `http`.
     fn tls_for(&self, uri: &Uri) -> io::Result<Option<Connector>> {
         match (uri.scheme_str(), &self.tls) {
             (Some("http"), _) => Ok(None),
@@ -153,10 +155,12 @@ impl Service<Uri> for Dialer {
 }
 
 impl Used {
+    /// Marks the connection as having been used.
     pub(super) fn set(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 
+    /// Returns whether the connection is marked as having been used.
     pub(super) fn is_set(connection: &Connected) -> bool {
         let mut extras = Extensions::new();
         connection.get_extras(&mut extras);

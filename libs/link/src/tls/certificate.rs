@@ -142,6 +142,7 @@ impl Certificate {
         }
     }
 
+    /// Fails if the certificate has a critical extension that is not understood.
     pub fn check_critical_extensions(&self) -> Result<(), String> {
         let is_unknown = |extension: &&Extension| extension.is_critical && !HEEDED.contains(&&*extension.oid);
         match self.extensions.iter().find(is_unknown) {
@@ -231,6 +232,8 @@ impl Certificate {
         self.extensions.iter().find(|extension| extension.oid == oid).map(|extension| Der(&extension.value))
     }
 
+    /// Returns the contents of the extension with this OID; `None` if it is missing or is no
+    /// `SEQUENCE`.
     fn sequence(&self, oid: &str) -> Option<Der<'_>> {
         self.extension(oid)?.take(SEQUENCE)
     }

@@ -57,6 +57,8 @@ impl<'a> Der<'a> {
         self.append_octets(&mut bytes, NESTING_MAX).map(|()| bytes)
     }
 
+    /// Reads an octet string into `bytes`, joining BER pieces nested up to `depth`; `None` if it is
+    /// malformed or deeper.
     fn append_octets(&mut self, bytes: &mut Vec<u8>, depth: usize) -> Option<()> {
         let (tag, mut contents) = self.any()?;
         if tag & CONSTRUCTED == 0 {
@@ -74,6 +76,7 @@ impl<'a> Der<'a> {
         self.take(INTEGER).map(|integer| without_leading_zeros(integer.0))
     }
 
+    /// Reads an `INTEGER` as unsigned; `None` if the next value is not one or exceeds `u32`.
     pub fn number(&mut self) -> Option<u32> {
         let bytes = self.take(INTEGER)?.0.iter();
         bytes.copied().try_fold(0_u32, |number, byte| Some(number.checked_mul(256)? | u32::from(byte)))

@@ -75,6 +75,7 @@ impl Hash {
         (1..rounds).fold(self.digest(bytes), |last, _| self.digest(&last))
     }
 
+    /// Returns whether `tag` is the HMAC of `bytes` under `key`, comparing in constant time.
     pub fn is_hmac(self, key: &[u8], bytes: &[u8], tag: &[u8]) -> bool {
         with_digest!(self, D => {
             SimpleHmac::<D>::new_from_slice(key).is_ok_and(|mac| mac.chain_update(bytes).verify_slice(tag).is_ok())

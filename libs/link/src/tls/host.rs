@@ -53,6 +53,7 @@ fn matches(pattern: &str, host: &str) -> bool {
         && pattern.iter().zip(&host).all(|(pattern, label)| matches_label(pattern, label))
 }
 
+/// Returns whether one DNS label matches a pattern in which each `*` stands for any characters.
 pub fn matches_label(pattern: &str, label: &str) -> bool {
     let Some((first, pattern)) = pattern.split_once('*') else { return pattern == label };
     let (middle, last) = pattern.rsplit_once('*').unwrap_or(("", pattern));

@@ -82,6 +82,7 @@ impl Identity {
         names.any(|name| issuers.contains(name))
     }
 
+    /// Returns the index of the first signature scheme that suits this identity's key, if any.
     fn scheme_position(&self, schemes: &[SignatureScheme]) -> Option<usize> {
         let key = self.chain[0].key.as_ref().ok()?;
         schemes.iter().position(|scheme| key.algorithm_of(*scheme).is_some())
@@ -186,6 +187,7 @@ fn described(store: &Store, entry: &KeyEntry) -> String {
     format!("the private key{}{}", alias.unwrap_or_default(), subject.unwrap_or_default())
 }
 
+/// Returns whether the current time is within the certificate's validity period.
 fn is_valid(certificate: &Certificate) -> bool {
     certificate.check_validity(now()).is_ok()
 }

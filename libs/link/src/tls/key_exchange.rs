@@ -11,6 +11,7 @@ use rustls::{Error, NamedGroup, PeerMisbehaved};
 #[derive(Debug)]
 pub struct P521;
 
+/// The ephemeral key pair of one P-521 key exchange.
 struct Exchange {
     secret: SecretKey,
     public: Vec<u8>,

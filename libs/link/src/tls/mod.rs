@@ -148,6 +148,7 @@ impl Connector {
         Self::with(keys, Identities::default())
     }
 
+    /// Builds a connector from the `ssl.*` settings, with `own` as its client certificates.
     fn with(keys: &Keys, own: Identities) -> Result<Self, String> {
         let provider = provider(keys)?;
         let checks_host = keys.written("ssl.endpoint.identification.algorithm") != Some("");

@@ -69,6 +69,7 @@ impl Name {
         self.texts(EMAIL_ADDRESS)
     }
 
+    /// Yields the normalised text values of the attributes with this OID.
     fn texts(&self, wanted: &'static str) -> impl Iterator<Item = &str> {
         let attributes = self.parts.iter().flatten().filter(move |(oid, _)| oid == wanted);
         attributes.filter_map(|(_, value)| value.as_deref().ok())
@@ -96,6 +97,7 @@ pub fn quoted(text: &str) -> String {
     )
 }
 
+/// Formats one attribute of a distinguished name as Java does, such as `CN=broker`.
 fn attribute(oid: &str, value: Der<'_>) -> String {
     let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid).map(|(_, keyword)| *keyword);
     let mut written = format!("{}=", keyword.unwrap_or(oid));
@@ -113,6 +115,7 @@ fn attribute(oid: &str, value: Der<'_>) -> String {
     written
 }
 
+/// Decodes an ASN.1 string; `None` if it is malformed or of an unsupported type.
 fn text(mut value: Der<'_>) -> Option<String> {
     match value.any()? {
         // UTF8String, PrintableString, IA5String

@@ -74,6 +74,8 @@ impl Budget {
         outcomes.find(|outcome| !matches!(outcome, Err(Failure::Password))).unwrap_or(Err(Failure::Password))
     }
 
+    /// Deducts an iteration count from the budget and returns it, as at least 1. Fails if the count
+    /// is missing or too high.
     fn spend(&self, rounds: Option<u32>) -> Result<u32, Failure> {
         let too_many =
             || Failure::Unsupported(format!("more than {ROUNDS_MAX} iterations, or too many in all"));
@@ -234,6 +236,7 @@ impl Password<'_> {
         (hash(&key) == check).then_some(key).ok_or(Failure::Password)
     }
 
+    /// Reads the salt and the iteration count, and charges the iterations to the budget.
     fn salting<'a>(self, parameters: &mut Der<'a>) -> Result<(&'a [u8], u32), Failure> {
         let salt = parameters.take(OCTET_STRING).ok_or(Failure::Malformed)?.0;
         Ok((salt, self.budget.spend(parameters.number())?))
@@ -300,6 +303,7 @@ impl Cipher {
     }
 }
 
+/// Decrypts in CBC mode and removes the padding. Bad padding counts as a wrong password.
 fn cbc<C: BlockCipherDecrypt>(cipher: Option<C>, iv: &[u8], mut bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
     let cipher = cipher.filter(|_| bytes.len().is_multiple_of(C::block_size())).ok_or(Failure::Malformed)?;
     let decryptor = cbc::Decryptor::inner_iv_slice_init(cipher, iv).map_err(|_| Failure::Malformed)?;

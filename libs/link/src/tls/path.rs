@@ -32,6 +32,7 @@ pub struct Anchors {
     pub description: String,
 }
 
+/// The state of a search for a path from a peer's certificate to a trust anchor.
 struct Search<'a> {
     anchors: &'a Anchors,
     /// The other certificates that the peer has sent, in any order.
@@ -110,6 +111,7 @@ impl<'a> Search<'a> {
         }
     }
 
+    /// Uses up one of the search's steps. Returns `false` if none was left.
     fn step(&mut self) -> bool {
         self.steps_left.checked_sub(1).map(|left| self.steps_left = left).is_some()
     }

@@ -68,6 +68,7 @@ impl Rule {
         Ok((rule, rest.split_once(',').map_or("", |(_, rest)| rest)))
     }
 
+    /// Maps a subject to a user name, or returns `None` if the rule does not match.
     fn name(&self, subject: &str) -> Result<Option<String>, TooManySteps> {
         match self {
             Self::Default => Ok(Some(subject.to_owned())),

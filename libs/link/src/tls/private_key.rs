@@ -120,6 +120,8 @@ impl PrivateKey {
         Some(Self { secret: Secret::Ecdsa(pair.ok()?), public })
     }
 
+    /// Parses an Ed25519 or Ed448 key. Returns `None` if it is malformed or its type is
+    /// unsupported.
     fn edwards(key_type: KeyType, bytes: &[u8]) -> Option<Self> {
         let seed = Der(bytes).take(OCTET_STRING)?.0;
         match key_type {

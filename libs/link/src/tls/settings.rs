@@ -87,6 +87,7 @@ pub fn anchors(keys: &Keys, vouches_for_clients: bool) -> Result<Anchors, String
     Ok(Anchors { certificates: store.trusted, description: format!("the trust store ({place})") })
 }
 
+/// Checks that a certificate of the trust store is usable.
 fn check_trusted(trusted: &Certificate) -> Result<(), String> {
     trusted.usable_key()?;
     // As in Java, the validity dates of a trusted CA are not checked.
@@ -143,6 +144,7 @@ fn find(keys: &Keys, inline: &[&str], location: &str) -> Result<Option<Found>, S
     parse(text.as_bytes(), None, keys.blame(key, "PEM"))
 }
 
+/// Reads the store file that the setting `key` names, or returns `None` if it is not set.
 fn read(keys: &Keys, key: &str, password: Option<&str>) -> Result<Option<Found>, String> {
     let Some(path) = keys.get(key) else { return Ok(None) };
     let place = keys.blame(key, path);

@@ -113,6 +113,7 @@ impl PublicKey {
         }
     }
 
+    /// Returns ring's verifier for this key and algorithm, or `None` if ring has none.
     fn in_ring(&self, algorithm: Algorithm) -> Option<&'static dyn VerificationAlgorithm> {
         Some(match (self.key_type, algorithm) {
             (KeyType::P256, Algorithm::Ecdsa(Hash::Sha256)) => &fast::ECDSA_P256_SHA256_ASN1,
@@ -131,6 +132,7 @@ impl PublicKey {
         })
     }
 
+    /// Verifies a signature without ring. Returns `None` if it is invalid or unsupported.
     fn verify(&self, algorithm: Algorithm, text: &[u8], signature: &[u8]) -> Option<()> {
         macro_rules! ecdsa {
             ($curve:ident, $hash:expr) => {

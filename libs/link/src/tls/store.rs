@@ -135,6 +135,7 @@ impl StoredKey {
     }
 }
 
+/// Returns the error message for a store in one of Bouncy Castle's formats.
 fn bouncy_castle(store_type: &str) -> String {
     format!("it is a store of Bouncy Castle ({store_type}): with that provider, {CONVERSION} converts it")
 }

@@ -26,6 +26,8 @@ pub(super) fn uses<'a>(store: &'a Store, request: &Request) -> Vec<Use<'a>> {
     }
 }
 
+/// Returns whether the request is a lookup by id or GUID that can be answered without catching up
+/// with the topic.
 pub(super) fn is_known(store: &Store, request: &Request) -> bool {
     match &request.route {
         Route::Id { id, subject, view: IdView::Whole | IdView::Text } => {
@@ -57,6 +59,7 @@ fn context_of_id<'a>(store: &'a Store, id: i32, subject: &'a str) -> &'a str {
 }
 
 impl<'a> Call<'a> {
+    /// Responds to a lookup by id with the schema, or with the subjects or versions that use it.
     pub(super) fn by_id(self, id: i32, subject: &str, view: IdView) -> Result<Answer, Error> {
         let uses = self.readable_uses(&id)?;
         let is_named = |(name, _): &&Use<'_>| subject::split(name).1 == subject::split(subject).1;
@@ -81,6 +84,7 @@ impl<'a> Call<'a> {
         }
     }
 
+    /// Responds to a lookup by GUID with the schema or, if `lists_ids`, with its contexts and ids.
     pub(super) fn by_guid(self, guid: &str, lists_ids: bool) -> Result<Answer, Error> {
         let uses = self.readable_uses(&format_args!("{guid:.40}"));
         if lists_ids {

@@ -140,6 +140,7 @@ impl<'a> Call<'a> {
         self.add_version(subject, number, submitted.id(), candidate.content)
     }
 
+    /// Responds with the subject's version that matches the submitted schema.
     pub(super) fn look_up(self, subject: &str) -> Result<Answer, Error> {
         let (submitted, with_deleted) = (self.request.body::<Submitted>()?, self.request.flag("deleted"));
         for name in self.in_all_contexts(subject) {
@@ -198,6 +199,8 @@ impl<'a> Call<'a> {
         })
     }
 
+    /// Parses a submitted schema and puts its text in canonical or normalised form. A parse error
+    /// is kept in the candidate, not returned.
     fn candidate(
         self,
         subject: &str,
@@ -289,6 +292,7 @@ impl<'a> Call<'a> {
         Ok(())
     }
 
+    /// Chooses the number of the new version. Only an import may ask for another than the next.
     fn new_version(self, subject: &str, submitted: &Submitted, is_import: bool) -> Result<i32, Error> {
         let last = self.store.versions(subject).last().map_or(0, |version| version.number);
         let next =
@@ -379,6 +383,8 @@ impl<'a> Call<'a> {
         self.answer_registration(records, subject, &version)
     }
 
+    /// Returns the id for a schema: the chosen one, that of an equal schema, or the next. Fails if
+    /// the chosen id belongs to another schema.
     fn id_for(self, context: &str, chosen: Option<i32>, guid: Guid, content: &Content) -> Result<i32, Error> {
         let has_content =
             |id: i32| self.store.uses(context, id).next().map(|(_, it)| *it.content == *content);

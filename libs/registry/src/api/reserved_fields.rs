@@ -24,6 +24,7 @@ pub(super) fn violations(new: &Content, parsed: &ParsedSchema, previous: Option<
     removed.chain(used).collect()
 }
 
+/// Returns the field names that the metadata reserves.
 fn reserved(content: &Content) -> BTreeSet<&str> {
     let list = content.metadata.iter().filter_map(|metadata| metadata.properties.get(RESERVED_PROPERTY));
     list.flat_map(|list| list.split(',')).map(str::trim).filter(|name| !name.is_empty()).collect()

@@ -65,6 +65,7 @@ impl<'a> Call<'a> {
         text(self.show(subject, version)?.schema)
     }
 
+    /// Responds with the ids of the schemas that refer to this version.
     pub(super) fn referenced_by(self, subject: &str, version: VersionId) -> Result<Answer, Error> {
         let (subject, version) = self.find_version(subject, version, true)?;
         let referrers = self.store.referrers(subject, version.number).map(|(_, version)| version);
@@ -120,6 +121,7 @@ impl<'a> Call<'a> {
             .ok_or_else(|| self.version_not_found(subject, version, with_deleted))
     }
 
+    /// Iterates over the subjects with this prefix that the caller may read, with their versions.
     fn subjects_with(self, prefix: &str) -> impl Iterator<Item = (&'a str, &'a [Version])> {
         let subjects = self.store.subjects.iter().map(|(name, versions)| (&**name, &**versions));
         subjects.filter(move |(name, _)| subject::has_prefix(name, prefix) && self.may_read(name))

@@ -81,6 +81,7 @@ fn is_plain_union(avro: &AvroSchema, members: &[NodeId]) -> bool {
     members.len() <= 2 && members.iter().filter(|member| !is_null(avro, **member)).count() == 1
 }
 
+/// Makes a name valid for Avro, if the options ask for that.
 fn scrubbed(name: &str, options: Options) -> Cow<'_, str> {
     super::fields::scrubbed(name, options, |first| !first.is_ascii_digit())
 }

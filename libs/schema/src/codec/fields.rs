@@ -70,6 +70,7 @@ pub(super) fn bytes(value: &Value) -> Option<Cow<'_, [u8]>> {
     }
 }
 
+/// Returns the error for a value that does not have the expected type.
 pub(super) fn misfit(expected: &str, value: &Value) -> DataError {
     let found = match value {
         Value::String(text) => java::quoted(text),
@@ -81,6 +82,7 @@ pub(super) fn misfit(expected: &str, value: &Value) -> DataError {
     DataError::new(format_args!("the schema says {expected}, but the value is {found}"))
 }
 
+/// Returns the error for a field that the record type does not have.
 pub(super) fn no_place(record: &str, field: &str) -> DataError {
     DataError::new(format_args!("{record} has no such field")).within(field)
 }

@@ -53,6 +53,7 @@ const WRAPPERS: [(&str, &str, Type); 9] = [
     ("google.protobuf.BytesValue", "bytes", Type::Bytes),
 ];
 
+/// Finds a message of this file by its name, with or without the package.
 pub(super) fn named(file: &FileDescriptor, name: &str) -> Result<MessageDescriptor, DataError> {
     let pool = file.parent_pool();
     let found = pool
@@ -62,6 +63,7 @@ pub(super) fn named(file: &FileDescriptor, name: &str) -> Result<MessageDescript
     own.ok_or_else(|| DataError::new(format_args!("the schema has no message {name}")))
 }
 
+/// Finds a message by its message indexes, from the outermost to the innermost.
 pub(super) fn at(file: &FileDescriptor, indexes: &[u32]) -> Result<MessageDescriptor, DataError> {
     let found = indexes.split_first().and_then(|(first, rest)| {
         let outermost = file.messages().nth(*first as usize)?;
@@ -137,6 +139,8 @@ fn logical_type(message: &MessageDescriptor) -> Option<Logical> {
     LOGICAL_TYPES.iter().find(|(_, name, _)| *name == message.full_name()).map(|(logical, ..)| *logical)
 }
 
+/// Returns the type inside a wrapper such as `google.protobuf.Int32Value`, or `None` for other
+/// messages.
 fn wrapped_type(message: &MessageDescriptor) -> Option<Type> {
     WRAPPERS.iter().find(|(name, ..)| *name == message.full_name()).map(|(.., kind)| *kind)
 }
@@ -150,6 +154,7 @@ fn map_entry(field: &FieldDescriptor) -> Option<(FieldDescriptor, FieldDescripto
     entry.get_field_by_name("key").zip(entry.get_field_by_name("value")).filter(|_| is_entry)
 }
 
+/// Makes a name valid for Protobuf, if the options ask for that.
 fn scrubbed(name: &str, options: Options) -> std::borrow::Cow<'_, str> {
     super::fields::scrubbed(name, options, |first| first.is_ascii_alphabetic())
 }

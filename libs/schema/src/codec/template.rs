@@ -16,6 +16,7 @@ const DATE: &str = "2026-01-01";
 const INSTANT: &str = "2026-01-01T00:00:00Z";
 const UUID: &str = "00000000-0000-0000-0000-000000000000";
 
+/// Builds a sample value for a schema.
 pub(super) fn of(target: Target<'_>) -> Json {
     let mut template = Template { values_left: 2_000 };
     match target {
@@ -25,11 +26,13 @@ pub(super) fn of(target: Target<'_>) -> Json {
     }
 }
 
+/// A builder of a sample value, with a limit on its size.
 struct Template {
     values_left: usize,
 }
 
 impl Template {
+    /// Counts one value, and returns whether the limit on values or depth is reached.
     fn is_spent(&mut self, depth: usize) -> bool {
         self.values_left = self.values_left.saturating_sub(1);
         self.values_left == 0 || depth > DEPTH_MAX

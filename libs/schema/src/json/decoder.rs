@@ -33,6 +33,7 @@ pub struct Decoder {
     lenient: bool,
 }
 
+/// A schema prepared for decoding, with lookup tables for its fields.
 #[derive(Clone, Debug)]
 struct Node {
     schema: Schema,
@@ -117,6 +118,7 @@ impl Node {
         node
     }
 
+    /// Marks this type and all types inside it as guessed, not declared.
     fn guess(&mut self) {
         let twin = |field: &crate::Field| {
             self.schema.field(&Some(field.name().to_uppercase()).filter(|it| it != field.name())?)
@@ -126,6 +128,7 @@ impl Node {
         self.children.iter_mut().for_each(Self::guess);
     }
 
+    /// Selects the fields to read, by position.
     fn want(&mut self, positions: impl IntoIterator<Item = usize>) {
         let fields = positions.into_iter().filter_map(|position| self.schema.fields().get(position));
         self.wanted = fields.map(|field| (field.name().as_bytes().into(), field.index())).collect();
@@ -153,6 +156,7 @@ impl Node {
     }
 }
 
+/// The state of decoding one JSON record.
 struct Reading<'a, 'b> {
     json: Reader<'a>,
     lenient: bool,
@@ -283,11 +287,14 @@ fn is_long(text: &str) -> bool {
     digits.len() > DOUBLE_DIGITS + 3 || !text.contains('.')
 }
 
+/// Parses a decimal number as an integer, truncating it if `cut_fraction`. Returns `None` if the
+/// result is no `i64`.
 fn whole(text: &str, cut_fraction: bool) -> Option<i64> {
     let number = decimal::parse(text).ok()?;
     decimal::to_i64(&if cut_fraction { number.with_scale_round(0, RoundingMode::Down) } else { number })
 }
 
+/// Converts a JSON string to a value of a non-string type, such as a number or a timestamp.
 fn quoted(schema: &Schema, text: &str) -> Result<Value, DataError> {
     let value =
         match (schema.kind(), schema.logical()) {
@@ -302,6 +309,7 @@ fn quoted(schema: &Schema, text: &str) -> Result<Value, DataError> {
     value.ok_or_else(|| misfit(schema.type_name(), format_args!("the string {}", java::quoted(text))))
 }
 
+/// Parses a decimal at the schema's scale, and checks its precision.
 fn fitted_decimal(schema: &Schema, text: &str) -> Result<Value, DataError> {
     let number = decimal::parse(text)?;
     let Some(scale) = schema.scale() else { return Ok(number.into()) };

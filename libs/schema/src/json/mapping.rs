@@ -125,6 +125,8 @@ impl Mapping {
         Ok(())
     }
 
+    /// Returns whether a map with such keys is written as a JSON object, not as an array of
+    /// entries.
     fn names_keys(self, keys: &Schema) -> bool {
         keys.kind() == Type::String && !(self.is_json_schema && keys.is_optional())
     }
@@ -185,6 +187,7 @@ impl Mapping {
     }
 }
 
+/// Checks the outermost level of a value against its schema, or that it can be written without one.
 fn check(schema: Option<&Schema>, value: &Value) -> Result<(), DataError> {
     match (schema, value) {
         (Some(schema), _) => schema.validate_outermost(value),
@@ -202,6 +205,7 @@ fn scale(schema: &Schema) -> Result<i64, DataError> {
         .ok_or_else(|| DataError::new("a Decimal's schema lacks the parameter scale"))
 }
 
+/// Returns the error for JSON that does not have the expected type.
 pub(crate) fn misfit(expected: &str, found: impl std::fmt::Display) -> DataError {
     DataError::new(format_args!("the schema says {expected}, but the JSON has {found}"))
 }

@@ -227,6 +227,7 @@ impl<'a> Reader<'a> {
         Ok(&self.bytes[start..self.position])
     }
 
+    /// Consumes one or more digits.
     #[inline]
     fn digits(&mut self) -> Result<(), JsonError> {
         let count = self.bytes[self.position..].iter().take_while(|byte| byte.is_ascii_digit()).count();
@@ -264,6 +265,7 @@ impl<'a> Reader<'a> {
         &rest[..length]
     }
 
+    /// Reads the rest of a string, decoding its escapes, and appends it to `text`.
     fn unescape(&mut self, mut text: Vec<u8>) -> Result<Vec<u8>, JsonError> {
         while !self.eat(b'"') {
             if !self.eat(b'\\') {
@@ -276,6 +278,7 @@ impl<'a> Reader<'a> {
         Ok(text)
     }
 
+    /// Decodes the escape sequence after a backslash.
     fn escape(&mut self) -> Result<char, JsonError> {
         let character = match self.bytes.get(self.position) {
             Some(byte @ (b'"' | b'\\' | b'/')) => char::from(*byte),
@@ -317,6 +320,7 @@ impl<'a> Reader<'a> {
         text.ok_or_else(|| self.error("a string is not UTF-8"))
     }
 
+    /// Consumes a literal such as `true` or `null`.
     fn word(&mut self, word: &[u8]) -> Result<(), JsonError> {
         self.next_byte();
         match self.bytes[self.position..].strip_prefix(word) {
@@ -328,6 +332,7 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Consumes the opening bracket of an array or object, checking the depth limit.
     #[inline]
     fn begin(&mut self, open: u8, what: &str) -> Result<(), JsonError> {
         if self.depth == MAX_DEPTH {
@@ -339,6 +344,8 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
+    /// Returns whether the array or object has another item, consuming the comma or the closing
+    /// bracket.
     #[inline]
     fn more(&mut self, close: u8, what: &str) -> Result<bool, JsonError> {
         let first = std::mem::take(&mut self.first);
@@ -354,6 +361,7 @@ impl<'a> Reader<'a> {
         if first || self.eat(b',') { Ok(true) } else { Err(self.expected(what)) }
     }
 
+    /// Consumes `byte` after any whitespace, or fails saying that `what` was expected.
     #[inline]
     fn punctuation(&mut self, byte: u8, what: &str) -> Result<(), JsonError> {
         if self.next_byte() != Some(byte) {
@@ -363,6 +371,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
+    /// Consumes `byte` if it comes next, and returns whether it did.
     #[inline]
     fn eat(&mut self, byte: u8) -> bool {
         let found = self.bytes.get(self.position) == Some(&byte);
@@ -382,6 +391,8 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Skips the comment that starts at the current slash. Returns `false` if there is none or it
+    /// is unterminated.
     #[cold]
     fn comment(&mut self) -> bool {
         let rest = &self.bytes[self.position..];

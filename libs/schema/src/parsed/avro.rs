@@ -197,6 +197,7 @@ impl Name {
     }
 }
 
+/// Splits a full name into its namespace and simple name.
 fn split(full_name: &str) -> (Option<&str>, &str) {
     full_name.rsplit_once('.').map_or((None, full_name), |(namespace, simple)| (Some(namespace), simple))
 }

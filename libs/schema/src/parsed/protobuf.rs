@@ -97,6 +97,7 @@ fn camel_case(name: &str) -> String {
 }
 
 impl ProtobufSchema {
+    /// Returns the full name of the first message, or else of the first enum.
     pub(super) fn name(&self) -> Option<&str> {
         self.name.as_deref()
     }
@@ -115,10 +116,12 @@ impl ProtobufSchema {
         print::print(&file, Form::Normalized).ok()
     }
 
+    /// Prints the file without its extensions and extension ranges.
     pub(super) fn without_extensions(&self) -> Option<String> {
         print::print(&self.written, Form::WithoutExtensions).ok()
     }
 
+    /// Returns the file's descriptor in base64.
     pub(super) fn serialized(&self) -> Option<String> {
         Some(BASE64_STANDARD.encode(self.descriptor()?.encode_to_vec()))
     }

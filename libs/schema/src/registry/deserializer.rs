@@ -33,6 +33,7 @@ pub struct Opened<'a> {
     reader: Option<Arc<Codec>>,
 }
 
+/// The codec of a fetched writer schema, with that of the reader schema if there is one.
 #[derive(Clone, Debug)]
 struct Known {
     codec: Arc<Codec>,

@@ -48,6 +48,7 @@ impl ErrorKind {
 }
 
 impl Error {
+    /// Creates an error that blames the setting `key`.
     pub(super) fn setting(key: &str, message: impl fmt::Display) -> Self {
         ErrorKind::Setting.because(message).with_key(key)
     }

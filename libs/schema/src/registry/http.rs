@@ -47,6 +47,7 @@ struct Answer {
     references: Option<Vec<Reference>>,
 }
 
+/// The registry's response to a compatibility test.
 #[derive(Deserialize)]
 struct Verdict {
     is_compatible: bool,
@@ -100,6 +101,7 @@ impl HttpRegistry {
         }
     }
 
+    /// Sends a request, with the schema as its body if one is given, and parses the response.
     fn ask<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -217,6 +219,7 @@ impl Answer {
             .with_references(self.references.unwrap_or_default()))
     }
 
+    /// Converts the response to a registered schema. Fails if it lacks the id, version or schema.
     fn registered(self) -> Result<Registered> {
         let (id, version) = self.id.zip(self.version).ok_or_else(|| strange("it has no id or no version"))?;
         let guid = self.guid.as_ref().and_then(|guid| guid.parse().ok());
@@ -228,6 +231,7 @@ fn escaped(text: &str) -> impl std::fmt::Display {
     utf8_percent_encode(text, ESCAPED)
 }
 
+/// Returns the error for a response that does not look like a schema registry's.
 fn strange(reason: impl std::fmt::Display) -> Error {
     Error::setting(URL, format_args!("The answer is not that of a schema registry: {reason}"))
 }

@@ -48,6 +48,7 @@ impl MemoryRegistry {
         Ok(registered)
     }
 
+    /// Returns the subject's versions that are not deleted. Fails if there are none.
     fn live(&self, subject: &str) -> Result<Vec<Version>> {
         let state = locked(&self.state);
         let live: Vec<_> =

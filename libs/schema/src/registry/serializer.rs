@@ -155,6 +155,7 @@ impl Writer {
         Ok(Self::registered(&found, Codec::like(&parsed, own, settings.options)?, settings))
     }
 
+    /// Creates a writer for a registered schema.
     fn registered(registered: &Registered, codec: Codec, settings: &Settings) -> Self {
         let id = registered
             .guid
@@ -191,6 +192,8 @@ impl Writer {
         &self.codec
     }
 
+    /// Returns a new record buffer that begins with the schema id prefix, unless the id goes in a
+    /// header.
     fn start(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(128);
         out.extend_from_slice(if self.header.is_none() { &self.frame } else { &[] });
@@ -198,6 +201,7 @@ impl Writer {
     }
 }
 
+/// Returns whether the settings select an existing schema, by id or as the latest version.
 fn is_chosen(settings: &Settings) -> bool {
     !settings.auto_register && (settings.use_latest || settings.use_id.is_some())
 }

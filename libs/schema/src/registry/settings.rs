@@ -119,6 +119,7 @@ impl Settings {
     }
 }
 
+/// Returns "key" or "value".
 fn side(is_key: bool) -> &'static str {
     if is_key { "key" } else { "value" }
 }

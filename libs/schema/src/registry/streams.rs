@@ -94,6 +94,7 @@ impl<T: Serialize + DeserializeOwned + Data> Encoding<Option<Json<T>>> for Schem
     }
 }
 
+/// The encodings with which a topic's keys and values are read.
 struct Decoding<Key, Value>(Key, Value);
 
 impl<K, V, Key: Encoding<K>, Value: Encoding<V>> Decoder<K, V> for Decoding<Key, Value> {
@@ -117,6 +118,7 @@ impl<K, V, Key: Encoding<K>, Value: Encoding<V>> Decoder<K, V> for Decoding<Key,
     }
 }
 
+/// The serialisers of a topic's keys and values.
 struct Writing<K, V>(Write<K>, Write<V>);
 
 impl<K: Serde, V: Serde> Encoder<K, V> for Writing<K, V> {

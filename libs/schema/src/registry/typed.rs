@@ -145,6 +145,7 @@ impl<T: Serialize + DeserializeOwned + 'static> SchemaSerde<T> {
     }
 }
 
+/// Runs a blocking call on tokio's blocking thread pool.
 #[cfg(feature = "native")]
 async fn unblocked(call: impl FnOnce() -> Result<()> + Send + 'static) -> Result<()> {
     tokio::task::spawn_blocking(call).await.map_err(|error| super::ErrorKind::Unreachable.because(error))?
@@ -167,6 +168,7 @@ pub(super) fn write(writer: &Writer, value: &impl Serialize) -> Result<Vec<u8>, 
     }
 }
 
+/// Converts a `serde` value to a Connect value.
 fn from_data(data: Data) -> Value {
     match data {
         Data::Unit | Data::Option(None) => Value::Null,
@@ -192,6 +194,7 @@ fn from_data(data: Data) -> Value {
     }
 }
 
+/// Converts a Connect value to a `serde` value.
 fn to_data(schema: Option<&Schema>, value: Value) -> Data {
     let element = |value| to_data(schema.and_then(Schema::value_schema), value);
     match value {

@@ -67,6 +67,8 @@ impl Parsed {
         Ok(instant.as_nanosecond().div_euclid(1_000_000) as i64)
     }
 
+    /// Combines the parsed fields into a local date and time, or returns `None` if they are out of
+    /// range.
     fn local(&self) -> Option<jiff::civil::DateTime> {
         let year = self.year.map_or(1970, |year| if self.is_before_christ { 1 - year } else { year });
         let months = year.checked_mul(12)?.checked_add(self.month.unwrap_or(1) - 1)?;
@@ -114,6 +116,8 @@ impl Parsed {
         Ok(text)
     }
 
+    /// Parses a numeric field and returns the remaining text. `adjacent` is the width of the
+    /// numeric fields that directly follow.
     fn number<'a>(&mut self, letter: char, count: usize, adjacent: usize, text: &'a str) -> Option<&'a str> {
         let available = text.bytes().take_while(u8::is_ascii_digit).count();
         let is_year = matches!(letter, 'y' | 'Y') || (letter == 'u' && !self.is_lenient);
@@ -153,6 +157,7 @@ impl Parsed {
         Some(rest)
     }
 
+    /// Parses a textual field, such as a month's name or a zone, and returns the remaining text.
     fn word<'a>(&mut self, letter: char, text: &'a str) -> Option<&'a str> {
         match letter {
             'M' | 'L' => name(&MONTHS, text).map(|(index, rest)| {
@@ -186,6 +191,7 @@ fn adjacent_digits(following: &[Item]) -> usize {
     following.iter().map_while(width).sum()
 }
 
+/// Strips the prefix `word`, ignoring ASCII case.
 fn strip<'a>(text: &'a str, word: &str) -> Option<&'a str> {
     text.split_at_checked(word.len())
         .filter(|(start, _)| start.eq_ignore_ascii_case(word))
@@ -198,6 +204,7 @@ fn name<'a>(names: &[&str], text: &'a str) -> Option<(usize, &'a str)> {
     names.iter().enumerate().find_map(|(index, name)| Some((index, rest(name)?)))
 }
 
+/// Parses a leading offset, zone id or zone name, and returns it with the remaining text.
 fn zone(text: &str, letter: char, is_lenient: bool) -> Option<(Zone, &str)> {
     let fixed = |seconds: i32, rest| Some((Zone::fixed(String::new(), seconds)?, rest));
     let unprefixed = strip(text, "GMT").or_else(|| strip(text, "UTC"));

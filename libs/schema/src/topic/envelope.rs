@@ -51,6 +51,7 @@ impl Envelopes {
         })
     }
 
+    /// Parses and caches an envelope's schema. Returns `None` if it is invalid.
     fn schema(&self, text: &[u8]) -> Option<Schema> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, schema)) = known.iter().rfind(|(own, _)| own == text) {

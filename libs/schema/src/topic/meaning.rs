@@ -102,6 +102,7 @@ impl Meaning {
         self.try_read(schema, value).unwrap_or_else(|| Exact::Other(value.clone()))
     }
 
+    /// Interprets a value as this logical type, or returns `None` if it does not fit.
     fn try_read(self, schema: &Schema, value: &Value) -> Option<Exact> {
         let number = match value {
             Value::Date(number) | Value::Time(number) => Some((*number).into()),

@@ -16,6 +16,7 @@ const SPELLINGS_MAX: usize = 4_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Names(Vec<Known>);
 
+/// A field seen in some version of the schema, with its stable name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Known {
     name: String,
@@ -65,16 +66,19 @@ impl Names {
         self.0.iter().all(|known| aligned.field(&known.name).is_some())
     }
 
+    /// Counts the remembered spellings of all fields, including nested ones.
     fn size(&self) -> usize {
         self.0.iter().map(|known| known.spellings.len() + known.inside.size()).sum()
     }
 
+    /// Returns `name`, with a numeric suffix if a known field already has it.
     fn unused(&self, name: &str) -> String {
         let mut names =
             std::iter::once(name.to_owned()).chain((2..=u32::MAX).map(|number| format!("{name}_{number}")));
         names.find(|name| self.0.iter().all(|known| known.name != *name)).unwrap_or_default()
     }
 
+    /// Renames a schema's fields to their stable names, remembering at most `room` new spellings.
     fn align_within(&mut self, schema: &Schema, room: &mut usize) -> Schema {
         if schema.kind().is_primitive() || schema.fields().len() > SPELLINGS_MAX {
             return schema.clone();
@@ -145,6 +149,7 @@ pub(crate) fn is_oneof(schema: &Schema) -> bool {
 }
 
 impl Known {
+    /// Returns whether the field has ever had this name.
     fn has_name(&self, name: &str) -> bool {
         self.spellings.iter().any(|(own, _)| own == name)
     }
@@ -159,6 +164,7 @@ impl Known {
             .any(|(own, number)| number.is_none() && stem(own).is_some() && stem(own) == stem(name))
     }
 
+    /// Returns whether the spelling has the field's latest Protobuf number, in the same message.
     fn has_number(&self, (_, number): &Spelling) -> bool {
         number.is_some() && self.spellings.last().is_some_and(|(_, own)| own == number)
     }

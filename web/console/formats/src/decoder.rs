@@ -60,6 +60,7 @@ impl Decoder {
         Ok(bytes)
     }
 
+    /// Creates a codec for encoding records, with JSON validation on.
     fn writer(&self) -> Result<Codec, String> {
         let mut options = Options::default();
         options.validate_json = true;
@@ -88,6 +89,7 @@ impl Decoder {
     }
 }
 
+/// Converts an error to its message.
 fn said(error: impl ToString) -> String {
     error.to_string()
 }

@@ -70,10 +70,12 @@ pub(crate) async fn own_json(path: &str) -> Outcome<Json> {
     parse(&own_text(path).await?)
 }
 
+/// Sends a request without a body to the server's own API, and discards the response body.
 pub(crate) async fn change_own(method: &str, path: &str) -> Outcome<()> {
     open(None, method, path, JSON, None).await?.rest().await.map(drop)
 }
 
+/// Gets text from the server's own API, retrying on status 503.
 async fn own_text(path: &str) -> Outcome<String> {
     for _ in 1..LAG_ATTEMPTS {
         match open(None, "GET", path, JSON, None).await {
@@ -84,6 +86,8 @@ async fn own_text(path: &str) -> Outcome<String> {
     open(None, "GET", path, JSON, None).await?.rest().await
 }
 
+/// Sends a request to a part, such as the registry, and returns the body as a stream. Fails if the
+/// server lacks that part.
 async fn open_part(
     part: Part,
     method: &str,
@@ -97,6 +101,7 @@ async fn open_part(
     open(Some(part), method, &format!("{}/{path}", part.path()), accept, body).await
 }
 
+/// Sends an API request and returns the body as a stream. Fails unless the status is 2xx.
 async fn open(
     part: Option<Part>,
     method: &str,
@@ -134,6 +139,7 @@ impl Lines {
         }
     }
 
+    /// Reads the response to its end and returns the buffered text.
     async fn rest(mut self) -> Outcome<String> {
         while self.read_on().await? {}
         Ok(std::mem::take(&mut self.text))
@@ -156,6 +162,7 @@ impl Drop for Lines {
     }
 }
 
+/// Awaits a promise, reporting a rejection as an unreachable server.
 async fn awaited(promise: Promise) -> Outcome<JsValue> {
     let lost = |_| Problem::Unreachable(t!("서버가 응답하지 않습니다.", "The server does not answer."));
     JsFuture::from(promise).await.map_err(lost)

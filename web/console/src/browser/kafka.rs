@@ -57,6 +57,8 @@ pub(crate) async fn ask<R: Request + Send + Sync>(
     reply.decode().map_err(|failure| problem_of(node, &failure))
 }
 
+/// Tries a request on each eligible broker until one accepts it, and returns that broker's id and
+/// reply.
 async fn exchange(to: To, api: (ApiKey, i16, i16), encode: Encode) -> Outcome<(i32, Reply)> {
     let nodes = match to {
         To::Broker(node) => vec![node],
@@ -84,6 +86,7 @@ async fn exchange(to: To, api: (ApiKey, i16, i16), encode: Encode) -> Outcome<(i
     Err(problem_of(nodes[0], &Failure::TimedOut))
 }
 
+/// Swaps `node` to the front, so that it is tried first.
 fn prefer(brokers: &mut [i32], node: i32) {
     if let Some(at) = brokers.iter().position(|broker| *broker == node) {
         brokers.swap(0, at);

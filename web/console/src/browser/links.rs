@@ -34,6 +34,7 @@ thread_local! {
     static LINKS: RefCell<Links> = RefCell::new(Links::new());
 }
 
+/// The WebSocket connections to the brokers, and the callers that await replies.
 struct Links {
     network: Network,
     sockets: BTreeMap<LinkId, (Socket, Closure<dyn Fn(bool, Option<Vec<u8>>)>)>,
@@ -60,6 +61,7 @@ fn now() -> Instant {
     Instant(0).plus_ms(window().performance().map_or(0.0, |clock| clock.now()) as i64)
 }
 
+/// Runs `act` on the connections, then performs the resulting IO.
 fn work(act: impl FnOnce(&mut Links)) {
     LINKS.with_borrow_mut(|links| {
         act(links);
@@ -80,6 +82,7 @@ impl Links {
         Self { network, sockets: BTreeMap::new(), callers: BTreeMap::new(), _ticks: ticks }
     }
 
+    /// Performs the pending socket operations, and delivers replies to their callers.
     fn perform(&mut self) {
         for effect in self.network.take_effects() {
             match effect {
@@ -109,6 +112,7 @@ impl Links {
     }
 }
 
+/// Handles a WebSocket's opening, incoming frame or closing.
 fn heard(link: LinkId, is_open: bool, frame: Option<Vec<u8>>) {
     let event = match (is_open, frame) {
         (true, None) => LinkEvent::Opened(link),

@@ -131,6 +131,7 @@ impl Search {
         failed
     }
 
+    /// Filters one partition's fetched records into the scan, and notes unreadable batches.
     async fn read(&mut self, data: &PartitionData, from: i64, is_at_end: bool) -> Outcome<()> {
         self.bytes += data.records.len() as i64;
         let partition = data.partition_index;
@@ -169,6 +170,8 @@ impl Search {
         stuck.map_or(Ok(()), Err)
     }
 
+    /// Handles a partition's fetch error by leaving it for a retry or giving up on the partition.
+    /// Only a denied permission fails the search.
     async fn fail(&mut self, partition: i32, problem: Problem) -> Outcome<()> {
         if matches!(problem, Problem::Denied(_)) {
             return Err(problem);
@@ -205,6 +208,7 @@ struct Bounds {
 }
 
 impl Bounds {
+    /// Fetches the offset range to scan in each of the query's partitions.
     async fn of(query: &Query) -> Outcome<Self> {
         let mut topic = kafka::topic(&query.topic).await?;
         topic.partitions.retain(|partition| query.partition.is_none_or(|only| only == partition.index));
@@ -230,6 +234,7 @@ impl Bounds {
         Ok(bounds)
     }
 
+    /// Returns warnings about records hidden by unavailable leaders or an open transaction.
     fn gaps(&self) -> Vec<String> {
         let silent = self.silent.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
         let silence = (!silent.is_empty()).then(|| {
@@ -248,6 +253,7 @@ impl Bounds {
     }
 }
 
+/// Adds a warning about missing records, unless it is a duplicate or the list is full.
 fn note(gaps: &mut Vec<String>, gap: String) {
     if gaps.len() < GAPS_MAX && !gaps.contains(&gap) {
         gaps.push(gap);

@@ -49,6 +49,8 @@ pub(crate) struct Serializer {
 }
 
 impl Serializer {
+    /// Creates a serialiser for the subject's latest schema. Returns `None` if there is no such
+    /// subject or no registry.
     pub(crate) async fn of(subject: String) -> Outcome<Option<Self>> {
         let schema = match http::get(Part::Registry, &format!("subjects/{subject}/versions/latest")).await {
             Err(problem) if matches!(problem, Problem::Http(404, _)) || !server().has(Part::Registry) => {
@@ -63,6 +65,7 @@ impl Serializer {
         Ok(Some(Self { id, name, decoder: parse(schema).await? }))
     }
 
+    /// Returns a sample JSON value of the schema, for the user to edit.
     pub(crate) fn template(&self) -> String {
         let json = self.decoder.template().unwrap_or_default();
         indented(&json).unwrap_or(json)
@@ -76,6 +79,7 @@ impl Serializer {
     }
 }
 
+/// Returns the settings for decoding records in these formats with the fetched schemas.
 pub(crate) fn reading(formats: Formats) -> Reading {
     Reading { formats, has_registry: server().has(Part::Registry), decode }
 }
@@ -114,6 +118,7 @@ async fn fetch(id: SchemaId) -> Outcome<Decoder> {
     parse(http::get(Part::Registry, &format!("schemas/{kind}/{id}")).await?).await
 }
 
+/// Builds a decoder from the registry's JSON for a schema, fetching its references.
 async fn parse(schema: Json) -> Outcome<Decoder> {
     let definitions = Json::Array(with_references(schema).await?).to_string();
     let decoder = JsFuture::from(decoder_of(&definitions)).await;
@@ -147,6 +152,7 @@ async fn with_references(schema: Json) -> Outcome<Vec<Json>> {
     Ok(closed)
 }
 
+/// Returns the message of a JavaScript error.
 fn sentence(error: &JsValue) -> String {
     error.as_string().unwrap_or_else(|| error.unchecked_ref::<js_sys::Error>().message().into())
 }

@@ -9,6 +9,7 @@ use futures_util::future::{AbortHandle, LocalBoxFuture, abortable};
 #[derive(Clone, Default)]
 pub(crate) struct Task(Rc<Running>);
 
+/// The abort handle of a task's current future, if any.
 #[derive(Default)]
 struct Running(Cell<Option<AbortHandle>>);
 
@@ -30,6 +31,7 @@ impl Task {
 }
 
 impl Running {
+    /// Stores `next` and aborts the previous future.
     fn replace(&self, next: Option<AbortHandle>) {
         if let Some(handle) = self.0.replace(next) {
             handle.abort();

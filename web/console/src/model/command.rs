@@ -45,6 +45,7 @@ impl Command {
         self
     }
 
+    /// Appends an argument, quoted for the shell if necessary.
     pub(crate) fn word(mut self, word: impl AsRef<str>) -> Self {
         self.0.push(quoted(word.as_ref()));
         self
@@ -62,6 +63,7 @@ impl Command {
         Self([self.flag("|").0, next.0].concat())
     }
 
+    /// Returns the command's shell-quoted words, with each option and its value as one.
     pub(crate) fn pieces(&self) -> &[String] {
         &self.0
     }

@@ -73,6 +73,7 @@ impl Flow {
         self.places.get(&(kind, name.to_owned())).copied()
     }
 
+    /// Returns the index of a node, adding the node if it is new.
     fn node(&mut self, kind: Kind, name: &str) -> usize {
         *self.places.entry((kind, name.to_owned())).or_insert_with(|| {
             self.nodes.push(Node {
@@ -97,6 +98,7 @@ impl Flow {
         self.edges.get_mut(at)
     }
 
+    /// Sets a node's health and reason, if that health is worse than its current one.
     fn judge(&mut self, node: usize, health: Health, reason: &str) {
         let node = &mut self.nodes[node];
         if health > node.health {
@@ -168,6 +170,7 @@ impl Flow {
     }
 }
 
+/// Walks the graph depth first, appending nodes to `finished` in post-order.
 fn visit(
     node: usize,
     next: &dyn Fn(usize) -> Vec<usize>,

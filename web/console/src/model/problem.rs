@@ -11,6 +11,7 @@ use super::words::t;
 
 pub(crate) type Outcome<T> = Result<T, Problem>;
 
+/// An error that the console shows to the user.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Problem {
     /// A broker or the server does not answer; the text is a sentence.

@@ -17,6 +17,7 @@ const TAIL_ROWS_MAX: usize = 1_000;
 const BYTES_MAX: usize = 32 << 20;
 const NOTES_MAX: usize = 20;
 
+/// The result table of one SQL statement, as far as it has arrived.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Results {
     /// Names and types.
@@ -71,6 +72,8 @@ impl Results {
         Ok(())
     }
 
+    /// Replaces the `schema` and `payload` cells of a Connect envelope with the payload's fields.
+    /// The first row decides whether there is an envelope.
     fn without_envelope(&mut self, cells: &[Json]) -> Vec<Json> {
         let [others @ .., schema, payload] = cells else { return cells.to_vec() };
         if let ([.., (a, _), (b, _)], 0) = (&self.columns[..], self.count)
@@ -86,6 +89,8 @@ impl Results {
         others.iter().chain(fields).cloned().collect()
     }
 
+    /// Adds a row. Once the table is full, a bounded query drops the new row, and a push query or
+    /// `PRINT` the oldest.
     fn add(&mut self, kind: Kind, row: Row) {
         if kind == Kind::Bounded && (self.rows.len() >= ROWS_MAX || self.bytes > BYTES_MAX) {
             self.is_full = true;
@@ -146,6 +151,7 @@ impl Results {
     }
 }
 
+/// Reduces a column's description to its name and its type, followed by its role if it has one.
 fn field(field: &Json) -> Json {
     let role = field["type"].as_str().map(|role| format!(" {role}")).unwrap_or_default();
     Json::object([

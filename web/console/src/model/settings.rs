@@ -32,6 +32,7 @@ pub(crate) struct Setting {
 }
 
 impl Config {
+    /// Reads the configuration from a JSON object.
     pub(crate) fn of(object: &Json) -> Self {
         Self(entries(object).map(|(key, value)| (key.to_owned(), plain(value))).collect())
     }
@@ -51,6 +52,7 @@ impl Config {
         Ok(config)
     }
 
+    /// Returns the key's value, or an empty string if it is not set.
     pub(crate) fn get(&self, key: &str) -> &str {
         self.0.iter().find(|(own, _)| own == key).map_or("", |(_, value)| value)
     }

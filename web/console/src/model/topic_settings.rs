@@ -29,6 +29,7 @@ pub(crate) fn positive<T: TryFrom<i64>>(text: &str) -> Result<Option<T>, String>
 }
 
 impl NewTopic {
+    /// Parses the `key=value` lines of the form. The error names the first malformed line.
     pub(crate) fn settings(&self) -> Result<Vec<(&str, &str)>, String> {
         let lines = (1..).zip(self.settings.lines()).filter(|(_, line)| !line.trim().is_empty());
         lines
@@ -52,6 +53,7 @@ impl NewTopic {
         })
     }
 
+    /// Returns the `kafka-topics.sh` command that creates the topic.
     pub(crate) fn command(&self) -> Command {
         let mut command =
             Command::tool("kafka-topics.sh").flag("--create").option("--topic", self.name.trim());

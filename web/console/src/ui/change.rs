@@ -20,6 +20,7 @@ use crate::model::words::t;
 #[derive(Clone)]
 pub(crate) struct Action(Rc<dyn Fn() -> LocalBoxFuture<'static, Outcome<()>>>);
 
+/// Wraps an async function as the action that a dialog runs on confirmation.
 pub(crate) fn action<F: Future<Output = Outcome<()>> + 'static>(run: impl Fn() -> F + 'static) -> Action {
     Action(Rc::new(move || Box::pin(run())))
 }
@@ -51,6 +52,8 @@ pub(crate) struct ChangeProps {
     pub children: Html,
 }
 
+/// Renders a dialog that shows the equivalent terminal command of a change, and makes the change on
+/// confirmation.
 #[component]
 pub(crate) fn Change(props: &ChangeProps) -> Html {
     let typed = use_state(String::new);

@@ -36,6 +36,7 @@ enum Control {
 }
 
 impl Field {
+    /// Creates a field that shows and updates `state`.
     pub(crate) fn of(label: impl AsRef<str>, state: &UseStateHandle<String>) -> Self {
         Self::new(label, state, setter(state))
     }
@@ -69,6 +70,7 @@ impl Field {
         Self { is_required: true, ..self }
     }
 
+    /// Renders the field as a single-line text input.
     pub(crate) fn text(self) -> Html {
         self.with(Control::Input("text"))
     }
@@ -82,21 +84,25 @@ impl Field {
         self.with(Control::Input("datetime-local"))
     }
 
+    /// Renders the field as a text area.
     pub(crate) fn area(self, rows: usize) -> Html {
         self.with(Control::Area(rows))
     }
 
+    /// Renders the field as a drop-down list of `(value, label)` options.
     pub(crate) fn select(self, options: &[(impl AsRef<str>, impl AsRef<str>)]) -> Html {
         let options = options.iter().map(|(value, label)| (value.as_ref().into(), label.as_ref().into()));
         self.with(Control::Select(options.collect()))
     }
 
+    /// Renders the field with the given control.
     fn with(self, control: Control) -> Html {
         let field = Self { control, ..self };
         html! { <Labelled ..field/> }
     }
 }
 
+/// Renders a field's control with its label, error and hint.
 #[component]
 fn Labelled(field: &Field) -> Html {
     let id = use_memo((), |()| format!("field-{}", NEXT_ID.replace(NEXT_ID.get() + 1)));

@@ -30,6 +30,7 @@ pub(crate) fn use_route() -> Route {
     use_context::<Route>().expect("the frame provides the route")
 }
 
+/// Returns a task that is stopped when the component is unmounted.
 #[hook]
 pub(crate) fn use_task() -> Task {
     let task = Task::clone(&use_memo((), |()| Task::default()));
@@ -77,6 +78,8 @@ pub(crate) fn reload_all() {
 /// The last value that was loaded, and the problem if the last attempt has failed.
 pub(crate) struct Load<T>(Rc<Loader>, PhantomData<T>);
 
+/// The type-erased state of a `Load`: its loading function, refresh interval, and latest value and
+/// error.
 struct Loader {
     load: Box<dyn Fn() -> LocalBoxFuture<'static, Outcome<Rc<dyn Any>>>>,
     every_ms: u32,
@@ -123,6 +126,8 @@ impl Loader {
         loader
     }
 
+    /// Loads now and, if a refresh is due, again after each pause. Refreshes wait while the browser
+    /// tab is hidden.
     fn run(self: &Rc<Self>) {
         // The future must not keep its own task alive.
         let this = Rc::downgrade(self);
@@ -151,6 +156,7 @@ impl Loader {
         if self.every_ms > 0 { Some(self.every_ms) } else { is_passing.then_some(RETRY_MS) }
     }
 
+    /// Renders `view` below the latest error, or a loading notice if there is neither.
     fn framed(&self, view: Option<Html>) -> Html {
         let notice = match &*self.problem.borrow() {
             Some(failed) => problem(failed),

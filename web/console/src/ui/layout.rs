@@ -83,6 +83,7 @@ pub(crate) fn section(title: impl AsRef<str>, body: Html) -> Html {
     el("section", "section", [el("h2", "", [text(title)]), body])
 }
 
+/// Renders labelled values as a description list.
 pub(crate) fn facts(facts: Vec<(&str, Html)>) -> Html {
     let fact = |(label, value)| el("div", "", [el("dt", "", [words(label)]), el("dd", "", [value])]);
     el("dl", "facts", facts.into_iter().map(fact).collect::<Vec<_>>())
@@ -111,6 +112,7 @@ pub(crate) fn badge(tone: Tone, label: impl AsRef<str>) -> Html {
 }
 
 impl Tone {
+    /// Returns the CSS class and icon of a badge in this tone.
     fn look(self) -> (&'static str, Html) {
         match self {
             Self::Plain => ("badge", icon("M8 4a4 4 0 1 0 0 8a4 4 0 0 0 0-8")),
@@ -132,6 +134,7 @@ pub(crate) fn primary(label: impl AsRef<str>, on_click: Callback<()>) -> Html {
     styled_button("button go", label.as_ref(), on_click)
 }
 
+/// Renders a button for a destructive action.
 pub(crate) fn danger(label: impl AsRef<str>, on_click: Callback<()>) -> Html {
     styled_button("button danger", label.as_ref(), on_click)
 }

@@ -43,6 +43,7 @@ struct Column {
     key: Option<Box<dyn Fn(usize) -> Key>>,
 }
 
+/// The sort key of a cell.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
     Text(String),
@@ -63,6 +64,7 @@ impl<T: 'static> Table<T> {
         self
     }
 
+    /// Adds a sortable text column.
     pub(crate) fn text(mut self, title: impl AsRef<str>, value: impl Fn(&T) -> String + 'static) -> Self {
         let value = self.by_index(Box::new(value));
         self.layout.add_text(title.as_ref(), value.into());
@@ -74,10 +76,12 @@ impl<T: 'static> Table<T> {
         self.formatted(title.as_ref(), Box::new(value), format::count)
     }
 
+    /// Adds a sortable column of sizes in bytes.
     pub(crate) fn bytes(self, title: impl AsRef<str>, value: impl Fn(&T) -> Option<i64> + 'static) -> Self {
         self.formatted(title.as_ref(), Box::new(value), format::bytes)
     }
 
+    /// Adds a sortable column of numbers, written with `format`.
     fn formatted(
         mut self,
         title: &str,
@@ -89,12 +93,14 @@ impl<T: 'static> Table<T> {
         self
     }
 
+    /// Makes the last added column sortable by a text key.
     pub(crate) fn by_text(mut self, key: impl Fn(&T) -> String + 'static) -> Self {
         let key = self.by_index(Box::new(key));
         self.layout.order(Box::new(move |row| Key::Text(key(row))));
         self
     }
 
+    /// Makes the last added column sortable by a number, largest first.
     pub(crate) fn by_number(mut self, key: impl Fn(&T) -> Option<i64> + 'static) -> Self {
         let key = self.by_index(Box::new(key));
         self.layout.order(Box::new(move |row| Key::Number(std::cmp::Reverse(key(row)))));
@@ -112,14 +118,17 @@ impl<T: 'static> Table<T> {
         self.class("minor")
     }
 
+    /// Makes the last added column narrow.
     pub(crate) fn narrow(self) -> Self {
         self.class("narrow")
     }
 
+    /// Gives the last added column a medium width.
     pub(crate) fn medium(self) -> Self {
         self.class("medium")
     }
 
+    /// Makes the last added column wide.
     pub(crate) fn wide(self) -> Self {
         self.class("wide")
     }
@@ -146,6 +155,7 @@ impl<T: 'static> Table<T> {
         self.layout.view()
     }
 
+    /// Turns a function of a row into a function of the row's index.
     fn by_index<V: 'static>(&self, of_row: Box<dyn Fn(&T) -> V>) -> Box<dyn Fn(usize) -> V> {
         let rows = Rc::clone(&self.rows);
         Box::new(move |index| of_row(&rows[index]))
@@ -153,6 +163,7 @@ impl<T: 'static> Table<T> {
 }
 
 impl Layout {
+    /// Adds a column without a sort key.
     fn add(&mut self, title: &str, cell: Box<dyn Fn(usize) -> Html>) {
         self.columns.push(Column { title: title.to_owned(), class: Classes::new(), cell, key: None });
     }
@@ -175,12 +186,14 @@ impl Layout {
         self.class("number");
     }
 
+    /// Sets the sort key of the last added column.
     fn order(&mut self, key: Box<dyn Fn(usize) -> Key>) {
         if let Some(column) = self.columns.last_mut() {
             column.key = Some(key);
         }
     }
 
+    /// Adds a CSS class to the last added column.
     fn class(&mut self, class: &'static str) {
         if let Some(column) = self.columns.last_mut() {
             column.class.push(class);
@@ -209,6 +222,7 @@ impl Layout {
         rows
     }
 
+    /// Renders the header row, with a button for each sortable column.
     fn head(&self, sorting: &UseStateHandle<Option<Sorting>>) -> Html {
         let cells = self.columns.iter().enumerate().map(|(at, column)| {
             let own = sorting.filter(|sorting| sorting.column == at);
@@ -235,6 +249,7 @@ impl Layout {
     }
 }
 
+/// A reference-counted table layout, for use as a component's property.
 #[derive(Clone)]
 struct Shared(Rc<Layout>);
 
@@ -255,6 +270,8 @@ struct DrawnProps {
     layout: Shared,
 }
 
+/// Renders the filtered and sorted table with its search field. A long table gets only the rows
+/// near the viewport.
 #[component]
 fn Drawn(DrawnProps { layout }: &DrawnProps) -> Html {
     let wanted = use_state(String::new);
@@ -337,6 +354,7 @@ extern "C" {
     fn pixels_above(element: &Element) -> u32;
 }
 
+/// Returns the first index and the number of the rows that cover the viewport, with a margin.
 fn rows_in_sight(table: Option<&Element>) -> (usize, usize) {
     let above = table.map_or(0, pixels_above) as usize / ROW_PX;
     let screen = window().inner_height().ok().and_then(|height| height.as_f64()).unwrap_or(0.0) as usize;

@@ -26,6 +26,7 @@ pub(crate) fn null() -> Html {
     el("span", "mark", [words("null")])
 }
 
+/// Renders text with its invisible characters escaped, truncated at `SHOWN_BYTES_MAX`.
 fn visible(text: &str, keeps_lines: bool) -> Vec<Html> {
     let shown = cut(text, SHOWN_BYTES_MAX);
     let node = |piece| match piece {
@@ -47,6 +48,7 @@ pub(crate) fn command(command: &Command) -> Html {
     copyable("block command", pieces.collect(), command.to_string())
 }
 
+/// Renders a preformatted block with a button that copies `copied` to the clipboard.
 fn copyable(class: &'static str, content: Html, copied: String) -> Html {
     let label = t("복사", "Copy");
     let button = html! {
@@ -74,6 +76,7 @@ pub(crate) fn problem(problem: &Problem) -> Html {
     html! { <div class="problem" role="alert">{ sentence }{ advice }</div> }
 }
 
+/// Renders instructions for starting the service and, if necessary, configuring its address.
 fn start_of(part: Part) -> Html {
     let server = server();
     let (start, key) = server.start_of(part);

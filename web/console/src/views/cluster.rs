@@ -68,6 +68,8 @@ pub(super) fn ClusterPage() -> Html {
     page(t("클러스터", "Cluster"), None, Html::default(), body)
 }
 
+/// Renders the counts of brokers, topics, partitions and groups, the group with the most lag, and
+/// the cluster id.
 fn numbers(cluster: &Cluster, overview: Option<&Overview>) -> Html {
     let count = |count: usize| words(&format::count(count as i64));
     let (internal, own): (Vec<_>, Vec<_>) = cluster.topics.iter().partition(|topic| topic.is_of_the_system());
@@ -93,6 +95,7 @@ fn numbers(cluster: &Cluster, overview: Option<&Overview>) -> Html {
     facts(numbers)
 }
 
+/// Records the total lag of all groups as a new sample, and plots the samples.
 fn lag_plot(overview: Option<&Overview>) -> Html {
     let points = LAG.with_borrow_mut(|samples| {
         if let Some(Overview { observed_at, groups, .. }) = overview {

@@ -51,6 +51,7 @@ pub(super) fn Connect() -> Html {
     page("Connect", None, when(connectors.value().is_some(), new), body)
 }
 
+/// Renders a headline that says whether any connectors have failed.
 fn summary(connectors: &[Connector]) -> Html {
     let Some(first) = connectors.first() else { return Html::default() };
     let count = format::counted(connectors.len(), "커넥터", "connector");
@@ -65,6 +66,7 @@ fn summary(connectors: &[Connector]) -> Html {
     }
 }
 
+/// Formats the numbers of running and of all tasks, such as `2 / 3`.
 fn task_share(connector: &Connector) -> String {
     let (running, all) = connector.task_counts();
     format!("{running} / {all}")

@@ -18,11 +18,14 @@ impl Dialogs {
         self.opens_boxed(Box::new(dialog))
     }
 
+    /// Returns a callback that opens a dialog, which `dialog` renders from the callback that closes
+    /// it.
     fn opens_boxed(&self, dialog: Box<dyn Fn(Callback<()>) -> Html>) -> Callback<()> {
         let (open, close) = (self.0.setter(), set(&self.0, Html::default()));
         Callback::from(move |()| open.set(dialog(close.clone())))
     }
 
+    /// Returns a callback that opens a dialog to confirm the request.
     pub(super) fn confirms(&self, request: Request) -> Callback<()> {
         self.opens(move |on_close| request.clone().view(on_close, Html::default()))
     }
@@ -61,10 +64,12 @@ impl Request {
         Self { note, ..self }
     }
 
+    /// Requires the user to type `name` as confirmation.
     pub(super) fn typed(self, name: &str) -> Self {
         Self { typed: Some(name.to_owned()), ..self }
     }
 
+    /// Sets whether the dialog may be submitted.
     pub(super) fn ready(self, is_ready: bool) -> Self {
         Self { is_ready, ..self }
     }
@@ -97,6 +102,7 @@ impl Call {
         Self { part, method, path, body }
     }
 
+    /// Turns the call into an action that sends it and discards the response body.
     pub(super) fn action(self) -> Action {
         action(move || {
             let Self { part, method, path, body } = self.clone();

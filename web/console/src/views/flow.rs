@@ -88,6 +88,7 @@ pub(super) fn Neighbours(NeighboursProps { topic }: &NeighboursProps) -> Html {
     el("div", "neighbours", [facts(known)])
 }
 
+/// Renders the node's kind and label, linked to its page if it has one.
 fn name(node: &Node) -> Html {
     let name = route_of(node).map_or_else(|| text(node.label()), |route| link(&route, text(node.label())));
     el("span", "", [muted(noun(node.kind)), words(" "), name])
@@ -105,6 +106,7 @@ fn route_of(node: &Node) -> Option<Route> {
     Some(Route::to(path).with("name", &node.name))
 }
 
+/// Returns the translated name of a kind of node.
 fn noun(kind: Kind) -> &'static str {
     match kind {
         Kind::Producer => t("프로듀서", "producer"),

@@ -62,6 +62,7 @@ async fn status(id: String) -> Outcome<GroupStatus> {
     http::own(&format!("group?name={}", http::segment(&id))).await
 }
 
+/// Renders a headline about the groups' lag and status. `first` is the group with the worst status.
 fn summary(first: &GroupStatus, groups: &[GroupStatus]) -> Html {
     let count = format::counted(groups.len(), "그룹", "group");
     if first.status == Status::Ok && first.totallag == Some(0) {
@@ -87,6 +88,7 @@ fn summary(first: &GroupStatus, groups: &[GroupStatus]) -> Html {
     headline(tone(group.status), sentence, reason(group))
 }
 
+/// Renders the notice for an empty list of groups.
 fn no_groups() -> Html {
     let sentence = match server().user {
         Some(_) => t(
@@ -109,10 +111,12 @@ fn kind_mark(group: &GroupStatus) -> Html {
     })
 }
 
+/// Renders a duration, or a dash if it is unknown.
 fn age(seconds: Option<i64>) -> Html {
     seconds.map_or_else(|| muted("–"), |seconds| words(&format::seconds(seconds)))
 }
 
+/// Returns the group's lag over time as a series to plot.
 fn history(group: &GroupStatus) -> Series {
     Series {
         name: group.group.clone(),

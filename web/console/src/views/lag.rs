@@ -27,6 +27,7 @@ pub(crate) fn status_badge(status: Status) -> Html {
     badge(tone(status), status.name())
 }
 
+/// Describes the cause in the user's language.
 pub(crate) fn cause(cause: &Cause) -> String {
     if is_korean() { cause.korean() } else { cause.english() }
 }

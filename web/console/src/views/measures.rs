@@ -96,6 +96,8 @@ pub(super) fn use_throughput(topic: &str) -> Html {
     plot(t("쓰기 처리량", "Throughput"), t("레코드/초", "records/s"), &[series])
 }
 
+/// Records the topic's end offsets as a throughput sample. An empty name stands for all non-system
+/// topics.
 async fn sample(topic: &str) -> Outcome<()> {
     let mut topics = kafka::metadata((!topic.is_empty()).then_some(&[topic])).await?.topics;
     topics.retain(|own| !own.is_of_the_system() || own.name == topic);
@@ -108,6 +110,8 @@ fn rates(topic: &str) -> Vec<(i64, f64)> {
     with_throughput(topic, |throughput| throughput.rates.points())
 }
 
+/// Runs `act` on the throughput samples of the topic, or of the cluster if the name is empty. Only
+/// the latest topic's samples are kept beside the cluster's.
 fn with_throughput<T>(topic: &str, act: impl FnOnce(&mut Throughput) -> T) -> T {
     THROUGHPUTS.with_borrow_mut(|throughputs| {
         let kept = &mut throughputs[usize::from(!topic.is_empty())];

@@ -75,6 +75,7 @@ fn config_path(subject: &str) -> String {
     if subject.is_empty() { "config".to_owned() } else { format!("config/{}", http::segment(subject)) }
 }
 
+/// Fetches the subject's compatibility level, falling back to the global one.
 async fn level(subject: String) -> Outcome<String> {
     let config = http::get(Part::Registry, &(config_path(&subject) + "?defaultToGlobal=true")).await?;
     Ok(plain(&config["compatibilityLevel"]))
@@ -91,6 +92,8 @@ struct LevelProps {
     on_close: Callback<()>,
 }
 
+/// Renders the dialog that sets a subject's compatibility level, or the global one if `subject` is
+/// empty.
 #[component]
 fn Level(LevelProps { subject, level, on_close }: &LevelProps) -> Html {
     let level = use_state(|| level.clone());

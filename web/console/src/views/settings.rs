@@ -39,10 +39,12 @@ impl Resource {
         self.name.parse().ok().filter(|_| self.kind == BROKER).map(To::Broker)
     }
 
+    /// Returns the permission that the operation needs on this resource.
     fn acl(&self, operation: &'static str) -> Acl {
         if self.kind == BROKER { Acl::cluster(operation) } else { Acl::topic(operation, &self.name) }
     }
 
+    /// Tells whether the setting is a dynamic override on this very topic or broker.
     fn owns(&self, setting: &Setting) -> bool {
         setting.source == if self.kind == BROKER { SET_ON_BROKER } else { SET_ON_TOPIC }
     }
@@ -137,6 +139,7 @@ struct EditProps {
     on_close: Callback<()>,
 }
 
+/// Renders the dialog that changes one setting or resets it to its default.
 #[component]
 fn Edit(EditProps { resource, setting, on_close }: &EditProps) -> Html {
     let typed = use_state(|| setting.value.clone().unwrap_or_default());
@@ -158,6 +161,7 @@ fn Edit(EditProps { resource, setting, on_close }: &EditProps) -> Html {
     }
 }
 
+/// Sets the key on the resource, or deletes its override if `value` is `None`.
 async fn alter(resource: Resource, key: String, value: Option<String>) -> Outcome<()> {
     let config_operation = if value.is_some() { SET } else { DELETE };
     let configs = vec![AlterableConfig { name: key.into(), config_operation, value: value.map(Into::into) }];

@@ -181,6 +181,7 @@ fn table(results: &Results) -> Html {
     html! { <div class="results" tabindex="0">{ table.view() }</div> }
 }
 
+/// Renders the buttons that save the results as CSV or JSON Lines.
 fn exports(results: &Rc<Results>) -> Html {
     let (for_csv, for_json) = (Rc::clone(results), Rc::clone(results));
     let csv = Callback::from(move |()| files::save("results.csv", "text/csv", csv(&for_csv).as_bytes()));

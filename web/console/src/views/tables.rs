@@ -92,6 +92,7 @@ fn table_path(topic: &str) -> String {
     format!("tables/{}", http::segment(topic))
 }
 
+/// Tells whether the table's state is `waiting` or `stopped`.
 pub(super) fn is_troubled(table: &Json) -> bool {
     matches!(table["state"].as_str(), Some("waiting" | "stopped"))
 }
@@ -100,11 +101,13 @@ pub(super) fn last_error(table: &Json) -> String {
     plain(&table["last_error"]["message"])
 }
 
+/// Renders the headline of a stopped or waiting table, with its last error.
 fn trouble(table: &Json) -> Html {
     let (tone, sentence) = verdict(table);
     headline(tone, sentence, last_error(table))
 }
 
+/// Returns the severity and message for a table that is stopped or waiting.
 pub(super) fn verdict(table: &Json) -> (Tone, String) {
     let name = plain(&table["table"]);
     match table["state"].as_str() {
@@ -170,6 +173,7 @@ fn summary(table: &Json) -> Html {
     all([facts(numbers), facts(names)])
 }
 
+/// Renders the snippet that connects DuckDB, PyIceberg or Spark to the table, with a tab for each.
 fn attach(route: &Route, lines: &Json) -> Html {
     let readers = [("", "DuckDB"), ("pyiceberg", "PyIceberg"), ("spark", "Spark")];
     let line =

@@ -92,6 +92,8 @@ fn rows(
     rows
 }
 
+/// Describes the topic's offline partitions, or else its under-replicated ones. Returns `None` if
+/// it has neither.
 pub(super) fn trouble(topic: &Topic) -> Option<(Tone, String)> {
     let offline = topic.partitions.iter().filter(|partition| partition.is_offline()).count();
     let behind = topic.partitions.iter().filter(|partition| partition.is_under_replicated()).count();
@@ -142,6 +144,7 @@ fn table(
         .empty(empty(none, Some(example.command())))
 }
 
+/// Renders the first few groups that consume the topic, each with its lag, and a link to the rest.
 fn readers(row: &TopicRow) -> Html {
     let named = row.groups.iter().take(GROUPS_NAMED_MAX).map(|(status, lag, id)| {
         let lag = lag.map_or_else(|| "?".to_owned(), format::count);

@@ -89,6 +89,7 @@ pub(super) fn next_steps() -> Html {
     section(t("다음에 해 볼 것", "Try next"), el("ul", "next-steps", steps.map(step)))
 }
 
+/// Renders the addresses and sample code for connecting the user's own client.
 fn own_client() -> Html {
     let server = server();
     let parts = [
@@ -117,6 +118,7 @@ fn own_client() -> Html {
     )
 }
 
+/// Renders the button that removes the demo after a confirmation.
 pub(super) fn removal(dialogs: &Dialogs) -> Html {
     let (title, run) = (t("데모 지우기", "Remove the demo"), action(|| http::change_own("DELETE", "demo")));
     let note = t(

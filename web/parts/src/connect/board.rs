@@ -18,6 +18,7 @@ const JOBS_MAX: usize = 16;
 const ROUTES_MAX: usize = 6;
 const START: &str = "connect-distributed.sh -daemon config/connect-distributed.properties";
 
+/// The state from which the Connect tab is drawn.
 struct Picture<'a> {
     history: &'a History,
     sight: Sight<'a>,
@@ -44,6 +45,7 @@ impl Workers {
 }
 
 impl<'a> Picture<'a> {
+    /// Returns the workers that have not ended.
     fn alive(&self) -> impl Iterator<Item = &'a Known> + use<'a> {
         self.history.workers.values().filter(|known| !known.has_ended)
     }
@@ -125,6 +127,7 @@ impl<'a> Picture<'a> {
         jobs.any(|job| job.connector == connector.name && job.task.is_some() && job.state == "RUNNING")
     }
 
+    /// Draws the card of a connector's file, with its last lines.
     fn file(&self, connector: &Connector) -> Card {
         let Some(path) = &connector.file else { return Card::new("box", "stdout", "") };
         let name = path.rsplit('/').next().unwrap_or(path);
@@ -143,6 +146,7 @@ impl<'a> Picture<'a> {
         .with([listing(numbered.collect())])
     }
 
+    /// Draws the card of a topic, with its newest records.
     fn topic(&self, name: &str) -> Card {
         let count = logs(self.cluster, name).map(|(_, log)| log.high_watermark).sum::<i64>() as usize;
         let mut cells: Vec<_> = logs(self.cluster, name).flat_map(|(_, log)| records(log)).collect();
@@ -161,6 +165,8 @@ impl<'a> Picture<'a> {
             .with([listing(values.iter().map(|(at, value)| (at.to_string(), &**value)).collect())])
     }
 
+    /// Returns the sentence and detail line for the most important news: a failure, orphaned tasks,
+    /// a takeover, or else the worker count.
     fn caption(&self) -> (Phrase, Phrase) {
         self.of_failure()
             .or_else(|| self.of_orphans())
@@ -168,6 +174,7 @@ impl<'a> Picture<'a> {
             .unwrap_or_else(|| self.of_workers())
     }
 
+    /// Returns the caption for the first failed connector or task, if there is one.
     fn of_failure(&self) -> Option<(Phrase, Phrase)> {
         let mut jobs = self.alive().flat_map(|known| known.jobs.iter().map(move |job| (known, job)));
         let (name, trace) =
@@ -179,6 +186,8 @@ impl<'a> Picture<'a> {
         ))
     }
 
+    /// Returns the caption for a departed worker whose tasks have not been taken over, if there is
+    /// one.
     fn of_orphans(&self) -> Option<(Phrase, Phrase)> {
         let (_, gone) = self.history.workers.iter().rfind(|(id, _)| self.orphans(**id).next().is_some())?;
         let port = gone.port;
@@ -194,6 +203,7 @@ impl<'a> Picture<'a> {
         Some((sentence, outlook))
     }
 
+    /// Returns the caption for a worker that has taken over tasks, if there is one.
     fn of_takeover(&self) -> Option<(Phrase, Phrase)> {
         let (_, place) = self.history.takeovers().next()?;
         let taken = self.history.takeovers().filter(|(_, other)| other.port == place.port);
@@ -209,6 +219,7 @@ impl<'a> Picture<'a> {
         ))
     }
 
+    /// Returns the default caption, which counts the workers and tasks.
     fn of_workers(&self) -> (Phrase, Phrase) {
         let workers = self.alive().count();
         let tasks = self.alive().flat_map(|known| &known.jobs).filter(|job| job.task.is_some()).count();
@@ -251,6 +262,7 @@ impl<'a> Picture<'a> {
     }
 }
 
+/// Joins a noun in each language with a name, as in `task orders-0`.
 fn named(korean: &str, english: &str, name: &str) -> Phrase {
     Phrase::new(format!("{korean} {name}"), format!("{english} {name}"))
 }

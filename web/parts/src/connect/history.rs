@@ -21,6 +21,7 @@ pub(super) struct History {
     pub(super) connectors: BTreeMap<String, Vec<Connector>>,
 }
 
+/// The last observed state of a worker, which may have ended since.
 #[derive(Clone, Debug)]
 pub(super) struct Known {
     pub(super) port: u16,
@@ -36,6 +37,7 @@ pub(super) struct Known {
     left_us: Option<u64>,
 }
 
+/// The identity of a task in a Connect group, or of the connector instance if `task` is `None`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Job {
     pub(super) group: String,
@@ -97,6 +99,8 @@ impl History {
             .filter(move |(job, place)| job.task.is_some() && place.taken_from.is_some() && runs(place))
     }
 
+    /// Registers a new worker. Forgets its predecessor on the same port, the oldest ended workers
+    /// and earlier takeovers.
     fn admit(&mut self, id: ProcessId, process: &WorkerProcess, began_us: u64) {
         let (port, group_id) = (process.port, process.worker.group_id());
         self.workers.retain(|_, known| known.port != port);

@@ -136,6 +136,7 @@ impl DiskState {
 }
 
 impl Disk {
+    /// Opens a handle at `position` in the file, or to standard output if `path` is `None`.
     fn file(&self, path: Option<&str>, position: u64) -> Box<OpenFile> {
         let path = path.map(|path| absolute(&self.directory, path));
         Box::new(OpenFile {

@@ -168,12 +168,14 @@ impl WorkerProcess {
         }
     }
 
+    /// Begins a graceful shutdown, appending `why` to the log line.
     fn stop(&mut self, cx: &mut ToolCx<'_>, why: &str) {
         cx.output.stdout += &format!("INFO Kafka Connect stopping{why}\n");
         self.is_stopping = true;
         self.worker.handle(cx.now, Input::Stop);
     }
 
+    /// Sets the exit code by the outcome, and prints the error if there is one.
     fn end(&mut self, cx: &mut ToolCx<'_>, outcome: Result<(), String>) {
         self.exit_code = Some(outcome.is_err().into());
         cx.output.stderr.extend(outcome.err().map(|reason| format!("ERROR {reason}\n")));

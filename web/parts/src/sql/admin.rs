@@ -27,6 +27,7 @@ pub(super) struct Admin {
     coordinator: Option<Coordinator>,
 }
 
+/// An administrative operation queued for the cluster.
 #[derive(Clone, Debug)]
 pub(super) enum Errand {
     CreateTopic(CreatableTopic),
@@ -103,6 +104,7 @@ impl Admin {
         Ok(())
     }
 
+    /// Removes the first queued operation and clears its pending call.
     fn end_errand(&mut self, now: Instant) {
         self.errands.pop_front();
         self.requests.finish(now, &mut self.call);
@@ -159,6 +161,8 @@ impl Admin {
     }
 }
 
+/// Returns the response, or `None` if it is pending or was lost. Fails if the request's version is
+/// unsupported.
 fn answer<T>(progress: Progress<T>) -> Result<Option<T>, ErrorCode> {
     match progress {
         Progress::Answered(response) => Ok(Some(response)),

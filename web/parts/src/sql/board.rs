@@ -22,6 +22,7 @@ const RECORDS_MAX: usize = 8;
 const ROWS_MAX: usize = 6;
 const COLUMNS_MAX: usize = 5;
 
+/// The state from which the SQL tab is drawn.
 struct Picture<'a> {
     queries: &'a Queries,
     sight: Sight<'a>,
@@ -76,21 +77,25 @@ impl Picture<'_> {
         strips.collect()
     }
 
+    /// Draws the offsets of the topic's partitions, highlighting those that a query has read.
     fn offsets(&self, topic: &str, read: &Read) -> Vec<Card> {
         self.strips(topic, |index, offset, _| {
             Card::new(if has_read(read, topic, index, offset) { "read" } else { "" }, offset.to_string(), "")
         })
     }
 
+    /// Returns the last persistent query whose table equals the batch query's result, if any.
     fn is_agreed(&self) -> Option<&QueryView<'_>> {
         self.views.iter().rfind(|view| self.queries.agrees(self.cluster, view))
     }
 
+    /// Tells whether the prompt that issued the latest push query is still following new records.
     fn is_running(&self) -> bool {
         let asker = self.queries.answers.get(&Kind::Push).map(|(_, process)| *process);
         self.sight.processes::<Prompt>().any(|(id, prompt)| Some(id) == asker && prompt.is_following())
     }
 
+    /// Draws the card of a batch, push or pull query, with its result.
     fn answer(&self, answer: &Answer) -> Card {
         let (name, topic) = &answer.source;
         let missed = unread(self.cluster, topic, &answer.read);
@@ -121,6 +126,7 @@ impl Picture<'_> {
         card.with([rows(&answer.table, answer.kind == Kind::Push)])
     }
 
+    /// Draws the card of a persistent query, with the offsets that it has read and its output.
     fn view(&self, view: &QueryView<'_>) -> Card {
         let query = view.query;
         let (class, note) = match view.skipped {
@@ -180,6 +186,7 @@ impl Picture<'_> {
         last.map(|answer| self.of_answer(answer)).or_else(of_catalog).or_else(any)
     }
 
+    /// Returns the caption for the result of a batch, push or pull query.
     fn of_answer(&self, answer: &Answer) -> (Phrase, Phrase) {
         let ((name, topic), count, rows) = (&answer.source, answer.count, counted(answer.count, "row"));
         match (answer.kind, unread(self.cluster, topic, &answer.read)) {
@@ -218,6 +225,7 @@ impl Picture<'_> {
     }
 }
 
+/// Returns the caption for a persistent query, which says whether it skipped earlier records.
 fn of_view(view: &QueryView<'_>) -> (Phrase, Phrase) {
     let (name, kind, skipped) =
         (&view.query.sink.name, noun(view.query.sink.kind).to_lowercase(), view.skipped);
@@ -242,6 +250,7 @@ fn of_view(view: &QueryView<'_>) -> (Phrase, Phrase) {
     }
 }
 
+/// Returns the caption for a stream or table declared over a topic.
 fn of_declaration(source: &Source) -> (Phrase, Phrase) {
     let (name, kind, topic) = (&source.name, noun(source.kind).to_lowercase(), &source.topic);
     (
@@ -253,10 +262,12 @@ fn of_declaration(source: &Source) -> (Phrase, Phrase) {
     )
 }
 
+/// Returns the SQL keyword `TABLE` or `STREAM`.
 fn noun(kind: SourceKind) -> &'static str {
     if kind == SourceKind::Table { "TABLE" } else { "STREAM" }
 }
 
+/// Draws a card with the first 60 words of the statement.
 fn code(statement: &str) -> Card {
     let words: Vec<_> = statement.split_whitespace().take(60).collect();
     Card::new("code", "", words.join(" "))

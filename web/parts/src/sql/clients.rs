@@ -31,6 +31,8 @@ pub(super) struct Links {
 }
 
 impl Links {
+    /// Queues a client's network effects, translating its connection ids into ids unique within the
+    /// process.
     pub(super) fn send(&mut self, client: Client, effects: Vec<LinkEffect>) {
         for mut effect in effects {
             let outer = match effect {

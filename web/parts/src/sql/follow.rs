@@ -35,12 +35,14 @@ pub(super) struct Follower {
     kind: Follows,
 }
 
+/// The state specific to a push query or to `PRINT`.
 #[derive(Clone, Debug)]
 enum Follows {
     Push(Box<Push>),
     Print { guesser: Guesser, interval: u64, seen: u64, left: u64 },
 }
 
+/// A running push query, with its printer and its result so far.
 #[derive(Clone, Debug)]
 struct Push {
     task: Replayed<Task>,
@@ -49,6 +51,7 @@ struct Push {
     answer: Answer,
 }
 
+/// The replayable part of a push query: the query with its clock and incident log.
 struct Task {
     query: PushQuery,
     outside: Arc<Outside>,
@@ -165,6 +168,8 @@ impl Push {
         Ok((Self { task, printer: cx.printer(names), incidents: 0, answer }, from_start))
     }
 
+    /// Runs the records through the query and prints the resulting rows. Returns whether the query
+    /// has finished.
     fn feed(&mut self, cx: &mut Context, out: &mut Output, records: Vec<ConsumerRecord>) -> Result<bool> {
         for record in &records {
             if let Some(read) = self.answer.read.get_mut(&(record.topic.clone(), record.partition)) {

@@ -68,6 +68,7 @@ impl Prompt {
         self.work.as_ref().is_some_and(Work::is_following)
     }
 
+    /// Moves the typed statements to the queue once all are complete, or at once in a script.
     fn take_statements(&mut self) {
         let pieces = syntax::split(&self.typed);
         if self.is_script || pieces.iter().all(|piece| piece.complete) {
@@ -76,6 +77,7 @@ impl Prompt {
         }
     }
 
+    /// Handles one line of input: a built-in command such as `exit`, or more SQL text.
     fn line(&mut self, tool: &mut ToolCx<'_>, line: &str) {
         let words = line.trim().trim_end_matches(';').to_ascii_lowercase();
         match words.split_whitespace().collect::<Vec<_>>()[..] {

@@ -42,6 +42,7 @@ impl Scan {
         scan
     }
 
+    /// Records the end offsets that the consumer has resolved, and tells whether all are known.
     pub(super) fn has_ends(&mut self, consumer: &Consumer) -> bool {
         for partition in &self.partitions {
             if let Some(end) = consumer.position(partition) {
@@ -51,6 +52,8 @@ impl Scan {
         self.partitions.iter().all(|partition| self.ends.contains_key(partition))
     }
 
+    /// Polls the consumer, and tells whether every partition is read to its end offset. Fails
+    /// beyond `RECORDS_MAX` records.
     pub(super) fn has_records(&mut self, now: Instant, consumer: &mut Consumer) -> Result<bool> {
         if !self.is_reading {
             self.is_reading = self.has_ends(consumer);
@@ -79,6 +82,7 @@ impl Scan {
         Ok(is_done)
     }
 
+    /// Returns the scanned records of one topic.
     pub(super) fn of<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a ConsumerRecord> {
         self.records.iter().filter(move |record| record.topic == topic)
     }

@@ -31,6 +31,7 @@ pub(super) enum Kind {
     Pull,
 }
 
+/// A query's result and the offsets that it has read, kept for display.
 #[derive(Clone, Debug)]
 pub(super) struct Answer {
     pub(super) kind: Kind,
@@ -119,6 +120,7 @@ pub(super) fn answer(
     Ok(())
 }
 
+/// Appends the plan's available rows to the table. Fails beyond `ROWS_MAX` rows.
 pub(super) fn take_rows(plan: &mut Plan, table: &mut Table) -> Result<()> {
     while let Some(values) = plan.next_row()? {
         if table.rows.len() == ROWS_MAX {

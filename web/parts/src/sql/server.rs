@@ -55,6 +55,8 @@ pub(super) struct ServerState {
     pub(super) failures: BTreeMap<String, String>,
 }
 
+/// The server's state for one persistent query: its current run, if any, and the earliest time to
+/// start another.
 #[derive(Clone, Debug)]
 struct Slot {
     application_id: String,
@@ -62,6 +64,7 @@ struct Slot {
     not_before: Instant,
 }
 
+/// One execution of a persistent query on a Streams thread.
 #[derive(Clone, Debug)]
 struct Run {
     client: Client,
@@ -88,6 +91,7 @@ pub(super) struct Outside {
 }
 
 impl Outside {
+    /// Creates a query environment, and the handle that sets its clock and collects its incidents.
     pub(super) fn environment(now_ms: i64, seed: u64) -> (Arc<Self>, Environment) {
         let outside = Arc::new(Self { now_ms: now_ms.into(), ..Self::default() });
         let (clock, log) = (outside.clone(), outside.clone());
@@ -209,6 +213,7 @@ impl Server {
         }
     }
 
+    /// Tells whether every query that still has a slot is in the catalogue.
     fn is_in_line(&self) -> bool {
         self.slots.keys().all(|id| self.catalog.query(id).is_some())
     }
@@ -217,6 +222,8 @@ impl Server {
         self.slots.values().flat_map(|slot| &slot.run).map(|run| &run.thread.0)
     }
 
+    /// Advances a query's thread, starting it when due and closing it if `wanted` is `None` or
+    /// another revision.
     fn tick_slot(
         &mut self,
         cx: &mut ToolCx<'_>,
@@ -250,6 +257,7 @@ impl Server {
         outcome.map_err(|error| error.to_string())
     }
 
+    /// Builds the topology and the Streams thread of a persistent query.
     fn start(&mut self, query: &PersistentQuery) -> Result<Run, String> {
         let (outside, environment) = Outside::environment(self.now.wall, self.rng.next_u64());
         let mut job = query.build(&environment).map_err(|error| error.to_string())?;

@@ -59,6 +59,7 @@ pub(super) struct Context {
     producer: Option<Producer>,
 }
 
+/// A statement in execution, with its current step and its deadline.
 #[derive(Clone, Debug)]
 pub(super) struct Work {
     text: String,
@@ -198,6 +199,7 @@ impl Work {
         Self { text, line, give_up: now.plus_ms(PATIENCE_MS), step: Step::Begin }
     }
 
+    /// Tells whether the statement is a push query or `PRINT` that is streaming records.
     pub(super) fn is_following(&self) -> bool {
         matches!(self.step, Step::Follow(_))
     }
@@ -334,6 +336,8 @@ fn execute(cx: &mut Context, out: &mut Output, parsed: &Parsed, scan: Scan) -> R
     )
 }
 
+/// Runs the statement through the executor against the snapshot, and returns its result or the work
+/// still to do.
 async fn prepare(
     host: &Snapshot<'_>,
     executor: &Executor<'_, Snapshot<'_>>,
@@ -390,6 +394,8 @@ fn topics_of(query: &Bounded) -> impl Iterator<Item = &str> {
     query.relations.iter().filter_map(Relation::found).map(|found| &*found.source.topic)
 }
 
+/// Sends the record, creating the producer on first use, and returns the step that awaits its
+/// delivery.
 fn insert(cx: &mut Context, record: ProducerRecord) -> Step {
     let producer = cx.producer.get_or_insert_with(|| {
         let config =
@@ -401,6 +407,7 @@ fn insert(cx: &mut Context, record: ProducerRecord) -> Step {
     Step::Insert(producer.send(cx.now, record))
 }
 
+/// Unwraps the result of writing to a `Vec`, which cannot fail.
 pub(super) fn in_memory<T>(written: io::Result<T>) -> T {
     written.expect("a vector takes all bytes")
 }

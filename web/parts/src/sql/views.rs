@@ -34,6 +34,7 @@ pub(super) struct QueryView<'a> {
 }
 
 impl Queries {
+    /// Returns the result of the latest query of this kind, if any.
     pub(super) fn answer(&self, kind: Kind) -> Option<&Answer> {
         self.answers.get(&kind).map(|(answer, _)| answer)
     }
@@ -46,6 +47,7 @@ impl Queries {
         views
     }
 
+    /// Collects a persistent query's failure, consumed offsets and table for display.
     fn view<'a>(&self, server: &'a Server, query: &'a PersistentQuery) -> QueryView<'a> {
         let starts = self.starts.get(&query.id);
         let range = |(partition, next)| {
@@ -61,6 +63,7 @@ impl Queries {
         }
     }
 
+    /// Tells whether a SQL goal, given as words, is met. An unknown goal is not.
     pub(crate) fn holds(&self, sight: Sight<'_>, cluster: &View, goal: &[&str]) -> bool {
         let [verb, topic, rest @ ..] = goal else { return false };
         let over_topic = |kind| self.answer(kind).filter(|answer| answer.source.1 == *topic);
@@ -123,6 +126,7 @@ pub(super) fn unread(cluster: &View, topic: &str, read: &Read) -> usize {
     offsets.filter(|(index, offset)| !has_read(read, topic, *index, *offset)).count()
 }
 
+/// Reads all rows of the query's materialised table, or returns `None` if they are unavailable.
 fn table(server: &Server, query: &PersistentQuery) -> Option<Table> {
     let records = server.stored(&query.id)?;
     let Ok(Statement::Query(all)) = syntax::parse(ALL_ROWS, &CustomTypes::new()) else { return None };

@@ -106,6 +106,7 @@ impl App {
         self.click(Msg::Edit(Edit::Open(SAMPLES[0].0.to_owned())))
     }
 
+    /// Handles an action of the editor, such as opening, changing or running a file.
     pub(super) fn edit(&mut self, edit: Edit) {
         match edit {
             Edit::Open(path) if self.editing.file.as_ref().is_some_and(|file| file.path == path) => {}
@@ -145,6 +146,7 @@ impl App {
         self.store.text(path).or_else(|| others.find(|(other, _)| *other == path).map(|(_, text)| text))
     }
 
+    /// Returns the path and text of each program that came with a shared link.
     fn link_programs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.annotations.link_programs.iter().map(|(path, text)| (path.as_str(), text.as_str()))
     }
@@ -158,6 +160,8 @@ impl App {
         }
     }
 
+    /// Replaces the open file's text and, if the browser stores that file, saves it and sends it to
+    /// the engine.
     fn change_file(&mut self, text: String) {
         let Some(file) = &mut self.editing.file else { return };
         let edit = FileEdit::new(&file.path, Some(&file.text), Some(&text));
@@ -282,6 +286,8 @@ impl App {
         destination
     }
 
+    /// Sends the engine the browser's stored version of the file, or its deletion if none is
+    /// stored.
     fn send_stored(&self, path: &str) {
         self.send_files(vec![(path.to_owned(), self.store.text(path).map(str::to_owned))]);
     }
@@ -299,6 +305,7 @@ impl App {
         }
     }
 
+    /// Applies changes made elsewhere to the open file, closing the editor if the file was deleted.
     fn reload_file(&mut self, changes: &FileChanges) {
         let open = self.editing.file.as_ref().filter(|_| self.stores_open_file());
         let change = open.and_then(|file| changes.iter().rfind(|(path, _)| *path == file.path));

@@ -84,6 +84,7 @@ impl App {
         region("nav", "panes", self.text(Text::Panes), shown.map(tab).collect())
     }
 
+    /// Renders the bar that switches between panes on a phone.
     pub(super) fn dock(&self) -> Html {
         let panes = [
             (Pane::Steps, self.steps_name()),
@@ -97,6 +98,8 @@ impl App {
         region("nav", "dock", "Ottla", panes.iter().map(pane).collect())
     }
 
+    /// Renders the header's links, the legend, and the switches for presentation, language and
+    /// theme.
     pub(super) fn utilities(&self) -> Html {
         let settings = self.settings;
         let Settings { lang, is_attached, is_presented, .. } = settings;

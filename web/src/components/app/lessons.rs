@@ -37,6 +37,8 @@ pub struct Help {
 }
 
 impl App {
+    /// Renders the sidebar: a lesson, the first steps, the list of lessons, or the overview of a
+    /// real cluster.
     pub(super) fn steps(&self) -> Html {
         let lang = self.settings.lang;
         let back = button("back", lang.text(Text::AllLessons), self.click(Msg::Leaf(Leaf::List)));
@@ -58,6 +60,7 @@ impl App {
         region("section", "steps", lang.text(self.steps_name()), children)
     }
 
+    /// Renders the list of lessons by chapter, marking the solved ones and the next.
     fn contents(&self) -> Html {
         let (lang, open) = (self.settings.lang, self.settings.lesson);
         let numbers = || lessons::all(lang).map(|(number, _)| number);
@@ -104,6 +107,8 @@ impl App {
         element("div", "lessons", rows)
     }
 
+    /// Renders the other ways to begin, such as a preset cluster or a lesson file, and the links
+    /// that save progress and an offline copy.
     fn starts(&self) -> Html {
         let onchange = may_emit(&self.calls.on_message, |event: Event| {
             let input: HtmlInputElement = event.target_unchecked_into();

@@ -18,6 +18,8 @@ pub struct Quiz {
 }
 
 impl App {
+    /// Returns the lesson's question with this `after` position in the user's language, if there is
+    /// one.
     pub(super) fn prediction(&self, after: usize) -> Option<&Prediction> {
         lessons::spoken(self.lesson.as_ref()?, self.settings.lang)?
             .predictions
@@ -25,6 +27,7 @@ impl App {
             .find(|one| one.after == after)
     }
 
+    /// Returns the records to which the open question refers, if any.
     pub(super) fn asked_about(&self) -> Option<About> {
         self.lesson.as_ref()?.about.iter().find(|about| Some(about.after) == self.quiz.open).cloned()
     }

@@ -99,6 +99,8 @@ impl App {
         button(class, self.text(Text::Undo), self.click(Msg::Undo))
     }
 
+    /// Renders commands to try in an idle, little-used terminal. Returns `None` otherwise, in a
+    /// lesson, or if no broker runs.
     fn suggestions(&self, terminal: &TerminalView) -> Option<Html> {
         let is_fresh =
             self.settings.lesson == 0 && terminal.running.is_none() && terminal.lines.len() <= SUGGESTS_LINES;
@@ -150,6 +152,7 @@ impl App {
         self.view.terminals.iter().any(|terminal| terminal.id == id)
     }
 
+    /// Returns the lowest unused terminal id, or `None` if all are taken.
     fn free_terminal(&self) -> Option<u8> {
         (0..TERMINALS_MAX).find(|id| !self.has_terminal(*id))
     }

@@ -66,6 +66,7 @@ impl App {
         address.map(|href| html! { <a {href}>{ self.text(Text::GetIt) }</a> }).unwrap_or_default()
     }
 
+    /// Renders a button that starts the comparison of `acks` settings.
     fn acks_button(&self, name: Text) -> Html {
         button("next acks", self.text(name), self.click(Msg::Setup(Setup::Acks)))
     }
@@ -84,6 +85,8 @@ impl App {
     }
 }
 
+/// Tells whether the line is a command that the buttons for killing and starting a broker would
+/// type.
 fn is_of_button(line: &str) -> bool {
     line.starts_with("docker kill kafka-") || line.starts_with("docker start kafka-")
 }

@@ -37,6 +37,7 @@ impl App {
         );
     }
 
+    /// Remembers a built-in lesson as solved.
     pub(super) fn solve(&mut self, lesson: u8) {
         if lesson != OWN_LESSON && !self.solved.contains(&lesson) {
             self.solved.push(lesson);
@@ -75,6 +76,7 @@ impl App {
         self.send(&Command::Start { seed: self.settings.seed, setup });
     }
 
+    /// Starts or pauses the simulation's clock, and leaves single-step mode.
     pub(super) fn play(&mut self, is_playing: bool) {
         (self.is_playing, self.is_stepping) = (is_playing, false);
         self.send(if is_playing { &Command::Play } else { &Command::Pause });
@@ -306,6 +308,8 @@ impl App {
         }
     }
 
+    /// Updates the displayed time and the frames in flight, both those listed and those only
+    /// counted.
     fn pass(&mut self, now_us: u64, flights: Vec<FlightView>, edges: Vec<EdgeView>) {
         self.now_us = now_us;
         self.flights = Rc::new(flights);

@@ -14,6 +14,7 @@ const DASHES: [char; 2] = ['–', '—'];
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Word(pub Vec<Part>);
 
+/// One piece of a shell word: literal text or an expansion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Part {
@@ -93,6 +94,8 @@ impl Parser {
         done.map(|()| word).map_err(without_more_lines)
     }
 
+    /// Handles a backslash just read, as an escape, a line continuation or a Windows path
+    /// separator.
     fn escaped(&mut self, word: &mut Word) -> Result<(), SyntaxError> {
         let next = self.rest().chars().next();
         let is_separator = next.is_none_or(|it| it.is_alphanumeric() || "._%".contains(it));
@@ -116,6 +119,8 @@ impl Parser {
         Ok(())
     }
 
+    /// Parses text with expansions into `word`, up to the quote `close`, or to the end of the input
+    /// for `None`.
     fn double_quoted(&mut self, close: Option<char>, word: &mut Word) -> Result<(), SyntaxError> {
         word.0.push(Part::Quoted(String::new()));
         while close.is_some() || !self.rest().is_empty() {
@@ -182,6 +187,7 @@ impl Parser {
         Ok(())
     }
 
+    /// Parses a command substitution after its opening backtick.
     fn backquoted(&mut self, is_quoted: bool, word: &mut Word) -> Result<(), SyntaxError> {
         let (inside, _) = self.rest().split_once('`').ok_or(SyntaxError::Unfinished)?;
         let mut inner = Parser { text: inside.to_owned(), at: 0, substitutions: Vec::new(), ..*self };
@@ -191,6 +197,7 @@ impl Parser {
         Ok(())
     }
 
+    /// Consumes the next character, or fails at the end of the input.
     fn letter(&mut self) -> Result<char, SyntaxError> {
         let letter = self.rest().chars().next().ok_or(SyntaxError::Unfinished)?;
         self.at += letter.len_utf8();
@@ -213,6 +220,7 @@ pub fn is_blank(letter: char) -> bool {
     (letter.is_whitespace() && letter != '\n') || matches!(letter, '\u{200b}' | '\u{feff}')
 }
 
+/// Returns whether the text starts with a long option, even one written with a typographic dash.
 pub fn is_option(text: &str) -> bool {
     let name = text.strip_prefix("--").or_else(|| Some(text.strip_prefix(DASHES)?.trim_start_matches('-')));
     name.is_some_and(|name| name.starts_with(|it: char| it.is_ascii_lowercase()))
@@ -233,6 +241,7 @@ pub fn split_name(text: &str) -> Option<(&str, &str)> {
     name.starts_with(|it: char| !it.is_ascii_digit()).then_some((name, rest))
 }
 
+/// Returns whether the character may appear in a variable name.
 fn is_of_name(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || letter == '_'
 }

@@ -76,6 +76,7 @@ struct Additional {
     name: Arc<str>,
 }
 
+/// The destination of an additional outbox column in the output record.
 #[derive(Clone, Copy, PartialEq)]
 enum Place {
     Header,
@@ -112,6 +113,7 @@ impl Row {
         Ok(SchemaAndValue::new(field.schema().clone(), self.values[field.index()].clone()))
     }
 
+    /// Reads a nullable `INT32` column; errors name the setting `key`.
     fn int32(&self, name: &str, key: &str) -> Result<Option<i32>> {
         match self.column(name, key)?.value {
             Value::Int32(number) => Ok(Some(number)),
@@ -132,6 +134,7 @@ impl EventRouter {
         })
     }
 
+    /// Returns the row's column that the setting `key` names.
     fn column(&self, row: &Row, key: &str) -> Result<SchemaAndValue> {
         row.column(self.config.string(key), key)
     }
@@ -171,6 +174,7 @@ impl EventRouter {
         Ok(of_envelope)
     }
 
+    /// Builds the output struct from the columns, with a schema named after the route.
     fn envelope(
         &mut self,
         row: &Row,

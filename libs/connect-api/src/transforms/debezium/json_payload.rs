@@ -12,6 +12,7 @@ const EXPAND: &str = "table.expand.json.payload";
 const NULLS: &str = "table.json.payload.null.behavior";
 const EMPTY_ARRAYS: &str = "table.json.payload.empty.array.behavior";
 
+/// The options for parsing a JSON payload into a struct.
 #[derive(Clone, Copy)]
 pub(super) struct Expansion {
     keeps_nulls: bool,
@@ -33,6 +34,7 @@ impl Expansion {
         ]
     }
 
+    /// Reads the options, or returns `None` if JSON expansion is disabled.
     pub(super) fn of(config: &Config) -> Option<Self> {
         let keeps = |key| config.string(key) != "ignore";
         config
@@ -71,6 +73,8 @@ impl Expansion {
         Ok(schema.map(Schema::optional))
     }
 
+    /// Infers the schema of an array's elements. Fails if their types are mixed or cannot be
+    /// inferred.
     fn element(self, path: &str, items: &[Json]) -> Result<Schema, Mixed> {
         let present = || items.iter().filter(|item| !item.is_null());
         let first = present().next().unwrap_or(&Json::Null);

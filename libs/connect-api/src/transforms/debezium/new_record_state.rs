@@ -48,6 +48,7 @@ pub(super) fn definition() -> ConfigDef {
         .define(Defaults::key())
 }
 
+/// The handling of delete events.
 #[derive(Clone, Copy, PartialEq)]
 enum Mode {
     Drop,
@@ -142,6 +143,8 @@ impl ExtractNewRecordState {
         checked(updated, values)
     }
 
+    /// Sets the record's topic from the column that `route.by.field` names, unless it is null or
+    /// blank.
     fn route(&self, row: &SchemaAndValue, record: &mut Record) -> Result<()> {
         let (Some(name), Some(schema)) = (&self.route_by, &row.schema) else { return Ok(()) };
         field(schema, name, "route.by.field")?;
@@ -157,6 +160,7 @@ impl ExtractNewRecordState {
         Ok(())
     }
 
+    /// Removes the fields listed in the header that `drop.fields.header.name` names.
     fn drop_fields(&self, record: &mut Record) -> Result<()> {
         let header = record.headers.iter().find(|header| Some(&header.key) == self.drop_header.as_ref());
         let Some(Value::Array(listed)) = header.map(|header| &header.data.value) else { return Ok(()) };
@@ -270,6 +274,7 @@ impl Reference {
     }
 }
 
+/// Returns the field's schema as optional and without a default.
 fn optional_copy(field: &Field) -> Schema {
     field.schema().clone().optional().with_default(Value::Null)
 }

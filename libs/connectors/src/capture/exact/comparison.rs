@@ -155,6 +155,7 @@ impl Comparison {
         connection.command("ROLLBACK").map(|_| None).map_err(sentence)
     }
 
+    /// Reads the source table's structure digest and the digests of the rows to compare.
     fn read_source(&mut self, source: &mut Source, is_in_lake: bool) -> Result<Option<(String, Rows)>> {
         let Some((table, digest)) = self.open(source)? else { return Ok(None) };
         let cell = if is_in_lake { as_in_lake } else { as_text };
@@ -187,6 +188,7 @@ impl Comparison {
         }
     }
 
+    /// Reads the table's rows as digests by key, formatting each value with `cell`.
     fn query(
         &self,
         table: &ExactTable,
@@ -207,6 +209,7 @@ impl Comparison {
         Ok(rows)
     }
 
+    /// Records a row's digest under its key; after the first round, only if the key is a suspect.
     fn add(&self, rows: &mut Rows, table: &ExactTable, cells: Vec<String>, writer: u64) {
         let digest = BuildHasherDefault::<DefaultHasher>::new().hash_one(&cells);
         let key = if table.key.is_empty() {
@@ -223,6 +226,7 @@ impl Comparison {
     }
 }
 
+/// Describes how a key's rows differ between the source and the copy.
 fn difference(source: Option<&Cells>, copy: Option<&Cells>) -> &'static str {
     match source.zip(copy) {
         None if copy.is_none() => "is missing in the copy",
@@ -240,6 +244,7 @@ fn as_text(column: &Column, text: &str) -> String {
     }
 }
 
+/// Converts a column's PostgreSQL text to canonical JSON, for comparison with the lake's value.
 fn as_in_lake(column: &Column, text: &str) -> String {
     let typed = column.value(text).and_then(|value| Json::parse(to_json(Some(&column.schema), &value)).ok());
     canonical(&typed.unwrap_or_else(|| text.into()))

@@ -18,6 +18,7 @@ use crate::postgres::{Connection, unexpected};
 /// PostgreSQL's errors for a table and for a schema that do not exist.
 const UNDEFINED: [&str; 2] = ["42P01", "3F000"];
 
+/// A running read of all of one table's rows from a snapshot.
 pub(super) struct Copy {
     pub(super) table: ExactTable,
     pub(super) snapshot: Visibility,

@@ -56,6 +56,7 @@ pub(crate) struct Definition {
     pub(crate) key: Vec<String>,
 }
 
+/// A column in the table definition that exact copies publish.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct DefinedColumn {
     pub(crate) name: String,
@@ -158,6 +159,7 @@ pub(super) fn excluded_table(settings: &Settings, topic: &str) -> Option<String>
     (!settings.captures(&schema, &table)).then(|| format!("{schema}.{table}"))
 }
 
+/// Decodes the `_uXXXX` escapes in a name.
 fn unescaped(mut text: &str) -> String {
     let mut units = Vec::new();
     while let Some(letter) = text.chars().next() {

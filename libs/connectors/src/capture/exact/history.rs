@@ -18,6 +18,7 @@ const LAST_BEGIN: &str = "SELECT data FROM pg_logical_slot_peek_binary_changes($
     WHERE get_byte(data, 0) = ascii('B') AND substr(data, 2, 8) < int8send($2::int8)
     ORDER BY data DESC LIMIT 1";
 
+/// The server start time and last commit by which a restore from backup is detected.
 #[derive(Default, Serialize, Deserialize)]
 pub(in crate::capture) struct History {
     /// The server's start time when its log was last known to be the same.
@@ -27,6 +28,7 @@ pub(in crate::capture) struct History {
 }
 
 impl History {
+    /// Records the server's current start time.
     pub(super) fn note_server(&mut self, connection: &mut Connection) -> Result<()> {
         self.server_start = Some(server_start(connection)?);
         Ok(())

@@ -58,6 +58,7 @@ fn context() -> Context {
     Context::new(Environment::native(Properties::new()), "capture", 0, &[])
 }
 
+/// Converts an error to its message.
 pub(super) fn sentence(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
@@ -180,6 +181,8 @@ impl Source {
         Ok(findings)
     }
 
+    /// Returns the SQL that creates the guard event trigger, if it should be created and replica
+    /// identities are configured.
     fn missing_guard(&mut self) -> Result<Option<String>> {
         let statement = guard::creation(&mut self.connection).map_err(sentence)?;
         Ok(statement.filter(|_| !self.settings.identities.is_empty()))
@@ -405,6 +408,8 @@ impl Target {
             .collect())
     }
 
+    /// Reads each topic's copy state from the target database; empty if the state table does not
+    /// exist.
     fn states(&mut self) -> Result<BTreeMap<String, CopyState>> {
         let exists: String = self
             .connection

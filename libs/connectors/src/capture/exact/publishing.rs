@@ -51,12 +51,15 @@ pub(in crate::capture) fn create_publication(connection: &mut Connection, settin
     Ok(())
 }
 
+/// Returns the SQL that creates the empty publication.
 pub(super) fn creation(connection: &mut Connection, settings: &Settings) -> Result<String> {
     let has_generated = connection.version()? >= GENERATED_VERSION;
     let options = if has_generated { " WITH (publish_generated_columns = stored)" } else { "" };
     Ok(format!("CREATE PUBLICATION {}{options};", publication(settings)))
 }
 
+/// Returns whether the table, or each of its leaf partitions, is in the publication with a usable
+/// replica identity.
 pub(super) fn is_published(table: &Structure) -> bool {
     table.leaves().iter().all(|leaf| leaf.membership.is_some() && identifies_rows(leaf, table))
 }
@@ -188,6 +191,8 @@ fn identifies_rows(leaf: &Structure, table: &Structure) -> bool {
     leaf.identity == 'f' && !has_virtual_column(leaf) || keys.is_some_and(is_same)
 }
 
+/// Returns whether the leaf table is configured for `REPLICA IDENTITY FULL`, allows it and does not
+/// have it yet.
 fn gets_full_identity(leaf: &Structure, table: &Structure, settings: &Settings) -> bool {
     let setting = settings.identities.iter().find(|(tables, _)| tables.matches(&table.full_name()));
     leaf.identity != 'f'
@@ -207,14 +212,17 @@ fn has_virtual_column(leaf: &Structure) -> bool {
     leaf.columns.iter().any(|column| column.generated == "v")
 }
 
+/// Returns the SQL that sets the table's replica identity to `FULL`.
 fn full_identity(leaf: &Structure) -> String {
     format!("ALTER TABLE {} REPLICA IDENTITY FULL;", leaf.quoted())
 }
 
+/// Returns the SQL that adds the table to the publication or drops it, according to `verb`.
 fn alteration(verb: &str, leaf: &Structure, settings: &Settings) -> String {
     format!("ALTER PUBLICATION {} {verb} TABLE ONLY {};", publication(settings), leaf.quoted())
 }
 
+/// Returns the publication's name, quoted for SQL.
 pub(super) fn publication(settings: &Settings) -> String {
     escape_identifier(settings.config.string("publication.name"))
 }

@@ -36,6 +36,7 @@ const EXPRESSION: &str = "SELECT expression FROM pg_attrdef d, pg_get_expr(adbin
         AND strpos(expression, replace(attname, '\"', '\"\"')) > 0
         AND (atttypid >= 16384 AND typtype <> 'e' OR attcollation <> typcollation))";
 
+/// A table as it was last copied, which turns its rows into lossless change events.
 pub(super) struct ExactTable {
     pub(super) topic: Arc<str>,
     /// The tables that hold its rows, each with its own order of columns.
@@ -71,6 +72,7 @@ pub(super) struct Places {
     identifies_rows: bool,
 }
 
+/// An insert, update or delete of one row, from the replication stream.
 pub(super) struct Change<'a> {
     /// `c`, `u` or `d`.
     pub(super) operation: &'static str,
@@ -183,6 +185,7 @@ impl ExactTable {
             .then_some(Places { places, identifies_rows })
     }
 
+    /// Appends a marker event without a row. The `Begin` marker carries the table's definition.
     pub(super) fn mark(&self, mark: Mark, lsn: Option<u64>, events: &mut Events) {
         let [schema, name] = self.names.clone();
         let definition = (mark == Mark::Begin).then(|| Definition {
@@ -201,6 +204,7 @@ impl ExactTable {
         self.push("r", Some(&row), Details::default(), events);
     }
 
+    /// Appends the event for a `TRUNCATE` of the table.
     pub(super) fn truncate(&self, transaction: Transaction, events: &mut Events) {
         self.push("t", None, transaction.details(0), events);
     }
@@ -275,10 +279,13 @@ impl ExactTable {
         Ok(row)
     }
 
+    /// Returns whether no column of the key is generated.
     fn has_plain_key(&self) -> bool {
         self.key.iter().all(|place| self.columns[*place].attribute.generated.is_empty())
     }
 
+    /// Fills in the generated columns at the indexes `wanted`, by having the server evaluate their
+    /// expressions.
     fn compute(&self, row: &mut Row<'_>, wanted: &[usize], connection: &mut Connection) -> Result<()> {
         if wanted.is_empty() {
             return Ok(());
@@ -318,6 +325,7 @@ impl ExactTable {
         fill(row, &sql, &self.key, wanted, connection)
     }
 
+    /// Appends a change event for partition 0 of the table's topic.
     fn push(&self, operation: &str, row: Option<&Row<'_>>, mut details: Details, events: &mut Events) {
         let key = row
             .map_or(SchemaAndValue::NULL, |row| SchemaAndValue::new(self.key_schema.clone(), self.key(row)));
@@ -333,6 +341,8 @@ impl ExactTable {
         events.records.push(record);
     }
 
+    /// Builds a row's record key from its key columns, or from a digest of the row if the table has
+    /// no key.
     fn key(&self, row: &Row<'_>) -> Value {
         if self.key.is_empty() {
             let texts = serde_json::to_vec(row).unwrap_or_default();
@@ -345,6 +355,8 @@ impl ExactTable {
         Value::Struct(self.key.iter().map(field).collect())
     }
 
+    /// Converts a row to a struct. A value that its field cannot hold becomes null, and its text
+    /// goes into `details`.
     fn value(&self, row: &Row<'_>, details: &mut Details) -> Value {
         let field = |(column, text): (&Column, &Option<Cow<'_, str>>)| {
             let text = text.as_deref()?;
@@ -387,6 +399,7 @@ fn fill(
     Ok(())
 }
 
+/// Returns the length of `text` once escaped for JSON, without the enclosing quotes.
 fn json_bytes(text: &str) -> usize {
     let escapes = text.bytes().map(|byte| match byte {
         b'"' | b'\\' | b'\n' | b'\r' | b'\t' => 1,

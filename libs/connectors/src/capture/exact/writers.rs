@@ -12,6 +12,7 @@ use crate::capture::structure::Structure;
 use crate::database::Result;
 use crate::postgres::Connection;
 
+/// The transactions that have to end before each published table may be copied.
 #[derive(Default)]
 pub(super) struct EarlierWriters {
     /// By the OID of each published table that holds rows.
@@ -20,11 +21,13 @@ pub(super) struct EarlierWriters {
     pub(super) stream_start_lsn: u64,
 }
 
+/// The waiting state of one published table or partition that holds rows.
 struct Leaf {
     membership_version: String,
     wait: Wait,
 }
 
+/// The condition that has to be met before a table is copied.
 enum Wait {
     Transactions(Vec<u32>),
     /// The writers have ended, and a copy needs a stream that started at this LSN or later.
@@ -60,6 +63,8 @@ impl EarlierWriters {
         Ok(())
     }
 
+    /// Returns whether the table's earlier writers have ended and the stream started late enough
+    /// for a copy.
     pub(super) fn allow_copy(&self, table: &Structure) -> bool {
         self.waits(table)
             .all(|wait| matches!(wait, Some(Wait::StreamFrom(lsn)) if *lsn <= self.stream_start_lsn))

@@ -35,6 +35,8 @@ pub(super) fn of<'a>(value: &'a Value, column: &Column, database: &Database) -> 
     }
 }
 
+/// Converts a single value to a parameter for a column of this kind; `None` if the column cannot
+/// hold it.
 fn element<'a>(value: &'a Value, schema: &Schema, kind: Kind, database: &Database) -> Option<Cell<'a>> {
     let zone = if is_instant(schema, kind) { &Zone::UTC } else { &database.zone };
     if let Some(cell) =
@@ -95,6 +97,8 @@ fn hstore(value: &Value, schema: &Schema, kind: Kind) -> Option<String> {
     Some(json.ok()?.as_object()?.iter().map(pair).collect::<Option<Vec<_>>>()?.join(","))
 }
 
+/// Formats a struct's `x` and `y` as a PostgreSQL `point`; `None` for any other value or column
+/// type.
 fn point(value: &Value, schema: &Schema, kind: Kind) -> Option<String> {
     let (Kind::Point, Value::Struct(parts)) = (kind, value) else { return None };
     let [x, y] = ["x", "y"].map(|name| parts.get(schema.field(name)?.index())?.as_f64());
@@ -171,6 +175,7 @@ pub(super) fn loses_zeros(value: &Value, column: &Column) -> bool {
             || column.target.type_name == "numeric")
 }
 
+/// Builds the error for a value that the column cannot hold.
 pub(super) fn unsupported(column: &Column) -> Error {
     let (name, kind) = (java::quoted(&column.name), column.schema.type_name());
     Error::record(format!(
@@ -179,6 +184,8 @@ pub(super) fn unsupported(column: &Column) -> Error {
     ))
 }
 
+/// Converts a value to a parameter, whatever its column's type; `None` if it is no scalar or the
+/// database cannot represent it.
 fn scalar<'a>(value: &'a Value, schema: &Schema, dialect: Dialect, zone: &Zone) -> Option<Cell<'a>> {
     let float = |number: f64| {
         (dialect == Dialect::Postgres || number.is_finite() || dialect == Dialect::Sqlite && !number.is_nan())

@@ -23,6 +23,7 @@ use crate::database::{self, Cause, DatabaseError};
 use crate::jdbc::Database;
 use crate::jdbc::driver::{Cell, Driver};
 
+/// The sink task for `ottla.exact.copies`.
 pub(super) struct ExactWriter {
     database: Database,
     capture_id: String,
@@ -60,6 +61,7 @@ pub(crate) struct CopyState {
     pub(crate) problem: Option<String>,
 }
 
+/// A sink record parsed as a change event or a marker of an exact copy.
 struct Event<'a> {
     record: &'a SinkRecord,
     operation: &'a str,
@@ -221,6 +223,7 @@ impl SinkTask for ExactWriter {
 }
 
 impl CopyState {
+    /// Applies one marker, or a run of row changes, to the database and to this state.
     fn apply(&mut self, topic: &str, events: &[Event<'_>], driver: &mut dyn Driver) -> database::Result<()> {
         let Some(Event { details, .. }) = events.first() else { return Ok(()) };
         let gathered = statements::gathering_table(topic);
@@ -267,6 +270,7 @@ impl CopyState {
         Ok(())
     }
 
+    /// Writes row changes to the table, or during a copy to the staging table `gathered`.
     fn change(
         &mut self,
         events: &[Event<'_>],

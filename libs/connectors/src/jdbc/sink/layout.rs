@@ -40,6 +40,7 @@ pub(super) enum Operation {
     Truncate,
 }
 
+/// The origin of the primary key, as `pk.mode` chooses it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum KeyMode {
     None,
@@ -58,6 +59,7 @@ pub(super) struct Column {
     source: Source,
 }
 
+/// The part of a record that supplies a column's value.
 #[derive(Clone, Copy)]
 enum Source {
     Topic,
@@ -127,6 +129,8 @@ impl Settings {
         }
     }
 
+    /// Returns whether a field with Debezium's placeholder for an unchanged value is left out of
+    /// the write.
     pub(super) fn skips_placeholders(&self) -> bool {
         self.operation != Operation::Insert && self.key_mode != KeyMode::Kafka
     }
@@ -226,6 +230,8 @@ impl Settings {
         Ok(columns.into_iter().map(|column| Column { is_key: true, ..column }).collect())
     }
 
+    /// Returns the key columns for the fields that `pk.fields` names, or for all fields if it is
+    /// empty.
     fn chosen(&self, schema: &Schema, part: &str, source: fn(usize) -> Source) -> Result<Vec<Column>> {
         if self.key_fields.is_empty() {
             return Ok(fields(schema, source).collect());
@@ -245,6 +251,8 @@ pub(super) fn is_captured(record: &SinkRecord) -> bool {
     record.value.schema.as_ref().and_then(Schema::name).is_some_and(|name| name.ends_with(".Value"))
 }
 
+/// Returns whether the configuration names Debezium's transform that extracts the row from a change
+/// event.
 pub(super) fn unwraps_events(config: &Config) -> bool {
     config
         .originals()
@@ -266,6 +274,7 @@ fn value_schema(record: &SinkRecord) -> Result<&Schema> {
     }
 }
 
+/// Creates a column for each field of the struct.
 fn fields(schema: &Schema, source: fn(usize) -> Source) -> impl Iterator<Item = Column> {
     schema
         .fields()
@@ -288,6 +297,8 @@ fn misfit(schema: &Schema, key: &str, message: impl std::fmt::Display) -> Error 
 }
 
 impl Column {
+    /// Returns the SQL for the column's bind parameter, with any cast or time zone conversion that
+    /// it needs.
     fn placeholder(&self, dialect: Dialect, number: usize) -> String {
         let place = dialect.placeholder(number);
         match self.target.kind {
@@ -305,6 +316,7 @@ impl Column {
     }
 }
 
+/// The table, columns and statements with which records of one topic and schema are written.
 pub(super) struct Layout {
     pub(super) dialect: Dialect,
     pub(super) table: TableId,
@@ -407,6 +419,7 @@ impl Layout {
         hasher.finish()
     }
 
+    /// Returns whether one statement can carry several rows.
     pub(super) fn takes_many_rows(&self) -> bool {
         match self.operation {
             Operation::Insert | Operation::Upsert => true,
@@ -415,6 +428,7 @@ impl Layout {
         }
     }
 
+    /// Returns the SQL for this many rows, building and caching it on first use.
     pub(super) fn statement(&self, rows: usize) -> Rc<str> {
         // A prepared statement keeps the types that it has inferred, so an altered table needs
         // another.
@@ -482,6 +496,7 @@ impl Layout {
     }
 }
 
+/// Builds the clause that turns an `INSERT` into an upsert.
 fn on_conflict(dialect: Dialect, keys: &[String], values: &[String]) -> String {
     let assignments = |names: &[String], new: fn(&String) -> String| {
         names.iter().map(|name| format!("{name} = {}", new(name))).collect::<Vec<_>>().join(", ")

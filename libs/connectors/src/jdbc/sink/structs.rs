@@ -34,6 +34,7 @@ pub(super) fn of<'a>(records: &'a [SinkRecord], column: &str) -> Cow<'a, [SinkRe
     records
 }
 
+/// Infers a schema from the value, turning a map with string keys into a struct.
 fn infer(data: &mut SchemaAndValue) {
     let Value::Map(entries) = &mut data.value else { return data.schema = Some(schema_of(&data.value)) };
     let fields = entries.iter().map(|(name, value)| Some((name.as_str()?, schema_of(value))));

@@ -22,6 +22,7 @@ const LAYOUTS_MAX: usize = 1000;
 const EXACT_COLLATIONS: &str = "SELECT collation_name FROM information_schema.collations \
     WHERE collation_name IN ('utf8mb4_nopad_bin', 'utf8mb4_0900_bin')";
 
+/// The mapping of records to the sink's tables, with a cache of their layouts.
 pub(super) struct Tables {
     database: Database,
     settings: Settings,
@@ -41,6 +42,7 @@ impl Tables {
         &self.database
     }
 
+    /// Clears the cached layouts.
     pub(super) fn forget(&mut self) {
         self.layouts.clear();
     }
@@ -172,6 +174,7 @@ impl Tables {
         Ok(Some(layout))
     }
 
+    /// Remembers the field written to a column, and warns if the previous one differed in case.
     fn note_spelling(&mut self, column: String, field: &str) {
         if self.spellings.len() == 100 * LAYOUTS_MAX {
             self.spellings.clear();
@@ -183,6 +186,7 @@ impl Tables {
         }
     }
 
+    /// Validates a table or column name, and returns it as it is used in the database.
     fn name(&self, name: &str) -> Result<String> {
         match name.is_empty() || name.contains('\0') {
             true => Err(Error::record(format!(
@@ -237,6 +241,7 @@ impl Tables {
         }
     }
 
+    /// Builds the `CREATE TABLE` statement; fails if `auto.create` is off.
     fn create(&self, table: &TableId, columns: &[Column], record: &SinkRecord) -> Result<String> {
         if !self.settings.creates {
             return Err(Error::setting("auto.create", format!("The table {table} does not exist.")));
@@ -262,6 +267,8 @@ impl Tables {
         Ok(format!("CREATE TABLE {} ({}){options}", dialect.table(table), parts.join(", ")))
     }
 
+    /// Builds the statement that adds a column; fails if `auto.evolve` is off or the column is part
+    /// of the key.
     fn add(&self, table: &TableId, column: &Column, record: &SinkRecord) -> Result<String> {
         let missing = format!("The table {table} has no column {}", java::quoted(&column.name));
         if !self.settings.evolves {

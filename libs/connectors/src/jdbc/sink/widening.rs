@@ -32,6 +32,8 @@ pub(super) fn statements(layout: &Layout, lacks_fields: bool, database: &Databas
     statements
 }
 
+/// Builds the statement that widens a column or makes it nullable; `None` if that is not needed or
+/// not safely possible.
 fn alteration(layout: &Layout, column: &TableColumn, wider: Option<String>, relaxes: bool) -> Option<String> {
     let name = layout.dialect.quote(&column.name);
     let clauses = match layout.dialect {
@@ -52,6 +54,7 @@ fn alteration(layout: &Layout, column: &TableColumn, wider: Option<String>, rela
     Some(format!("ALTER TABLE {} {clauses}", layout.dialect.table(&layout.table)))
 }
 
+/// Returns the SQL type for the field's schema, if the existing column can be widened to it.
 fn wider_type(
     Column { schema, is_key, target, .. }: &Column,
     is_captured: bool,

@@ -23,6 +23,7 @@ const UNKNOWN_SCALE: i32 = 127;
 /// An INT64 holds every number of this many digits.
 const INT64_DIGITS: i32 = 18;
 
+/// The settings that map SQL types to Connect's schemas and values.
 pub(super) struct Mapping {
     numeric: Numeric,
     timestamp: Granularity,
@@ -30,6 +31,7 @@ pub(super) struct Mapping {
     has_logical_types: bool,
 }
 
+/// The value of `numeric.mapping`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Numeric {
     None,
@@ -168,6 +170,7 @@ impl Mapping {
         fraction.bytes().take_while(u8::is_ascii_digit).skip(3).any(|digit| digit != b'0')
     }
 
+    /// Converts microseconds since 1970 by `timestamp.granularity`; `None` on overflow.
     fn timestamp(&self, micros: i64) -> Option<Value> {
         let finer = |digits| i128::from(micros) * 10_i128.pow(digits) / i128::from(SECOND);
         Some(match self.timestamp {

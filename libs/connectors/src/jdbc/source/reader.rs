@@ -83,6 +83,7 @@ impl Settings {
     }
 }
 
+/// Parses a list of `PATTERN:[COLUMN|COLUMN]` entries, which name columns per table.
 fn by_table(config: &Config, key: &str) -> Result<Vec<(Patterns, Vec<String>)>> {
     let entry = |entry: &String| {
         let (tables, columns) =
@@ -116,6 +117,7 @@ struct Position {
 }
 
 impl Position {
+    /// Reads the position from a stored source offset.
     fn of(offset: &Fields) -> Self {
         let number = |key| offset.get(key).and_then(serde_json::Value::as_i64);
         // The nanoseconds are those of the second, and so repeat the milliseconds.
@@ -126,6 +128,7 @@ impl Position {
         Self { timestamp, incrementing: number("incrementing") }
     }
 
+    /// Encodes the position as a source offset.
     fn offset(self) -> Fields {
         let entries = [
             ("timestamp", self.timestamp.map(|micros| micros.div_euclid(1000))),
@@ -207,6 +210,7 @@ impl Reader {
         self.has_advanced
     }
 
+    /// Runs one query from the current position, and sends its records to `polls` in batches.
     pub(super) fn read(
         &mut self,
         settings: &Settings,
@@ -415,6 +419,7 @@ struct Scan<'a> {
 }
 
 impl Scan<'_> {
+    /// Adds a result row as a record, first handing over the batch if it is full.
     fn row(&mut self, columns: &[ResultColumn], cells: &[Cell<'_>]) -> Result<()> {
         let extra =
             usize::from(self.order.timestamp.is_some()) + usize::from(self.order.incrementing.is_some());
@@ -437,6 +442,7 @@ impl Scan<'_> {
         Ok(())
     }
 
+    /// Reads a row's position from its timestamp and incrementing cells.
     fn position(&self, cells: &[Cell<'_>]) -> Result<Position> {
         let timestamp = self.order.timestamp.as_ref().map(|_| {
             let instant = cells.first().and_then(|cell| columns::instant(cell, &self.settings.database.zone));
@@ -453,6 +459,7 @@ impl Scan<'_> {
         Ok(Position { timestamp: timestamp.transpose()?, incrementing: incrementing.transpose()? })
     }
 
+    /// Returns the records' schema and the mapped SQL type of each result column.
     fn shape_of(&self, columns: &[ResultColumn]) -> Result<(Schema, Vec<SqlType>)> {
         let kinds: Vec<SqlType> =
             columns.iter().map(|column| self.settings.mapping.mapped(column.kind)).collect();
@@ -487,6 +494,7 @@ impl Scan<'_> {
         Ok(SchemaAndValue::new(schema.clone(), Value::Struct(values.collect::<Result<_>>()?)))
     }
 
+    /// Counts and warns of a value that is truncated to milliseconds.
     fn warn_of_cut(&self, column: &str, kind: SqlType) {
         let advice = match kind {
             SqlType::Timestamp => "timestamp.granularity=micros_long keeps all digits",

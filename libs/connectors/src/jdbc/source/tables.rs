@@ -9,6 +9,7 @@ use crate::jdbc::dialect::{Dialect, TableId};
 use crate::jdbc::driver::{Cell, Driver};
 use crate::jdbc::{Database, require};
 
+/// The filters that choose the tables which a source reads.
 pub(super) struct Selection {
     whitelist: Vec<String>,
     blacklist: Vec<String>,
@@ -43,6 +44,7 @@ impl Selection {
         })
     }
 
+    /// Lists the database's tables that pass the filters; fails if two would share a topic.
     pub(super) fn tables(
         &self,
         database: &Database,
@@ -82,6 +84,8 @@ impl Selection {
         Ok(tables.into_values().collect())
     }
 
+    /// Returns whether the filters select the table known by these names. Unless `is_near`, an
+    /// include list has to match it.
     fn takes(&self, names: &[String], is_near: bool) -> bool {
         let is_in = |list: &[String], patterns: &Patterns| {
             names.iter().any(|name| list.contains(name) || patterns.matches(name))

@@ -27,6 +27,7 @@ fn schema() -> Result<Schema> {
 }
 
 impl Latest {
+    /// Reads a position delete file, and marks the rows that it names as deleted.
     pub(super) async fn read_deletes(&mut self, table: &Table, deletes: &DataFile) -> Result {
         let (url, schema) = (deletes.file_path(), Arc::new(schema_to_arrow_schema(&schema()?)?));
         // That of another engine may be for several data files.
@@ -69,6 +70,7 @@ impl Latest {
 }
 
 impl File {
+    /// Writes a position delete file with all deleted rows of this data file.
     async fn write_deletes(&mut self, table: &Table) -> Result<DataFile> {
         let (schema, url) = (schema()?, self.deletes.insert(table.new_url("data", "deletes.parquet")));
         let (columns, output) =

@@ -24,6 +24,7 @@ const CHECKPOINT: &str = "ottla-checkpoint-v1.json";
 /// After this time the table is taken to have moved to another machine.
 const CHECKPOINT_AGE_MAX: Duration = Duration::from_hours(7 * 24);
 
+/// A map from each key to the location of its row, which spills from memory to disk.
 pub(super) struct Index {
     recent: HashMap<Box<[u8]>, Entry>,
     store: Option<Store>,
@@ -61,6 +62,7 @@ pub(super) struct Entry {
     pub timestamp: i64,
 }
 
+/// The location of a row: its data file's number and its position in that file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Place {
     pub file: u32,
@@ -132,6 +134,7 @@ impl Index {
         if self.recent.len() < RECENT_MAX { Ok(()) } else { self.spill() }
     }
 
+    /// Moves the entries in memory to the store on disk, creating that if needed.
     fn spill(&mut self) -> fjall::Result<()> {
         if self.recent.is_empty() {
             return Ok(());
@@ -201,6 +204,7 @@ impl Drop for Directory {
     }
 }
 
+/// Returns whether the directory has a checkpoint younger than `CHECKPOINT_AGE_MAX`.
 fn has_checkpoint(directory: &Path) -> bool {
     let written = fs::metadata(directory.join(CHECKPOINT)).and_then(|file| file.modified());
     written.is_ok_and(|time| time.elapsed().unwrap_or_default() < CHECKPOINT_AGE_MAX)
@@ -219,6 +223,7 @@ fn delete_abandoned(state_dir: &Path) -> io::Result<()> {
 }
 
 impl Entry {
+    /// Encodes the entry for storage on disk.
     fn words(self) -> [u32; 5] {
         let Self { place, partition, timestamp } = self;
         [place.file, place.position, partition.cast_unsigned(), (timestamp >> 32) as u32, timestamp as u32]

@@ -38,6 +38,7 @@ impl Latest {
     }
 }
 
+/// Builds the id of one of several equal rows, from their digest and its number.
 fn numbered(digest: &[u8], number: u64) -> Vec<u8> {
     [digest, b" ", number.to_string().as_bytes()].concat()
 }

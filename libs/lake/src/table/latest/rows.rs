@@ -45,6 +45,7 @@ impl Table {
     }
 }
 
+/// Formats a row as a line of JSON, with the members of `_rest` merged in.
 fn line(batch: &RecordBatch, row: usize) -> String {
     let (mut object, mut rest) = (Object::new(), None);
     for (field, column) in batch.schema_ref().fields().iter().zip(batch.columns()) {
@@ -62,6 +63,7 @@ fn line(batch: &RecordBatch, row: usize) -> String {
     format!("{}\n", Json::Object(object))
 }
 
+/// Converts one cell of an Arrow array, giving null for an unsupported type.
 fn value(column: &dyn Array, row: usize) -> Value {
     match column.data_type() {
         _ if column.is_null(row) => Value::Null,

@@ -24,6 +24,7 @@ pub(super) struct Unchanged(BTreeMap<String, BTreeMap<u32, Place>>);
 type Cell = (usize, usize);
 
 impl Unchanged {
+    /// Notes that `row` takes these fields from its key's previous row, which is at `last`.
     pub(super) fn add(&mut self, row: u32, fields: &[String], last: Place) {
         for field in fields.iter().filter(|name| !name.starts_with(KAFKA)) {
             let rows = self.0.entry(field.clone()).or_default();
@@ -43,6 +44,7 @@ impl Unchanged {
         missing.collect::<BTreeSet<_>>().len() as u64
     }
 
+    /// Fills in the values that the batch's updates lack, from each key's previous row.
     pub(super) async fn fill(
         &self,
         batch: RecordBatch,

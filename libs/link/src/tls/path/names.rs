@@ -58,6 +58,7 @@ fn subtrees(mut constraints: Der<'_>) -> Option<[Vec<GeneralName>; 2]> {
     Some([bases(FIRST)?, bases(SECOND)?]).filter(|_| fields.0.is_empty())
 }
 
+/// Returns the certificate's names that name constraints apply to, or `None` if one is malformed.
 fn names(certificate: &Certificate, is_server: bool) -> Option<Vec<GeneralName>> {
     let alternatives = certificate.alternative_names()?.into_iter().map(GeneralName::parse);
     let (mut names, subject) = (alternatives.collect::<Option<Vec<_>>>()?, &certificate.subject);

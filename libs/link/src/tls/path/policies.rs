@@ -51,6 +51,7 @@ pub fn check(path: &[&Certificate]) -> Result<(), String> {
     }
 }
 
+/// Iterates over the entries of the extension `oid`, each as its own OID and its contents.
 fn list<'a>(certificate: &'a Certificate, oid: &str) -> impl Iterator<Item = (String, Der<'a>)> + use<'a> {
     let mut all = certificate.extension(oid).and_then(|mut value| value.take(SEQUENCE)).unwrap_or_default();
     std::iter::from_fn(move || all.identified())

@@ -51,6 +51,8 @@ fn read_entries(store: &mut Store, rest: &mut &[u8]) -> Option<()> {
     Some(())
 }
 
+/// Reads a byte string with a length prefix of `length_bytes` bytes, or returns `None` if it is cut
+/// short.
 fn sized<'a>(rest: &mut &'a [u8], length_bytes: usize) -> Option<&'a [u8]> {
     let length = usize::try_from(rest.try_get_uint(length_bytes).ok()?).ok()?;
     rest.split_off(..length)

@@ -94,6 +94,8 @@ impl Bags {
         Some(())
     }
 
+    /// Adds the keys and trusted certificates to the store, pairing each key with its certificate
+    /// by key id or alias.
     fn into_entries(self, store: &mut Store) {
         let marked = self.certificates.iter().filter(|(attributes, _)| attributes.is_trusted);
         store.trusted.extend(marked.map(|(_, certificate)| certificate.clone()));

@@ -17,6 +17,8 @@ impl<'a> Input<'a> {
         Self { is_raw: super::is_raw(avro), ..Self::of_datum(payload) }
     }
 
+    /// Creates an input for standard Avro encoding, in which even top-level `bytes` have a length
+    /// prefix.
     pub(super) fn of_datum(datum: &'a [u8]) -> Self {
         Self { rest: datum, budget: Budget::new(datum.len()), is_raw: false }
     }
@@ -29,6 +31,7 @@ impl<'a> Input<'a> {
         self.rest.split_off(..count).ok_or_else(too_short)
     }
 
+    /// Reads the next `N` bytes.
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], DataError> {
         self.take(N)?.try_into().map_err(|_| too_short())
     }
@@ -63,10 +66,13 @@ impl<'a> Input<'a> {
         self.budget.spend_text(symbol).map(|()| symbol.as_str())
     }
 
+    /// Reads the index of a union's member.
     pub(super) fn member(&mut self, members: &[NodeId]) -> Result<usize, DataError> {
         self.index(members.len(), "members of a union")
     }
 
+    /// Reads an index and checks that it is below `count`. `of` names the items in the error
+    /// message.
     fn index(&mut self, count: usize, of: &str) -> Result<usize, DataError> {
         let index = self.long()?;
         let valid = usize::try_from(index).ok().filter(|index| *index < count);
@@ -95,6 +101,7 @@ fn invalid(reason: impl std::fmt::Display) -> DataError {
     DataError::new(format_args!("the record is not Avro of this schema: {reason}"))
 }
 
+/// Strips the length prefix from an encoded `bytes` value.
 pub(in crate::codec) fn without_length(datum: &[u8]) -> Result<&[u8], DataError> {
     Input::of_datum(datum).bytes()
 }

@@ -12,12 +12,14 @@ use crate::codec::fields::{self, has_named_keys, inner};
 use crate::json::{Json, Object};
 use crate::{DataError, Logical, Schema, Type, Value, decimal};
 
+/// Translates a Connect schema to an Avro schema, or `None` to one that holds any value.
 pub(in crate::codec) fn describe(schema: Option<&Schema>, options: Options) -> Result<Json, DataError> {
     let mut describing =
         Describing { options, defined: HashMap::new(), unnamed: Vec::new(), entries: Vec::new() };
     schema.map_or_else(|| Ok(anything()), |schema| describing.schema(schema))
 }
 
+/// The state of a translation from a Connect schema to an Avro schema.
 struct Describing {
     options: Options,
     /// The named types defined so far. Avro defines a named type at its first use.
@@ -44,6 +46,7 @@ impl Describing {
         })
     }
 
+    /// Translates a schema as if it were not optional.
     fn required(&mut self, schema: &Schema) -> Result<Json, DataError> {
         let name = self.type_name(schema);
         if let Some(name) = name.as_ref().filter(|_| schema.kind() != Type::Map)
@@ -108,6 +111,7 @@ impl Describing {
         }
     }
 
+    /// Builds the bare Avro type, without its logical type or Connect's metadata.
     fn structure(&mut self, schema: &Schema, name: Option<&str>) -> Result<Object, DataError> {
         let of = |kind: &str| present([("type", kind.into())]);
         let holding = |kind: &str, key, inner| present([("type", kind.into()), (key, inner)]);
@@ -151,6 +155,7 @@ impl Describing {
         })
     }
 
+    /// Builds the key-value record type for a map that is written as an array.
     fn entry(&mut self, map: &Schema, name: &str) -> Result<Json, DataError> {
         if !self.define(name, map)? {
             return Ok(name.into());
@@ -175,6 +180,7 @@ impl Describing {
         Ok(field.into())
     }
 
+    /// Builds the `connect.*` properties of a schema.
     fn meta_data(&self, schema: &Schema) -> Result<Object, DataError> {
         let parameters = schema.parameters().iter().filter(|(key, _)| key != FIELD_DEFAULT);
         let parameters: Object = parameters.map(|(key, value)| (key.clone(), value.into())).collect();
@@ -192,6 +198,7 @@ impl Describing {
         ]))
     }
 
+    /// Converts a default value to the JSON form that it has in an Avro schema.
     fn default(&self, schema: &Schema, value: &Value) -> Result<Json, DataError> {
         let element = |value| self.default(inner(schema.value_schema())?, value);
         Ok(match value {
@@ -240,10 +247,12 @@ fn present<'a>(fields: impl IntoIterator<Item = (&'a str, Json)>) -> Object {
     fields.into_iter().filter(|(_, json)| !json.is_null()).map(|(key, json)| (key.to_owned(), json)).collect()
 }
 
+/// Splits a full name into its namespace and simple name.
 fn split(full_name: &str) -> (&str, &str) {
     full_name.rsplit_once('.').unwrap_or(("", full_name))
 }
 
+/// Builds the JSON of a record, enum or fixed type, with `rest` as its other attributes.
 fn named<'a>(kind: &str, full_name: &str, rest: impl IntoIterator<Item = (&'a str, Json)>) -> Object {
     let (namespace, name) = split(full_name);
     present(

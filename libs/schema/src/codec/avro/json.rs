@@ -48,6 +48,7 @@ pub(super) fn bytes_text(bytes: &[u8]) -> String {
     bytes.iter().copied().map(char::from).collect()
 }
 
+/// The state of a conversion from binary Avro to JSON.
 struct Printing<'a> {
     avro: &'a AvroSchema,
     input: Input<'a>,
@@ -113,6 +114,7 @@ impl Printing<'_> {
     }
 }
 
+/// The state of a conversion from JSON to binary Avro.
 struct Parsing<'a> {
     avro: &'a AvroSchema,
     /// Limits the expansion of defaults, which can hold records that have defaults again.
@@ -183,6 +185,7 @@ impl Parsing<'_> {
         Ok(())
     }
 
+    /// Writes a default value as the first member of the union that accepts it.
     fn first_fitting(
         &mut self,
         out: &mut Vec<u8>,
@@ -202,6 +205,8 @@ impl Parsing<'_> {
         Err(DataError::new("its default fits no member of the union"))
     }
 
+    /// Writes an untagged value as the union member that fits best. Expects the tagged form if none
+    /// fits, or if an object fits several.
     fn shown_member(
         &mut self,
         out: &mut Vec<u8>,
@@ -231,6 +236,7 @@ impl Parsing<'_> {
         Ok(())
     }
 
+    /// Writes a union value given as `null` or as `{"member name": value}`.
     fn named_member(
         &mut self,
         out: &mut Vec<u8>,
@@ -263,6 +269,7 @@ impl Parsing<'_> {
     }
 }
 
+/// Writes JSON as a primitive, enum or fixed value. Returns `None` if it does not fit the type.
 fn scalar(out: &mut Vec<u8>, kind: &Kind, json: &Json) -> Option<()> {
     let not_finite = || java::parse_double(json.as_str()?).filter(|number| !number.is_finite());
     let bytes = || json.as_str()?.chars().map(|it| u8::try_from(it).ok()).collect::<Option<Vec<_>>>();
@@ -288,6 +295,7 @@ fn scalar(out: &mut Vec<u8>, kind: &Kind, json: &Json) -> Option<()> {
     Some(())
 }
 
+/// Describes the values that a type accepts, for an error message.
 fn expectation(kind: &Kind, name: &str) -> String {
     match kind {
         Kind::Enum { symbols, .. } => format!("one of {}", crate::parsed::shortened(symbols.join(", "))),
@@ -297,6 +305,7 @@ fn expectation(kind: &Kind, name: &str) -> String {
     }
 }
 
+/// Describes a JSON value briefly, for an error message.
 fn shown(json: &Json) -> String {
     match json {
         Json::String(text) => java::quoted(text),

@@ -29,6 +29,7 @@ pub(super) fn decode_datum(
     Reading { avro, input: Input::of_datum(datum) }.value(id, schema, 0)
 }
 
+/// The state of decoding one Avro record.
 struct Reading<'a> {
     avro: &'a AvroSchema,
     input: Input<'a>,
@@ -133,6 +134,7 @@ impl Reading<'_> {
     }
 }
 
+/// Converts an integer to the schema's type, such as `int8` or a date. Fails if it is out of range.
 fn integer(schema: Option<&Schema>, value: Value) -> Result<Value, DataError> {
     let (Some(schema), Some(number)) = (schema, value.as_i64()) else { return Ok(value) };
     schema
@@ -140,6 +142,7 @@ fn integer(schema: Option<&Schema>, value: Value) -> Result<Value, DataError> {
         .ok_or_else(|| DataError::new(format_args!("{number} is no {}", schema.type_name())))
 }
 
+/// Converts Avro bytes to a decimal if the type is one, and otherwise copies them.
 fn bytes(node: &Node, schema: Option<&Schema>, bytes: &[u8]) -> Result<Value, DataError> {
     let scale = match schema {
         Some(schema) => {

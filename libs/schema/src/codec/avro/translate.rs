@@ -17,6 +17,7 @@ pub(in crate::codec) fn translate(avro: &AvroSchema, options: Options) -> Result
     Translating { avro, options, bounds: Translation::new() }.schema(avro.root(), None)
 }
 
+/// The state of a translation from an Avro schema to a Connect schema.
 struct Translating<'a> {
     avro: &'a AvroSchema,
     options: Options,
@@ -38,6 +39,7 @@ impl Translating<'_> {
         self.bounds.or_json(translated, depth, self.options)
     }
 
+    /// Translates a type with its properties and default, without unwrapping a nullable union.
     fn single(&mut self, id: NodeId, field_default: Option<&Json>) -> Result<Schema, DataError> {
         let node = &self.avro[id];
         self.bounds.enter(id, node.branch_name())?;
@@ -50,6 +52,7 @@ impl Translating<'_> {
         self.bounds.leave(schema)
     }
 
+    /// Translates the bare type, before its metadata and default are added.
     fn structure(&mut self, node: &Node) -> Result<Schema, DataError> {
         let is_logical =
             |name: &str| property(node, "logicalType").is_some_and(|it| it.eq_ignore_ascii_case(name));
@@ -161,6 +164,7 @@ impl Translating<'_> {
     }
 }
 
+/// Translates a `bytes` or `fixed` type to a schema of decimals or bytes.
 fn bytes(node: &Node) -> Schema {
     let Some(scale) = decimal_scale(node) else { return Schema::bytes() };
     let precision = node

@@ -32,6 +32,7 @@ pub(in crate::codec) fn resolve(
     decode_datum(avro, avro.root(), schema, &datum)
 }
 
+/// An encoder of values for one Avro schema.
 struct Writing<'a> {
     avro: &'a AvroSchema,
     options: Options,
@@ -135,6 +136,7 @@ impl Writing<'_> {
         extra.map_or(Ok(()), |(field, _)| Err(fields::no_place(name, field)))
     }
 
+    /// Returns the index of the union member that fits the value best, or `None` if none fits.
     fn member(&self, members: &[NodeId], data: Typed<'_>) -> Option<usize> {
         if data.1.is_null() || is_plain_union(self.avro, members) {
             return members.iter().position(|member| is_null(self.avro, *member) == data.1.is_null());
@@ -143,6 +145,7 @@ impl Writing<'_> {
         fits.rev().filter(|(_, fit)| *fit > Fit::No).max_by(|a, b| a.1.cmp(&b.1)).map(|(index, _)| index)
     }
 
+    /// Rates how well a value matches a type, for choosing a union member.
     fn fit(&self, node: &Node, data @ (schema, value): Typed<'_>) -> Fit {
         let own_name = schema.and_then(|schema| schema.parameter(ENUM).or(schema.name()));
         let only_if = |holds: bool, fit| if holds { fit } else { Fit::No };
@@ -177,6 +180,7 @@ impl Writing<'_> {
         }
     }
 
+    /// Returns the error for a value that fits no member of a union.
     fn no_member(&self, members: &[NodeId], value: &Value) -> DataError {
         let names: Vec<_> = members.iter().map(|member| self.avro[*member].branch_name()).collect();
         misfit(&names.join(" or "), value)
@@ -199,6 +203,7 @@ fn entry_fields(avro: &AvroSchema, element: NodeId) -> Option<(&Field, &Field)> 
     if let [key, value] = fields.as_slice() { (key.name == "key").then_some((key, value)) } else { None }
 }
 
+/// Returns the field of the `ANYTHING` record that holds a schemaless value of this type.
 fn anything_field(value: &Value) -> &'static str {
     match value {
         Value::Boolean(_) => "boolean",

@@ -7,10 +7,12 @@ use crate::json::mapping::ONE_OF;
 use crate::json::{Json, Object};
 use crate::{DataError, Logical, Schema, Type, java};
 
+/// Translates a Connect schema to a JSON Schema.
 pub(in crate::codec) fn describe(schema: &Schema, options: Options) -> Result<Json, DataError> {
     Describing(options).schema(schema, None)
 }
 
+/// A translator from Connect schemas to JSON Schemas.
 struct Describing(Options);
 
 impl Describing {
@@ -31,6 +33,7 @@ impl Describing {
         ]))
     }
 
+    /// Translates a schema as if it were not optional. `index` becomes its `connect.index`.
     fn required(&self, schema: &Schema, index: Option<usize>) -> Result<Json, DataError> {
         let (kind, connect_type) = self.types(schema);
         let default = schema.default_value().map(|default| mapping(self.0).encode(Some(schema), default));
@@ -51,6 +54,7 @@ impl Describing {
         Ok(object(basics.into_iter().chain(own).chain(self.contents(schema)?)))
     }
 
+    /// Returns the values of the keywords `type` and `connect.type`.
     fn types(&self, schema: &Schema) -> (&'static str, Option<&'static str>) {
         match schema.kind() {
             Type::Int8 => ("integer", Some("int8")),
@@ -72,6 +76,7 @@ impl Describing {
         }
     }
 
+    /// Builds the keywords for a type's symbols, items or properties.
     fn contents(&self, schema: &Schema) -> Result<Vec<(&'static str, Json)>, DataError> {
         let values = |index| self.schema(inner(schema.value_schema())?, index);
         Ok(match schema.kind() {
@@ -115,6 +120,7 @@ fn object(keywords: impl IntoIterator<Item = (&'static str, Json)>) -> Json {
     )
 }
 
+/// Builds a JSON object with its members in the order of a Java `HashMap`.
 fn hash_map(mut entries: Vec<(&str, Json)>) -> Json {
     java::sort_as_hash_map(&mut entries, 16, |(key, _)| java::string_hash(key));
     Json::object(entries)

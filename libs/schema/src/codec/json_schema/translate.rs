@@ -13,6 +13,7 @@ pub(in crate::codec) fn translate(json: &JsonSchema, options: Options) -> Result
     Translating { json, options, bounds: Translation::new() }.schema(json.tree())
 }
 
+/// The state of a translation from a JSON Schema to a Connect schema.
 struct Translating<'a> {
     json: &'a JsonSchema,
     options: Options,
@@ -49,6 +50,7 @@ impl<'a> Translating<'a> {
         self.schema(parts.iter().find(says_type).ok_or_else(untyped)?)
     }
 
+    /// Translates a schema by its `type`, stated or inferred. Several types become a union.
     fn typed(&mut self, node: &'a Json) -> Result<Schema, DataError> {
         let names: Vec<&str> = match (&node["type"], constants(node)) {
             (Json::String(name), _) => vec![name],
@@ -158,6 +160,7 @@ fn is_scalar(node: &Json) -> bool {
     matches!(node["type"].as_str(), Some("string" | "integer" | "number" | "boolean"))
 }
 
+/// Translates a string type, keeping its enum symbols as parameters.
 fn string(node: &Json) -> Schema {
     let Some(constants) = constants(node) else { return Schema::string() };
     let symbols = constants
@@ -167,6 +170,7 @@ fn string(node: &Json) -> Schema {
     Schema::string().with_parameter(ENUM, "").with_parameters(symbols)
 }
 
+/// Returns the values that `enum` or `const` allows, or `None` if the schema has neither.
 fn constants(node: &Json) -> Option<&[Json]> {
     node["enum"].as_array().or(node.get("const").map(std::slice::from_ref))
 }
@@ -183,6 +187,7 @@ fn type_of(constant: &Json) -> &'static str {
     }
 }
 
+/// Returns the error for a schema that states no type.
 fn untyped() -> DataError {
     DataError::new("the schema states no type")
 }

@@ -29,6 +29,7 @@ pub(in crate::codec) fn describe(
     }
 }
 
+/// The state of a translation from a Connect schema to a Protobuf schema.
 struct Describing {
     options: Options,
     imports: IndexSet<&'static str>,
@@ -88,6 +89,7 @@ impl Describing {
         Ok(())
     }
 
+    /// Appends a field's declaration to `body`. `is_member` says that it is inside a `oneof`.
     fn field(
         &mut self,
         body: &mut Body,
@@ -217,6 +219,7 @@ fn upper_camel(name: &str) -> String {
     name.split('_').filter_map(capitalized).collect()
 }
 
+/// Returns the name of the Protobuf scalar type for a primitive schema.
 fn scalar(schema: &Schema) -> &'static str {
     let among = |names: &[&'static str]| {
         names.iter().copied().find(|name| schema.parameter(SCALAR_TYPE) == Some(name))
@@ -234,6 +237,7 @@ fn scalar(schema: &Schema) -> &'static str {
     }
 }
 
+/// Returns the name of the well-known wrapper message for a scalar type.
 fn wrapper(scalar: &str) -> Option<&'static str> {
     let plain = scalar.replace("sfixed", "int").replace("sint", "int").replace("fixed", "uint");
     WRAPPERS.iter().find(|(_, inside, _)| *inside == plain).map(|(name, ..)| *name)

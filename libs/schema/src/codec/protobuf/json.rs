@@ -70,6 +70,7 @@ fn with_whole_numbers(json: &Json) -> Json {
     }
 }
 
+/// Returns the full name of a required field that is unset, at any depth.
 fn missing_field(message: &DynamicMessage) -> Option<String> {
     let own = message.descriptor().fields().find(|it| it.is_required() && !message.has_field(it));
     own.map(|it| it.full_name().to_owned()).or_else(|| {
@@ -88,6 +89,8 @@ struct Preparation {
 }
 
 impl Preparation {
+    /// Prepares a message for printing, recursively: sets implicit defaults and resolves `Any`
+    /// values.
     fn message(&mut self, message: &mut DynamicMessage, depth: usize) -> Result<(), DataError> {
         let descriptor = message.descriptor();
         if descriptor.full_name() == "google.protobuf.Any" {
@@ -111,6 +114,7 @@ impl Preparation {
         }
     }
 
+    /// Prepares the content of an `Any` for printing, or wraps it as bytes if its type is unknown.
     fn any(&mut self, message: &mut DynamicMessage, depth: usize) -> Result<(), DataError> {
         check_depth(depth)?;
         let mut any: Any = message.transcode_to().map_err(DataError::new)?;
@@ -135,6 +139,7 @@ impl Preparation {
         self.pool.get_message_by_name(name)
     }
 
+    /// Adds a file and its dependencies to the descriptor pool. Returns `None` if one is rejected.
     fn import(&mut self, file: &FileDescriptor) -> Option<()> {
         file.dependencies().try_for_each(|file| self.import(&file))?;
         self.pool.add_file_descriptor_proto(file.file_descriptor_proto().clone()).ok()

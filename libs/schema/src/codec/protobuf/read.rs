@@ -28,6 +28,7 @@ pub(in crate::codec) fn decode(
     Reading { options, budget: Budget::new(payload.len()) }.message(&parse(message, payload)?, schema)
 }
 
+/// The state of converting one Protobuf record to a value.
 struct Reading {
     options: Options,
     budget: Budget,
@@ -138,6 +139,7 @@ impl Reading {
         !has_default && schema.is_none_or(Schema::is_optional)
     }
 
+    /// Converts a field value that is neither a list nor a map.
     fn single(
         &mut self,
         field: &FieldDescriptor,
@@ -218,6 +220,7 @@ fn logical_value(logical: Logical, message: &DynamicMessage, is_exact: bool) -> 
         .ok_or_else(|| DataError::new(format_args!("a {} is out of range", message.descriptor().full_name())))
 }
 
+/// Returns a date as days since the Unix epoch, or `None` if it is invalid.
 fn days(year: i64, month: i64, day: i64) -> Option<i32> {
     let date = Date::new(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?).ok()?;
     Some(date.since(jiff::civil::date(1970, 1, 1)).ok()?.get_days())

@@ -18,6 +18,7 @@ pub(in crate::codec) fn translate(
     }
 }
 
+/// The state of a translation from a Protobuf message to a Connect schema.
 struct Translating {
     options: Options,
     bounds: Translation<MessageDescriptor>,
@@ -42,6 +43,7 @@ impl Translating {
         self.bounds.leave(Schema::structure(fields).with_name(name).distinct()?)
     }
 
+    /// Returns the name and schema of the struct field that represents a `oneof`.
     fn union(
         &self,
         oneof: &OneofDescriptor,
@@ -88,6 +90,7 @@ impl Translating {
         Ok(schema.with_parameter(TAG, field.number().to_string()))
     }
 
+    /// Translates a field's type, ignoring whether it is repeated.
     fn element(&mut self, field: &FieldDescriptor) -> Result<Schema, DataError> {
         let marked = |schema: Schema, name: &str| schema.with_parameter(SCALAR_TYPE, name);
         let schema = match field.kind() {
@@ -120,6 +123,7 @@ impl Translating {
         self.bounds.pay(&schema).map(|()| schema)
     }
 
+    /// Translates the type of a field that holds a message, including logical types and wrappers.
     fn nested(&mut self, field: &FieldDescriptor, message: &MessageDescriptor) -> Result<Schema, DataError> {
         Ok(match (logical_type(message), wrapped_type(message)) {
             (Some(Logical::Decimal), _) => {
@@ -152,11 +156,13 @@ impl Translating {
             .with_parameters(symbols)
     }
 
+    /// Chooses the full name if `enhanced_protobuf` is set, and otherwise the simple one.
     fn name<'a>(&self, simple: &'a str, full: &'a str) -> &'a str {
         if self.options.enhanced_protobuf { full } else { simple }
     }
 }
 
+/// Returns whether the field is in a `oneof`, other than the synthetic one of a proto3 `optional`.
 fn is_member(field: &FieldDescriptor) -> bool {
     field.containing_oneof().is_some_and(|oneof| !oneof.is_synthetic())
 }

@@ -24,6 +24,7 @@ pub(in crate::codec) fn encode(
     Writing { options, depth: 0 }.message(out, message, data)
 }
 
+/// A Protobuf encoder at one depth of nesting.
 #[derive(Clone, Copy)]
 struct Writing {
     options: Options,
@@ -101,6 +102,7 @@ impl Writing {
         }
     }
 
+    /// Writes one value with its tag. Omits a default value if the field has implicit presence.
     fn single(self, out: &mut Vec<u8>, field: &FieldDescriptor, data: Typed<'_>) -> Result<(), DataError> {
         match field.kind() {
             Kind::Message(message) if field.is_group() => {
@@ -129,6 +131,8 @@ impl Writing {
     }
 }
 
+/// Checks that all required fields are set, and at most one member of each `oneof`. `placed` must
+/// be sorted by field number.
 fn check_presence(
     message: &MessageDescriptor,
     placed: &[(FieldDescriptor, Typed<'_>)],
@@ -182,10 +186,12 @@ fn parts(message: &MessageDescriptor, value: &Value) -> Option<Value> {
     Some(Value::Map(parts.into_iter().map(|(name, value)| (name.into(), value)).collect()))
 }
 
+/// Writes a scalar without its tag, or fails if the value does not fit the type.
 fn scalar(out: &mut Vec<u8>, kind: &Kind, value: &Value) -> Result<(), DataError> {
     write_scalar(out, kind, value).ok_or_else(|| misfit(&format!("{kind:?}"), value))
 }
 
+/// Writes a scalar without its tag. Returns `None` if the value does not fit the type.
 fn write_scalar(out: &mut Vec<u8>, kind: &Kind, value: &Value) -> Option<()> {
     let long = || fields::integer(value);
     let int = || i32::try_from(long()?).ok();

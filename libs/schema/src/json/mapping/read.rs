@@ -23,6 +23,7 @@ impl Mapping {
         self.read(Some(schema), bytes, true)
     }
 
+    /// Decodes a record, and also returns whether it had fields that the schema lacks.
     fn read(self, schema: Option<&Schema>, bytes: &[u8], is_exact: bool) -> Result<(Value, bool), DataError> {
         let (json, budget) = (Reader::of_record(bytes), Budget::new(bytes.len()));
         let mut reading = Reading { mapping: self, json, budget, is_exact, has_unread: false };
@@ -32,6 +33,7 @@ impl Mapping {
     }
 }
 
+/// The state of decoding one JSON record.
 struct Reading<'a> {
     mapping: Mapping,
     json: Reader<'a>,
@@ -90,6 +92,8 @@ impl Reading<'_> {
         })
     }
 
+    /// Returns the value for a null or missing field: its default or null. Fails if it is required
+    /// and has no default.
     fn null(&mut self, schema: Option<&Schema>) -> Result<Value, DataError> {
         let Some(schema) = schema else { return Ok(Value::Null) };
         match schema.default_value() {
@@ -109,6 +113,7 @@ impl Reading<'_> {
         Ok(Value::Map(java::hash_map(entries)))
     }
 
+    /// Reads a map that is written as an array of entries.
     fn entries(&mut self, keys: Option<&Schema>, values: Option<&Schema>) -> Result<Value, DataError> {
         let mut entries = Vec::new();
         self.json.begin_array()?;
@@ -122,6 +127,7 @@ impl Reading<'_> {
         Ok(Value::Map(java::hash_map(entries)))
     }
 
+    /// Reads a map entry written as `[key, value]`.
     fn pair(&mut self, keys: Option<&Schema>, values: Option<&Schema>) -> Result<(Value, Value), DataError> {
         let expect = |json: &mut Reader<'_>, more: bool| match json.next_element()? == more {
             true => Ok(()),
@@ -135,6 +141,7 @@ impl Reading<'_> {
         expect(&mut self.json, false).map(|()| (key, value))
     }
 
+    /// Reads a map entry written as an object with `key` and `value`.
     fn entry(&mut self, keys: Option<&Schema>, values: Option<&Schema>) -> Result<(Value, Value), DataError> {
         let mut entry = (Value::Null, Value::Null);
         self.json.begin_object()?;
@@ -217,6 +224,7 @@ fn fit(schema: &Schema, json: &Json) -> usize {
     }
 }
 
+/// Returns whether the double `near` prints as a different number from `text`.
 fn is_rounded(near: f64, text: &str) -> bool {
     (text.len() > 15 || !near.is_normal())
         && decimal::parse(&java::double(near)).ok() != decimal::parse(text).ok()

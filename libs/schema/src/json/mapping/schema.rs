@@ -25,6 +25,7 @@ impl Mapping {
         self.describe(schema).map(Json::Object)
     }
 
+    /// Converts a schema to the JSON object that `JsonConverter` writes for it.
     fn describe(self, schema: &Schema) -> Result<Object, DataError> {
         let inner = |schema: Option<&Schema>| schema.map_or(Ok(Json::Null), |it| self.schema_to_json(it));
         let type_name = TYPE_NAMES.iter().find(|(kind, _)| *kind == schema.kind()).map(|(_, name)| *name);

@@ -32,6 +32,7 @@ pub(super) fn defaults(schema: &AvroSchema, first: usize) -> Result<(), SchemaEr
     Ok(())
 }
 
+/// A checker of a schema's default values, with a limit on its steps.
 struct Defaults<'a> {
     schema: &'a AvroSchema,
     steps_left: usize,

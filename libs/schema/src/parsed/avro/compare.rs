@@ -22,6 +22,7 @@ pub(in crate::parsed) fn compare(
     Ok(diff.types(reader.root, writer.root)?.into_iter().map(Rc::unwrap_or_clone).collect())
 }
 
+/// The state of a comparison between a reader's and a writer's schema.
 struct Diff<'a> {
     reader: &'a AvroSchema,
     writer: &'a AvroSchema,
@@ -34,6 +35,7 @@ struct Diff<'a> {
     field: Option<(&'a Name, &'a Field)>,
 }
 
+/// A segment of a path into a schema's JSON.
 #[derive(Clone, Copy)]
 enum Step {
     Key(&'static str),
@@ -41,6 +43,7 @@ enum Step {
 }
 
 impl<'a> Diff<'a> {
+    /// Returns the incompatibilities between a reader's and a writer's type.
     fn types(&mut self, reader: NodeId, writer: NodeId) -> Result<Found, TooComplex> {
         self.comparison.enter()?;
         let found = match (&self.reader[reader].kind, &self.writer[writer].kind) {
@@ -65,6 +68,7 @@ impl<'a> Diff<'a> {
         Ok(found)
     }
 
+    /// Compares two types with `steps` appended to the current path.
     fn within(&mut self, steps: &[Step], reader: NodeId, writer: NodeId) -> Result<Found, TooComplex> {
         self.path.extend(steps);
         let found = self.types(reader, writer);
@@ -72,6 +76,8 @@ impl<'a> Diff<'a> {
         found
     }
 
+    /// Reports an incompatibility unless some branch of the reader's union can read the writer's
+    /// type.
     fn any_branch(
         &mut self,
         union: NodeId,
@@ -135,6 +141,8 @@ impl<'a> Diff<'a> {
         self.found("TYPE_MISMATCH", &[], description, fix, info)
     }
 
+    /// Compares two record, enum or fixed types, caching the result. Finds nothing for unnamed
+    /// types.
     fn named_types(&mut self, reader: NodeId, writer: NodeId) -> Result<Found, TooComplex> {
         let (read, written) = (&self.reader[reader], &self.writer[writer]);
         let Some((name, written_name)) = read.name().zip(written.name()) else { return Ok(Found::new()) };
@@ -173,6 +181,7 @@ impl<'a> Diff<'a> {
         Ok(found)
     }
 
+    /// Reports an incompatibility if the names of two types do not match.
     fn names(&mut self, reader: &Name, writer: &Name) -> Result<Found, TooComplex> {
         if is_named_alike(reader, writer) {
             return Ok(Found::new());
@@ -193,6 +202,7 @@ impl<'a> Diff<'a> {
         )
     }
 
+    /// Reports the writer's enum symbols that the reader lacks.
     fn symbols(&mut self, name: &Name, symbols: &[String], written: &[String]) -> Result<Found, TooComplex> {
         self.comparison.spend(symbols.len() + written.len())?;
         let mut missing: BTreeSet<&str> = written.iter().map(String::as_str).collect();
@@ -213,6 +223,8 @@ impl<'a> Diff<'a> {
         self.found("MISSING_ENUM_SYMBOLS", &[Step::Key("symbols")], description, fix.to_owned(), missing)
     }
 
+    /// Compares each of the reader's fields with the writer's field that matches its name or an
+    /// alias.
     fn fields(
         &mut self,
         record: &'a Name,
@@ -267,6 +279,7 @@ impl<'a> Diff<'a> {
         self.found("READER_FIELD_MISSING_DEFAULT_VALUE", steps, description, fix, field.name.clone())
     }
 
+    /// Suggests a default for a type, as part of an error message.
     fn some_default(&self, id: NodeId) -> String {
         let example = match &self.reader[id].kind {
             Kind::Union(branches)
@@ -304,6 +317,7 @@ impl<'a> Diff<'a> {
         format!("/{}", steps.collect::<Vec<_>>().join("/"))
     }
 
+    /// Builds a result with one incompatibility, at the current path followed by `last`.
     fn found(
         &mut self,
         rule: &'static str,

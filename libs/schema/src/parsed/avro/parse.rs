@@ -63,6 +63,7 @@ struct Parser {
 }
 
 impl Parser {
+    /// Parses the text of a schema and returns its root type.
     fn text(&mut self, text: &str) -> Parsed<NodeId> {
         self.schema(&parse_json(Json::parse_with_comments(text), |number| number.to_f64().into())?, None)
     }
@@ -92,11 +93,13 @@ impl Parser {
         self.add(kind, properties)
     }
 
+    /// Parses the type under the attribute `key`.
     fn inner(&mut self, json: &Json, key: &str, namespace: Option<&str>) -> Parsed<NodeId> {
         let inner = json.get(key).ok_or_else(|| error(format!("\"{key}\" is missing")))?;
         self.schema(inner, namespace).map_err(|error| error.within(key))
     }
 
+    /// Resolves a type name, reserving an id if the type is not yet defined.
     fn find(&mut self, name: &str, namespace: Option<&str>) -> Parsed<NodeId> {
         if let Some(kind) = Kind::primitive(name) {
             return self.add(kind, Object::new());
@@ -114,6 +117,7 @@ impl Parser {
         })
     }
 
+    /// Stores a type and returns its id. Fails if a different type already has its name.
     fn add(&mut self, kind: Kind, properties: Object) -> Parsed<NodeId> {
         let node = Node { logical: Logical::of(&kind, &properties), kind, properties };
         let Some(name) = node.name() else {
@@ -278,10 +282,12 @@ fn full_name(name: &str, namespace: Option<&str>) -> Parsed<String> {
     Ok(full)
 }
 
+/// Returns the required string attribute `key`.
 fn text<'a>(json: &'a Json, key: &str) -> Parsed<&'a str> {
     json[key].as_str().ok_or_else(|| error(format!("\"{key}\" is missing, or is no string")))
 }
 
+/// Returns the required array attribute `key`.
 fn array<'a>(json: &'a Json, key: &str) -> Parsed<&'a [Json]> {
     json[key].as_array().ok_or_else(|| error(format!("\"{key}\" is missing, or is no array")))
 }
@@ -296,6 +302,7 @@ fn aliases(json: &Json) -> Parsed<IndexSet<&str>> {
     names.ok_or_else(|| error("\"aliases\" must be an array of strings"))
 }
 
+/// Copies the attributes whose names are not in `defined`.
 fn others(object: &Object, defined: &[&str]) -> Object {
     let others = object.iter().filter(|(key, _)| !defined.contains(&key.as_str()));
     others.map(|(key, value)| (key.clone(), value.clone())).collect()

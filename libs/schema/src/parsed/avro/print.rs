@@ -15,6 +15,7 @@ impl AvroSchema {
         self.print(&[], false)
     }
 
+    /// Returns the text in Confluent's normal form, or `None` if it is nested too deeply.
     pub(in crate::parsed) fn normalized(&self) -> Option<String> {
         self.print(&self.referenced, true)
     }
@@ -35,6 +36,8 @@ impl AvroSchema {
         }
     }
 
+    /// Prints the schema, with the types in `known` by name only. Returns `None` if it is nested
+    /// too deeply.
     fn print(&self, known: &[NodeId], normalize: bool) -> Option<String> {
         let mut printer =
             Printer { schema: self, out: Writer::text(), defined: vec![false; self.len()], normalize };
@@ -53,6 +56,7 @@ struct Printer<'a> {
 }
 
 impl Printer<'_> {
+    /// Writes a type. Returns `None` if it needs more than `levels` levels of nesting.
     fn node(&mut self, id: NodeId, namespace: Option<&str>, levels: usize) -> Option<()> {
         let node = &self.schema[id];
         match (&node.kind, node.name()) {
@@ -89,6 +93,8 @@ impl Printer<'_> {
         Some(())
     }
 
+    /// Writes the definition of a record, enum or fixed type. Returns `None` if it is nested too
+    /// deeply.
     fn named(&mut self, node: &Node, name: &Name, namespace: Option<&str>, levels: usize) -> Option<()> {
         self.out.begin_object();
         if self.normalize {
@@ -161,6 +167,7 @@ impl Printer<'_> {
         Some(())
     }
 
+    /// Writes a string attribute, unless `text` is `None`.
     fn text(&mut self, key: &str, text: Option<&str>) {
         if let Some(text) = text {
             self.out.key(key);
@@ -186,6 +193,7 @@ impl Printer<'_> {
         all.into_iter().for_each(|(key, value)| self.value(key, value));
     }
 
+    /// Writes an attribute, sorting the keys inside its value when normalising.
     fn value(&mut self, key: &str, value: &Json) {
         self.out.key(key);
         if self.normalize {

@@ -53,6 +53,7 @@ pub(in crate::parsed) fn compare(
     }
 }
 
+/// The state of a comparison between a reader's and a writer's schema.
 struct Diff<'a> {
     reader: &'a [Node<'a>],
     writer: &'a [Node<'a>],
@@ -66,6 +67,7 @@ struct Diff<'a> {
 }
 
 impl<'a> Diff<'a> {
+    /// Returns the incompatibilities between two subschemas, caching the result.
     fn schemas(&mut self, reader: Id, writer: Id) -> Compared<Found> {
         let (reader, writer) = (followed(self.reader, reader), followed(self.writer, writer));
         let pair = (self.is_swapped, reader, writer);
@@ -89,6 +91,7 @@ impl<'a> Diff<'a> {
         Ok(found)
     }
 
+    /// Returns whether the reader's subschema is compatible with the writer's.
     fn fits(&mut self, reader: Id, writer: Id) -> Compared<bool> {
         Ok(self.schemas(reader, writer)?.is_empty())
     }
@@ -103,6 +106,7 @@ impl<'a> Diff<'a> {
         Ok(fits)
     }
 
+    /// Records a finding, unless the policy ignores its rule or the limit on findings is reached.
     fn add(&self, found: &mut Found, rule: &'static str, path: &str, change: Change) {
         if found.len() < MAX_INCOMPATIBILITIES && rules::applies(rule, self.comparison.policy) {
             found.push(Finding { rule, path: shortened(path), change });
@@ -131,6 +135,8 @@ impl<'a> Diff<'a> {
         Ok(false)
     }
 
+    /// Compares two subschemas by the rules for their kind, and adds the incompatibilities to
+    /// `found`.
     fn shapes(&mut self, reader: &'a Node<'a>, writer: &'a Node<'a>, found: &mut Found) -> Compared {
         match (&reader.shape, &writer.shape) {
             (Shape::Any, _) | (_, Shape::Nothing) => {}
@@ -167,6 +173,7 @@ impl<'a> Diff<'a> {
         (self.reader, self.writer, self.is_swapped) = (self.writer, self.reader, !self.is_swapped);
     }
 
+    /// Compares two scalar schemas, or reports a changed type if their kinds differ.
     fn scalars(&mut self, reader: &Node<'_>, writer: &Node<'_>, found: &mut Found) -> Compared {
         let types = || Change::Value { reader: Some(described(reader)), writer: Some(described(writer)) };
         let differs = |keyword| {
@@ -225,6 +232,7 @@ impl<'a> Diff<'a> {
         Ok(())
     }
 
+    /// Records a finding about a keyword, with its value in both schemas.
     fn keyword(
         &self,
         found: &mut Found,
@@ -238,6 +246,7 @@ impl<'a> Diff<'a> {
         self.add(found, rule, &format!("/{keyword}"), Change::Value { reader, writer });
     }
 
+    /// Reports the bounds that the reader has added or tightened.
     fn limits(&self, limits: &[Limit], reader: &Node<'_>, writer: &Node<'_>, found: &mut Found) {
         for limit in limits {
             let [read, written] = [reader, writer].map(|node| {
@@ -256,6 +265,7 @@ impl<'a> Diff<'a> {
         }
     }
 
+    /// Compares two `allOf`, `anyOf` or `oneOf` schemas by pairing their subschemas.
     fn combined(
         &mut self,
         (how, read): (&str, &[Id]),
@@ -312,6 +322,7 @@ fn weight(node: &Node<'_>) -> usize {
     node.json.as_object().into_iter().flatten().map(|field| 1 + bytes(field) / 4).sum()
 }
 
+/// Follows references until it reaches a schema that is not one.
 fn followed(nodes: &[Node<'_>], mut id: Id) -> Id {
     while let Shape::Reference(target) = nodes[id].shape {
         id = target;
@@ -344,6 +355,7 @@ fn key_of(value: &Json) -> String {
     sorted.to_string()
 }
 
+/// Returns the rule that a change of `multipleOf` breaks, or `None` if it is compatible.
 fn multiples(reader: &Node<'_>, writer: &Node<'_>) -> Option<&'static str> {
     let [read, written] = [reader, writer].map(|node| node.get("multipleOf")?.as_number()?.to_decimal());
     let (read, zero) = (read?, crate::BigDecimal::default());

@@ -41,6 +41,7 @@ pub(super) struct Document {
     pub(super) draft: Draft,
 }
 
+/// The result of resolving a `$ref`.
 enum Target {
     Place(Place),
     /// One of the drafts' own schemas.
@@ -115,10 +116,12 @@ impl Place {
 }
 
 impl Draft {
+    /// Returns the draft that `$schema` names, or `None` if it is missing or unknown.
     fn of(tree: &Json) -> Option<Self> {
         Self::at(tree["$schema"].as_str()?)
     }
 
+    /// Returns the draft whose meta-schema has this URL.
     fn at(address: &str) -> Option<Self> {
         Some(match address.split_once("://json-schema.org/")?.1.trim_end_matches('#') {
             "draft-04/schema" | "schema" => Self::V4,
@@ -135,6 +138,7 @@ impl Draft {
     }
 }
 
+/// Returns the memory address of a JSON node, which serves as its identity.
 pub(super) fn address(json: &Json) -> usize {
     std::ptr::from_ref(json).addr()
 }
@@ -148,6 +152,7 @@ pub(super) enum Holds {
 }
 
 impl Holds {
+    /// Returns the kind of content that the member `key` holds.
     pub(super) fn below(self, key: &str) -> Self {
         match self {
             Self::Schema if BY_NAME.contains(&key) => Self::ByName,
@@ -158,6 +163,7 @@ impl Holds {
     }
 }
 
+/// The identifiers and `$ref`s collected from the documents, for resolving the references.
 struct Index<'a> {
     documents: &'a [Document],
     /// The place of each document, `$id` and anchor, by its URL.
@@ -242,6 +248,7 @@ impl<'a> Index<'a> {
         Ok(base)
     }
 
+    /// Resolves all `$ref`s, keyed by the memory address of the object that has each.
     fn targets(self) -> HashMap<usize, Target> {
         let target = |(node, reference, base): &(&Json, &str, Rc<Base>)| {
             let is_meta = Draft::at(reference.split('#').next().unwrap_or_default()).is_some();
@@ -251,6 +258,7 @@ impl<'a> Index<'a> {
         self.references.iter().map(target).collect()
     }
 
+    /// Resolves a `$ref` relative to `base`, or returns `None` if its target does not exist.
     fn find(&self, reference: &str, base: &Base) -> Option<Place> {
         let (document, fragment) = reference.split_once('#').unwrap_or((reference, ""));
         if !fragment.is_empty() && !fragment.starts_with('/') {
@@ -270,6 +278,7 @@ impl<'a> Index<'a> {
         self.follow(by_address.or_else(by_name)?, fragment)
     }
 
+    /// Follows a JSON pointer from `place`, or returns `None` if it leads nowhere.
     fn follow(&self, mut place: Place, pointer: &str) -> Option<Place> {
         let mut json = place.walk(self.documents).last()?.1;
         for step in pointer.split('/').skip(1) {

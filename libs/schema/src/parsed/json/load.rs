@@ -56,12 +56,14 @@ pub(super) type Id = usize;
 pub(super) const ROOT: Id = 1;
 const ANY: Id = 0;
 
+/// A subschema with its JSON and its shape.
 pub(super) struct Node<'a> {
     pub(super) json: &'a Json,
     draft: Draft,
     pub(super) shape: Shape<'a>,
 }
 
+/// The kind of constraint that a subschema expresses, with the ids of the schemas inside it.
 pub(super) enum Shape<'a> {
     Any,
     Nothing,
@@ -122,6 +124,7 @@ impl<'a> Node<'a> {
     }
 }
 
+/// Checks a schema and returns its subschemas, indexed by id.
 pub(super) fn load(documents: &Documents) -> Result<Vec<Node<'_>>, SchemaError> {
     static TRUE: Json = Json::Bool(true);
     let root = &documents.all[0];
@@ -148,6 +151,7 @@ pub(super) fn load(documents: &Documents) -> Result<Vec<Node<'_>>, SchemaError> 
     Ok(loader.nodes)
 }
 
+/// The progress of counting the schemas that one node applies to a value.
 #[derive(Clone, Copy)]
 enum Count {
     Unknown,
@@ -207,16 +211,19 @@ struct Loader<'a> {
 
 type Loaded<T> = Result<T, SchemaError>;
 
+/// Fails with an error saying that the value of `keyword` must be `expected`.
 fn wrong<T>(keyword: &str, expected: &str) -> Loaded<T> {
     Err(SchemaError::new(format!("/{keyword}"), format!("this must be {expected}")))
 }
 
 impl<'a> Loader<'a> {
+    /// Adds a node with this shape and the JSON and draft of the node `of`, and returns its id.
     fn push(&mut self, of: &Node<'a>, shape: Shape<'a>) -> Id {
         self.nodes.push(Node { shape, ..*of });
         self.nodes.len() - 1
     }
 
+    /// Loads a subschema unless it already has an id, and returns the id.
     fn schema(&mut self, json: &'a Json, of: &Node<'a>) -> Loaded<Id> {
         if let Some(id) = self.ids.get(&address(json)) {
             return Ok(*id);
@@ -226,6 +233,7 @@ impl<'a> Loader<'a> {
         self.fill(id, json, of.draft).map(|()| id)
     }
 
+    /// Loads a schema into the node reserved as `id`.
     fn fill(&mut self, id: Id, json: &'a Json, draft: Draft) -> Loaded<()> {
         let node = Node { json, draft, shape: Shape::Any };
         let mut parts = match json {
@@ -242,6 +250,7 @@ impl<'a> Loader<'a> {
         Ok(())
     }
 
+    /// Returns one shape for each group of keywords in a schema. A value must satisfy them all.
     fn parts(&mut self, node: &Node<'a>) -> Loaded<Vec<Shape<'a>>> {
         let mut parts = Vec::from_iter(self.reference(node)?);
         if !parts.is_empty() && node.draft < Draft::V2019 {
@@ -284,6 +293,8 @@ impl<'a> Loader<'a> {
         Ok(parts)
     }
 
+    /// Returns the shape of the node's reference, if it has one, and queues a new target for
+    /// loading.
     fn reference(&mut self, node: &Node<'a>) -> Loaded<Option<Shape<'a>>> {
         let Some((keyword, text)) = REFERENCE_KEYWORDS.iter().find_map(|it| Some((it, node.get(it)?))) else {
             return Ok(None);
@@ -307,6 +318,7 @@ impl<'a> Loader<'a> {
         Ok(Some(Shape::Reference(id)))
     }
 
+    /// Builds the node's shape for the JSON type `name`.
     fn typed(&mut self, node: &Node<'a>, name: &str) -> Loaded<Shape<'a>> {
         Ok(match name {
             "null" => Shape::Null,
@@ -365,6 +377,7 @@ impl<'a> Loader<'a> {
         Ok(object)
     }
 
+    /// Loads the schemas for undeclared properties or items from the two given keywords.
     fn rest(&mut self, node: &Node<'a>, additional: &str, unevaluated: &str) -> Loaded<Rest> {
         let is_true = node.get(additional) == Some(&Json::Bool(true));
         Ok(Rest {
@@ -373,11 +386,13 @@ impl<'a> Loader<'a> {
         })
     }
 
+    /// Loads the subschema under `keyword`, or returns `None` if the keyword is absent.
     fn one(&mut self, node: &Node<'a>, keyword: &str) -> Loaded<Option<Id>> {
         let Some(json) = node.get(keyword) else { return Ok(None) };
         self.schema(json, node).map(Some).map_err(|error| error.within(keyword))
     }
 
+    /// Loads the array of subschemas under `keyword`, or returns `None` if the keyword is absent.
     fn list(&mut self, node: &Node<'a>, keyword: &str) -> Loaded<Option<Vec<Id>>> {
         let Some(list) = node.get(keyword) else { return Ok(None) };
         let Some(list) = list.as_array() else { return wrong(keyword, "an array of schemas") };
@@ -388,6 +403,8 @@ impl<'a> Loader<'a> {
         Ok(Some(ids))
     }
 
+    /// Loads the named subschemas in the object under `keyword`, skipping values that fail
+    /// `is_schema`.
     fn by_name(
         &mut self,
         node: &Node<'a>,

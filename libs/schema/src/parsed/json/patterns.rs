@@ -25,6 +25,7 @@ const BIT_FORMATS: [&str; 2] = ["pattern index 0", "pattern index 1"];
 const MATCH_FORMAT: &str = "for its pattern";
 const SPACE: &str = r"\t-\r\p{Zs}\u2028\u2029\ufeff";
 
+/// The patterns for strings and property names that boon cannot compile.
 #[derive(Default)]
 pub(super) struct Patterns {
     of_strings: Arc<IndexMap<String, JavaPattern>>,
@@ -80,6 +81,8 @@ impl Patterns {
         Some(formats.map(|format| json!({"format": format})).collect())
     }
 
+    /// Builds a replacement for each unsupported property pattern: a plain pattern that lists the
+    /// names in `value` that it matches.
     pub(super) fn name_lists(&self, value: &Value) -> Result<NameLists, SchemaError> {
         let mut names = BTreeSet::new();
         let mut values = Vec::from_iter((!self.of_names.is_empty()).then_some(value));
@@ -120,11 +123,13 @@ pub(super) fn register_formats(compiler: &mut Compiler) {
     compiler.register_format(Format { name: REGEX_FORMAT, func: check_regex });
 }
 
+/// Appends one bit to the index of the pattern that `check_match` uses next.
 fn push_bit<const BIT: usize>(_: &Value) -> Result<(), Box<dyn Error>> {
     MATCHING.with_borrow_mut(|matching| matching.index = (matching.index << 1) | BIT);
     Ok(())
 }
 
+/// Checks a string against the pattern that the preceding calls of `push_bit` have selected.
 fn check_match(value: &Value) -> Result<(), Box<dyn Error>> {
     MATCHING.with_borrow_mut(|Matching { patterns, index, failure }| {
         let pattern = patterns.get_index(std::mem::take(index)).filter(|_| failure.is_none());
@@ -145,11 +150,14 @@ fn check_regex(value: &Value) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+/// Returns whether `pattern` matches anywhere in `string`. `text` is its source, for the error
+/// message.
 fn is_found(text: &str, pattern: &JavaPattern, string: &str) -> Result<bool, SchemaError> {
     let found = pattern.find_all(string).map_err(|error| SchemaError::new("", format!("{error}: {text}")))?;
     Ok(!found.is_empty())
 }
 
+/// Returns whether the validator library boon can compile the pattern.
 fn boon_takes(pattern: &str) -> bool {
     const ADDRESS: &str = "schema:///pattern";
     let mut compiler = Compiler::new();
@@ -182,6 +190,7 @@ fn to_java(pattern: &str) -> String {
     java
 }
 
+/// Translates the ECMA-262 escape sequence after a backslash to Java's syntax.
 fn escape_to_java(letters: &mut std::str::Chars<'_>, is_in_class: bool) -> String {
     match letters.next() {
         Some(kind @ ('u' | 'p' | 'P')) if letters.as_str().starts_with('{') => {

@@ -83,6 +83,7 @@ pub(super) enum Change {
 }
 
 impl Finding {
+    /// Converts the finding to an incompatibility with a description and a suggested fix.
     pub(super) fn told(self, direction: Direction) -> Incompatibility {
         let path = format!("#/{}", self.path.trim_start_matches('/'));
         let (reading, writing) = direction.roles();

@@ -44,6 +44,7 @@ impl Validator {
     }
 }
 
+/// A schema compiled by boon for one set of name lists.
 struct Compiled {
     schemas: Schemas,
     root: SchemaIndex,
@@ -79,6 +80,7 @@ impl Compiled {
     }
 }
 
+/// Returns the URL under which boon knows the document with this index.
 fn address(document: usize) -> String {
     format!("schema:///{document}")
 }
@@ -102,6 +104,7 @@ struct Rewriter<'a> {
 }
 
 impl Rewriter<'_> {
+    /// Copies a schema for boon, with absolute `$ref`s and with unsupported patterns replaced.
     fn resolved(&self, json: &Json, holds: Holds) -> Value {
         let Self { documents, draft, .. } = *self;
         match json {
@@ -152,6 +155,7 @@ impl Rewriter<'_> {
         }
     }
 
+    /// Rewrites a JSON pointer to use the replaced keys of `patternProperties`.
     fn through_name_lists(&self, pointer: &str) -> String {
         let mut parent = "";
         let steps = pointer.split('/').map(|step| match std::mem::replace(&mut parent, step) {

@@ -16,6 +16,7 @@ const MAX_PACKAGE_PARTS: usize = 32;
 
 type Checked = Result<(), SchemaError>;
 
+/// Checks a file's names, number ranges, map entries and number of declarations.
 pub(super) fn before_linking(file: &FileDescriptorProto) -> Checked {
     if file.package().split('.').count() > MAX_PACKAGE_PARTS {
         return Err(SchemaError::new(
@@ -37,6 +38,7 @@ pub(super) fn before_linking(file: &FileDescriptorProto) -> Checked {
     Ok(())
 }
 
+/// Checks messages and enums recursively, and adds their declarations to `count`.
 fn types(
     messages: &[DescriptorProto],
     enums: &[EnumDescriptorProto],
@@ -80,6 +82,7 @@ fn ranges(name: &str, inclusive: impl Iterator<Item = (i32, i32)>) -> Checked {
     }
 }
 
+/// Checks that a message marked as a map entry has only the fields 1 and 2, neither repeated.
 fn map_entry(message: &DescriptorProto) -> Checked {
     let options = message.options.iter().flat_map(|options| &options.uninterpreted_option);
     let is_entry = options.flat_map(|option| &option.name).any(|part| part.name_part == "map_entry");

@@ -30,6 +30,7 @@ pub(in crate::parsed) fn compare(
     diff.found
 }
 
+/// The state of a comparison between a reader's and a writer's file.
 struct Diff {
     direction: Direction,
     found: Vec<Incompatibility>,
@@ -61,6 +62,8 @@ impl Diff {
         }
     }
 
+    /// Queues the messages of the same name for comparison, and reports those that the reader
+    /// lacks.
     fn declared(
         &mut self,
         readers: impl Iterator<Item = MessageDescriptor>,
@@ -149,6 +152,7 @@ impl Diff {
         self.add(rule, path, description, fix.to_owned());
     }
 
+    /// Reports an incompatible change of a field's type or label.
     fn field(&mut self, reader: &FieldDescriptor, writer: &FieldDescriptor) {
         let rule = match (entry_of(reader), entry_of(writer)) {
             (Some(reader), Some(writer)) => self
@@ -209,6 +213,7 @@ fn oneof_of(field: &FieldDescriptor) -> Option<OneofDescriptor> {
     field.containing_oneof().filter(|oneof| !oneof.is_synthetic())
 }
 
+/// Returns the entry message of a map field, or `None` for other fields.
 fn entry_of(field: &FieldDescriptor) -> Option<MessageDescriptor> {
     field.kind().as_message().filter(|message| message.is_map_entry()).cloned()
 }
@@ -239,6 +244,7 @@ fn type_of(field: &FieldDescriptor) -> String {
     }
 }
 
+/// Returns a message's full name without the package.
 fn local_name(message: &MessageDescriptor) -> &str {
     message.full_name()[message.package_name().len()..].trim_start_matches('.')
 }

@@ -39,6 +39,7 @@ pub(super) fn to_text_with(bytes: &[u8], pool: &DescriptorPool) -> Result<String
     print(&file, Form::Canonical)
 }
 
+/// Returns the error for a descriptor that cannot be decoded.
 fn broken(error: &dyn std::fmt::Display) -> SchemaError {
     SchemaError::new("", format!("the schema is neither a .proto file nor a descriptor in base64: {error}"))
 }
@@ -56,6 +57,7 @@ pub(super) fn with_written_options(file: DynamicMessage) -> Result<FileDescripto
     })
 }
 
+/// Appends an option's value as an uninterpreted option, or as one for each element of a list.
 fn write_option(
     written: &mut Vec<UninterpretedOption>,
     name: &str,

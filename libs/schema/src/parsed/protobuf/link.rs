@@ -63,6 +63,8 @@ impl<'a> Linker<'a> {
         added.map(|_| true).map_err(|error| error.in_reference(path))
     }
 
+    /// Links a file and its imports into the pool. The flag says whether its custom options had to
+    /// be dropped.
     fn add(
         &mut self,
         name: &str,

@@ -25,6 +25,7 @@ pub(super) fn normalize(written: FileDescriptorProto, linked: &FileDescriptorPro
     file
 }
 
+/// Normalises the contents of messages recursively, keeping the messages' order.
 fn messages(all: &mut [DescriptorProto], linked: &[DescriptorProto]) {
     for (message, linked) in all.iter_mut().zip(linked) {
         fields(&mut message.field, &linked.field);
@@ -41,6 +42,8 @@ fn messages(all: &mut [DescriptorProto], linked: &[DescriptorProto]) {
     }
 }
 
+/// Gives fields their full type names, rounds float defaults, and sorts the fields by extendee and
+/// number.
 fn fields(all: &mut [FieldDescriptorProto], linked: &[FieldDescriptorProto]) {
     for (field, linked) in all.iter_mut().zip(linked) {
         field.type_name.clone_from(&linked.type_name);
@@ -53,6 +56,7 @@ fn fields(all: &mut [FieldDescriptorProto], linked: &[FieldDescriptorProto]) {
     all.sort_by(|a, b| (&a.extendee, a.number).cmp(&(&b.extendee, b.number)));
 }
 
+/// Sorts the values and reservations of each enum.
 fn enums(all: &mut [EnumDescriptorProto]) {
     for one in all {
         // proto3 wants the zero first, also before negative numbers.

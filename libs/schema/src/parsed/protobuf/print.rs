@@ -68,6 +68,7 @@ fn block(head: &str, sections: &[String]) -> String {
     format!("{head} {{{}{}}}\n", if sections.is_empty() { "" } else { "\n" }, sections.join("\n"))
 }
 
+/// Formats options in square brackets, or returns an empty string if there are none.
 fn bracketed(options: &[String]) -> String {
     match options {
         [] => String::new(),
@@ -155,6 +156,7 @@ impl Printer<'_> {
         imports.into_iter().map(line).collect()
     }
 
+    /// Prints options as `option` statements.
     fn statements(&self, options: &[UninterpretedOption]) -> Printed {
         Ok(options::texts(options, self.form)?.iter().flat_map(|option| ["option ", option, ";\n"]).collect())
     }
@@ -171,6 +173,8 @@ impl Printer<'_> {
             .collect()
     }
 
+    /// Prints the message or group at `index` in the scope `outer`, as a block that begins with
+    /// `head`.
     fn message(&self, head: &str, outer: &Scope<'_>, index: usize) -> Printed {
         let (message, path) = (&outer.messages[index], [&outer.path[..], &[index as i32]].concat());
         let scope = Scope::new(&path, tag::NESTED_MESSAGE, &message.nested_type);
@@ -272,6 +276,7 @@ impl Printer<'_> {
         joined
     }
 
+    /// Prints the `reserved` statements for numbers and names.
     fn reserved(&self, path: &[i32], tags: [i32; 2], ranges: Vec<String>, names: &[String]) -> String {
         let mut statements = self.as_written(path, tags[0], ranges);
         statements.extend(self.as_written(
@@ -293,6 +298,7 @@ impl Printer<'_> {
         self.as_written(path, tag::EXTENSION_RANGE, ranges.collect()).into_iter().map(statement).collect()
     }
 
+    /// Prints extension fields as `extend` blocks.
     fn extends(&self, fields: &[FieldDescriptorProto], scope: &Scope<'_>) -> Printed {
         let blocks =
             fields.chunk_by(|a, b| a.extendee == b.extendee).filter(|_| self.form != Form::WithoutExtensions);

@@ -49,6 +49,7 @@ pub(crate) fn has_presence(field: &FieldDescriptor) -> bool {
         && (!is_marked(field) || field.containing_oneof().is_some() || field.kind().as_message().is_some())
 }
 
+/// Returns whether `make_linkable` marked the field as a proto3 field without `optional`.
 pub(super) fn is_marked(field: &FieldDescriptor) -> bool {
     field.field_descriptor_proto().proto3_optional == Some(false)
 }
@@ -104,6 +105,7 @@ fn each_message(messages: &mut [DescriptorProto], visit: &mut impl FnMut(&mut De
     }
 }
 
+/// Iterates over the messages in a descriptor's repeated field `name`.
 fn declarations<'a>(
     parent: &'a mut DynamicMessage,
     name: &str,

@@ -73,6 +73,8 @@ impl Servers {
         })
     }
 
+    /// Returns a copy that acts for a Kafka user with these headers, if the registry authenticates
+    /// such users.
     pub(super) fn for_caller(&self, headers: HeaderMap) -> Self {
         Self { caller: Some((headers, OnceLock::new())), ..self.clone() }
     }
@@ -83,6 +85,8 @@ impl Servers {
         ottla_link::links::wait(self.with_retries(method, path, body))
     }
 
+    /// Sends a request to each server in turn until one is available, and retries with backoff if
+    /// none is.
     async fn with_retries(&self, method: &Method, path: &str, body: Bytes) -> Result<Bytes> {
         let mut failures = Vec::new();
         for attempt in 0..=self.retries {
@@ -110,6 +114,8 @@ impl Servers {
             .with_key(URL))
     }
 
+    /// Sends one request with its credentials to one server, and returns the body of a successful
+    /// response.
     async fn exchange(&self, server: &Server, method: &Method, path: &str, body: Bytes) -> Result<Bytes> {
         let request = Request::builder().method(method).uri(format!("{}{path}", server.url)).body(body);
         let mut request = request
@@ -149,6 +155,7 @@ impl Servers {
         Ok((has_kafkas_users.get() == Some(&true)).then_some(headers))
     }
 
+    /// Sends a request and waits for the response, up to the timeout.
     async fn response(&self, server: &Server, request: Request<Bytes>) -> Result<Response<Bytes>> {
         let sent = server.client.send(request, MAX_ANSWER_BYTES);
         match tokio::time::timeout(self.timeout, sent).await {
@@ -187,6 +194,7 @@ impl Server {
         })
     }
 
+    /// Converts an unsuccessful HTTP response to an error of the matching kind.
     fn refusal(&self, response: &Response<Bytes>) -> Error {
         let (status, answer) = (response.status(), Json::parse(response.body()).unwrap_or_default());
         let message = answer["message"].as_str().map_or_else(|| format!("HTTP {status}"), str::to_owned);
@@ -255,12 +263,14 @@ fn inherited_login(keys: &Keys) -> Result<String> {
     })
 }
 
+/// Converts text to a header value, blaming the setting `key` if it is invalid.
 fn header(key: &str, value: &str) -> Result<HeaderValue> {
     value
         .try_into()
         .map_err(|_| Error::setting(key, format_args!("{key} has a character that no header may have.")))
 }
 
+/// Creates the source of OAuth tokens, or returns `None` unless `OAUTHBEARER` is configured.
 fn tokens(keys: &Keys) -> Result<Option<Tokens>> {
     if !choice(keys, "bearer.auth.credentials.source", &[("STATIC_TOKEN", false), ("OAUTHBEARER", true)])? {
         return Ok(None);

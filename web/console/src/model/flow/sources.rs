@@ -123,6 +123,7 @@ impl Flow {
     }
 }
 
+/// Adds the values that are present, or returns `None` if neither is.
 fn sum(a: Option<f64>, b: Option<f64>) -> Option<f64> {
     a.into_iter().chain(b).reduce(|a, b| a + b)
 }

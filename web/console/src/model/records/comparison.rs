@@ -60,6 +60,7 @@ impl Comparison {
         self.holds_below(&Json::parse(text).unwrap_or_else(|_| text.into()), &self.path)
     }
 
+    /// Returns whether any value at `path` inside `json` satisfies the comparison.
     fn holds_below(&self, json: &Json, path: &[String]) -> bool {
         match (json, path) {
             (Json::Array(items), [step, rest @ ..]) if let Ok(at) = step.parse::<usize>() => {
@@ -91,6 +92,7 @@ fn is_keyword(word: &str) -> bool {
     is_and(word) || ["or", "||", "not", "like", "in", "is"].iter().any(|it| word.eq_ignore_ascii_case(it))
 }
 
+/// Parses the field path before an operator, and returns its steps with the remaining text.
 fn path(mut text: &str) -> Option<(Vec<String>, &str)> {
     let mut steps = Vec::new();
     while !text.starts_with(SIGNS) {
@@ -116,6 +118,7 @@ fn path(mut text: &str) -> Option<(Vec<String>, &str)> {
     Some((steps, text))
 }
 
+/// Parses the value after an operator, and returns it with the remaining text.
 fn literal(text: &str) -> Option<(Json, &str)> {
     if text.starts_with(QUOTES) {
         return quoted(text).map(|(text, rest)| (text.into(), rest));

@@ -35,12 +35,14 @@ pub(crate) struct Formats {
     pub has_group_records: bool,
 }
 
+/// The choice between a record's key and its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
     Key,
     Value,
 }
 
+/// A key, value or header value, decoded for display.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Content<'a> {
     Null,
@@ -88,6 +90,7 @@ impl Format {
         (Self::Registry, "registry"),
     ];
 
+    /// Returns the format with this name, or `Auto` if it is unknown.
     pub(crate) fn named(name: &str) -> Self {
         Self::ALL.iter().find(|(_, own)| *own == name).map_or(Self::Auto, |(format, _)| *format)
     }
@@ -96,6 +99,7 @@ impl Format {
 impl Side {
     pub(crate) const BOTH: [Self; 2] = [Self::Key, Self::Value];
 
+    /// Returns the record's key or value, or `None` if it is null.
     pub(crate) fn of(self, record: &Record) -> Option<&Bytes> {
         if self == Self::Key { record.key.as_ref() } else { record.value.as_ref() }
     }
@@ -121,6 +125,7 @@ impl Reading {
         (!matches!(id, SchemaId::Id(..1))).then(|| Framed { id, rest, apart: header.map(|_| &bytes[..]) })
     }
 
+    /// Decodes a record's key or value in the selected format.
     pub(crate) fn content<'a>(&self, record: &'a Record, side: Side) -> Content<'a> {
         let Some(bytes) = side.of(record) else { return Content::Null };
         if let Some(framed) = self.framed(record, side) {
@@ -172,6 +177,7 @@ impl Reading {
 }
 
 impl<'a> Content<'a> {
+    /// Treats bytes as text if they look like text, and otherwise as raw bytes.
     pub(crate) fn guess(bytes: Option<&'a Bytes>) -> Self {
         let Some(bytes) = bytes else { return Self::Null };
         topic::plain_text(bytes).map_or(Self::Bytes(bytes, None), |text| Self::Text(text.into()))
@@ -186,6 +192,8 @@ impl<'a> Content<'a> {
     }
 }
 
+/// Decodes the key or value of a `__consumer_offsets` record to JSON. Returns `None` if it is null
+/// or unreadable.
 fn group_record(record: &Record, side: Side) -> Option<String> {
     let (key, mut json) = (GroupKey::decode(record.key.clone()?).ok()?, String::new());
     if side == Side::Key {

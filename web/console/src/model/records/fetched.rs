@@ -9,6 +9,7 @@ use ottla_protocol::messages::fetch_response::PartitionData;
 /// The most that one batch may become. A batch is unpacked in one piece, while the page waits.
 const UNPACKED_BYTES_MAX: usize = 32 << 20;
 
+/// An event in reading a partition's fetched data.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Step {
     Record(Record),
@@ -51,6 +52,8 @@ impl Fetched {
         }
     }
 
+    /// Checks a batch's CRC and returns its records, or `None` for a control batch or an aborted
+    /// one.
     fn records_of(&mut self, batch: &Batch) -> Result<Option<Records>, String> {
         batch.check_crc().map_err(|error| error.to_string())?;
         while let Some((_, producer)) = self.aborted_ahead.pop_if(|(first, _)| *first <= batch.last_offset())

@@ -23,6 +23,7 @@ pub(crate) struct Query {
     pub is_committed: bool,
 }
 
+/// The position at which a search for records begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
     Newest,
@@ -98,6 +99,7 @@ pub(crate) fn write_page(offsets: &[(i32, i64)]) -> String {
     offsets.iter().map(|(partition, offset)| format!("{partition}-{offset}")).collect::<Vec<_>>().join(".")
 }
 
+/// Parses the partition and offset pairs of a page's URL, such as `0-15.1-42`.
 fn read_page(text: &str) -> Option<Vec<(i32, i64)>> {
     let read = |pair: &str| pair.split_once('-').and_then(|(a, b)| Some((a.parse().ok()?, b.parse().ok()?)));
     text.split('.').map(read).collect()

@@ -268,10 +268,12 @@ impl Reader {
         (self.window_start, self.position) = (self.unread.start, self.unread.start);
     }
 
+    /// Tells whether the reader needs a fetch: it has no row ready, but has unread offsets.
     fn is_hungry(&self) -> bool {
         self.found.rows.is_empty() && !self.unread.is_empty()
     }
 
+    /// Tells whether the reader is finished: it has neither rows ready nor unread offsets.
     fn is_spent(&self) -> bool {
         self.found.rows.is_empty() && self.unread.is_empty()
     }
@@ -282,11 +284,14 @@ impl Reader {
         Wanted { partition: self.partition, offset: self.position, bytes_max: self.fetch_bytes }
     }
 
+    /// Positions the reader to read the last `offsets` unread offsets.
     fn open_window(&mut self, offsets: i64) {
         self.window_start = self.unread.end.saturating_sub(offsets).max(self.unread.start);
         self.position = self.window_start;
     }
 
+    /// Queues the window's matches, newest first, and opens the preceding window, four times as
+    /// wide if this one held few bytes.
     fn close_window(&mut self) {
         while let Some(row) = self.window_matches.pop_back() {
             self.found.push_back(row);

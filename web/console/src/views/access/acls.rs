@@ -52,6 +52,7 @@ pub(super) fn Acls() -> Html {
     all([body, dialogs.view()])
 }
 
+/// Formats the type and name of the grant's resource, marking a prefixed pattern.
 fn resource(grant: &Grant) -> String {
     let (kind, name) = (grant.resource().map_or("Unknown", |it| it.name), &grant.name);
     match grant.pattern_type {
@@ -61,6 +62,7 @@ fn resource(grant: &Grant) -> String {
     }
 }
 
+/// Builds the confirmation dialog that deletes the grant's ACLs.
 fn removal(grant: &Grant) -> Request {
     let command = with_options(Command::tool("kafka-acls.sh").flag("--remove"), grant.options());
     let (own, title) = (grant.clone(), t!("ACL 삭제: {}", "Remove the ACL on {}", resource(grant)));
@@ -68,6 +70,7 @@ fn removal(grant: &Grant) -> Request {
         .typed(&grant.principal)
 }
 
+/// Returns a callback that opens the dialog for adding an ACL.
 pub(super) fn opens(dialogs: &Dialogs) -> Callback<()> {
     dialogs.opens(|on_close| html! { <AddAcl {on_close}/> })
 }

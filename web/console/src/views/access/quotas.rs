@@ -35,6 +35,7 @@ pub(super) fn Quotas() -> Html {
     all([body, dialogs.view()])
 }
 
+/// Formats the quota's entity, such as `user alice, client-id <default>`.
 fn entity(quota: &Quota) -> String {
     let part = |(kind, name): &(String, Option<String>)| {
         format!("{kind} {}", name.as_deref().unwrap_or("<default>"))
@@ -42,6 +43,8 @@ fn entity(quota: &Quota) -> String {
     quota.entity.iter().map(part).collect::<Vec<_>>().join(", ")
 }
 
+/// Returns a callback that opens the dialog for editing the quota, or for adding one if it is
+/// `None`.
 pub(super) fn opens(dialogs: &Dialogs, quota: Option<&Quota>) -> Callback<()> {
     let quota = quota.cloned().unwrap_or_default();
     dialogs.opens(move |on_close| html! { <Limits old={quota.clone()} {on_close}/> })
@@ -54,6 +57,7 @@ struct LimitsProps {
     on_close: Callback<()>,
 }
 
+/// Renders the dialog that adds a quota or edits its limits.
 #[component]
 fn Limits(LimitsProps { old, on_close }: &LimitsProps) -> Html {
     let kinds = use_state(|| "user".to_owned());
@@ -114,6 +118,8 @@ fn unit(key: &str) -> &'static str {
     }
 }
 
+/// Returns the `kafka-configs.sh` command that applies the changes, in which `None` removes a
+/// limit.
 fn tool(quota: &Quota, changes: &[(&str, Option<f64>)]) -> Command {
     let added: Vec<_> =
         changes.iter().filter_map(|(key, limit)| Some(format!("{key}={}", (*limit)?))).collect();

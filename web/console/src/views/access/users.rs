@@ -58,6 +58,7 @@ pub(super) fn Users() -> Html {
     all([body, dialogs.view()])
 }
 
+/// Returns the start of a `kafka-configs.sh` command that alters the user.
 fn tool(user: &str) -> Command {
     Command::tool("kafka-configs.sh")
         .flag("--alter")
@@ -65,6 +66,7 @@ fn tool(user: &str) -> Command {
         .option("--entity-name", user)
 }
 
+/// Builds the confirmation dialog that deletes the credential.
 fn deletion(Credential { user, scram, .. }: &Credential) -> Request {
     let deletions = vec![ScramCredentialDeletion { name: user.clone().into(), mechanism: *scram as i8 }];
     let run = action(move || alter(deletions.clone(), Vec::new()));
@@ -91,6 +93,7 @@ struct PasswordProps {
     on_close: Callback<()>,
 }
 
+/// Renders the dialog that sets a user's password, or adds a user if `user` is empty.
 #[component]
 fn Password(PasswordProps { user, scram, on_close }: &PasswordProps) -> Html {
     let (name, password) = (use_state(|| user.clone()), use_state(String::new));
@@ -115,6 +118,7 @@ fn Password(PasswordProps { user, scram, on_close }: &PasswordProps) -> Html {
     Request::new(title, t("저장", "Save"), command, run).ready(is_ready).view(on_close.clone(), fields)
 }
 
+/// Derives a SCRAM credential from the password and a new random salt.
 fn upsertion(user: &str, scram: Scram, password: &str) -> ScramCredentialUpsertion {
     let mut salt = [0; SALT_BYTES];
     fill_randomly(&mut salt);

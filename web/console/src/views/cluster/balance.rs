@@ -33,6 +33,8 @@ pub(super) async fn describe() -> Outcome<(Option<Report>, NodeVersions)> {
     Ok((report, NodeVersions::parse(&text)))
 }
 
+/// Fetches the broker's health report. Returns `None` if the request fails or takes over three
+/// seconds.
 async fn health_of(broker: i32) -> Option<DescribeConfigsResponse> {
     let response = pin!(kafka::ask(To::Broker(broker), (1, 4), BrokerHealth::request(broker)));
     match select(response, pin!(clock::sleep(3_000))).await {

@@ -15,6 +15,7 @@ const TRACE_CHARS_MAX: usize = 200;
 /// The most groups or connectors that are named. Their own pages list the rest.
 const NAMED_MAX: usize = 5;
 
+/// A problem of the cluster, with its severity and the page that shows more.
 pub(super) struct Finding {
     pub tone: Tone,
     pub sentence: String,
@@ -42,6 +43,8 @@ pub(super) fn view(mut findings: Vec<Finding>, knows_groups: bool) -> Html {
     all([head, el("ul", "findings", findings.into_iter().map(item).collect::<Vec<_>>())])
 }
 
+/// Reports brokers that are down, offline partitions and, unless `is_only_moving`, under-replicated
+/// partitions.
 pub(super) fn of_partitions(cluster: &Cluster, is_only_moving: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
     for id in cluster.missing_brokers() {
@@ -73,6 +76,7 @@ pub(super) fn of_partitions(cluster: &Cluster, is_only_moving: bool) -> Vec<Find
     findings
 }
 
+/// Reports disks that are offline or nearly full.
 pub(super) fn of_disks(storage: &Storage) -> Vec<Finding> {
     let troubled = storage.disks.iter().filter(|disk| disk.is_offline || disk.is_nearly_full());
     let findings = troubled.map(|disk| {
@@ -91,6 +95,7 @@ pub(super) fn of_disks(storage: &Storage) -> Vec<Finding> {
     findings.collect()
 }
 
+/// Reports lake tables that have a problem.
 pub(super) fn of_tables(lake: &Json) -> Vec<Finding> {
     let troubled = items(&lake["tables"]).iter().filter(|it| tables::is_troubled(it)).map(|table| {
         let (tone, sentence) = tables::verdict(table);
@@ -146,6 +151,8 @@ fn subject_particle(number: i32) -> &'static str {
     t(if [2, 4, 5, 9].contains(&(number % 10)) { "가" } else { "이" }, "")
 }
 
+/// Replaces the findings beyond `NAMED_MAX`, if there are several, with one that counts them and
+/// links to `path`.
 fn shortened(mut findings: Vec<Finding>, path: &str) -> Vec<Finding> {
     if findings.len() > NAMED_MAX + 1 {
         let (tone, more) = (findings[NAMED_MAX].tone, format::count((findings.len() - NAMED_MAX) as i64));

@@ -42,6 +42,7 @@ pub(super) async fn describe() -> Outcome<Vec<Voter>> {
     Ok(voters.collect())
 }
 
+/// Reports an unreachable quorum, or else each unresponsive voter.
 pub(super) fn findings(quorum: &Load<Vec<Voter>>) -> Vec<Finding> {
     if let Some(problem) = quorum.problem().filter(Problem::is_passing) {
         let sentence = t!("컨트롤러가 응답하지 않습니다", "No controller answers");

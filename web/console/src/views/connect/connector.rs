@@ -71,6 +71,7 @@ fn job_name(job: &Job) -> String {
     }
 }
 
+/// Renders the traces of distinct failures and then the warnings, up to `TRACES_MAX` of each.
 fn failures(connector: &Connector) -> Html {
     let mut shown: Vec<&Job> = Vec::new();
     for job in connector.jobs.iter().filter(|job| job.state == "FAILED") {
@@ -113,11 +114,14 @@ fn summary(connector: &Connector, topics: &[String]) -> Html {
     facts(all)
 }
 
+/// Builds the confirmation dialog for a REST call to the connector's path followed by `rest`. Its
+/// button is labelled `verb`.
 fn request(name: &str, verb: &'static str, method: &'static str, rest: &str) -> Request {
     let call = Call::new(Part::Connect, method, connector_path(name) + rest, None);
     Request::rest(format!("{verb}: {name}"), verb, call)
 }
 
+/// Renders the buttons that restart, pause or resume, edit and delete the connector.
 fn actions(dialogs: &Dialogs, connector: &Connector) -> Html {
     let (name, restart) = (&connector.name, t("재시작", "Restart"));
     let restart = match connector.failure() {
@@ -158,6 +162,7 @@ fn actions(dialogs: &Dialogs, connector: &Connector) -> Html {
     ])
 }
 
+/// Renders a table of the connector instance and its tasks, each with a restart button.
 fn jobs(dialogs: &Dialogs, connector: &Connector) -> Html {
     let (dialogs, name) = (dialogs.clone(), connector.name.clone());
     let restart = move |job: &Job| {

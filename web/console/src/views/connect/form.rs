@@ -34,6 +34,7 @@ struct EditorProps {
     is_new: bool,
 }
 
+/// The unsaved state of the connector form.
 #[derive(Clone, Default)]
 struct Draft {
     config: Config,
@@ -102,11 +103,13 @@ fn Editor(EditorProps { first, is_new }: &EditorProps) -> Html {
 }
 
 impl Form {
+    /// Updates the draft and redraws the form.
     fn change(&self, change: impl FnOnce(&mut Draft)) {
         change(&mut self.draft.borrow_mut());
         self.redraw.force_update();
     }
 
+    /// Merges `config` into the draft, except for the name of an existing connector.
     fn add(&self, config: &Config) {
         let is_fixed = |key: &str| !self.is_new && key == NAME;
         for (key, value) in config.0.iter().filter(|(key, _)| !is_fixed(key)) {
@@ -231,6 +234,8 @@ fn hint(setting: &Setting) -> String {
     format!("{} · {importance}", setting.documentation)
 }
 
+/// Lists the `(value, label)` options of a setting: unset, the plugin's choices, and the current
+/// value if it is not among them.
 fn choices<'a>(setting: &'a Setting, value: &'a str) -> Vec<(&'a str, String)> {
     let unset = match &setting.default {
         default if default.is_empty() => t!("(설정 안 함)", "(not set)"),

@@ -25,6 +25,7 @@ pub(super) fn Drawing(DrawingProps { picture }: &DrawingProps) -> Html {
     html! { <div class="flow" role="group" tabindex="0" aria-label={t("흐름", "Flow")}>{ all(sheets) }</div> }
 }
 
+/// A flow graph laid out on a grid, from left to right or, if `is_upright`, from top to bottom.
 struct Sheet<'a> {
     flow: &'a Flow,
     places: &'a BTreeMap<usize, (usize, usize)>,
@@ -32,10 +33,12 @@ struct Sheet<'a> {
 }
 
 impl Sheet<'_> {
+    /// Returns the width of one node's box in pixels.
     fn width(&self) -> usize {
         if self.is_upright { 164 } else { 182 }
     }
 
+    /// Returns the top left corner of the node's box, or `None` if the node is not shown.
     fn corner(&self, node: usize) -> Option<(usize, usize)> {
         let (column, row) = *self.places.get(&node)?;
         let (x, y) = if self.is_upright { (row * 174, column * 108) } else { (column * 264, row * 76) };

@@ -27,6 +27,7 @@ thread_local! {
     static RATES: RefCell<Rates> = RefCell::default();
 }
 
+/// The loaded flow graph, with the indexes of the nodes to draw.
 #[derive(Default, PartialEq)]
 pub(super) struct Picture {
     pub flow: Flow,
@@ -66,6 +67,8 @@ pub(super) async fn load(topic: String) -> Outcome<Picture> {
     Ok(picture)
 }
 
+/// Sends a GET, or a POST if there is a body, to a service, with a timeout. Returns null if the
+/// service is not configured.
 async fn ask(part: Part, path: String, body: Option<Json>) -> Outcome<Json> {
     let answer = pin!(http::send(part, if body.is_some() { "POST" } else { "GET" }, &path, body.as_ref()));
     match select(answer, pin!(clock::sleep(PART_MS_MAX))).await {
@@ -88,6 +91,7 @@ impl Picture {
         centre
     }
 
+    /// Returns the value or, on failure, the default, adding a note that the picture lacks `what`.
     fn or_note<T: Default>(&mut self, what: &str, outcome: Outcome<T>) -> T {
         outcome.unwrap_or_else(|problem| {
             let note = t!("그림에 빠진 것: {what}. {problem}", "The picture lacks {what}. {problem}");
@@ -98,6 +102,7 @@ impl Picture {
         })
     }
 
+    /// Fetches the connectors, SQL queries, lake tables and groups, and adds them to the graph.
     async fn add_parts_and_groups(&mut self) {
         let statements = Json::object([("ksql", "SHOW QUERIES EXTENDED; SHOW STREAMS; SHOW TABLES;".into())]);
         let asked = [

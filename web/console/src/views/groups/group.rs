@@ -38,6 +38,7 @@ pub(crate) fn Group() -> Html {
     page(&id, Some(back), actions.unwrap_or_default(), all([body, dialogs.view()]))
 }
 
+/// Renders a headline with the cause of the group's status and its worst partition.
 fn verdict(group: &GroupStatus) -> Html {
     let is_idle = group.status == Status::Ok && group.totallag == Some(0);
     let worst = group.worst.as_ref().filter(|_| !is_idle);
@@ -119,6 +120,7 @@ fn Members(props: &MembersProps) -> Html {
     })
 }
 
+/// Returns a callback that opens the dialog for deleting the group.
 fn deletes(dialogs: &Dialogs, group: GroupId) -> Callback<()> {
     let (id, command) = (group.id.clone(), group.tool().flag("--delete"));
     let run = action(move || requests::delete(group.clone()));

@@ -63,6 +63,7 @@ impl GroupId {
         Self { id: group.group.clone(), kind }
     }
 
+    /// Returns the start of a command for this group, using Kafka's script for its type.
     pub(super) fn tool(&self) -> Command {
         let script = match self.kind {
             Kind::Classic | Kind::Consumer => "kafka-consumer-groups.sh",
@@ -89,6 +90,7 @@ impl GroupId {
     }
 }
 
+/// Returns the error message for a group that still has members.
 pub(super) fn still_active() -> String {
     t!(
         "이 그룹에는 아직 멤버가 있습니다. 먼저 컨슈머를 모두 멈추세요.",
@@ -135,6 +137,7 @@ pub(super) async fn members(group: GroupId) -> Outcome<Vec<Member>> {
     Ok(members)
 }
 
+/// Appends a topic or subtopology and its partitions to the text of a member's assignment.
 fn add_share(assignment: &mut String, name: &str, partitions: &[i32]) {
     let partitions: Vec<_> = partitions.iter().map(i32::to_string).collect();
     let separator = if assignment.is_empty() { "" } else { "; " };
@@ -148,6 +151,7 @@ fn embedded(assignment: &Bytes) -> ConsumerProtocolAssignment {
     input.i16().and_then(|_| ConsumerProtocolAssignment::decode(&mut input, 0)).unwrap_or_default()
 }
 
+/// Fetches the group's committed offsets, or the start offsets of a share group.
 pub(super) async fn committed(group: &GroupId) -> Outcome<Vec<Committed>> {
     let (to, group_id) = (kafka::coordinator(&group.id).await?, group.name());
     let mut found = Vec::new();

@@ -10,6 +10,7 @@ use crate::views::dialogs::{Dialogs, Request};
 /// While the group has members, it is asked this often whether they have left.
 const MEMBERS_EVERY_MS: u32 = 2_000;
 
+/// Returns a callback that opens the dialog for resetting the group's offsets.
 pub(super) fn opens(dialogs: &Dialogs, status: &GroupStatus) -> Callback<()> {
     let topics: Vec<String> = status.topics.iter().map(|it| it.topic.clone()).collect();
     let group = GroupId::of(status);
@@ -23,6 +24,7 @@ struct ResetProps {
     on_close: Callback<()>,
 }
 
+/// The offset reset that the user has chosen in the form.
 #[derive(Clone, PartialEq)]
 struct Wanted {
     group: GroupId,
@@ -102,6 +104,8 @@ fn ways(kind: Kind) -> Vec<(&'static str, &'static str)> {
     ways
 }
 
+/// Renders an integer field, and returns it with the target that `read` makes of its input, or
+/// `None` if that is invalid.
 fn number_field(
     label: &str,
     typed: &UseStateHandle<String>,
@@ -113,6 +117,7 @@ fn number_field(
     (target, Field::of(label, typed).required().error(error).text())
 }
 
+/// Computes the old and new offset of each chosen partition without committing anything.
 async fn preview(wanted: Option<Wanted>) -> Outcome<Vec<Move>> {
     let Some(Wanted { group, topic, partitions, target }) = wanted else { return Ok(Vec::new()) };
     let committed = requests::committed(&group).await?;
@@ -186,6 +191,7 @@ fn preview_table(moves: &Rc<Vec<Move>>) -> Html {
 }
 
 impl Wanted {
+    /// Returns the terminal command that performs this reset.
     fn command(&self) -> Command {
         let (every, one) = match self.group.kind {
             Kind::Streams => ("--all-input-topics", "--input-topic"),

@@ -6,6 +6,7 @@ use crate::model::subjects::{Line, difference, topic_of};
 use crate::prelude::*;
 use crate::views::dialogs::{Call, Request, named, use_dialogs};
 
+/// A subject's version numbers, with the two versions being compared.
 struct Versions {
     /// The oldest first.
     numbers: Vec<String>,
@@ -51,6 +52,8 @@ pub(crate) fn Subject() -> Html {
     page(&name, Some(back), actions.unwrap_or_default(), all([body, dialogs.view()]))
 }
 
+/// Fetches a subject's version numbers, the version `wanted` (the latest if empty) and the version
+/// `against` (the preceding one if empty).
 async fn versions([name, wanted, against]: [String; 3]) -> Outcome<Versions> {
     let path = subject_path(&name) + "/versions";
     let numbers: Vec<_> = items(&http::get(Part::Registry, &path).await?).iter().map(plain).collect();
@@ -84,6 +87,7 @@ fn summary(name: &str, version: &Json, level: Option<&String>) -> Html {
     facts(all)
 }
 
+/// Renders the drop-down lists for the version to show and the version to compare it with.
 fn choosers(route: &Route, Versions { numbers, shown, other }: &Versions) -> Html {
     let options: Vec<_> = numbers.iter().rev().map(|number| (number, format!("v{number}"))).collect();
     let chooser = |label, version: &Json, route: Route, key: &'static str| {
@@ -95,6 +99,7 @@ fn choosers(route: &Route, Versions { numbers, shown, other }: &Versions) -> Htm
     el("div", "row versions", [version, when(!other.is_null(), against)])
 }
 
+/// Renders a line diff of two versions of a schema.
 fn changes(old: &Json, new: &Json) -> Html {
     let (from, to) = (&old["version"], &new["version"]);
     let (old, new) = (schema_text(old), schema_text(new));

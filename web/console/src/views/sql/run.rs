@@ -12,6 +12,7 @@ const DELIMITED: &str = "application/vnd.ksqlapi.delimited.v1";
 /// Rows are drawn at most this often.
 const REDRAW_MS: u32 = 150;
 
+/// The execution state of the editor's script, with its SQL session.
 pub(super) struct Run {
     pub session: RefCell<Session>,
     /// The outputs of the statements that have begun.
@@ -21,6 +22,7 @@ pub(super) struct Run {
     redraw: UseForceUpdateHandle,
 }
 
+/// The progress and the results or error of one statement.
 pub(super) struct Output {
     pub statement: Statement,
     pub command: Command,
@@ -43,6 +45,7 @@ impl Run {
         self.redraw.force_update();
     }
 
+    /// Clears the outputs and runs the script's statements in order until one fails.
     pub(super) async fn all(self: Rc<Self>, script: String) {
         self.outputs.take();
         self.is_running.set(true);
@@ -76,6 +79,7 @@ impl Run {
         reload_all();
     }
 
+    /// Marks the script as no longer running, and an unfinished statement as stopped.
     pub(super) fn end(&self) {
         if let Some(output) = self.outputs.borrow_mut().last_mut() {
             output.is_stopped = std::mem::take(&mut output.is_running);
@@ -84,6 +88,7 @@ impl Run {
         self.redraw.force_update();
     }
 
+    /// Sends one statement and collects its results until they end or the table is full.
     async fn one(self: &Rc<Self>, kind: Kind, path: &str, body: &Json) -> Outcome<()> {
         if kind == Kind::Other {
             let entities = http::send(Part::Sql, "POST", path, Some(body)).await?;

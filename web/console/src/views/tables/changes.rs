@@ -40,6 +40,8 @@ struct SettingsProps {
     on_close: Callback<()>,
 }
 
+/// Renders the dialog that edits a table's settings, or adds a topic to the lake if `topic` is
+/// empty.
 #[component]
 fn Settings(SettingsProps { topic, old, on_close }: &SettingsProps) -> Html {
     let (name, typed) = (
@@ -111,6 +113,7 @@ fn hint(key: &str) -> &'static str {
     }
 }
 
+/// Returns a callback that opens the dialog for removing the topic's table.
 pub(super) fn removes(dialogs: &Dialogs, topic: &str) -> Callback<()> {
     let topic = topic.to_owned();
     dialogs.opens(move |on_close| html! { <Removal topic={topic.clone()} {on_close}/> })
@@ -122,6 +125,7 @@ struct RemovalProps {
     on_close: Callback<()>,
 }
 
+/// Renders the dialog that stops writing a topic to its table and optionally deletes the table.
 #[component]
 fn Removal(RemovalProps { topic, on_close }: &RemovalProps) -> Html {
     let purges = use_state(|| false);

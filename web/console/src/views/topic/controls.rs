@@ -79,6 +79,7 @@ pub(super) fn Controls(ControlsProps { topic, on_search }: &ControlsProps) -> Ht
     form(class, on_submit, parts.map(|(class, part)| el("div", class, [part])).to_vec())
 }
 
+/// Lists the `(value, label)` options for where reading starts.
 fn starts() -> [(&'static str, &'static str); 5] {
     [
         ("", t("최신부터", "Newest")),
@@ -89,6 +90,7 @@ fn starts() -> [(&'static str, &'static str); 5] {
     ]
 }
 
+/// Lists the `(value, label)` options for where and how a search matches a record.
 fn places() -> [(&'static str, &'static str); 6] {
     [
         ("", t("전체", "Anywhere")),
@@ -100,6 +102,7 @@ fn places() -> [(&'static str, &'static str); 6] {
     ]
 }
 
+/// Returns the placeholder of the search field for a search mode.
 fn example(place: &str) -> &'static str {
     match place {
         "key" => t("키 전체", "The whole key"),

@@ -43,6 +43,8 @@ enum Placing {
     AsInRow,
 }
 
+/// Produces the rows to the topic, choosing their partitions by `placing`, and reports success to
+/// `on_written`.
 async fn write(
     topic: String,
     mut rows: Vec<Row>,
@@ -212,6 +214,7 @@ fn typed(
     el("div", "typed", [if rows > 0 { field.area(rows) } else { field.text() }, choice])
 }
 
+/// Renders the input fields and the remove button of the record header at index `at`.
 fn header(draft: &UseStateHandle<Draft>, at: usize) -> Html {
     let ((name, value), number) = (&draft.headers[at], at + 1);
     let on_name = edit(draft, move |draft, name| draft.headers[at].0 = name);
@@ -235,6 +238,7 @@ pub(super) struct ResendProps {
     pub on_close: Callback<()>,
 }
 
+/// Renders the dialog that produces copies of the chosen records to a topic.
 #[component]
 pub(super) fn Resend(ResendProps { topic, rows, on_written, on_close }: &ResendProps) -> Html {
     let target = use_state(|| {

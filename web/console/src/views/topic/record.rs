@@ -21,6 +21,7 @@ pub(super) fn brief(content: &Content<'_>) -> Html {
     marked(readable.as_ref().unwrap_or(content), BRIEF_BYTES)
 }
 
+/// Renders content truncated to `bytes_max`, with a marker if it is null, empty or shown in hex.
 fn marked(content: &Content<'_>, bytes_max: usize) -> Html {
     let mark = |label| el("span", "mark", [words(label)]);
     let rest = |length| when(length > bytes_max, || muted("…"));
@@ -62,6 +63,7 @@ pub(super) fn dialog(
     html! { <Dialog title={t!("파티션 {partition} · 오프셋 {offset}", "Partition {partition} · offset {offset}")} {on_close}>{ body }</Dialog> }
 }
 
+/// Renders the record's key or value in detail, with its size and notes on its decoding.
 fn side(title: &str, row: &Row, reading: &Reading, side: Side) -> Html {
     let content = reading.content(&row.record, side);
     let length = side.of(&row.record).map_or(0, |bytes| bytes.len());

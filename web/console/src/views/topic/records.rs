@@ -49,6 +49,7 @@ struct Browsing {
     shown: RefCell<Shown>,
 }
 
+/// The rows on display, with the progress and outcome of the search that found them.
 #[derive(Default)]
 struct Shown {
     rows: Rc<Vec<Rc<Row>>>,
@@ -61,6 +62,7 @@ struct Shown {
     dropped: usize,
 }
 
+/// The dialog that is open over the records, if any.
 #[derive(Clone, PartialEq)]
 enum Open {
     Nothing,
@@ -253,6 +255,8 @@ impl Browsing {
         Ok(())
     }
 
+    /// Merges newly read rows into the page or, in live mode, moves them to the tail, dropping the
+    /// oldest beyond its limit.
     fn take_from(&self, search: &mut Search) {
         if !self.is_live() {
             return search.scan.merge();
@@ -266,6 +270,7 @@ impl Browsing {
         }
     }
 
+    /// Copies the search's rows, progress and warnings into the displayed state, and redraws.
     fn show(&self, search: &Search) {
         let mut shown = self.shown.borrow_mut();
         let (read, offsets) = search.scan.progress();

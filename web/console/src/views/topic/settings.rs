@@ -75,6 +75,7 @@ async fn add_partitions(topic: String, count: i32) -> Outcome<()> {
     check(result.error_code, result.error_message.as_ref(), || Acl::topic("Alter", &topic))
 }
 
+/// Builds the confirmation dialog that deletes all records of the topic.
 fn emptying(topic: &Topic) -> Request {
     let name = topic.name.clone();
     let partitions = topic.partitions.iter().map(|it| {
@@ -124,6 +125,7 @@ async fn delete_records(name: String) -> Outcome<()> {
     Ok(())
 }
 
+/// Builds the confirmation dialog that deletes the topic.
 fn deletion(name: String) -> Request {
     let command = topics_command("--delete", &name);
     Request::new(

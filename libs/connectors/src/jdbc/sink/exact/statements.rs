@@ -25,6 +25,7 @@ const TYPE_NAME: &str = "SELECT format_type(oid, $2) FROM pg_type WHERE typname 
 /// PostgreSQL's texts of the values.
 pub(super) type Row = Vec<Option<String>>;
 
+/// The definition of an exact copy's table in the target database.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Table {
     schema: String,
@@ -43,6 +44,7 @@ pub(super) struct Column {
     kind: String,
 }
 
+/// Returns the name of the staging table that collects the rows of a topic's new copy.
 pub(super) fn gathering_table(topic: &str) -> String {
     format!("_ottla.rows_{}", hex::encode(Md5::digest(topic)))
 }
@@ -86,6 +88,7 @@ impl Table {
         driver.run(&format!("LOCK TABLE {}", self.quoted()))
     }
 
+    /// Looks the table up in the database; `None` if it does not exist.
     pub(super) fn find(&self, driver: &mut dyn Driver) -> Result<Option<ExistingTable>> {
         Ok(driver
             .texts(ExistingTable::QUERY, &[Cell::Text(self.quoted().into())])?
@@ -113,6 +116,7 @@ impl Table {
         Ok(())
     }
 
+    /// Builds an error from the table's name followed by `reason`.
     pub(super) fn refusal(&self, reason: &str) -> DatabaseError {
         DatabaseError::new(Cause::Other, format!("The table {} {reason}", self.quoted()))
     }
@@ -236,6 +240,7 @@ impl Column {
     }
 }
 
+/// Formats each column with `text`, and joins the results with commas.
 fn joined(columns: &[Column], text: fn(&Column) -> String) -> String {
     Vec::from_iter(columns.iter().map(text)).join(", ")
 }
@@ -286,16 +291,19 @@ fn unnested(columns: &[Column]) -> (String, String) {
     (values, format!("FROM ROWS FROM ({arrays}) given({})", list(&|number, _| format!("c{number}"))))
 }
 
+/// Runs a statement with one array parameter per column of `rows`, unless there are no rows.
 fn run(sql: &str, rows: &[Row], driver: &mut dyn Driver) -> Result<()> {
     let Some(first) = rows.first() else { return Ok(()) };
     let column = |place: usize| Cell::Text(array(rows.iter().map(|row| row[place].as_deref())).into());
     driver.texts::<0>(sql, &Vec::from_iter((0..first.len()).map(column))).map(drop)
 }
 
+/// Formats the elements as a PostgreSQL array literal.
 fn array<'a>(elements: impl Iterator<Item = Option<&'a str>>) -> String {
     format!("{{{}}}", Vec::from_iter(elements.map(|text| text.map_or("NULL".to_owned(), quoted))).join(","))
 }
 
+/// Formats a value in PostgreSQL's text format; `None` for null.
 fn text_of(schema: &Schema, value: &Value) -> Option<String> {
     Some(match value {
         Value::Null => return None,

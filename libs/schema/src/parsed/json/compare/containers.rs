@@ -54,6 +54,7 @@ const ITEMS: Words = Words {
 };
 
 impl<'a> Diff<'a> {
+    /// Compares two object schemas, and adds the incompatibilities to `found`.
     pub(super) fn objects(
         &mut self,
         reader: &ObjectShape<'a>,
@@ -92,6 +93,7 @@ impl<'a> Diff<'a> {
         self.rests(&PROPERTIES, reader.rest, writer.rest, found)
     }
 
+    /// Checks a property that only the reader declares against the writer's content model.
     fn added_property(
         &mut self,
         path: &str,
@@ -122,6 +124,7 @@ impl<'a> Diff<'a> {
         Ok(())
     }
 
+    /// Reports the property dependencies that the reader has added or tightened.
     fn dependencies(
         &mut self,
         reader: &ObjectShape<'a>,
@@ -154,6 +157,7 @@ impl<'a> Diff<'a> {
         Ok(())
     }
 
+    /// Compares the items of two array schemas, and adds the incompatibilities to `found`.
     pub(super) fn arrays(&mut self, reader: &ArrayShape, writer: &ArrayShape, found: &mut Found) -> Compared {
         if let Some(read) = reader.items {
             self.optional("/items", "SCHEMA_ADDED", read, writer.items, found)?;
@@ -194,6 +198,7 @@ impl<'a> Diff<'a> {
         self.comparison.spend(5)
     }
 
+    /// Describes the reader's and the writer's subschema for a finding.
     fn change(&self, read: Id, written: Option<Id>) -> Change {
         let word = |nodes: &[Node<'_>], id| described(&nodes[followed(nodes, id)]);
         Change::Value {
@@ -202,6 +207,7 @@ impl<'a> Diff<'a> {
         }
     }
 
+    /// Checks a property or item that only the writer declares against the reader's content model.
     fn removed(
         &mut self,
         words: &Words,
@@ -222,6 +228,8 @@ impl<'a> Diff<'a> {
         Ok(())
     }
 
+    /// Checks a property or item that only the reader declares against the writer's schema for
+    /// undeclared ones.
     fn added_to_partly_open(
         &mut self,
         words: &Words,
@@ -236,6 +244,7 @@ impl<'a> Diff<'a> {
         Ok(())
     }
 
+    /// Compares the schemas for additional and unevaluated properties or items.
     fn rests(&mut self, words: &Words, reader: Rest, writer: Rest, found: &mut Found) -> Compared {
         // Only `unevaluated…` takes the empty schema for no schema.
         let is_any = |id: &Id| matches!(self.writer[*id].shape, Shape::Any);
@@ -257,6 +266,8 @@ impl<'a> Diff<'a> {
         Ok(())
     }
 
+    /// Returns the content model that applies to the undeclared property `name`, trying
+    /// `patternProperties` first.
     fn content(&mut self, nodes: &[Node<'_>], object: &ObjectShape<'a>, name: &str) -> Compared<Content> {
         for &(pattern, id) in &object.patterns {
             self.comparison.spend(if self.patterns.contains_key(pattern) {
@@ -278,6 +289,7 @@ impl<'a> Diff<'a> {
     }
 }
 
+/// Returns whether undeclared properties or items are allowed, forbidden or limited by a schema.
 fn content(nodes: &[Node<'_>], rest: Rest) -> Content {
     let unevaluated = rest.unevaluated.filter(|id| !matches!(nodes[*id].shape, Shape::Any));
     match rest.additional.or(unevaluated) {
