@@ -1,0 +1,112 @@
+//! Finds the log directory and the shard of a partition, from the folders found at startup.
+
+use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
+use ottla_protocol::Uuid;
+
+use super::{Checkpoints, PartitionOffsets};
+use crate::config::{BrokerConfig, ShardMap};
+
+impl Checkpoints {
+    /// Returns a partition's directory and checkpointed offsets, or `None` if it is, or may be, in
+    /// an offline directory.
+    ///
+    /// A new partition goes to the directory that the metadata assigns, if that is here, and
+    /// otherwise to one chosen by its index. A folder with the same name but another topic id
+    /// belongs to a deleted topic, and is ignored.
+    pub fn of(
+        &self,
+        partition: &TopicPartition,
+        topic_id: Uuid,
+        assigned: Option<Uuid>,
+    ) -> Option<PartitionOffsets> {
+        match self.partitions.get(partition) {
+            Some((found, offsets)) if found.is_none_or(|found| found == topic_id) => Some(offsets.clone()),
+            _ => Some(PartitionOffsets::zero(
+                partition.clone(),
+                Some(topic_id),
+                self.place(TopicIdPartition { topic_id, partition: partition.partition }, assigned)?,
+            )),
+        }
+    }
+
+    /// Marks a log directory as offline, so that no partition is created in it.
+    pub fn went_offline(&mut self, log_dir: LogDirId) {
+        if let Some(directory) = self.directories.get_mut(usize::from(log_dir.0)) {
+            *directory = None;
+        }
+    }
+
+    /// Tells whether a log directory was offline at startup or has gone offline since.
+    pub fn is_offline(&self, log_dir: LogDirId) -> bool {
+        matches!(self.directories.get(usize::from(log_dir.0)), Some(None))
+    }
+
+    /// Returns the id of a log directory in the cluster's metadata; `None` if it could not be read.
+    pub fn directory_id(&self, log_dir: LogDirId) -> Option<Uuid> {
+        self.ids.get(usize::from(log_dir.0)).copied().flatten()
+    }
+
+    /// Returns the directory to which a replica was being moved when the node stopped, if any.
+    pub fn moves_to(&self, partition: &TopicPartition) -> Option<LogDirId> {
+        self.moves.get(partition).copied()
+    }
+
+    /// Tells whether a partition of this topic was found on disk at startup.
+    pub fn has(&self, partition: &TopicPartition, topic_id: Uuid) -> bool {
+        let found = self.partitions.get(partition);
+        found.is_some_and(|(found, _)| found.is_none_or(|found| found == topic_id))
+    }
+
+    /// Forgets a partition that was found at startup and has since been removed.
+    pub fn forget(&mut self, partition: &TopicPartition) {
+        self.partitions.remove(partition);
+        self.moves.remove(partition);
+        self.absent.checkpointed.remove(partition);
+    }
+
+    /// Tells whether the last shutdown of a log directory was clean.
+    pub fn is_clean(&self, log_dir: LogDirId) -> bool {
+        self.directories.get(usize::from(log_dir.0)).copied().flatten().is_some_and(|found| found.is_clean)
+    }
+
+    /// Returns the partitions found at startup, each with the topic id in its folder.
+    pub fn found(&self) -> impl Iterator<Item = (&TopicPartition, Option<Uuid>)> {
+        self.partitions.iter().map(|(partition, (topic_id, _))| (partition, *topic_id))
+    }
+
+    /// Chooses the log directory of a new partition: `assigned` if it is online, and `None` if it
+    /// may be offline. Otherwise consecutive partitions of a topic go to consecutive directories.
+    fn place(&self, partition: TopicIdPartition, assigned: Option<Uuid>) -> Option<LogDirId> {
+        let online = || (0..).zip(&self.directories).filter_map(|(id, found)| Some((id, (*found)?)));
+        if let Some((id, _)) = online().find(|(_, found)| assigned.is_some() && found.id == assigned) {
+            return Some(LogDirId(id));
+        }
+        let online: Vec<u16> = online().map(|(id, _)| id).collect();
+        if assigned.is_some() && online.len() < self.directories.len() {
+            return None;
+        }
+        let striped = self.shard_map.directory_of(partition).filter(|log_dir| online.contains(&log_dir.0));
+        let nth = (partition.partition.unsigned_abs() as usize).checked_rem(online.len());
+        Some(striped.unwrap_or(LogDirId(nth.and_then(|nth| online.get(nth)).copied().unwrap_or(0))))
+    }
+
+    /// Decides which shard serves each partition, from where the start has found them.
+    pub(in crate::broker) fn map_shards(&mut self, config: &BrokerConfig) -> ShardMap {
+        let all = (0..).map(LogDirId).zip(&self.directories).zip(&config.log_dirs);
+        let online = all
+            .filter_map(|((log_dir, found), path)| Some((config.is_cordoned(path), (*found)?.id, log_dir)));
+        let mut stripe: Vec<_> = online.collect();
+        if stripe.iter().any(|(is_cordoned, ..)| !is_cordoned) {
+            stripe.retain(|(is_cordoned, ..)| !is_cordoned);
+        }
+        stripe.sort_unstable();
+        let found = self.partitions.values().map(|(_, offsets)| offsets).chain(&self.namesakes);
+        let placed = found.filter_map(|offsets| {
+            let id = TopicIdPartition { topic_id: offsets.topic_id?, partition: offsets.partition.partition };
+            Some((id, self.moves_to(&offsets.partition).unwrap_or(offsets.log_dir)))
+        });
+        let stripe = stripe.into_iter().map(|(.., log_dir)| log_dir).collect();
+        self.shard_map = ShardMap::new(self.directories.len(), stripe, placed);
+        self.shard_map.clone()
+    }
+}
