@@ -9,10 +9,25 @@ use super::{COMMAND_BYTES_MAX, WAITING_MAX};
 
 /// All variables of a terminal together. Every checkpoint of the world has a copy.
 const VARIABLES_BYTES_MAX: usize = 256 << 10;
-pub const UNBOUND: &str = "unbound variable";
 const TOO_LONG: &str = "Argument list too long";
 /// The deepest nesting of parentheses in `$((…))`.
 const FORMULA_DEPTH_MAX: usize = 16;
+
+/// The reason why the words of a statement cannot be expanded.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum ExpansionError {
+    /// The variable of this name is not set, which under `set -u` ends a script.
+    Unbound(String),
+    /// Only the statement fails, with this message.
+    Invalid(String),
+}
+
+impl From<String> for ExpansionError {
+    fn from(message: String) -> Self {
+        Self::Invalid(message)
+    }
+}
 
 /// Variables or aliases, by name.
 #[derive(Clone, Debug, Default)]
@@ -59,7 +74,7 @@ pub struct Values<'a> {
 }
 
 impl Values<'_> {
-    pub fn command(&self, stage: Stage) -> Result<Command, String> {
+    pub fn command(&self, stage: Stage) -> Result<Command, ExpansionError> {
         // The values that these commands assign are not split at blanks.
         let assigns = stage.words.first().is_some_and(|it| it.is("export") || it.is("set") || it.is("local"));
         let (mut words, mut bytes) = (Vec::new(), 0);
@@ -68,7 +83,7 @@ impl Values<'_> {
                 let fields = if assigns { vec![self.text(&word)?] } else { self.fields(&word)? };
                 bytes += fields.iter().map(|field| field.len() + 1).sum::<usize>();
                 if bytes > 2 * COMMAND_BYTES_MAX {
-                    return Err(TOO_LONG.to_owned());
+                    return Err(ExpansionError::Invalid(TOO_LONG.to_owned()));
                 }
                 words.extend(fields);
             }
@@ -89,12 +104,12 @@ impl Values<'_> {
     }
 
     /// The word as one text, as an assignment or a redirection takes it.
-    pub fn text(&self, word: &Word) -> Result<String, String> {
+    pub fn text(&self, word: &Word) -> Result<String, ExpansionError> {
         Ok(self.pieces(word)?.into_iter().map(|(text, _)| text).collect())
     }
 
     /// The word as arguments: a value outside of quotes is split at its blanks.
-    fn fields(&self, word: &Word) -> Result<Vec<String>, String> {
+    fn fields(&self, word: &Word) -> Result<Vec<String>, ExpansionError> {
         let (mut fields, mut field) = (Vec::new(), None::<String>);
         for (text, splits) in self.pieces(word)? {
             if !splits {
@@ -113,7 +128,7 @@ impl Values<'_> {
     }
 
     /// The text of each part, and whether it is split.
-    fn pieces(&self, Word(parts): &Word) -> Result<Vec<(String, bool)>, String> {
+    fn pieces(&self, Word(parts): &Word) -> Result<Vec<(String, bool)>, ExpansionError> {
         let (mut pieces, mut bytes) = (Vec::new(), 0);
         for (at, part) in parts.iter().enumerate() {
             let piece = match part {
@@ -126,7 +141,7 @@ impl Values<'_> {
                         && default.is_none()
                         && !["@", "#", "0"].contains(&name.as_str())
                     {
-                        return Err(format!("{name}: {UNBOUND}"));
+                        return Err(ExpansionError::Unbound(name.clone()));
                     }
                     let value = value.filter(|value| !value.is_empty()).or(default.as_deref());
                     (value.unwrap_or_default().to_owned(), !is_quoted || name == "@")
@@ -139,7 +154,7 @@ impl Values<'_> {
             };
             bytes += piece.0.len();
             if bytes > 2 * COMMAND_BYTES_MAX {
-                return Err(TOO_LONG.to_owned());
+                return Err(ExpansionError::Invalid(TOO_LONG.to_owned()));
             }
             pieces.push(piece);
         }

@@ -11,9 +11,28 @@ use super::text_filters::{self, TextFilter};
 pub const FILTERS: [&str; 8] = ["cat", "grep", "head", "jq", "sort", "tail", "uniq", "wc"];
 /// Text that one stage of a pipeline holds back. Every checkpoint of the world has a copy.
 pub const HELD_BYTES_MAX: usize = 1 << 20;
-pub const TOO_MUCH: &str = "pipe: more than 1 MiB of text; give a consumer --max-messages";
+const TOO_MUCH: &str = "pipe: more than 1 MiB of text; give a consumer --max-messages";
 /// The default of `head` and `tail`.
 const LINES: usize = 10;
+
+/// The reason why a pipeline takes no more lines.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum PipeError {
+    /// A stage holds more than [`HELD_BYTES_MAX`].
+    TooMuchText,
+    /// A filter has failed with this message.
+    Filter(String),
+}
+
+impl PipeError {
+    pub fn into_message(self) -> String {
+        match self {
+            Self::TooMuchText => TOO_MUCH.to_owned(),
+            Self::Filter(message) => message,
+        }
+    }
+}
 
 #[derive(Clone, Debug)]
 pub enum Filter {
@@ -128,17 +147,19 @@ impl Filter {
     }
 
     /// Filters lines, and returns the output that is ready.
-    pub fn feed(&mut self, lines: Vec<String>) -> Result<Vec<String>, String> {
+    pub fn feed(&mut self, lines: Vec<String>) -> Result<Vec<String>, PipeError> {
         let mut out = Vec::new();
         lines.into_iter().try_for_each(|line| self.read(line, &mut out))?;
         Ok(out)
     }
 
-    fn read(&mut self, line: String, out: &mut Vec<String>) -> Result<(), String> {
+    fn read(&mut self, line: String, out: &mut Vec<String>) -> Result<(), PipeError> {
         match self {
             Self::Cat | Self::Skip { left: 0 } => out.push(line),
             Self::Grep { pattern, flags, read, matched } => {
-                let found = pattern.find_all(&line).map_err(|_| "grep: the pattern backtracks too much")?;
+                let found = pattern
+                    .find_all(&line)
+                    .map_err(|_| PipeError::Filter("grep: the pattern backtracks too much".to_owned()))?;
                 let is_selected = found.is_empty() == flags.has('v');
                 (*read, *matched) = (*read + 1, *matched + usize::from(is_selected));
                 if is_selected && !flags.has('c') {
@@ -222,13 +243,13 @@ impl Flags {
 
 impl Held {
     /// Keeps the last `count` lines.
-    fn push(&mut self, line: String, count: usize) -> Result<(), String> {
+    fn push(&mut self, line: String, count: usize) -> Result<(), PipeError> {
         self.bytes += line.len() + 1;
         self.lines.push_back(line);
         if self.lines.len() > count {
             self.bytes -= self.lines.pop_front().map_or(0, |oldest| oldest.len() + 1);
         }
-        if self.bytes > HELD_BYTES_MAX { Err(TOO_MUCH.to_owned()) } else { Ok(()) }
+        if self.bytes > HELD_BYTES_MAX { Err(PipeError::TooMuchText) } else { Ok(()) }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use ottla_base::json::{Json, quoted};
 
-use super::filters::{HELD_BYTES_MAX, TOO_MUCH};
+use super::filters::{HELD_BYTES_MAX, PipeError};
 
 #[derive(Clone, Debug)]
 pub struct Jq {
@@ -29,17 +29,17 @@ impl Jq {
     }
 
     /// The results, if the line ends a value.
-    pub fn read(&mut self, line: &str) -> Result<Vec<String>, String> {
+    pub fn read(&mut self, line: &str) -> Result<Vec<String>, PipeError> {
         self.text.extend([line, "\n"]);
         if self.text.len() > HELD_BYTES_MAX {
-            return Err(TOO_MUCH.to_owned());
+            return Err(PipeError::TooMuchText);
         }
         // Parsing after each line of a long value would take quadratic time.
         let may_end = self.text.len() == line.len() + 1 || line.starts_with(['}', ']']);
         if !may_end || Json::read(&self.text).is_err_and(|unread| unread.letter.is_none()) {
             return Ok(Vec::new());
         }
-        self.finish()
+        self.finish().map_err(PipeError::Filter)
     }
 
     pub fn finish(&mut self) -> Result<Vec<String>, String> {

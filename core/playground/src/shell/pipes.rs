@@ -8,7 +8,7 @@ use std::mem::take;
 
 use ottla_tools::ToolEvent;
 
-use super::filters::{Filter, HELD_BYTES_MAX, TOO_MUCH};
+use super::filters::{Filter, HELD_BYTES_MAX, PipeError};
 use super::paths::entries;
 use super::scripts::Step;
 use super::syntax::Compound;
@@ -87,7 +87,7 @@ pub struct Pipe {
     /// The text for the sink.
     held: String,
     /// The reason why it takes no more lines.
-    error: Option<String>,
+    error: Option<PipeError>,
     is_interrupted: bool,
     /// The rest of the pipeline, from its next program on.
     rest: VecDeque<Command>,
@@ -188,7 +188,7 @@ impl Pipe {
             }
             (LineKind::Err, _) if self.error_file.is_some() || self.stderr == Stderr::FormerOutput => {
                 match self.held_errors.len() > HELD_BYTES_MAX {
-                    true => self.error = Some(TOO_MUCH.to_owned()),
+                    true => self.error = Some(PipeError::TooMuchText),
                     false => self.held_errors.extend([line, "\n"]),
                 }
                 (kind, Vec::new())
@@ -212,7 +212,7 @@ impl Pipe {
             (Err(reason), _) => self.error = Some(reason),
             (Ok(lines), Sink::Screen | Sink::Errors) => return lines,
             (Ok(_), Sink::Null) => {}
-            (Ok(_), _) if self.held.len() > HELD_BYTES_MAX => self.error = Some(TOO_MUCH.to_owned()),
+            (Ok(_), _) if self.held.len() > HELD_BYTES_MAX => self.error = Some(PipeError::TooMuchText),
             (Ok(lines), _) => self.held.extend(lines.iter().flat_map(|line| [line.as_str(), "\n"])),
         }
         Vec::new()
@@ -433,7 +433,7 @@ impl Terminal {
             failure = self.exit_code.filter(|code| *code != 0).or(failure);
             match pipe.filters[at].finish() {
                 Ok(lines) => self.pass_on(self.calls.len(), pipe.output_kind(), pipe.pass(at + 1, lines)),
-                Err(reason) => _ = pipe.error.get_or_insert(reason),
+                Err(reason) => _ = pipe.error.get_or_insert(PipeError::Filter(reason)),
             }
         }
         if self.options.fails_pipes {
@@ -442,7 +442,9 @@ impl Terminal {
         let has_failed = pipe.error.is_some();
         if let Some(file) = pipe.error_file {
             // A filter's error belongs into the file, but a limit of the tab has to be seen.
-            if let Some(reason) = pipe.error.take_if(|reason| reason != TOO_MUCH) {
+            if let Some(PipeError::Filter(reason)) =
+                pipe.error.take_if(|error| matches!(error, PipeError::Filter(_)))
+            {
                 pipe.held_errors.extend([reason.as_str(), "\n"]);
                 self.exit_code = Some(2);
             }
@@ -455,8 +457,8 @@ impl Terminal {
             (Sink::Substitution, Some(Step::Statement(_, outputs))) => outputs.push(take(&mut pipe.held)),
             _ => {}
         }
-        if let Some(reason) = pipe.error {
-            self.fail(2, &reason);
+        if let Some(error) = pipe.error {
+            self.fail(2, &error.into_message());
         } else if !has_failed && !pipe.rest.is_empty() {
             let input = Some(pipe.held + &pipe.held_errors);
             let pipeline = Pipeline { commands: pipe.rest, ..Pipeline::default() };

@@ -8,7 +8,7 @@ use std::mem::take;
 
 use ottla_base::time::Instant;
 
-use super::expansion::{UNBOUND, Values, Variables};
+use super::expansion::{ExpansionError, Values, Variables};
 use super::options::Options;
 use super::pipes::{Command, Condition, Pending, Pipe, Pipeline};
 use super::syntax::{self, Compound, Script, Statement};
@@ -176,11 +176,10 @@ impl Terminal {
         let last_code = self.exit_code;
         let mut commands = match self.expand(world, statement, &outputs) {
             Ok(commands) => commands,
-            Err(reason) => {
-                self.fail(1, &reason);
-                if reason.ends_with(UNBOUND) {
-                    self.exit_on_error();
-                }
+            Err(ExpansionError::Invalid(message)) => return self.fail(1, &message),
+            Err(ExpansionError::Unbound(name)) => {
+                self.fail(1, &format!("{name}: unbound variable"));
+                self.exit_on_error();
                 return;
             }
         };
@@ -230,7 +229,7 @@ impl Terminal {
         world: &mut Machines,
         statement: Statement,
         outputs: &[String],
-    ) -> Result<VecDeque<Command>, String> {
+    ) -> Result<VecDeque<Command>, ExpansionError> {
         // A fork leaves the world's own randomness as it is.
         let random = (world.rng().clone().fork().below(32_768) + 7_919 * self.steps.count as u64) % 32_768;
         let computed = &[

@@ -3,7 +3,7 @@
 use ottla_pattern::JavaPattern;
 
 use super::Terminal;
-use super::filters::{HELD_BYTES_MAX, TOO_MUCH, posix_pattern};
+use super::filters::{HELD_BYTES_MAX, PipeError, posix_pattern};
 use crate::Machines;
 use crate::files::Files;
 
@@ -88,7 +88,7 @@ impl TextFilter {
     }
 
     /// The changed line, unless it is deleted.
-    pub fn apply(&self, line: String) -> Result<Option<String>, String> {
+    pub fn apply(&self, line: String) -> Result<Option<String>, PipeError> {
         let (separator, printed) = match self {
             Self::Sed(edits) => {
                 return edits
@@ -110,7 +110,7 @@ impl TextFilter {
                 Piece::LastField => fields.last().copied().unwrap_or_default(),
             };
             if done.len() > HELD_BYTES_MAX {
-                return Err(TOO_MUCH.to_owned());
+                return Err(PipeError::TooMuchText);
             }
         }
         Ok(Some(done))
@@ -147,10 +147,11 @@ impl Edit {
         })
     }
 
-    fn apply(&self, line: &str) -> Result<Option<String>, String> {
+    fn apply(&self, line: &str) -> Result<Option<String>, PipeError> {
         let groups =
             (0..=self.pattern.group_count().min(9)).map(|number| self.pattern.find_group(line, number));
-        let groups: Vec<_> = groups.collect::<Result<_, _>>().map_err(|_| BACKTRACKS)?;
+        let groups: Vec<_> =
+            groups.collect::<Result<_, _>>().map_err(|_| PipeError::Filter(BACKTRACKS.to_owned()))?;
         let Some(replacement) = &self.replacement else {
             return Ok(groups[0].is_empty().then(|| line.to_owned()));
         };
@@ -172,7 +173,7 @@ impl Edit {
                     (_, escaped) => done.push(escaped.unwrap_or(letter)),
                 }
                 if done.len() > HELD_BYTES_MAX {
-                    return Err(TOO_MUCH.to_owned());
+                    return Err(PipeError::TooMuchText);
                 }
             }
             from = whole.end;
@@ -221,9 +222,10 @@ impl Terminal {
                     found.ok_or_else(|| format!("can't read {path}: No such file or directory"))?;
                 let mut changed = String::new();
                 for line in text.lines() {
-                    changed.extend(filter.apply(line.to_owned())?.map(|line| line + "\n"));
+                    let edited = filter.apply(line.to_owned()).map_err(PipeError::into_message)?;
+                    changed.extend(edited.map(|line| line + "\n"));
                     if changed.len() > HELD_BYTES_MAX {
-                        return Err(TOO_MUCH.to_owned());
+                        return Err(PipeError::TooMuchText.into_message());
                     }
                 }
                 if !backup.is_empty() {
