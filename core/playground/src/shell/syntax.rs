@@ -91,10 +91,7 @@ struct Parser {
 impl Parser {
     /// Reads statements up to one of `ends`, which it returns, or without any up to the text's end.
     fn script(&mut self, ends: &[&'static str]) -> Result<(Script, &'static str), SyntaxError> {
-        self.depth += 1;
-        if self.depth > DEPTH_MAX {
-            return Err(SyntaxError::Unsupported("nesting this deep"));
-        }
+        self.descend()?;
         let (mut script, mut condition) = (Script::new(), Condition::Always);
         let end = loop {
             self.skip_lines()?;
@@ -164,8 +161,10 @@ impl Parser {
                     Some(_) if stage.compound.is_some() => return Ok(stage),
                     Some(_) => match self.assigned_name().filter(|_| stage.words.is_empty()) {
                         Some((name, length)) => {
+                            let is_powershell = self.rest().starts_with('$');
                             self.at += length;
-                            stage.assignments.push((name, self.word()?));
+                            let value = if is_powershell { self.powershell_value() } else { self.word() }?;
+                            stage.assignments.push((name, value));
                         }
                         None => stage.words.push(self.word()?),
                     },
@@ -185,6 +184,26 @@ impl Parser {
             None => after.strip_prefix('=')?,
         };
         Some((name.to_owned(), rest.len() - value.len()))
+    }
+
+    /// Reads the value after `$NAME =`. PowerShell runs an unquoted name or path as a command, and
+    /// assigns its output.
+    fn powershell_value(&mut self) -> Result<Word, SyntaxError> {
+        if !self.rest().starts_with(|first: char| first.is_ascii_alphabetic() || ".&(".contains(first)) {
+            return self.word();
+        }
+        self.descend()?;
+        let command = self.statement(Condition::Always)?;
+        self.depth -= 1;
+        let output = Part::Output { index: self.substitutions.len(), is_quoted: true };
+        self.substitutions.push(vec![command]);
+        Ok(Word(vec![output]))
+    }
+
+    /// Enters one more level of nesting, unless that is too deep.
+    fn descend(&mut self) -> Result<(), SyntaxError> {
+        self.depth += 1;
+        if self.depth > DEPTH_MAX { Err(SyntaxError::Unsupported("nesting this deep")) } else { Ok(()) }
     }
 
     /// Reads a loop, an `if` or a group, if one begins here. A `for` puts its values into `values`.

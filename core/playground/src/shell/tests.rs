@@ -388,3 +388,13 @@ fn random_lines_end_at_the_prompt() {
         assert!(terminal.is_at_prompt() && terminal.calls.is_empty(), "{line}");
     }
 }
+
+#[test]
+fn powershell_assigns_the_output_of_a_command() {
+    assert_prints(&[
+        (r"$id = .\bin\windows\kafka-storage.bat random-uuid; echo x$id | wc -c", "24"),
+        ("$n = seq 3 | tail -1; echo $n", "3"),
+        ("$n = (seq 1); echo $n", "1"),
+        ("$n = 'seq 3'; $m = 4; echo $n $m", "seq 3 4"),
+    ]);
+}
