@@ -93,6 +93,15 @@ const TESTS = {
     await page.locator(".editor").waitFor({ state: "detached" });
   },
 
+  async "one pasted record"(page) {
+    await type(page, `kafka-console-producer.sh --bootstrap-server ${BROKER} --topic pasted`);
+    await page.locator(".terminal.active .entry .prompt").getByText(">", { exact: true }).waitFor();
+    await paste(page, ">pasted");
+    await type(page, ">typed");
+    await says(page, ">>typed", HANGS);
+    assert.match(await log(page).innerText(), /^>pasted$/m);
+  },
+
   async "two tabs"(page) {
     await type(page, "echo one > mine.py; nano mine.py");
     await code(page).waitFor();

@@ -348,8 +348,16 @@ impl Keys {
     fn pasted(&self, event: &Event) {
         let data = event.dyn_ref::<ClipboardEvent>().and_then(ClipboardEvent::clipboard_data);
         let Some(text) = data.and_then(|data| data.get_data("text").ok()) else { return };
-        let text = text.replace("\r\n", "\n").replace('\r', "\n");
-        if text.contains('\n') {
+        let mut text = text.replace("\r\n", "\n").replace('\r', "\n");
+        // The shell cannot tell one pasted record from a typed one, so its prompt is removed here.
+        let has_prompt = text.starts_with('>')
+            && text.find('\n').is_none_or(|at| at + 1 == text.len())
+            && self.value().is_empty()
+            && self.view.terminals.iter().any(|terminal| terminal.id == self.id && terminal.prompt == ">");
+        if has_prompt {
+            text = text[1..].trim_start_matches(' ').to_owned();
+        }
+        if has_prompt || text.contains('\n') {
             event.prevent_default();
             match (self.value() + &text).strip_suffix('\n') {
                 Some(whole) => self.send(whole.to_owned()),
