@@ -102,6 +102,24 @@ const TESTS = {
     assert.match(await log(page).innerText(), /^>pasted$/m);
   },
 
+  async "quitting vi"(page) {
+    await type(page, "vi new.txt");
+    await rewrite(page, "draft");
+    await type(page, ":q");
+    await notices(page, ":q! to discard");
+    await answer(page, "Close");
+    await type(page, ":q!");
+    await type(page, "cat new.txt || echo discarded");
+    await prints(page, "discarded");
+    assert.equal(await stored(page, "new.txt"), null);
+
+    await type(page, "vi other.txt");
+    await code(page).waitFor();
+    await type(page, ":q");
+    await type(page, "cat other.txt || echo unwritten");
+    await prints(page, "unwritten");
+  },
+
   async "two tabs"(page) {
     await type(page, "echo one > mine.py; nano mine.py");
     await code(page).waitFor();

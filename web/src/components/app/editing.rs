@@ -26,6 +26,8 @@ pub struct Editing {
     asked: Option<(u8, EditorView)>,
     /// The text that `:q!` returns to.
     opened_text: String,
+    /// Whether the store had that text. If not, `:q!` removes the file from the store.
+    was_stored: bool,
     /// The terminal in which each file was last run.
     runs: Vec<(String, u8)>,
     /// Says why a change was not stored as the visitor expects.
@@ -223,13 +225,38 @@ impl App {
             self.send(&Command::Input(Input::Save { terminal, text: None }));
             return false;
         }
-        let discards = [":q!", ":qa!"].contains(&line.trim());
-        if discards && self.editing.file.as_ref().is_some_and(|file| file.text != self.editing.opened_text) {
-            self.change_file(self.editing.opened_text.clone());
+        let is_changed = self.editing.file.as_ref().is_some_and(|file| file.text != self.editing.opened_text);
+        let command = line.trim().strip_prefix(':');
+        let saves = match command {
+            None | Some("w" | "w!" | "wq" | "wq!" | "wqa" | "x" | "x!") => true,
+            Some("q!" | "qa!") => false,
+            Some("q" | "qa") if !is_changed => false,
+            Some(_) => {
+                let advice = self
+                    .settings
+                    .lang
+                    .pick("저장은 :wq, 버리기는 :q!입니다.", "Type :wq to save, or :q! to discard.");
+                self.editing.notice = Some(advice.to_owned());
+                return true;
+            }
+        };
+        if !saves {
+            self.revert_file();
         }
-        self.release_terminal(!discards);
+        self.release_terminal(saves);
         self.editing.file = None;
-        line.starts_with(':')
+        command.is_some()
+    }
+
+    /// Takes back the changes that the editor has stored since a terminal opened the file.
+    fn revert_file(&mut self) {
+        let Some(file) = self.editing.file.as_ref().filter(|_| self.stores_open_file()) else { return };
+        let original = self.editing.was_stored.then_some(self.editing.opened_text.as_str());
+        if self.store.text(&file.path) != original {
+            let edit = FileEdit::new(&file.path, Some(&file.text), original);
+            self.store_edit(&edit);
+            self.send_stored(&edit.path);
+        }
     }
 
     /// Opens or closes the editor as the terminals of a new view ask for it.
@@ -244,6 +271,7 @@ impl App {
             // A link may have left another's version of the visitor's file open.
             let text = self.store.text(&path).filter(|_| self.is_own(&path)).map_or(text, str::to_owned);
             self.editing.opened_text.clone_from(&text);
+            self.editing.was_stored = self.store.text(&path).is_some();
             self.show_file(OpenFile { path, text: text.into(), terminal: Some(terminal) });
         }
     }
@@ -313,6 +341,7 @@ impl App {
         {
             // `:q!` must not take back a change that was made elsewhere.
             self.editing.opened_text.clone_from(&text);
+            self.editing.was_stored = true;
             file.text = text.into();
             self.editing.revision += 1;
         }
