@@ -448,7 +448,7 @@ impl Terminal {
                 let arguments = self.with_own_ports(world, files, arguments);
                 self.with_own_cluster(tool, arguments)
             }
-            Dialect::First | Dialect::Second => arguments.to_vec(),
+            Dialect::First | Dialect::Second => released::without_default_host(arguments),
         };
         let mut environment = Environment {
             current_directory: self.directory.clone(),

@@ -356,7 +356,12 @@ impl Tool {
     }
 }
 
-/// Parses a list of addresses such as `host:port,host:port`.
+/// Parses a list of addresses such as `host:port,host:port`. As in Java, `:port` is on localhost.
 pub fn addresses(list: &str) -> Result<Vec<Target>, Exit> {
-    Target::parse_list(list).map_err(|sentence| Exit::error(&sentence))
+    let mut with_hosts = String::new();
+    for address in list.split(',').map(str::trim) {
+        let lacks_host = address.strip_prefix(':').is_some_and(|port| port.parse::<u16>().is_ok());
+        with_hosts.extend([if lacks_host { "localhost" } else { "" }, address, ","]);
+    }
+    Target::parse_list(&with_hosts).map_err(|sentence| Exit::error(&sentence))
 }

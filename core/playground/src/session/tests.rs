@@ -212,6 +212,8 @@ fn tutorial_steps_that_failed_in_the_second_release_fail_in_its_links() {
         format!("docker exec kafka {create}"),
         format!("mkdir lab && {create}"),
         format!("sudo {create}"),
+        create.replace("localhost", ""),
+        create.replace(" localhost", "="),
         format!("cd ~ && {create}"),
         format!("A=1; {create}"),
         format!("kafka-server-start.sh config/server.properties && {create}"),

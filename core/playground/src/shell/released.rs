@@ -36,6 +36,24 @@ pub fn has_newer_command(pipelines: &VecDeque<Pipeline>) -> bool {
     pipelines.iter().flat_map(|pipeline| &pipeline.commands).any(|command| is_newer(&command.words))
 }
 
+/// Keeps a tool's address `:9092` invalid, by giving it an empty scheme. The tool then fails where
+/// it did in earlier releases, with the same message.
+pub fn without_default_host(arguments: &[String]) -> Vec<String> {
+    let mut arguments = arguments.to_vec();
+    let mut follows_option = false;
+    for word in &mut arguments {
+        let is_option = word.starts_with("--b") || word.contains("bootstrap.");
+        if is_option || follows_option {
+            *word = word.replace(",:", ",://:").replace("=:", "=://:");
+            if word.starts_with(':') {
+                word.insert_str(0, "://");
+            }
+        }
+        follows_option = is_option;
+    }
+    arguments
+}
+
 fn is_newer(words: &[String]) -> bool {
     let Some((path, arguments)) = words.split_first() else { return false };
     let name = path.rsplit('/').next().unwrap_or(path);

@@ -398,3 +398,10 @@ fn powershell_assigns_the_output_of_a_command() {
         ("$n = 'seq 3'; $m = 4; echo $n $m", "seq 3 4"),
     ]);
 }
+
+#[test]
+fn an_address_without_a_host_is_on_localhost() {
+    let playground = &mut Playground::new(7);
+    let lines = answer(playground, "kafka-topics.sh --create --topic t --bootstrap-server :9092", 5);
+    assert!(lines.iter().any(|line| line == "Created topic t."), "{lines:?}");
+}
