@@ -1,5 +1,7 @@
 //! [`Files`]: the files written from terminals, and the brokers' logs.
 
+use std::sync::Arc;
+
 use ottla_base::small_map::{SmallMap, SmallSet};
 
 use super::logs::Logs;
@@ -7,6 +9,8 @@ use super::shell::below;
 
 /// The total size of all files.
 pub const BYTES_MAX: usize = 1 << 20;
+/// The total size with the editor's files. A browser's local storage holds less.
+const STORED_BYTES_MAX: usize = 16 << 20;
 /// The most files, directories and links together, since their paths take room too.
 const NAMES_MAX: usize = 1_000;
 const PATH_BYTES_MAX: usize = 1_024;
@@ -14,7 +18,8 @@ const PATH_BYTES_MAX: usize = 1_024;
 /// Texts by absolute path.
 #[derive(Clone, Debug, Default)]
 pub struct Files {
-    texts: SmallMap<String, String>,
+    /// The checkpoints of a session share each text.
+    texts: SmallMap<String, Arc<str>>,
     /// The directories that were made. Those of the files are there anyway.
     directories: SmallSet<String>,
     /// The targets of symbolic links.
@@ -31,19 +36,28 @@ pub struct Files {
 
 impl Files {
     pub fn read(&self, path: &str) -> Option<&str> {
-        self.texts.get(path).map(String::as_str)
+        self.texts.get(path).map(|text| &**text)
     }
 
     /// Creates or replaces a file. The error is worded as the operating system's.
     pub fn write(&mut self, path: String, text: String) -> Result<(), String> {
+        self.write_within(path, text, BYTES_MAX)
+    }
+
+    /// Adds a file of the browser's store, even beyond [`BYTES_MAX`], so that `rm` can remove it.
+    pub(crate) fn write_stored(&mut self, path: String, text: String) -> Result<(), String> {
+        self.write_within(path, text, STORED_BYTES_MAX)
+    }
+
+    fn write_within(&mut self, path: String, text: String, bytes_max: usize) -> Result<(), String> {
         let others = self.texts.iter().filter(|(other, _)| **other != path);
-        if others.map(|(_, text)| text.len()).sum::<usize>() + text.len() > BYTES_MAX {
+        if others.map(|(_, text)| text.len()).sum::<usize>() + text.len() > bytes_max {
             return Err(format!("{path}: No space left on device"));
         }
         if !self.texts.contains_key(&path) {
             self.check_room(&path)?;
         }
-        self.texts.insert(path, text);
+        self.texts.insert(path, text.into());
         self.changes += 1;
         Ok(())
     }
@@ -117,7 +131,7 @@ impl Files {
 
     /// All paths, with their texts.
     pub fn all(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.texts.iter().map(|(path, text)| (path.as_str(), text.as_str()))
+        self.texts.iter().map(|(path, text)| (path.as_str(), &**text))
     }
 
     /// Lists the names of the files directly in a directory.

@@ -262,9 +262,9 @@ impl Playground {
                         &format!("{path}: 내 파일을 그대로 둡니다. 링크에 있던 파일은 {aside}입니다."),
                         &format!("{path} stays your own file. The link's is {aside}."),
                     );
-                    files.write(aside, other).unwrap_or_else(|reason| shell.explain(&reason, &reason));
+                    files.write_stored(aside, other).unwrap_or_else(|reason| shell.explain(&reason, &reason));
                 }
-                files.write(path, text).unwrap_or_else(|reason| shell.explain(&reason, &reason));
+                files.write_stored(path, text).unwrap_or_else(|reason| shell.explain(&reason, &reason));
             }
         });
     }

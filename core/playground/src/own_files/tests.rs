@@ -166,3 +166,10 @@ fn undo_restores_a_file_that_the_first_line_has_removed() {
     assert!(visit.own.undo(&mut visit.session, 0));
     assert_eq!(visit.own.text(MINE), Some("one\n"));
 }
+
+#[test]
+fn a_stored_file_beyond_the_limit_can_be_removed() {
+    let mut visit = Visit::of(Session::new(1), false, &"x".repeat(crate::files::BYTES_MAX + 1));
+    assert_eq!(visit.say("rm mine.py && echo removed"), "removed");
+    assert!(visit.own.texts.is_empty());
+}
