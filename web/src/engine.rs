@@ -102,6 +102,8 @@ struct Engine {
     is_handed_over: Rc<Cell<bool>>,
     python: Interpreters,
     files: OwnFiles,
+    /// The stored files that a link would contain, as of the visitor's last action.
+    shared_files: Vec<String>,
     /// The virtual µs of this tick that have not run, since a Python program has its turn.
     held_us: u64,
 }
@@ -131,6 +133,7 @@ impl Engine {
             is_handed_over: Rc::default(),
             python: Interpreters::default(),
             files: OwnFiles::default(),
+            shared_files: Vec::new(),
             held_us: 0,
             sheet: Sheet::default(),
         }
@@ -341,7 +344,10 @@ impl Engine {
         annotations.file_edits = self.files.take_edits();
         annotations.unsaved_files = self.files.unsaved_paths();
         annotations.link_programs = self.files.link_programs(session);
-        annotations.shared_files = session.shared_files();
+        if is_awaited {
+            self.shared_files = session.shared_files();
+        }
+        annotations.shared_files.clone_from(&self.shared_files);
         self.reporter.annotate(annotations);
         self.reporter.show(view, is_awaited);
     }
