@@ -120,6 +120,14 @@ const TESTS = {
     await prints(page, "unwritten");
   },
 
+  async "a released link"(page, url) {
+    // Two `Input::CommandLine`s, in the format of 5d525e60. The second names the address `:9092`.
+    const link = "BwL8gI1bAAgATGthZmthLXRvcGljcy5zaCAtLWNyZWF0ZSAtLWJvb3RzdHJhcC1zZXJ2ZXIgbG9jYWxob3N0OjkwOTIgLS10b3BpYyBvbGQgfCBjYXT8QFSJAAgAUGthZmthLXRvcGljcy5zaCAtLWNyZWF0ZSAtLWJvb3RzdHJhcC1zZXJ2ZXIgOjkwOTIgLS10b3BpYyByZWZ1c2VkOyBlY2hvIHJlcGxheWVk_AAbtwAA";
+    await page.goto(`${url}?lang=en&seed=7#${link}`);
+    await prints(page, "replayed");
+    assert.match(await log(page).innerText(), /Created topic old[^]*Invalid url in bootstrap.servers: :9092/);
+  },
+
   async "two tabs"(page) {
     await type(page, "echo one > mine.py; nano mine.py");
     await code(page).waitFor();
