@@ -225,6 +225,7 @@ impl Engine {
             return self.queued_inputs.push(input);
         };
         self.fast_forward = None;
+        self.is_dirty = true;
         if input.is_undo() {
             if self.files.undo(session, self.setup) {
                 self.stretch = None;
