@@ -93,6 +93,41 @@ const TESTS = {
     await page.locator(".editor").waitFor({ state: "detached" });
   },
 
+  async "one pasted record"(page) {
+    await type(page, `kafka-console-producer.sh --bootstrap-server ${BROKER} --topic pasted`);
+    await page.locator(".terminal.active .entry .prompt").getByText(">", { exact: true }).waitFor();
+    await paste(page, ">pasted");
+    await type(page, ">typed");
+    await says(page, ">>typed", HANGS);
+    assert.match(await log(page).innerText(), /^>pasted$/m);
+  },
+
+  async "quitting vi"(page) {
+    await type(page, "vi new.txt");
+    await rewrite(page, "draft");
+    await type(page, ":q");
+    await notices(page, ":q! to discard");
+    await answer(page, "Close");
+    await type(page, ":q!");
+    await type(page, "cat new.txt || echo discarded");
+    await prints(page, "discarded");
+    assert.equal(await stored(page, "new.txt"), null);
+
+    await type(page, "vi other.txt");
+    await code(page).waitFor();
+    await type(page, ":q");
+    await type(page, "cat other.txt || echo unwritten");
+    await prints(page, "unwritten");
+  },
+
+  async "a released link"(page, url) {
+    // Two `Input::CommandLine`s, in the format of 5d525e60. The second names the address `:9092`.
+    const link = "BwL8gI1bAAgATGthZmthLXRvcGljcy5zaCAtLWNyZWF0ZSAtLWJvb3RzdHJhcC1zZXJ2ZXIgbG9jYWxob3N0OjkwOTIgLS10b3BpYyBvbGQgfCBjYXT8QFSJAAgAUGthZmthLXRvcGljcy5zaCAtLWNyZWF0ZSAtLWJvb3RzdHJhcC1zZXJ2ZXIgOjkwOTIgLS10b3BpYyByZWZ1c2VkOyBlY2hvIHJlcGxheWVk_AAbtwAA";
+    await page.goto(`${url}?lang=en&seed=7#${link}`);
+    await prints(page, "replayed");
+    assert.match(await log(page).innerText(), /Created topic old[^]*Invalid url in bootstrap.servers: :9092/);
+  },
+
   async "two tabs"(page) {
     await type(page, "echo one > mine.py; nano mine.py");
     await code(page).waitFor();
