@@ -111,7 +111,8 @@ pub(super) fn binary_as_text(bytes: &[u8], ty: &Pg) -> Option<String> {
     Some(match *ty {
         Pg::BOOL => (*bytes.first()? != 0).to_string(),
         Pg::INT2 => i16::from_be_bytes(bytes.try_into().ok()?).to_string(),
-        Pg::INT4 | Pg::OID => int()?.to_string(),
+        Pg::INT4 => int()?.to_string(),
+        Pg::OID => int()?.cast_unsigned().to_string(),
         Pg::INT8 => long()?.to_string(),
         Pg::FLOAT4 => f32::from_be_bytes(bytes.try_into().ok()?).to_string(),
         Pg::FLOAT8 => f64::from_be_bytes(bytes.try_into().ok()?).to_string(),
@@ -178,6 +179,11 @@ fn numeric_as_text(bytes: &[u8]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_binary_oid_has_no_sign() {
+        assert_eq!(binary_as_text(&[0xff; 4], &Pg::OID).as_deref(), Some("4294967295"));
+    }
 
     #[test]
     fn a_numeric_keeps_every_digit() {

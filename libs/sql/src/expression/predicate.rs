@@ -561,14 +561,17 @@ fn is_member(
     context: &mut Context,
 ) -> Result<Option<bool>, Failure> {
     let value = value.evaluate(frame, context)?;
-    let is_negative_zero = value.as_f64() == Some(0.0) && constants.contains(&Value::Float64(0.0));
-    if value.is_null() || is_negative_zero || constants.contains(&*value) {
+    // The two zeros of a double are equal, although their bits differ.
+    let is_zero = value.as_f64() == Some(0.0);
+    let is_listed_zero =
+        is_zero && [0.0, -0.0].into_iter().any(|zero| constants.contains(&Value::Float64(zero)));
+    if value.is_null() || is_listed_zero || constants.contains(&*value) {
         return Ok((!value.is_null()).then_some(true));
     }
     let mut has_null = constants.contains(&Value::Null);
     for other in others {
         let other = other.evaluate(frame, context)?;
-        if other == value {
+        if other == value || is_zero && other.as_f64() == Some(0.0) {
             return Ok(Some(true));
         }
         has_null |= other.is_null();

@@ -171,3 +171,12 @@ fn an_inserted_value_loses_nothing() {
         assert_eq!(insert(text, ty), None, "{text}");
     }
 }
+
+#[test]
+fn a_list_with_one_zero_contains_the_other() {
+    check(
+        "0E0 IN (-0E0, 1E0) → true: BOOLEAN
+        -0E0 IN (0E0, 1E0) → true: BOOLEAN
+        0E0 IN (ROWTIME * -0E0, 1E0) → true: BOOLEAN",
+    );
+}

@@ -106,7 +106,8 @@ fn decode(text: &str) -> String {
 /// Returns the value of the URL's first query parameter of the given name, or NULL if there is
 /// none.
 fn parameter(call: &mut Call<'_>) -> Outcome {
-    let query = Url::of(call)?.query.map(decode);
+    let query = Url::of(call)?.query;
     let mut parameters = query.iter().flat_map(|query| query.split('&')).map(|parameter| cut(parameter, '='));
-    Ok(parameters.find(|(name, _)| *name == call.text(1)).map(|(_, value)| value.unwrap_or_default()).into())
+    let found = parameters.find(|(name, _)| decode(name) == call.text(1));
+    Ok(found.map(|(_, value)| decode(value.unwrap_or_default())).into())
 }
