@@ -78,7 +78,7 @@ pub(crate) struct Settings {
     pub clock_delay_ms: Option<i64>,
     /// Whether an event is joined with the table's current row, and not the one of its own time.
     pub joins_current_rows: bool,
-    /// Whether `as_of_event` was set explicitly, so that no event meets a later derived row.
+    /// Whether `as_of_event` was set explicitly, so that no event meets a later row.
     pub is_strictly_as_of_event: bool,
     pub has_offsets_topic: bool,
     /// One thread's share of `ottla.watermarks.buffer.bytes`.

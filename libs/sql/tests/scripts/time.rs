@@ -402,3 +402,27 @@ fn a_long_run_from_the_future_makes_no_record_behind_it_late() {
     count(&mut site, "s", "k", "CHANGES");
     site.until_rows("SELECT SUM(n) FROM c", &[[4_060]]);
 }
+
+#[test]
+fn on_request_an_event_out_of_order_meets_the_row_of_its_time_or_is_late() {
+    for partitions in [1, 2] {
+        let (mut site, start) = site(&[("ottla.join.table.rows", "as_of_event")]);
+        site.streams(&["s"], partitions, "");
+        site.run(&format!(
+            "CREATE TABLE r (id INT PRIMARY KEY, m INT) WITH (KAFKA_TOPIC='r', FORMAT='JSON', PARTITIONS={partitions})"
+        ));
+        for i in 0..9 {
+            let time = start + i * MINUTE;
+            let mut row =
+                site.session.insert(&format!("INSERT INTO r (ROWTIME, id, m) VALUES ({time}, 1, {i})"));
+            row.value.take_if(|_| i % 3 == 2);
+            site.write(row);
+        }
+        site.run("CREATE STREAM j AS SELECT k, n, m FROM s LEFT JOIN r ON k = id");
+        site.pass(15_000);
+        (0..9).rev().for_each(|i| site.write(event("s", 0, [1, i, start + i * MINUTE + 1])));
+        site.until_rows("SELECT COUNT(*), COUNT(m), SUM(ABS(m - n)) FROM j", &[[9, 6, 0]]);
+        site.write(event("s", 0, [1, 0, start - 25 * HOUR]));
+        site.until(|site| site.skipped.is_empty().then(|| "no record is late".to_owned()));
+    }
+}

@@ -4,7 +4,7 @@ use super::table::View;
 use super::{GlobalKTable, JoinKind, KStream, KTable, Place};
 use crate::task::Task;
 use crate::topology::{NodeKind, Timing};
-use crate::{Data, Record, Result, Serde, Shared};
+use crate::{Data, Error, Record, Result, Serde, Shared};
 
 impl<K: Serde, V: Serde> KStream<K, V> {
     /// Joins each record with the table's present row of its key, and drops those without one. A
@@ -103,10 +103,14 @@ impl<K: Serde, V: Serde> KStream<K, V> {
 }
 
 /// Returns the present row of a key, or the one of the current event's time if that is still kept.
+/// Fails with a late error if only that one will do, and it may be gone.
 fn row_for_event<K: Serde, T: Serde>(task: &Task, view: &View<K, T>, key: &K) -> Result<Option<T>> {
     let (row, since) = view.get(task, key)?;
     match view.stores[..] {
         [store] if row.is_none() || since > task.timestamp => {
+            if task.is_before_history(store) {
+                return Err(Error::late(task.timestamp));
+            }
             Ok(task.replaced_row(store, key, task.timestamp)?.unwrap_or(row))
         }
         _ => Ok(row),
@@ -123,7 +127,13 @@ fn step<K: Serde, V: Serde, T, R: Data>(
         if record.value.is_null() {
             return Ok(());
         }
-        let row = find(cx.task, &record.key, &record.value)?;
+        let row = match find(cx.task, &record.key, &record.value) {
+            Err(error) if error.is_late() => {
+                cx.task.report_late(1);
+                return Ok(());
+            }
+            found => found?,
+        };
         joiner(&record.value, row.as_ref()).map_or(Ok(()), |value| cx.forward(record.with_value(value)))
     })
 }

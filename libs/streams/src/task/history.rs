@@ -5,6 +5,9 @@
 //! no event can be older than the change. These entries share the table's store, since a streams
 //! group refuses a topology that has gained a changelog.
 //!
+//! With an explicit `as_of_event` they stay for at least `DISORDER_MS_MAX` of stream time, for
+//! events that are out of order in their own partition.
+//!
 //! An entry's key is `PREFIX`, the length and the bytes of the table's key, and the time of the
 //! change. Its value is the replaced row, or empty if there was none.
 
@@ -22,6 +25,8 @@ use crate::{Headers, Result, Serde};
 const PREFIX: &[u8] = &[0xff, 1];
 /// After this many new entries, four times as many are checked for their expiry.
 const SWEEP_INTERVAL: usize = 256;
+/// With an explicit `as_of_event`, an event may be this far behind the stream time.
+const DISORDER_MS_MAX: i64 = 24 * 3_600_000;
 
 /// The progress of the search for expired entries, which goes round the store.
 #[derive(Clone, Default)]
@@ -88,7 +93,22 @@ impl Task {
     /// Returns the time after which a store keeps replaced rows, or `None` if it keeps none.
     fn history_from(&self, id: StoreId) -> Option<i64> {
         let join = self.plan.topology.stores[id].history_reader?;
-        self.held_time(join).filter(|_| !self.plan.settings.joins_current_rows)
+        let from = self.held_time(join).into_iter().chain(self.disorder_from()).min();
+        from.filter(|_| !self.plan.settings.joins_current_rows)
+    }
+
+    /// Returns the oldest time at which an event that is out of order must meet the row of its
+    /// time, or `None` if it may meet a later row.
+    fn disorder_from(&self) -> Option<i64> {
+        let settings = &self.plan.settings;
+        (settings.is_strictly_as_of_event && settings.has_watermarks)
+            .then(|| self.inputs.stream_time().saturating_sub(DISORDER_MS_MAX).max(-1))
+    }
+
+    /// Tells whether the current event must meet the row of its time, but is older than the
+    /// replaced rows that a store keeps.
+    pub fn is_before_history(&self, id: StoreId) -> bool {
+        self.disorder_from().is_some() && self.history_from(id).is_some_and(|from| self.timestamp < from)
     }
 
     /// Scans the next part of a store's history once per `SWEEP_INTERVAL` calls, and deletes
