@@ -45,6 +45,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
             }
         });
         self.place.send_old_values(true);
+        self.place.topology().subtracts_rows = true;
         KGroupedTable {
             place: self.place.stateless("KTABLE-SELECT", step),
             topic: self.place.name.clone(),

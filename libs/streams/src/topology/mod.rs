@@ -40,6 +40,8 @@ pub struct Topology {
     pub(crate) upstream: Vec<Stage>,
     /// The sinks' topics that hold tables.
     pub(crate) table_topics: Vec<String>,
+    /// Whether a table is grouped, so that an aggregation subtracts the rows that change.
+    pub(crate) subtracts_rows: bool,
     mistakes: Vec<String>,
 }
 
