@@ -25,6 +25,8 @@ pub(crate) struct Context {
     pub(crate) clients: Arc<Clients>,
     pub(crate) registry: Option<Arc<dyn Registry>>,
     pub(crate) catalog: Arc<Catalog>,
+    /// The `ksql.service.id` of the servers that run the catalogue's queries.
+    pub(crate) service_id: String,
     pub(crate) memory_bytes_max: usize,
 
     /// The server and its caller, or `None` in `ottla sql`.

@@ -127,6 +127,7 @@ impl Server {
     /// Returns a context that acts as the server's own user.
     pub(crate) fn own_context(&self) -> Context {
         Context {
+            service_id: self.config.service_id.clone(),
             clients: Arc::clone(&self.clients),
             registry: self.config.registry.clone().map(|it| it as _),
             catalog: Arc::clone(&self.commands.read().catalog),

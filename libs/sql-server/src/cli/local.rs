@@ -115,7 +115,15 @@ impl Local {
         }
         let registry = registry::open(&keys)?;
         let registry = registry.map(|it| it as _);
-        let context = Context { clients, registry, catalog: Arc::default(), memory_bytes_max, access: None };
+        let service_id = brokers.service_id.clone();
+        let context = Context {
+            clients,
+            registry,
+            catalog: Arc::default(),
+            service_id,
+            memory_bytes_max,
+            access: None,
+        };
         Ok(Self {
             context,
             command_topic: topics::of_commands(&brokers.service_id),

@@ -87,9 +87,8 @@ pub(super) async fn start(
     spawn_endless(context, (id, text, topics), Kind::Push, columns, |output| push.run(output))
 }
 
-/// Returns the gate of a query at a server that joins events with tables that other queries write.
+/// Returns the gate of a query that joins events with tables that other queries write.
 fn gate(context: &Context, query: &PushQuery) -> Option<Gate> {
-    let server = Arc::clone(context.server()?);
     let clock = query.clock();
     let mut tables = clock.read_ahead().to_vec();
     tables.retain(|topic| {
@@ -97,7 +96,7 @@ fn gate(context: &Context, query: &PushQuery) -> Option<Gate> {
     });
     let streams =
         query.inputs().iter().map(|(topic, _)| topic.clone()).filter(|topic| !clock.is_table(topic));
-    (!tables.is_empty()).then(|| Gate::start(server, Arc::clone(&context.clients), streams.collect(), tables))
+    (!tables.is_empty()).then(|| Gate::start(context.clone(), streams.collect(), tables))
 }
 
 impl Push {

@@ -5,7 +5,6 @@
 //! the events before the streams' ends may pass.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
@@ -16,13 +15,16 @@ use tokio::task::{JoinSet, block_in_place};
 use tokio::time::{sleep, timeout};
 
 use super::{Spans, spans_of};
-use crate::context::Clients;
-use crate::error::Result;
-use crate::server::Server;
+use crate::context::{Clients, Context};
+use crate::error::{Code, Result};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The longest wait for a query that is behind or failing, and for the records that it has written.
 const WAIT_MAX: Duration = Duration::from_secs(30);
+const BEHIND: &str = "A query that writes a joined table is behind, so events may miss their rows.";
+const PAUSED: &str = "A query that writes a joined table is paused, so events may miss their rows.";
+const FORBIDDEN: &str = "Waiting for the query that writes a joined table needs Describe on its group \
+                         and topics, so events may miss their rows.";
 
 /// The offsets up to which events may be joined. Dropping it ends its rounds.
 #[derive(Debug)]
@@ -31,6 +33,8 @@ pub(crate) struct Gate {
     /// The round whose tables are being read.
     current: Option<Round>,
     open_until: BTreeMap<TopicPartition, i64>,
+    /// The notice of the last round, which the next one does not repeat.
+    notice: Option<&'static str>,
     _task: JoinSet<()>,
 }
 
@@ -38,38 +42,36 @@ pub(crate) struct Gate {
 #[derive(Debug)]
 struct Round {
     streams: Spans,
-    /// The offsets of the tables, or `None` if their queries have not caught up in time.
+    /// The offsets of the tables, or `None` if the brokers have not given them.
     tables: Option<Spans>,
+    /// The reason why the tables may lack rows.
+    notice: Option<&'static str>,
     ended_at: Instant,
 }
 
 impl Gate {
-    /// Starts the rounds over these topics, which `clients` may describe.
-    pub(crate) fn start(
-        server: Arc<Server>,
-        clients: Arc<Clients>,
-        streams: Vec<String>,
-        tables: Vec<String>,
-    ) -> Self {
+    /// Starts the rounds over these topics, which the caller may describe.
+    pub(crate) fn start(context: Context, streams: Vec<String>, tables: Vec<String>) -> Self {
         let (sender, rounds) = mpsc::channel(1);
         let mut task = JoinSet::new();
         task.spawn(async move {
             let mut last = Spans::new();
             loop {
-                if let Ok(streams) = spans_of_all(&clients, &streams).await
+                if let Ok(streams) = spans_of_all(&context.clients, &streams).await
                     && streams != last
                 {
                     last.clone_from(&streams);
-                    let tables = match timeout(WAIT_MAX, until_written(&server, &tables)).await {
-                        Ok(()) => spans_of_all(&clients, &tables).await.ok(),
-                        Err(_) => None,
-                    };
-                    _ = sender.send(Round { streams, tables, ended_at: Instant::now() }).await;
+                    // A server knows the latest catalogue, and may describe its queries' groups.
+                    let own = context.server().map(|server| server.own_context());
+                    let written = until_written(own.as_ref().unwrap_or(&context), &tables);
+                    let notice = timeout(WAIT_MAX, written).await.unwrap_or(Some(BEHIND));
+                    let tables = spans_of_all(&context.clients, &tables).await.ok();
+                    _ = sender.send(Round { streams, tables, notice, ended_at: Instant::now() }).await;
                 }
                 sleep(POLL_INTERVAL).await;
             }
         });
-        Self { rounds, current: None, open_until: BTreeMap::new(), _task: task }
+        Self { rounds, current: None, open_until: BTreeMap::new(), notice: None, _task: task }
     }
 
     /// Opens for a round's events if the consumer has read its tables.
@@ -82,10 +84,9 @@ impl Gate {
             self.current = Some(round);
             return;
         }
-        if round.tables.is_none() {
-            notices.insert(
-                "A query that writes a joined table is behind, so events may miss their rows.".to_owned(),
-            );
+        let notice = round.notice.or((!is_read || round.tables.is_none()).then_some(BEHIND));
+        if std::mem::replace(&mut self.notice, notice) != notice {
+            notices.extend(notice.map(str::to_owned));
         }
         for (partition, span) in round.streams {
             let end = self.open_until.entry(partition).or_default();
@@ -100,16 +101,20 @@ impl Gate {
 }
 
 /// Waits until the running queries upstream of the tables have committed their current input.
-async fn until_written(server: &Server, tables: &[String]) {
-    let catalog = Arc::clone(&server.commands.read().catalog);
+/// Returns a notice if the tables may still lack rows.
+async fn until_written(context: &Context, tables: &[String]) -> Option<&'static str> {
     for table in tables {
-        for stage in block_in_place(|| catalog.running_stages_before(table, &server.config.service_id)) {
+        for stage in block_in_place(|| context.catalog.running_stages_before(table, &context.service_id)) {
             // A new query's group and internal topics do not exist at once.
-            while until_committed(&server.clients, &stage).await.is_err() {
+            while let Err(error) = until_committed(&context.clients, &stage).await {
+                if error.code == Code::Forbidden {
+                    return Some(FORBIDDEN);
+                }
                 sleep(POLL_INTERVAL).await;
             }
         }
     }
+    tables.iter().any(|table| context.catalog.has_paused_writer(table)).then_some(PAUSED)
 }
 
 /// Waits until the stage's group has committed the current end offsets of its input topics.

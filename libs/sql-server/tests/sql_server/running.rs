@@ -357,5 +357,15 @@ fn a_push_query_waits_for_the_query_that_fills_its_table() {
             site.write([record("gated", k % 2, &json!({"k": k}))]);
             assert_eq!(push.until(",0]"), format!("[{k},0]"));
         }
+        let script = "SET 'auto.offset.reset'='earliest'; \
+            SELECT m, 0 FROM gated g LEFT JOIN seen s ON g.k = s.k EMIT CHANGES;";
+        let start_shell =
+            || Running::start(site.sql_command(&["--service-id", "gated", "--output", "csv", script]));
+        let mut shell = start_shell();
+        shell.until("2,0");
+        site.write([record("gated", 0, &json!({"k": 3}))]);
+        assert_eq!(shell.until(",0"), "3,0");
+        server.ksql("PAUSE ALL;");
+        start_shell().until("is paused");
     }
 }

@@ -40,6 +40,14 @@ impl Catalog {
             .collect()
     }
 
+    /// Tells whether a paused query writes a topic, directly or not.
+    #[doc(hidden)]
+    pub fn has_paused_writer(&self, topic: &str) -> bool {
+        self.writers_of_topic(topic).any(|writer| {
+            writer.is_paused || self.writers_before(writer).iter().any(|earlier| earlier.is_paused)
+        })
+    }
+
     /// Tells whether queries may have written a topic out of the order of its times.
     #[doc(hidden)]
     pub fn is_out_of_order(&self, topic: &str) -> bool {

@@ -35,6 +35,8 @@ pub struct PushQuery {
     /// The rows that `LIMIT` still allows.
     rows_left: u64,
     is_waiting: bool,
+    /// A joined table that another query writes, until [`Self::feed`] has warned of it.
+    derived_table: Option<String>,
     /// An upper bound on the bytes in the stores, which are counted again when it reaches the
     /// limit.
     state_bytes: usize,
@@ -76,6 +78,12 @@ impl PushQuery {
         let plan = Plan::new(query, catalog.sources_of(query)?, &[], Target::Client, settings)?;
         let Job { topology, made_bytes, .. } = Job::push(&plan, settings, environment)?;
         let clock = Arc::new(Clock::new(&plan, settings, environment)?);
+        let derived_table = plan
+            .inputs
+            .iter()
+            .map(|input| &input.source)
+            .find(|source| source.is_derived && clock.read_ahead.contains(&source.topic))
+            .map(|source| source.name.clone());
         let input =
             |index: usize| (plan.inputs[index].source.topic.clone(), plan.reads_from_start(index, settings));
         Ok(Self {
@@ -88,6 +96,7 @@ impl PushQuery {
             rows: Vec::new(),
             rows_left: query.limit()?.unwrap_or(u64::MAX),
             is_waiting: false,
+            derived_table,
             state_bytes: 0,
             state_bytes_max: PUSH_STATE_BYTES_MAX,
             made_bytes,
@@ -117,8 +126,16 @@ impl PushQuery {
     }
 
     /// Processes a record. Those of several partitions are to come in the order of their times.
-    /// An error ends the query.
+    /// An error ends the query. Events do not wait for a query that writes a joined table, which
+    /// is logged once.
     pub fn feed(&mut self, record: ConsumerRecord) -> Result<()> {
+        if let Some(table) = self.derived_table.take() {
+            let message = format!(
+                "Events do not wait for the query that writes {table}, so they may miss their rows. \
+                 CREATE STREAM … AS waits for it."
+            );
+            (self.environment.log)(Incident::Failed { message });
+        }
         self.task.set_wall_clock((self.environment.now_ms)());
         let outcome = self.task.pipe_consumed(record).map(|_| ());
         self.collect(outcome)

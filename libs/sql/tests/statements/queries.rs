@@ -240,3 +240,18 @@ fn a_sum_that_overflows_ends_its_query() {
     feed().unwrap();
     assert!(feed().unwrap_err().to_string().contains("SUM: the sum is too large"));
 }
+
+#[test]
+fn a_push_query_that_cannot_wait_for_a_derived_table_says_so_once() {
+    let mut session = sales();
+    session.run("CREATE TABLE totals AS SELECT item, SUM(n) AS total FROM sales GROUP BY item;").unwrap();
+    let logged = Arc::new(Mutex::new(Vec::new()));
+    let log = Arc::clone(&logged);
+    session.environment.log =
+        Arc::new(move |incident: Incident| log.lock().unwrap().push(incident.to_string()));
+    let mut push = push(&session, "SELECT total FROM sales s JOIN totals t ON s.item = t.item EMIT CHANGES");
+    for _ in 0..2 {
+        push.feed(record(&session, "INSERT INTO sales VALUES (7, 1)")).unwrap();
+    }
+    assert_eq!(logged.lock().unwrap().iter().filter(|line| line.contains("writes TOTALS")).count(), 1);
+}
