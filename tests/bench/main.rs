@@ -80,6 +80,9 @@ fn main() {
     if has("--tls") {
         return tls::measure_all(option("--rounds", 3), option("--records", 1_000_000), &kinds);
     }
+    if has("--streams") && value("--only") == Some("stores") {
+        return streams::measure_stores(option("--records", 4_000_000));
+    }
     if has("--streams") {
         return streams::measure_all(option("--rounds", 3), option("--records", 4_000_000), &kinds);
     }

@@ -29,15 +29,7 @@ const ROWS: [(&str, usize); 7] = [
 ];
 
 pub fn measure_all(rounds: u64, records: u64, kinds: &[Kind]) {
-    let peer = Peer::start(
-        Kind::Ottla,
-        &[
-            ("num.partitions", &PARTITIONS.to_string()),
-            ("group.streams.initial.rebalance.delay.ms", "0"),
-            ("group.streams.min.heartbeat.interval.ms", "500"),
-            ("group.streams.heartbeat.interval.ms", "500"),
-        ],
-    );
+    let peer = start_broker();
     let (mut rng, classes) = (Rng::from_seed(1), Folder::create());
     // As in a language, the rank of a word says how rare it is.
     let mut word =
@@ -86,13 +78,31 @@ pub fn measure_all(rounds: u64, records: u64, kinds: &[Kind]) {
     });
     print!("{rows}");
     if kinds.contains(&Kind::Ottla) {
-        let [few, many] = STORE_KEYS.map(|keys| cpu_per_record(&peer, keys, records.max(2 * keys)));
-        let [few_keys, many_keys] = STORE_KEYS;
-        println!(
-            "a count over {many_keys} keys takes {:.2} times the CPU per record of {few_keys}",
-            many / few
-        );
+        compare_stores(&peer, records);
     }
+}
+
+/// Measures only the cost of a large store, which needs no Java.
+pub fn measure_stores(records: u64) {
+    compare_stores(&start_broker(), records);
+}
+
+fn start_broker() -> Peer {
+    Peer::start(
+        Kind::Ottla,
+        &[
+            ("num.partitions", &PARTITIONS.to_string()),
+            ("group.streams.initial.rebalance.delay.ms", "0"),
+            ("group.streams.min.heartbeat.interval.ms", "500"),
+            ("group.streams.heartbeat.interval.ms", "500"),
+        ],
+    )
+}
+
+fn compare_stores(peer: &Peer, records: u64) {
+    let [few, many] = STORE_KEYS.map(|keys| cpu_per_record(peer, keys, records.max(2 * keys)));
+    let [few_keys, many_keys] = STORE_KEYS;
+    println!("a count over {many_keys} keys takes {:.2} times the CPU per record of {few_keys}", many / few);
 }
 
 /// Counts by key in Rust. The first half of the records fills the store, and the rest is measured.
