@@ -6,7 +6,7 @@ use ottla_link::process::now_ms;
 use ottla_tests::part::eventually;
 use serde_json::{Value as Json, json};
 
-use crate::site::{Server, Site, assert_has, sites};
+use crate::site::{Running, Server, Site, assert_has, sites};
 
 const EARLIEST: &str = "SET 'auto.offset.reset'='earliest';";
 
