@@ -111,7 +111,8 @@ fn a_large_distinct_count_is_near_and_small() {
 #[test]
 fn an_overload_is_chosen_by_the_least_conversion() {
     check(
-        "ROUND(-2.5) → -2: DECIMAL(1, 0)
+        "ROUND(-2.5) → -2: DECIMAL(1, 0) → -2: DECIMAL(2, 0)
+        CEIL(9.5) → 10.0: DECIMAL(2, 1) → 10.0: DECIMAL(3, 1)
         GREATEST(1.5, 10.25) → 10.25: DECIMAL(4, 2)
         GREATEST(1, rowtime) → GREATEST(INTEGER, BIGINT) fits several signatures… → 5: BIGINT
         COALESCE(n, rowtime) → There is no COALESCE(INTEGER, BIGINT)… → 5: BIGINT
