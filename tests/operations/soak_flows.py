@@ -10,7 +10,7 @@ from typing import Protocol
 from captured import url
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
-from harness import OTTLA, PATIENCE_S, has, until
+from harness import OTTLA, PATIENCE_S, until
 from pipelines import Postgres, read_with
 from pyiceberg.catalog import load_catalog
 from soak_cluster import Cluster
@@ -200,13 +200,7 @@ class Orders:
         self.cluster = cluster
         self.source = server.database("CREATE TABLE orders (id int PRIMARY KEY, state text)")
         login = ["--url", cluster.url("node"), "--user", "admin", f"--password={cluster.password}"]
-        command = [OTTLA, "capture", url(self.source), "--name", "shop", *login]
-        try:
-            cluster.place.run(*command)
-        except AssertionError as failure:
-            # Connect's leader refuses one write after its transactional id has expired.
-            has(str(failure), "can be safely retried")
-            cluster.place.run(*command)
+        cluster.place.run(OTTLA, "capture", url(self.source), "--name", "shop", *login)
 
     def write(self, step: int) -> None:
         self.source.sql(f"""

@@ -1,13 +1,16 @@
 //! The producers of the internal topics.
 
 use ottla_client::producer::{TransactionOutcome, TransactionStatus};
-use ottla_client::{Producer, RecordId};
+use ottla_client::{DeliveryError, Producer, RecordId};
 use ottla_connect_api::{Error, Result};
-use ottla_protocol::Str;
+use ottla_protocol::{ErrorCode, Str};
 
 use super::Entry;
 use crate::clients::{ClientKeys, bad_setting, fenced, undelivered};
 use crate::io::{Client, Id, Io};
+
+/// The message of a write that has failed only because the leader was idle for too long.
+pub(crate) const ID_EXPIRED: &str = "The leader's transactional id has expired.";
 
 /// A producer for internal topics, which writes entries in call order.
 #[derive(Clone)]
@@ -98,6 +101,12 @@ impl LeaderWriter {
         self.producer.transmit(io);
         self.producer.take_batch_deliveries();
         match self.producer.transaction_status() {
+            Some(
+                TransactionStatus::Failed(ErrorCode::InvalidProducerIdMapping)
+                | TransactionStatus::Ready(Some(TransactionOutcome::Aborted(Some(DeliveryError::Refused(
+                    ErrorCode::InvalidProducerIdMapping,
+                ))))),
+            ) => Err(Error::failed(ID_EXPIRED)),
             Some(TransactionStatus::Failed(error)) => Err(fenced(&self.transactional_id, error)),
             Some(TransactionStatus::Ready(Some(TransactionOutcome::Aborted(Some(error))))) => {
                 Err(undelivered(topic, &error))

@@ -14,6 +14,7 @@ use crate::group::{Group, Leader};
 use crate::io::Id;
 use crate::job::Job;
 use crate::rest::{Algorithm, Operation, Query, Refusal, Request, Response, Route, connector_path, route};
+use crate::stores::writer::ID_EXPIRED;
 use crate::stores::{ENTRY_BYTES_MAX, Entry, Store, Ticket, status};
 
 /// The maximum number of callers' requests in progress.
@@ -271,6 +272,8 @@ impl Worker {
             Step::Storing(ticket, ending) => match self.stores.outcome(ticket) {
                 None => Ok(Next::Wait),
                 Some(Ok(())) => Ok(Next::Step(Step::Ending(ending.clone()))),
+                // The request is decided again once a new producer has its epoch.
+                Some(Err(error)) if error.message == ID_EXPIRED => Ok(Next::Step(Step::Begin)),
                 Some(Err(error)) => Err(Refusal::new(
                     500,
                     format!("Failed to write to config topic; the request can be safely retried. {error}"),
