@@ -124,7 +124,7 @@ impl Connection {
 
     /// The digits after the point that `money` has in the session's locale.
     pub(crate) fn money_digits(&mut self) -> Result<i32> {
-        self.value("SELECT pg_catalog.scale(0::money::numeric)", &[])
+        self.value("SELECT pg_catalog.scale(0::pg_catalog.money::numeric)", &[])
     }
 
     /// Returns the server's version as a number, such as 150004.

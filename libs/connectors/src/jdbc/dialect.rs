@@ -17,6 +17,28 @@ pub(super) const JSON_NUMBER: &str = "ottla.JsonNumber";
 /// Debezium's name for `json`, `jsonb` and `hstore`.
 pub(super) const JSON: &str = "io.debezium.data.Json";
 
+// The session's search path has to stay, for the user's tables and triggers. So these queries name
+// the schema of every function and operator, which another user could otherwise overload.
+const POSTGRES_COLUMNS: &str = "SELECT attname,
+    CASE WHEN typtype OPERATOR(pg_catalog.=) 'd' THEN pg_catalog.format_type(typbasetype, typtypmod)
+        WHEN typname OPERATOR(pg_catalog.=) 'money'
+        THEN pg_catalog.concat('money(', pg_catalog.scale(0::pg_catalog.money::numeric), ')')
+        ELSE pg_catalog.format_type(atttypid, atttypmod) END,
+    NOT attnotnull,
+    attidentity OPERATOR(pg_catalog.<>) ''
+        OR pg_catalog.pg_get_expr(adbin, adrelid) OPERATOR(pg_catalog.~~) 'nextval(%',
+    (pg_catalog.to_jsonb(a) OPERATOR(pg_catalog.->>) 'attgenerated') OPERATOR(pg_catalog.<>) '', atthasdef
+    FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid OPERATOR(pg_catalog.=) atttypid
+    LEFT JOIN pg_catalog.pg_attrdef ON (adrelid, adnum) OPERATOR(pg_catalog.=) (attrelid, attnum)
+    WHERE attrelid OPERATOR(pg_catalog.=) pg_catalog.to_regclass($1) AND attnum OPERATOR(pg_catalog.>) 0
+    AND NOT attisdropped ORDER BY attnum";
+const POSTGRES_TABLES: &str = "SELECT nspname, relname, kind FROM pg_catalog.pg_class
+    JOIN pg_catalog.pg_namespace n ON n.oid OPERATOR(pg_catalog.=) relnamespace
+    LEFT JOIN (VALUES ('r', 'TABLE'), ('p', 'PARTITIONED TABLE'), ('v', 'VIEW'), ('m', 'MATERIALIZED VIEW'),
+        ('f', 'FOREIGN TABLE')) kinds(letter, kind) ON letter OPERATOR(pg_catalog.=) relkind::pg_catalog.text
+    WHERE nspname OPERATOR(pg_catalog.~~) $1 AND nspname OPERATOR(pg_catalog.!~) '^(pg_|information_schema$)'
+    ORDER BY 1, 2";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dialect {
     Postgres,
@@ -65,17 +87,7 @@ impl Dialect {
     pub(super) fn columns_query(self, table: &TableId) -> (&'static str, Vec<Cell<'_>>) {
         let name = Cell::Text(table.name.as_str().into());
         match self {
-            Self::Postgres => (
-                "SELECT attname, CASE WHEN typtype = 'd' THEN format_type(typbasetype, typtypmod) \
-                 WHEN typname = 'money' THEN 'money(' || scale(0::money::numeric) || ')' \
-                 ELSE format_type(atttypid, atttypmod) END, NOT attnotnull, \
-                 attidentity <> '' OR pg_get_expr(adbin, adrelid) LIKE 'nextval(%', \
-                 to_jsonb(a) ->> 'attgenerated' <> '', atthasdef FROM pg_attribute a \
-                 JOIN pg_type t ON t.oid = atttypid \
-                 LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum) \
-                 WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
-                vec![Cell::Text(self.table(table).into())],
-            ),
+            Self::Postgres => (POSTGRES_COLUMNS, vec![Cell::Text(self.table(table).into())]),
             Self::MySql => (
                 "SELECT column_name, column_type, is_nullable = 'YES', extra LIKE '%auto_increment%', \
                  extra LIKE '% GENERATED%', column_default <> 'NULL' \
@@ -97,13 +109,7 @@ impl Dialect {
     /// parameter.
     pub(super) fn tables_query(self) -> &'static str {
         match self {
-            Self::Postgres => {
-                "SELECT nspname, relname, CASE relkind WHEN 'r' THEN 'TABLE' \
-                 WHEN 'p' THEN 'PARTITIONED TABLE' WHEN 'v' THEN 'VIEW' WHEN 'm' THEN 'MATERIALIZED VIEW' \
-                 WHEN 'f' THEN 'FOREIGN TABLE' END FROM pg_class \
-                 JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname LIKE $1 \
-                 AND nspname !~ '^(pg_|information_schema$)' ORDER BY 1, 2"
-            }
+            Self::Postgres => POSTGRES_TABLES,
             Self::MySql => {
                 "SELECT table_schema, table_name, IF(table_type = 'VIEW', 'VIEW', 'TABLE') \
                  FROM information_schema.tables WHERE table_schema LIKE ? \

@@ -203,7 +203,7 @@ impl Tables {
             [schema, name] => (Some(schema), name),
             [database, schema, name]
                 if dialect == Dialect::Postgres
-                    && driver.texts("SELECT current_database()", &[])? == [[database]] =>
+                    && driver.texts("SELECT pg_catalog.current_database()", &[])? == [[database]] =>
             {
                 (Some(schema), name)
             }

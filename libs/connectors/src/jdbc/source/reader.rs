@@ -299,8 +299,9 @@ impl Reader {
         if order.incrementing.is_none() && !suffix.is_empty() {
             // The next query reads only later timestamps, so a LIMIT must not end among the rows of
             // one.
+            let max = if *dialect == Dialect::Postgres { "pg_catalog.max" } else { "max" };
             let sql = format!(
-                "SELECT max(u.latest) FROM (SELECT {sorting} AS latest FROM {from} t WHERE {conditions} \
+                "SELECT {max}(u.latest) FROM (SELECT {sorting} AS latest FROM {from} t WHERE {conditions} \
                  ORDER BY {sorting} {suffix}\n) u"
             );
             let mut last = Cell::Null;

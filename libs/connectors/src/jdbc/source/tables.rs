@@ -94,7 +94,7 @@ impl Selection {
 /// Returns the name of the current database, which may be empty.
 pub(super) fn current_database(dialect: Dialect, driver: &mut dyn Driver) -> Result<String> {
     let sql = match dialect {
-        Dialect::Postgres => "SELECT current_database()",
+        Dialect::Postgres => "SELECT pg_catalog.current_database()",
         Dialect::MySql => "SELECT DATABASE()",
         Dialect::Sqlite => return Ok(String::new()),
     };
