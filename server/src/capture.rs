@@ -31,6 +31,7 @@ postgres://USER@HOST:PORT/DATABASE. A password may come from PGPASSWORD.
   --exclude PATTERNS       Captures all but these.
   --keep-replica-identity  Does not set REPLICA IDENTITY FULL on the tables.
   --commit-ms N            The time between the lake's commits; 5000.
+  --replace                Replaces the lake's tables of a removed capture NAME.
   --verify                 Names the keys that differ; exits with 1 if any do.
   --repair                 Verifies, and copies the tables that differ again.
   --remove                 Ends the capture and drops its slot. Copies stay.
@@ -61,6 +62,8 @@ struct Options {
     keep_replica_identity: bool,
     #[arg(long, conflicts_with_all = ["to", "action"])]
     commit_ms: Option<u32>,
+    #[arg(long, conflicts_with_all = ["to", "action"])]
+    replace: bool,
     #[command(flatten)]
     action: Action,
     #[command(flatten)]
@@ -87,8 +90,18 @@ fn capture_name(name: &str) -> Result<String, String> {
 }
 
 fn run(arguments: &[String]) -> Result<(), String> {
-    let Options { source, name, to, tables, exclude, keep_replica_identity, commit_ms, action, node } =
-        options::parse(CAPTURE.name, arguments)?;
+    let Options {
+        source,
+        name,
+        to,
+        tables,
+        exclude,
+        keep_replica_identity,
+        commit_ms,
+        replace,
+        action,
+        node,
+    } = options::parse(CAPTURE.name, arguments)?;
     let source = source.as_deref().map(Source::keys).transpose()?;
     let target = to.as_deref().map(Target::keys).transpose().map_err(|why| format!("--to: {why}"))?;
     let mut pipeline = Pipeline::find(name, NodeApi::new(node)?)?;
@@ -98,6 +111,9 @@ fn run(arguments: &[String]) -> Result<(), String> {
     }
     if action.verify || action.repair {
         return verify::run(&pipeline, action.repair);
+    }
+    if !replace {
+        pipeline.check_name_is_free()?;
     }
     pipeline.choose_tables(tables, exclude, keep_replica_identity);
     start(&pipeline, commit_ms)
@@ -133,7 +149,7 @@ fn start(pipeline: &Pipeline, commit_ms: Option<u32>) -> Result<(), String> {
         ));
     }
     if let Some(guard) = source.create_guard()? {
-        say(&format!("The new event trigger {guard} keeps REPLICA IDENTITY FULL from making updates fail."));
+        say(&format!("The new event triggers of {guard} keep the capture from making updates fail."));
     }
     pipeline.create(commit_ms)?;
     if !planned.is_empty() {
@@ -187,9 +203,7 @@ fn remove(pipeline: &Pipeline) -> Result<(), String> {
     say(&format!("The capture {name} has ended, and its slot and publication are dropped."));
     say("Its copies stay as they are, and the source's tables keep their replica identity.");
     if let Some(guard) = guard {
-        say(&format!(
-            "The event trigger that guards it stays too. `DROP SCHEMA {guard} CASCADE` drops that."
-        ));
+        say(&format!("The event triggers stay too. `DROP SCHEMA {guard} CASCADE` drops them."));
     }
     Ok(())
 }

@@ -3,8 +3,9 @@
 from decimal import Decimal
 
 import psycopg
+import requests
 from captured import Captured, columns, url
-from harness import has, lacks, until
+from harness import PATIENCE_S, has, lacks, until
 from migrations import Client
 from pipelines import Database, read, send, texts
 
@@ -72,7 +73,9 @@ class Capture(Captured):
         name, target = self.start(source := self.server.database(f"{ROWS} CREATE TABLE gone AS SELECT 1 n"))
         self.remove(name)
         source.sql("DROP TABLE gone; DELETE FROM t WHERE id = 1")
-        self.capture(name, url(source))
+        has(self.capture(name, url(source), code=1), "an earlier capture", "--replace")
+        self.assertEqual(len(self.lake_rows(name, "gone")[1]), 1)
+        self.capture(name, url(source), "--replace")
         command = (f"{name}-to", url(source), "--to", url(target))
         has(self.capture(*command, code=1), "its own rows in public.t")
         target.sql("TRUNCATE t; INSERT INTO gone VALUES (2)")
@@ -148,6 +151,18 @@ class Capture(Captured):
         source.sql("DROP TABLE log")
         self.assert_equal(name, source, target)
         self.assertEqual(source.sql("SELECT relreplident FROM pg_class WHERE relname = 't'"), [("d",)])
+        self.remove(name)
+
+    def test_a_table_that_loses_its_key_stays_updatable(self) -> None:
+        source = self.server.database(f"{ROWS} CREATE USER migrator; ALTER TABLE t OWNER TO migrator")
+        name, target = self.start(source, "--keep-replica-identity")
+        source.sql("SET ROLE migrator; ALTER TABLE t DROP CONSTRAINT t_pkey; UPDATE t SET v = 'z'")
+        has(self.capture(name, "--verify", code=1), "public.t is left out")
+        source.sql("ALTER TABLE t ADD PRIMARY KEY (id)")
+        self.assert_equal(name, source, target)
+        source.sql("""ALTER TABLE t REPLICA IDENTITY NOTHING; DELETE FROM t WHERE id = 1;
+            ALTER TABLE t REPLICA IDENTITY DEFAULT""")
+        self.assert_equal(name, source, target)
         self.remove(name)
 
     def test_a_table_that_is_published_during_a_write_loses_no_change(self) -> None:
@@ -391,3 +406,18 @@ class ExactlyOnce(Captured):
         has(self.capture(f"{name}-to", "--verify", code=1), "public.t: Records were deleted")
         self.capture(f"{name}-to", "--repair")
         self.assert_equal(name, source, target)
+
+
+class ExpiredLeader(Captured):
+    worker_options = ExactlyOnce.worker_options
+    broker_settings = ("transactional.id.expiration.ms=5000",)
+
+    def test_a_config_is_written_after_the_transactional_id_has_expired(self) -> None:
+        def create(name: str) -> None:
+            body = {"name": name, "config": {"connector.class": "FileStreamSink", "topics": "lines"}}
+            response = requests.post(f"{self.worker.url}/connectors", json=body, timeout=PATIENCE_S)
+            self.assertEqual(response.status_code, 201, response.text)
+
+        create("early")
+        until("the id has expired", lambda: "connect-cluster-" not in self.node.tool("transactions list"))
+        create("late")

@@ -75,13 +75,18 @@ class Captured(unittest.TestCase):
     lake: Lake
     server: Postgres
     worker_options: tuple[str, ...] = ()
+    broker_settings: tuple[str, ...] = ()
 
     @classmethod
     def setUpClass(cls) -> None:
         cls.place = cls.enterClassContext(folder())
         connect, lake = f"http://{address()}", f"http://{address()}"
         cls.node = broker(
-            cls.place, 1, f"ottla.console.connect.url={connect}", f"ottla.console.lake.url={lake}"
+            cls.place,
+            1,
+            f"ottla.console.connect.url={connect}",
+            f"ottla.console.lake.url={lake}",
+            *cls.broker_settings,
         )
         cls.server = Postgres(cls.place)
         cls.addClassCleanup(cls.server.stop)

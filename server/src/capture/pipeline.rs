@@ -187,6 +187,22 @@ impl Pipeline {
         Ok((source, target.map_err(|why| format!("the second database: {}", advise(why)))?))
     }
 
+    /// Refuses a new capture into the lake's tables of a removed one, which may be the last copy of
+    /// their source.
+    pub(super) fn check_name_is_free(&self) -> Result<(), String> {
+        if self.exists || self.target.is_some() {
+            return Ok(());
+        }
+        let prefix = format!("capture.{}.", self.name);
+        let taken = self.lake_tables()?.into_iter().find(|(topic, _)| topic.starts_with(&prefix));
+        let Some(table) = taken.and_then(|(_, copy)| copy.name) else { return Ok(()) };
+        Err(format!(
+            "the lake has tables of an earlier capture, such as {}: choose another name, or add --replace, \
+             which overwrites them and empties those that the source lacks",
+            printable(&table)
+        ))
+    }
+
     /// Makes or updates the reader and then the source, and starts the connectors that have failed
     /// or were paused.
     pub(super) fn create(&self, commit_ms: Option<u32>) -> Result<(), String> {

@@ -1,46 +1,63 @@
-//! An event trigger that keeps `REPLICA IDENTITY FULL` from making updates fail.
+//! The event triggers that keep a capture from making updates fail.
 //!
 //! No identity is safe by itself. With a key as its identity, a published table refuses updates
 //! once a migration drops the key. With `FULL`, it refuses them once any publication leaves a
 //! column out. Only a trigger can change the identity in the same transaction, and while no task
-//! runs.
+//! runs. A second trigger stops publishing a table that is left without an identity.
 
 use super::publishing::{GENERATED_VERSION, LOCK_TIMEOUT_MS};
 use crate::database::Result;
 use crate::postgres::Connection;
 
-/// The name of the trigger and of its function's schema. All captures of a database share them.
+/// The name of the first trigger and of the functions' schema, which a database's captures share.
 pub(super) const NAME: &str = "_ottla_guard_v1";
 /// The first release whose publications have column lists.
 const COLUMN_LISTS_VERSION: u32 = 150_000;
 const BODY: &str = include_str!("guard.sql");
+const UNPUBLISH_BODY: &str = include_str!("unpublish.sql");
+/// The second trigger changes only the publications that have this comment.
+pub(super) const PUBLICATION_COMMENT: &str = "ottla capture";
 
 pub(super) fn exists(connection: &mut Connection) -> Result<bool> {
-    Ok(!connection.rows::<0>("SELECT FROM pg_event_trigger WHERE evtname = $1", &[NAME])?.is_empty())
+    let sql = "SELECT FROM pg_event_trigger WHERE starts_with(evtname, $1)";
+    Ok(!connection.rows::<0>(sql, &[NAME])?.is_empty())
 }
 
-/// Returns the statement that creates the trigger, if the database needs it.
+/// Returns the statement that creates the triggers, unless they exist.
 ///
-/// The function runs with its caller's permissions. The statement fails as a whole if the schema
-/// exists, so the trigger never calls a function that another user has put there.
+/// The first function runs with its caller's permissions. The second runs with its creator's, since
+/// a table's owner may not alter the publication. The statement fails as a whole if the schema
+/// exists, so no trigger calls a function that another user has put there.
 pub(super) fn creation(connection: &mut Connection) -> Result<Option<String>> {
-    let version = connection.version()?;
-    if version < COLUMN_LISTS_VERSION || exists(connection)? {
+    if exists(connection)? {
         return Ok(None);
     }
-    // A new generated column may be one that a publication leaves out.
-    let of_tables = if version >= GENERATED_VERSION { ", 'ALTER TABLE'" } else { "" };
-    let body = Vec::from_iter(BODY.lines().map(str::trim).filter(|line| !line.starts_with("--"))).join(" ");
-    Ok(Some(format!(
-        "DO $guard$ BEGIN CREATE SCHEMA {NAME}; CREATE FUNCTION {NAME}.keep_updatable() \
-         RETURNS event_trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off \
-         AS $${body}$$; CREATE EVENT TRIGGER {NAME} ON ddl_command_end \
-         WHEN TAG IN ('CREATE PUBLICATION', 'ALTER PUBLICATION'{of_tables}) \
-         EXECUTE FUNCTION {NAME}.keep_updatable(); ALTER EVENT TRIGGER {NAME} ENABLE ALWAYS; END $guard$;"
-    )))
+    let version = connection.version()?;
+    let mut triggers = Vec::new();
+    if version >= COLUMN_LISTS_VERSION {
+        // A new generated column may be one that a publication leaves out.
+        let of_tables = if version >= GENERATED_VERSION { ", 'ALTER TABLE'" } else { "" };
+        let filter = format!("WHEN TAG IN ('CREATE PUBLICATION', 'ALTER PUBLICATION'{of_tables})");
+        triggers.push(trigger(NAME, &filter, "SECURITY INVOKER", BODY));
+    }
+    // Triggers fire in the order of their names.
+    let options = format!("SECURITY DEFINER SET lock_timeout = {LOCK_TIMEOUT_MS}");
+    triggers.push(trigger(&format!("{NAME}_unpublish"), "", &options, UNPUBLISH_BODY));
+    Ok(Some(format!("DO $guard$ BEGIN CREATE SCHEMA {NAME}; {} END $guard$;", triggers.join(" "))))
 }
 
-/// Does the trigger's work once, for a change that has not fired it.
+/// Returns the statements for a trigger and its function, in one line.
+fn trigger(name: &str, filter: &str, options: &str, body: &str) -> String {
+    let body = Vec::from_iter(body.lines().map(str::trim).filter(|line| !line.starts_with("--"))).join(" ");
+    format!(
+        "CREATE FUNCTION {NAME}.{name}() RETURNS event_trigger LANGUAGE plpgsql {options} \
+         SET search_path = pg_catalog, pg_temp SET jit = off AS $${body}$$; \
+         CREATE EVENT TRIGGER {name} ON ddl_command_end {filter} EXECUTE FUNCTION {NAME}.{name}(); \
+         ALTER EVENT TRIGGER {name} ENABLE ALWAYS;"
+    )
+}
+
+/// Does the first trigger's work once, for a change that has not fired it.
 pub(super) fn run(connection: &mut Connection) -> Result<()> {
     connection.command(&format!(
         "SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS}; SET LOCAL search_path = pg_catalog, pg_temp; \

@@ -169,11 +169,17 @@ impl Source {
         may_publish &= owns_publication.unwrap_or(may_create == "t");
         if may_publish { &mut findings.planned } else { &mut findings.missing }.extend(statements);
         if let Some(statement) = self.missing_guard()?
-            && self.connection.command("SHOW is_superuser").map_err(sentence)? != [["on"]]
+            && !self.is_superuser()?
         {
-            let purpose = "-- This event trigger keeps REPLICA IDENTITY FULL from making updates fail. \
-                           --keep-replica-identity does without both.";
-            findings.missing.extend([purpose.to_owned(), statement]);
+            if self.settings.identities.is_empty() {
+                let risk = "If a migration drops a table's key, its updates fail until the connector's next \
+                            check. To prevent that, a superuser has to run:";
+                findings.notes.extend([risk.to_owned(), statement]);
+            } else {
+                let purpose = "-- These event triggers keep the capture from making updates fail. \
+                               With --keep-replica-identity they are optional.";
+                findings.missing.extend([purpose.to_owned(), statement]);
+            }
         }
         let mut seen = BTreeSet::new();
         findings.missing.retain(|statement| seen.insert(statement.clone()));
@@ -181,12 +187,19 @@ impl Source {
     }
 
     fn missing_guard(&mut self) -> Result<Option<String>> {
-        let statement = guard::creation(&mut self.connection).map_err(sentence)?;
-        Ok(statement.filter(|_| !self.settings.identities.is_empty()))
+        guard::creation(&mut self.connection).map_err(sentence)
     }
 
-    /// Creates the event trigger that keeps tables updatable, and returns its name if it is new.
+    fn is_superuser(&mut self) -> Result<bool> {
+        Ok(self.connection.command("SHOW is_superuser").map_err(sentence)? == [["on"]])
+    }
+
+    /// Creates the event triggers that keep tables updatable, if the user may. Returns their schema
+    /// if they are new.
     pub fn create_guard(&mut self) -> Result<Option<&'static str>> {
+        if !self.is_superuser()? {
+            return Ok(None);
+        }
         let Some(statement) = self.missing_guard()? else { return Ok(None) };
         match self.connection.command(&statement) {
             Ok(_) => Ok(Some(guard::NAME)),

@@ -54,7 +54,11 @@ pub(in crate::capture) fn create_publication(connection: &mut Connection, settin
 pub(super) fn creation(connection: &mut Connection, settings: &Settings) -> Result<String> {
     let has_generated = connection.version()? >= GENERATED_VERSION;
     let options = if has_generated { " WITH (publish_generated_columns = stored)" } else { "" };
-    Ok(format!("CREATE PUBLICATION {}{options};", publication(settings)))
+    Ok(format!(
+        "CREATE PUBLICATION {0}{options}; COMMENT ON PUBLICATION {0} IS '{1}';",
+        publication(settings),
+        guard::PUBLICATION_COMMENT
+    ))
 }
 
 pub(super) fn is_published(table: &Structure) -> bool {
