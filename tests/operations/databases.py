@@ -19,6 +19,10 @@ from pipelines import (
 )
 
 ONE_ROW = "CREATE TABLE a (id int PRIMARY KEY, v text); INSERT INTO a VALUES (1, 'x');"
+FAILS = "LANGUAGE plpgsql AS $$BEGIN RAISE 'overloaded'; END$$"
+OVERLOADS = f"""CREATE FUNCTION to_jsonb(pg_attribute) RETURNS jsonb {FAILS};
+    CREATE FUNCTION greater(varchar, varchar) RETURNS bool {FAILS};
+    CREATE OPERATOR > (FUNCTION = greater, LEFTARG = varchar, RIGHTARG = varchar);"""
 
 
 class Databases(Pipelines):
@@ -226,6 +230,57 @@ class Databases(Pipelines):
             send(self.node, f"{source.name}-signal", [json.dumps(request)], key=source.name)
             until("it is read", lambda: 'next_signal":2' in str(self.worker.offsets(source.name)))
         self.becomes([{"id": 1, "v": "y"}] * 2, self.rows, source)
+
+    def test_a_restore_that_keeps_the_slot_is_noticed_and_a_restart_is_not(self) -> None:
+        name = self.capture(source := self.server.database(ONE_ROW), {})
+        source.sql("INSERT INTO a VALUES (2, 'x')")
+        source.await_confirmation()
+        self.worker.stop()
+        self.server.stop()
+        self.place.run("cp", "-a", "pg", "backup")
+        self.server.start()
+        self.worker.start()
+        source.sql("CREATE TABLE b (n int); INSERT INTO a VALUES (3, 'undone')")
+        source.await_confirmation()
+        lacks(self.worker.status(name), "restore")
+
+        self.worker.stop()
+        self.server.stop()
+        self.place.run("sh", "-c", "rm -r pg && mv backup pg")
+        self.server.start()
+        source.sql("INSERT INTO a VALUES (4, 'restored')")
+        self.server.database("CREATE TABLE longer_log AS SELECT generate_series(1, 50000)")
+        self.worker.start()
+        self.worker.shows(name, "log has changed, as after a restore")
+        self.becomes({"id": 4, "v": "restored"}, lambda: self.rows(source)[-1])
+
+    def test_a_large_value_that_is_read_too_early_is_warned_of(self) -> None:
+        source = self.server.database(f"{ONE_ROW} ALTER TABLE a ALTER v SET STORAGE EXTERNAL")
+        source.sql("UPDATE a SET v = repeat(v, 9000)")
+        name = self.capture(source, {})
+        with source.awaiting_standby("UPDATE a SET id = 2"):
+            self.worker.shows(name, "A large value of public.a")
+
+    def test_an_incremental_snapshot_compares_keys_whatever_the_search_path(self) -> None:
+        request = json.dumps({"type": "execute-snapshot", "data": {"data-collections": ["public.a"]}})
+        config = {"snapshot.mode": "never", "signal.enabled.channels": "kafka"}
+        for kind, key in (("hidden.citext", "v, id"), ("varchar", "v")):
+            source = self.server.database(f"""{OVERLOADS}
+                CREATE SCHEMA hidden; CREATE EXTENSION citext SCHEMA hidden;
+                CREATE TABLE a (id int, v {kind}, PRIMARY KEY ({key}));
+                INSERT INTO a VALUES (3, 'a'), (2, 'B'), (1, 'c')""")
+            send(self.node, f"{source.name}-signal", [request], key=source.name)
+            self.capture(source, {**config, "incremental.snapshot.chunk.size": 1})
+            rows = [row for (row,) in source.sql("SELECT to_json(a) FROM a ORDER BY v")]
+            self.becomes(rows, self.rows, source)
+
+    def test_a_poll_reads_the_catalogue_without_overloads_and_warns_of_them(self) -> None:
+        source = self.server.database(f"""{ONE_ROW} {OVERLOADS}
+            CREATE USER tenant; ALTER OPERATOR > (varchar, varchar) OWNER TO tenant""")
+        config = {"mode": "incrementing", "incrementing.column.name": "id", "topic.prefix": source.name}
+        self.worker.put("overloads", {**source.jdbc("Source"), **config})
+        self.becomes(1, lambda: len(texts(self.node, f"{source.name}a")))
+        self.worker.shows("overloads", "of the user tenant")
 
     def test_a_poll_accounts_for_every_row(self) -> None:
         source = self.server.database("CREATE TABLE a (m money, n numeric(3), at timestamp NOT NULL)")

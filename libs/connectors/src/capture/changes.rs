@@ -5,6 +5,7 @@ use ottla_connect_api::Result;
 use super::catalogue::{self, CapturedTable};
 use super::events::Events;
 use super::exact::{Copies, Parts};
+use super::history::History;
 use super::incremental::Incremental;
 use super::migrations::Migrations;
 use super::offset::Position;
@@ -21,6 +22,7 @@ pub(super) struct Reading<'a> {
     pub(super) position: &'a mut Position,
     pub(super) incremental: &'a mut Incremental,
     pub(super) migrations: &'a mut Migrations,
+    pub(super) history: &'a mut History,
     /// Set only with `ottla.exact.copies`.
     pub(super) copies: Option<&'a mut Copies>,
 }
@@ -77,7 +79,16 @@ impl Reading<'_> {
     }
 
     fn read_unchanged(&mut self, table: &Table, tuple: &[Datum<'_>]) -> Result<Option<Row>> {
-        catalogue::await_visible(self.catalogue, self.events.source.xid.unwrap_or_default() as u32)?;
+        // The wait is bounded, since the standby that the commit awaits may be this very stream.
+        if !catalogue::await_visible(self.catalogue, self.events.source.xid.unwrap_or_default() as u32)? {
+            let name = table.relation.full_name();
+            let text = format!(
+                "A large value of {name} was read before its update was visible, so the event may have an \
+                 older value or a placeholder. An incremental snapshot mends copies, and REPLICA IDENTITY \
+                 FULL prevents it."
+            );
+            self.settings.context.warn(&format!("TOAST {name}"), text);
+        }
         table.read_unchanged(tuple, self.catalogue)
     }
 

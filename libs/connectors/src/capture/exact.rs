@@ -17,7 +17,6 @@ pub(crate) mod comparison;
 mod copy;
 pub(crate) mod event;
 mod guard;
-mod history;
 #[expect(missing_debug_implementations, reason = "they hold passwords")]
 pub(crate) mod inspection;
 mod publishing;
@@ -34,11 +33,11 @@ use serde::{Deserialize, Serialize};
 
 use self::copy::{Copy, Visibility};
 use self::event::{Details, Mark};
-use self::history::History;
 pub(super) use self::publishing::create_publication;
 use self::table::{Change, ExactTable, Places};
 use self::writers::EarlierWriters;
 use super::events::{Events, Source, now_nanos};
+use super::history::History;
 use super::pgoutput::{Datum, Relation};
 use super::settings::Settings;
 use super::structure::{self, Rewrites, Schedule, Structure, digest};

@@ -10,13 +10,13 @@ use ottla_connect_api::{Error, ErrorKind, Result};
 use postgres_protocol::escape::escape_identifier;
 use serde::{Deserialize, Serialize};
 
-use super::catalogue;
 use super::events::{Events, Source, now_nanos};
 use super::pgoutput::{Datum, Relation};
 use super::publication::{self, Publication, Selection};
 use super::settings::Settings;
 use super::signals::{Data, Signal};
 use super::table::Table;
+use super::{catalogue, key_order};
 use crate::database::{POLL_BYTES_MAX, Patterns};
 use crate::postgres::{Connection, Row};
 
@@ -263,10 +263,7 @@ impl Scan {
         let goes_on = self.after.iter().map(|(name, _)| name).eq(&key);
         let after: Vec<&str> = self.after.iter().filter(|_| goes_on).map(|(_, text)| text.as_str()).collect();
         if goes_on {
-            from += &format!(
-                " AND ({order}) > ({})",
-                Vec::from_iter((1..=after.len()).map(|place| format!("${place}"))).join(", ")
-            );
+            from += &format!(" AND {}", key_order::after_parameters(connection, self.oid, &key)?);
         }
         if !self.filter.is_empty() {
             from += &format!(" AND ({}\n)", self.filter);

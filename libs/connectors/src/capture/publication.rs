@@ -81,7 +81,11 @@ impl Publication {
         for (oid, member) in leaves.iter().chain([table]).filter_map(|it| self.members.get_key_value(&it.oid))
         {
             columns.retain(|it| member.attnames.as_ref().is_none_or(|names| names.contains(&it.column.name)));
-            let others = if *oid == table.oid { String::new() } else { format!("tableoid <> {oid} OR ") };
+            let others = if *oid == table.oid {
+                String::new()
+            } else {
+                format!("tableoid OPERATOR(pg_catalog.<>) {oid} OR ")
+            };
             from.extend(member.rowfilter.iter().map(|filter| format!(" AND ({others}{filter})")));
         }
         let CapturedTable { oid, schema, name, identity, .. } = table.clone();

@@ -153,6 +153,7 @@ impl Stream {
         match message {
             Message::Begin { commit_lsn, time, xid } => {
                 self.received = self.received.max(commit_lsn);
+                reading.history.last_commit = Some((commit_lsn, time));
                 reading.events.source =
                     Source { time, xid: Some(xid.into()), lsn, last_commit: self.last_commit, origin: None };
                 reading.incremental.note_transaction(xid, reading.catalogue)?;

@@ -8,6 +8,7 @@ use ottla_connect_api::{Context, Error, Result, SourceOffset, SourceRecord, Sour
 use super::changes::Reading;
 use super::events::{Events, now_nanos};
 use super::exact::{self, Copies};
+use super::history::{self, History};
 use super::incremental::{Incremental, OFFSET_FIELD, Progress};
 use super::migrations::{self, Migrations};
 use super::offset::{Position, Stage};
@@ -42,7 +43,8 @@ pub(super) struct CaptureTask {
     offered_tables: Option<String>,
     incremental: Incremental,
     migrations: Migrations,
-    /// Set only with `ottla.exact.copies`, which replaces `migrations` and the initial snapshot.
+    history: History,
+    /// Set only with `ottla.exact.copies`. It replaces the two above, and the initial snapshot.
     copies: Option<Copies>,
     signals: Option<SignalTopic>,
     check_due: Instant,
@@ -75,6 +77,8 @@ impl CaptureTask {
         let progress: Progress = progress.map_err(damaged(OFFSET_FIELD))?.unwrap_or_default();
         let migrations =
             Migrations::new(field(migrations::OFFSET_FIELD)).map_err(damaged(migrations::OFFSET_FIELD))?;
+        let history = field(history::OFFSET_FIELD).map(serde_json::from_str).transpose();
+        let history: History = history.map_err(damaged(history::OFFSET_FIELD))?.unwrap_or_default();
         let copies =
             settings.is_exact().then(|| Copies::new(field(exact::OFFSET_FIELD), &settings)).transpose();
         let copies = copies.map_err(damaged(exact::OFFSET_FIELD))?;
@@ -93,6 +97,7 @@ impl CaptureTask {
             incremental: Incremental::new(progress.clone()),
             offered_tables: None,
             migrations,
+            history,
             copies,
             check_due: Instant::now(),
             was_paused: false,
@@ -129,6 +134,7 @@ impl CaptureTask {
         if self.owes_snapshot || confirmed.is_none() {
             // The old offset may be that of another server, and lie in this one's future.
             self.saved = 0;
+            self.history = History::default();
         }
         let settings = &self.settings;
         self.incremental.discard();
@@ -143,6 +149,7 @@ impl CaptureTask {
         }
         if self.owes_snapshot {
             let point = slot::create(confirmed.is_some(), settings)?;
+            self.history.note_stream_start(point.lsn, &mut sql)?;
             let snapshot = Snapshot::begin(&mut sql, Some(&point), settings)?;
             self.migrations.begin_again(&mut sql, settings)?;
             self.position = snapshot.position;
@@ -160,7 +167,10 @@ impl CaptureTask {
                 copies.note_stream_start(self.position.lsn, &mut sql)?;
                 copies.check(&mut sql, settings)?;
             }
-            None => self.incremental.note_earlier_transactions(&mut sql)?,
+            None => {
+                self.history.note_stream_start(self.position.lsn, &mut sql)?;
+                self.incremental.note_earlier_transactions(&mut sql)?;
+            }
         }
         Ok(Session { sql, snapshot: None, stream: Some(Stream::start(&self.position, None, settings)?) })
     }
@@ -209,18 +219,37 @@ impl CaptureTask {
             };
             context.warn(slot::LOSS_WARNING, format!("{loss} {missing}"));
         }
-        if let (Some(copies), Some(confirmed)) = (&self.copies, confirmed)
-            && !self.owes_snapshot
-            && copies.history().has_diverged(confirmed, self.position.lsn, sql, &self.settings)?
-        {
-            self.owes_snapshot = true;
-            let text = "The server's log has changed, as after a restore. All tables are copied again.";
-            context.warn(slot::LOSS_WARNING, text.to_owned());
+        if let Some(confirmed) = confirmed.filter(|_| !self.owes_snapshot) {
+            self.check_history(confirmed, sql)?;
         }
         if found.is_some() && confirmed.is_none() {
             slot::remove(&self.settings)?;
         }
         Ok(confirmed)
+    }
+
+    /// Notices a restore that has kept the slot, whose position is `confirmed`.
+    fn check_history(&mut self, confirmed: u64, sql: &mut Connection) -> Result<()> {
+        let history = self.copies.as_ref().map_or(&self.history, Copies::history);
+        if !history.has_diverged(confirmed, self.position.lsn, sql, &self.settings)? {
+            return Ok(());
+        }
+        self.owes_snapshot =
+            self.copies.is_some() || self.settings.config.string("snapshot.mode") == "when_needed";
+        let outcome = if self.copies.is_some() {
+            "All tables are copied again."
+        } else if self.owes_snapshot {
+            "The new snapshot has no events for the rows that the restore has removed."
+        } else {
+            // The offset would skip the restored server's first changes.
+            self.position = Position::default();
+            self.history = History::default();
+            self.saved = 0;
+            "The slot is read from its own position. Copies keep the changes that the restore has undone."
+        };
+        let text = format!("The server's log has changed, as after a restore. {outcome}");
+        self.settings.context.warn(slot::LOSS_WARNING, text);
+        Ok(())
     }
 
     /// The work beside the stream: signals from a topic, warnings, and the slot's lag.
@@ -294,13 +323,22 @@ impl CaptureTask {
 
     /// Reads a row or a frame, and returns its size; `None` if none is available.
     fn step(&mut self, session: &mut Session) -> Result<Option<usize>> {
-        let Self { settings, events, position, incremental, migrations, copies, .. } = self;
+        let Self { settings, events, position, incremental, migrations, history, copies, .. } = self;
         if let Some(stream) = session.stream.as_mut().filter(|stream| !stream.has_caught_up()) {
             let wait = if events.records.is_empty() { POLL_WAIT } else { LINGER };
             let (catalogue, copies) = (&mut session.sql, copies.as_mut());
             return stream.step(
                 wait,
-                &mut Reading { catalogue, settings, events, position, incremental, migrations, copies },
+                &mut Reading {
+                    catalogue,
+                    settings,
+                    events,
+                    position,
+                    incremental,
+                    migrations,
+                    history,
+                    copies,
+                },
             );
         }
         session.stream = None;
@@ -351,6 +389,9 @@ impl SourceTask for CaptureTask {
             }
             if let Some(tables) = tables {
                 offset[field] = tables.as_str().into();
+            }
+            if field != exact::OFFSET_FIELD {
+                offset[history::OFFSET_FIELD] = json!(&self.history).to_string().into();
             }
             self.offered_tables.clone_from(tables);
             let offset = SourceOffset::new(partition(&self.settings), offset);

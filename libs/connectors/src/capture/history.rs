@@ -7,26 +7,39 @@
 use postgres_protocol::escape::escape_identifier;
 use serde::{Deserialize, Serialize};
 
-use crate::capture::pgoutput::{self, Message};
-use crate::capture::settings::Settings;
+use super::pgoutput::{self, Message};
+use super::settings::Settings;
+use super::stream::MESSAGES_VERSION;
 use crate::database::Result;
 use crate::postgres::{Connection, text};
 
-/// The `Begin` message of the slot's last transaction that commits before `$2`.
-const LAST_BEGIN: &str = "SELECT data FROM pg_logical_slot_peek_binary_changes($1, '0/0'::pg_lsn + $2::int8,
-    NULL, 'proto_version', '1', 'publication_names', $3, 'messages', 'true')
+/// The field of the offset that has the [`History`] as JSON. Exact copies have it in their own.
+pub(super) const OFFSET_FIELD: &str = "ottla_history_v1";
+/// The `Begin` message of the slot's last transaction that commits before `$2`, or as text `$4`.
+const LAST_BEGIN: &str = "SELECT data FROM pg_logical_slot_peek_binary_changes($1, $4::pg_lsn,
+    NULL, 'proto_version', '1', 'publication_names', $3 MESSAGES)
     WHERE get_byte(data, 0) = ascii('B') AND substr(data, 2, 8) < int8send($2::int8)
     ORDER BY data DESC LIMIT 1";
 
 #[derive(Default, Serialize, Deserialize)]
-pub(in crate::capture) struct History {
+pub(super) struct History {
     /// The server's start time when its log was last known to be the same.
     server_start: Option<String>,
     /// The commit LSN and time of the stream's last transaction.
     pub(super) last_commit: Option<(u64, i64)>,
+    /// Transactions before this LSN are unknown, as after taking over an offset of Debezium.
+    #[serde(default)]
+    first_lsn: u64,
 }
 
 impl History {
+    pub(super) fn note_stream_start(&mut self, lsn: u64, connection: &mut Connection) -> Result<()> {
+        if self.server_start.is_none() {
+            self.first_lsn = lsn;
+        }
+        self.note_server(connection)
+    }
+
     pub(super) fn note_server(&mut self, connection: &mut Connection) -> Result<()> {
         self.server_start = Some(server_start(connection)?);
         Ok(())
@@ -34,7 +47,7 @@ impl History {
 
     /// Tells whether the log from the slot's LSN `confirmed` to the offset's LSN `read` differs
     /// from the one that was streamed.
-    pub(in crate::capture) fn has_diverged(
+    pub(super) fn has_diverged(
         &self,
         confirmed: u64,
         read: u64,
@@ -48,10 +61,17 @@ impl History {
             return Ok(false);
         }
         let publication = escape_identifier(settings.config.string("publication.name"));
-        let parameters = [settings.config.string("slot.name"), &end.to_string(), &publication];
-        let last = connection.rows(LAST_BEGIN, &parameters)?.pop().and_then(|[data]| text::bytea(&data));
+        let parameters =
+            [settings.config.string("slot.name"), &end.to_string(), &publication, &pgoutput::lsn_text(end)];
+        let messages = if connection.version()? >= MESSAGES_VERSION { ", 'messages', 'true'" } else { "" };
+        let sql = LAST_BEGIN.replace("MESSAGES", messages);
+        let last = connection.rows(&sql, &parameters)?.pop().and_then(|[data]| text::bytea(&data));
         Ok(match last.as_deref().and_then(pgoutput::parse_message) {
-            Some(Message::Begin { commit_lsn, time, .. }) => expected != Some((commit_lsn, time)),
+            Some(Message::Begin { commit_lsn, time, .. })
+                if expected.is_some() || commit_lsn >= self.first_lsn =>
+            {
+                expected != Some((commit_lsn, time))
+            }
             _ => expected.is_some(),
         })
     }

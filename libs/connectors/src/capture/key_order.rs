@@ -1,0 +1,43 @@
+//! Compares keys in the order of `ORDER BY`, whatever the session's search path has.
+//!
+//! A bare `>` may be another user's overload. For `citext` outside the path it is that of `text`,
+//! which sorts differently, so an incremental snapshot would skip rows.
+
+use postgres_protocol::escape::escape_identifier;
+
+use crate::database::Result;
+use crate::postgres::Connection;
+
+/// The columns of the table `$1` that an extension sorts, each with its operators' schema and the
+/// operands' type.
+const OF_EXTENSIONS: &str = "WITH RECURSIVE types(attname, id) AS (
+        SELECT attname, atttypid FROM pg_attribute WHERE attrelid = $1
+        UNION SELECT attname, typbasetype FROM types JOIN pg_type t ON t.oid = id)
+    SELECT attname, oprnamespace::regnamespace, id::regtype
+    FROM types JOIN pg_opclass ON opcintype = id JOIN pg_am m ON m.oid = opcmethod
+    JOIN pg_amop ON (amopfamily, amoplefttype, amoprighttype) = (opcfamily, id, id)
+    JOIN pg_operator o ON o.oid = amopopr
+    WHERE opcdefault AND amname = 'btree' AND oprname = '>' AND oprnamespace <> 'pg_catalog'::regnamespace";
+
+/// Returns the condition that a row's key comes after the parameters `$1`, `$2` and so on.
+pub(super) fn after_parameters(connection: &mut Connection, table: u32, key: &[String]) -> Result<String> {
+    let extended = connection.rows::<3>(OF_EXTENSIONS, &[&table.to_string()])?;
+    if extended.iter().all(|[name, ..]| !key.contains(name)) {
+        let columns = Vec::from_iter(key.iter().map(|name| escape_identifier(name))).join(", ");
+        let parameters = Vec::from_iter((1..=key.len()).map(|number| format!("${number}"))).join(", ");
+        return Ok(format!("({columns}) OPERATOR(pg_catalog.>) ({parameters})"));
+    }
+    // A comparison of rows takes all its operators from one schema.
+    let compare = |number: usize, operator: &str| {
+        let column = escape_identifier(&key[number - 1]);
+        match extended.iter().find(|[name, ..]| *name == key[number - 1]) {
+            Some([_, schema, kind]) => {
+                format!("{column}::{kind} OPERATOR({schema}.{operator}) ${number}::{kind}")
+            }
+            None => format!("{column} OPERATOR(pg_catalog.{operator}) ${number}"),
+        }
+    };
+    Ok((1..key.len()).rfold(compare(key.len(), ">"), |rest, number| {
+        format!("{} AND ({} OR {rest})", compare(number, ">="), compare(number, ">"))
+    }))
+}
