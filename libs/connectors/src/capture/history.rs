@@ -41,6 +41,7 @@ impl History {
         self.note_server(connection)
     }
 
+    /// Records the server's current start time.
     pub(super) fn note_server(&mut self, connection: &mut Connection) -> Result<()> {
         self.server_start = Some(server_start(connection)?);
         Ok(())
