@@ -34,6 +34,12 @@ class Journal(unittest.TestCase):
         has(self.read(), "acknowledged")
         self.assertFalse(self.journal.exists())
 
+    def test_a_recovery_sees_its_records(self) -> None:
+        self.node.place.run(OTTLA, "recover", self.node.file, "--execute")
+        self.assertIn(b"acknowledged", next(self.journal.parent.glob("t-0/*.log")).read_bytes())
+        self.node.start().ready()
+        has(self.read(), "acknowledged")
+
     def test_one_whose_records_have_no_folder_is_kept(self) -> None:
         place = self.node.place
         (place.path / "data-1/t-0").rename(place.path / "aside")

@@ -6,7 +6,7 @@ import subprocess
 import unittest
 
 from confluent_kafka import Producer
-from harness import OTTLA, PATIENCE_S, Node, folder, has, lacks, produce, servers, three, until
+from harness import OTTLA, PATIENCE_S, Node, address, folder, has, lacks, produce, servers, three, until
 from stores import ALONE, QUICK, Topic
 
 SETTINGS = [*QUICK, "ottla.remote.storage=store"]
@@ -14,6 +14,13 @@ SETTINGS = [*QUICK, "ottla.remote.storage=store"]
 
 def recover(node: Node, *options: str, code: int = 0) -> str:
     return node.place.run(OTTLA, "recover", node.file, *options, code=code)
+
+
+def kill_recover(node: Node, file_bytes_max: int, *options: str) -> None:
+    """Lets a limit on a file's size kill the command in the middle of a write."""
+    limit = ["prlimit", f"--fsize={file_bytes_max}", "--core=0"]
+    command = [*limit, OTTLA, "recover", node.file, "--execute", *options]
+    assert subprocess.run(command, cwd=node.place.path, capture_output=True, check=False).returncode != 0
 
 
 def commit(topic: Topic, key: bytes) -> None:
@@ -73,6 +80,20 @@ class Backup(unittest.TestCase):
         self.restart("--keep-voters")
         has(self.node.tool("configs --describe --topic t"), " retention.bytes=-1")
 
+    def test_its_retention_is_lifted_after_a_kill(self) -> None:
+        # The store's marker and the token fit into this size, and the lifted settings do not.
+        kill_recover(self.node, 105, "--keep-voters")
+        self.restart("--keep-voters")
+        has(self.node.tool("configs --describe --topic t"), " retention.bytes=-1")
+
+    def test_its_retention_stays_lifted_when_new_addresses_are_given_twice(self) -> None:
+        has(recover(self.node, f"--voters=1@{self.node.controller}", code=1), "--keep-voters")
+        self.node.controller = address()
+        self.node.configure(*SETTINGS, *ALONE)
+        for _ in range(2):
+            recover(self.node, "--execute", f"--voters=1@{self.node.controller}")
+            has(next(self.data.rglob("ottla-moved-voters-v1")).read_text(), "t retention.bytes -1")
+
     def test_two_histories_are_never_mixed(self) -> None:
         self.node.start().ready()
         commit(self.topic, b"x")
@@ -106,10 +127,7 @@ class Recovery(unittest.TestCase):
         before = {path: path.stat().st_mtime_ns for path in self.data.rglob("*")}
         has(recover(survivor), "Give up these nodes and their replicas: 2, 3", "t-0", "Nothing was changed")
         self.assertEqual(before, {path: path.stat().st_mtime_ns for path in self.data.rglob("*")})
-        # The limit on a file's size kills the command in the middle of a write.
-        limited = ["prlimit", "--fsize=100", "--core=0", OTTLA, "recover", survivor.file, "--execute"]
-        killed = subprocess.run(limited, cwd=self.place.path, capture_output=True, check=False)
-        self.assertNotEqual(killed.returncode, 0)
+        kill_recover(survivor, 100)
         has(survivor.refusal(), "was interrupted")
         has(recover(survivor, "--execute"), "files are kept in")
         survivor.start().ready()
@@ -156,6 +174,16 @@ class Recovery(unittest.TestCase):
         shutil.rmtree(self.data)
         recover(node, "--execute")
         has(node.start().ready().tool("console-consumer --topic t --from-beginning --max-messages 1"), "kept")
+
+    def test_the_plan_names_metadata_that_damage_hides(self) -> None:
+        node = Node(self.place, 1).configure(*QUICK, *ALONE).start().ready()
+        node.tool("topics --create --topic damaged")
+        produce({"bootstrap.servers": node.broker}, "t", ["kept"])
+        node.stop(signal.SIGKILL)
+        lacks(recover(node), "is damaged")
+        log = next(self.data.glob("__cluster_metadata-0/*.log"))
+        log.write_bytes(log.read_bytes().replace(b"damaged", b"Damaged"))
+        has(recover(node), "metadata log is damaged at offset")
 
     def test_the_copy_of_a_voter_does_not_take_its_address(self) -> None:
         nodes = three(self.place, False, *QUICK)

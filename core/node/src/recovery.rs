@@ -32,6 +32,8 @@ const NAMED_MAX: usize = 20;
 pub struct Survey<'a> {
     config: &'a BrokerConfig,
     stored: StoredMetadata,
+    /// The end of the metadata log's last sound batch. Damage makes `stored` end before it.
+    log_end_offset: i64,
     cluster_id: Option<String>,
     own: Voter,
     voters: VoterSet,
@@ -88,7 +90,9 @@ impl<'a> Survey<'a> {
         let voters =
             VoterSet::new(stored.voters.clone().unwrap_or_else(|| configured_voters(config, directory_id)));
         let folders = folders::list(store, config, &stored.image)?;
-        Ok(Self { config, stored, cluster_id, own: own_voter(config, directory_id), voters, folders })
+        let log_end_offset = folders::walk(store, &dir, stored.end_offset, |_| Ok(()))?.offset;
+        let own = own_voter(config, directory_id);
+        Ok(Self { config, stored, log_end_offset, cluster_id, own, voters, folders })
     }
 
     pub fn cluster_id(&self) -> Option<&str> {

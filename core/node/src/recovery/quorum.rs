@@ -184,6 +184,12 @@ impl Survey<'_> {
             true => "Any change of topics, settings, users and ACLs that this node has not received.".into(),
             false => "The settings of topics, users, ACLs, and all records that are neither on this disk nor in the store.".into(),
         });
+        if self.log_end_offset > self.stored.end_offset {
+            plan.losses.push(format!(
+                "The metadata log is damaged at offset {}, so all changes from there to offset {} are lost: deleted users and ACLs return, and so do older retentions. Prefer another survivor.",
+                self.stored.end_offset, self.log_end_offset
+            ));
+        }
         note(
             &mut plan.losses,
             "The records that only another survivor has, if its metadata is newer. To compare, run this command without --execute on these brokers",

@@ -5,6 +5,7 @@ pub(super) mod files;
 use std::path::Path;
 
 use ottla_base::rng::Rng;
+use ottla_log::journal;
 use ottla_node::config::BrokerConfig;
 use ottla_node::quorum::{self, FirstVoters, FormatOptions};
 use ottla_node::recovery::{Bucket, Plan, Step, Survey};
@@ -14,8 +15,8 @@ use super::{joining, membership};
 use crate::driver::Clock;
 use crate::remote::recovery::Inventory;
 use crate::remote::{RemoteStore, TOKEN_FILE};
-use crate::store::FileStore;
 use crate::store::lock::DirectoryLocks;
+use crate::store::{Durable as _, FileStore};
 
 /// The options of the command, which its help explains.
 #[derive(Debug, Default)]
@@ -51,6 +52,9 @@ pub fn run(mut config: BrokerConfig, options: &Options, say: &(dyn Fn(&str) + Sy
         directories.iter().map(String::as_str).filter(|path| options.executes || Path::new(path).exists());
     let _locks =
         if options.executes { DirectoryLocks::take(existing) } else { DirectoryLocks::share(existing) }?;
+    if options.executes {
+        config.log_dirs.iter().try_for_each(|log_dir| replay_journal(log_dir))?;
+    }
     let rng = Rng::from_seed(super::seed()?);
     let remote = RemoteStore::open(&config)?;
     let mut recovery = Recovery {
@@ -112,8 +116,10 @@ impl Recovery<'_> {
         let cluster_id = survey.cluster_id().map_or_else(|| self.rng.uuid().to_string(), str::to_owned);
         let marker = self.remote.as_ref().map(|remote| remote.marker_key(&cluster_id));
         if let Some((remote, key)) = self.remote.as_ref().zip(marker.as_ref()) {
+            // New addresses replace the file of an earlier run, so they need its whole plan again.
             let taken = std::fs::read_to_string(files::path(self.config, TOKEN_FILE))
                 .ok()
+                .filter(|_| !changes_voters)
                 .and_then(|token| token.parse().ok());
             if !remote.is_owned(key, survey.image(), taken).map_err(of_store)? {
                 self.markers = vec![key.clone()];
@@ -152,6 +158,9 @@ impl Recovery<'_> {
             survey.restore_voters(store)?
         };
         let Some(remote) = self.remote.as_ref().filter(|_| !self.markers.is_empty()) else { return Ok(plan) };
+        if plan.steps.is_empty() {
+            return Err("no voter has a new address. To take the store, give --keep-voters instead".into());
+        }
         match remote.inventory(self.say) {
             Ok(inventory) => {
                 let read =
@@ -160,7 +169,9 @@ impl Recovery<'_> {
                 bucket.is_newer = true;
                 survey.protect_segments(store, Clock::start().now(), &mut self.rng, &bucket, &mut plan)?;
             }
-            Err(failure) => plan.findings.push(format!("The store's segments are not compared: {failure}.")),
+            Err(failure) => plan.losses.push(format!(
+                "The segments that this node's retention deletes, even if it is outdated. The store's segments are not compared: {failure}."
+            )),
         }
         Ok(plan)
     }
@@ -238,11 +249,10 @@ impl Recovery<'_> {
                 &backup,
             )
         };
-        if let Some(remote) = self.remote.as_ref().filter(|_| !self.markers.is_empty()) {
-            let token = self.rng.uuid();
+        let token = (!self.markers.is_empty()).then(|| self.rng.uuid());
+        if let Some((remote, token)) = self.remote.as_ref().zip(token) {
             remote.take(&self.markers, token, self.say).map_err(|failure| failure.to_string())?;
             plan.abandoned.iter().try_for_each(|segment| remote.abandon(segment)).map_err(of_store)?;
-            note(TOKEN_FILE, token.to_string())?;
         }
         let replaces_files = plan.steps.iter().any(|step| matches!(step, Step::Keep(_)));
         if replaces_files {
@@ -263,6 +273,10 @@ impl Recovery<'_> {
             note(files::GIVEN_UP, String::new())?;
         }
         plan.steps.iter().try_for_each(|step| files::carry_out(step, &backup))?;
+        // The token lets the node delete segments, so it follows the steps that protect them.
+        if let Some(token) = token {
+            note(TOKEN_FILE, token.to_string())?;
+        }
         if replaces_files {
             files::carry_out(
                 &Step::Remove(files::path(config, files::UNFINISHED).display().to_string()),
@@ -273,6 +287,17 @@ impl Recovery<'_> {
         (self.say)(&format!("Node {} is recovered.", config.node_id));
         Ok(())
     }
+}
+
+/// Restores the records that only a directory's journal has, since a plan depends on where the logs
+/// end. The next start removes the journal.
+fn replay_journal(log_dir: &str) -> Result<(), String> {
+    let mut store = FileStore::default();
+    let replayed = journal::replay(&mut store, log_dir).map_err(|error| format!("{log_dir}: {error}"))?;
+    for file in replayed.iter().flat_map(|replayed| &replayed.files) {
+        store.sync_file(file).map_err(|error| format!("{log_dir}: {error}"))?;
+    }
+    Ok(())
 }
 
 fn format_options(cluster_id: String, voters: FirstVoters) -> FormatOptions {
