@@ -94,6 +94,13 @@ class Backup(unittest.TestCase):
             recover(self.node, "--execute", f"--voters=1@{self.node.controller}")
             has(next(self.data.rglob("ottla-moved-voters-v1")).read_text(), "t retention.bytes -1")
 
+    def test_a_consumer_keeps_its_offset_while_the_tiered_end_is_loaded(self) -> None:
+        recover(self.node, "--execute")
+        self.node.start()
+        eager = {"reconnect.backoff.ms": 5, "reconnect.backoff.max.ms": 5, "retry.backoff.max.ms": 10}
+        self.topic.client = {**self.topic.client, **eager}
+        self.assertEqual([key[:1] for _, _, key in self.topic.records(start=4)], [b"c", b"d"])
+
     def test_two_histories_are_never_mixed(self) -> None:
         self.node.start().ready()
         commit(self.topic, b"x")

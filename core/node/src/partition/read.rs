@@ -286,7 +286,8 @@ impl<S: LogStore> Partition<S> {
         self.serving()?;
         // In a fetch any negative epoch means none; in other requests only −1 does.
         self.check_epoch(part.current_leader_epoch.max(-1))?;
-        if leader_only { self.leading() } else { self.holds() }
+        // A leader that has yet to continue after its tiered end would make consumers reset.
+        if leader_only || self.is_leader() { self.leading() } else { self.holds() }
     }
 
     pub(super) fn check_range(&self, offset: i64) -> Result<(), ErrorCode> {
