@@ -189,8 +189,11 @@ class Recovery(unittest.TestCase):
         node.stop(signal.SIGKILL)
         lacks(recover(node), "is damaged")
         log = next(self.data.glob("__cluster_metadata-0/*.log"))
-        log.write_bytes(log.read_bytes().replace(b"damaged", b"Damaged"))
-        has(recover(node), "metadata log is damaged at offset")
+        sound = log.read_bytes()
+        second_length = 12 + int.from_bytes(sound[8:12]) + 8
+        for position in (sound.index(b"damaged"), second_length):
+            log.write_bytes(sound[:position] + b"\x01" + sound[position + 1 :])
+            has(recover(node), "metadata log is damaged at offset")
 
     def test_the_copy_of_a_voter_does_not_take_its_address(self) -> None:
         nodes = three(self.place, False, *QUICK)

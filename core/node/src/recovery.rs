@@ -32,8 +32,8 @@ const NAMED_MAX: usize = 20;
 pub struct Survey<'a> {
     config: &'a BrokerConfig,
     stored: StoredMetadata,
-    /// The end of the metadata log's last sound batch. Damage makes `stored` end before it.
-    log_end_offset: i64,
+    /// Whether the metadata log has bytes beyond the batches that `stored` could read.
+    is_log_damaged: bool,
     cluster_id: Option<String>,
     own: Voter,
     voters: VoterSet,
@@ -90,9 +90,10 @@ impl<'a> Survey<'a> {
         let voters =
             VoterSet::new(stored.voters.clone().unwrap_or_else(|| configured_voters(config, directory_id)));
         let folders = folders::list(store, config, &stored.image)?;
-        let log_end_offset = folders::walk(store, &dir, stored.end_offset, |_| Ok(()))?.offset;
+        let end = folders::walk(store, &dir, stored.end_offset, |_| Ok(()))?;
+        let is_log_damaged = end.offset > stored.end_offset || end.damaged_at.is_some();
         let own = own_voter(config, directory_id);
-        Ok(Self { config, stored, log_end_offset, cluster_id, own, voters, folders })
+        Ok(Self { config, stored, is_log_damaged, cluster_id, own, voters, folders })
     }
 
     pub fn cluster_id(&self) -> Option<&str> {

@@ -33,6 +33,8 @@ pub(super) struct End {
     /// The base offset of the last segment.
     pub segment: i64,
     pub position: usize,
+    /// The offset after which the log first has damaged or torn bytes.
+    pub damaged_at: Option<i64>,
 }
 
 /// Lists a directory; a missing one counts as empty.
@@ -110,10 +112,14 @@ pub(super) fn walk<S: LogStore>(
                     end.position = position as usize + batch.bytes().len();
                     visit(&batch)?;
                 }
-                Ok(Some(_)) => {}
+                Ok(Some(_)) => _ = end.damaged_at.get_or_insert(end.offset),
                 Err(LogError::Store(error)) => return Err(format!("{path}: {error}")),
                 Ok(None) | Err(_) => break,
             }
+        }
+        let size = store.open(&path).and_then(|file| store.len(&file));
+        if size.map_err(|error| format!("{path}: {error}"))? > end.position as u64 {
+            end.damaged_at.get_or_insert(end.offset);
         }
     }
     Ok(end)

@@ -142,7 +142,7 @@ impl Survey<'_> {
             records: Vec::new(),
         };
         if let Some(dir) = dirs.get(1) {
-            draft.plan.steps.push(snapshot_of_znodes(store, dir, &checkpoint, epoch)?);
+            plan_znodes(store, dir, &checkpoint, epoch, &mut draft.plan)?;
         }
         checkpoint.records = draft.image.to_records();
         let bytes = checkpoint.encode(epoch, draft.image.features.metadata_version(), now.wall);
@@ -184,10 +184,10 @@ impl Survey<'_> {
             true => "Any change of topics, settings, users and ACLs that this node has not received.".into(),
             false => "The settings of topics, users, ACLs, and all records that are neither on this disk nor in the store.".into(),
         });
-        if self.log_end_offset > self.stored.end_offset {
+        if self.is_log_damaged {
             plan.losses.push(format!(
-                "The metadata log is damaged at offset {}, so all changes from there to offset {} are lost: deleted users and ACLs return, and so do older retentions. Prefer another survivor.",
-                self.stored.end_offset, self.log_end_offset
+                "The metadata log is damaged at offset {}, so any later changes are lost: deleted users and ACLs return, and so do older retentions. Prefer another survivor.",
+                self.stored.end_offset
             ));
         }
         note(
@@ -213,14 +213,14 @@ impl Survey<'_> {
     }
 }
 
-/// Replays the znode log, and returns the step that writes the result as a snapshot at a much
-/// higher offset.
-fn snapshot_of_znodes<S: LogStore>(
+/// Replays the znode log, and plans to write the result as a snapshot at a much higher offset.
+fn plan_znodes<S: LogStore>(
     store: &mut S,
     dir: &str,
     checkpoint: &Checkpoint,
     epoch: i32,
-) -> Result<Step, String> {
+    plan: &mut Plan,
+) -> Result<(), String> {
     let newest = folders::entries(store, dir)?
         .iter()
         .filter_map(|entry| SnapshotId::parse(&entry.name))
@@ -233,7 +233,9 @@ fn snapshot_of_znodes<S: LogStore>(
     })?;
     let id = SnapshotId { end_offset: end.offset.max(newest.end_offset) + ID_JUMP, epoch };
     let bytes = znodes::write_snapshot(checkpoint, &tree, epoch, checkpoint.last_contained_log_timestamp);
-    Ok(Step::Write(join(dir, &id.file_name()), bytes))
+    plan.steps.push(Step::Write(join(dir, &id.file_name()), bytes));
+    plan.losses.extend(end.damaged_at.map(|offset| format!("The log of ZooKeeper's znodes is damaged at offset {offset}, so later changes may be lost. Prefer another survivor.")));
+    Ok(())
 }
 
 pub(super) fn address(voter: &Voter) -> Option<Peer> {

@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_event_overtakes_only_long_ones_of_other_sources() {
+    fn short_events_overtake_long_ones_and_each_source_keeps_its_order() {
         let long = [produce(1, 100_000), fetched(1, 200_000)];
         let short = [produce(1, 1), fetched(1, 2), produce(2, 10), produce(2, 20), fetched(2, 3)];
         let events = long.into_iter().chain(short).chain([ShardEvent::Survey, produce(3, 4)]);

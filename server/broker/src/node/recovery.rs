@@ -161,18 +161,11 @@ impl Recovery<'_> {
         if plan.steps.is_empty() {
             return Err("no voter has a new address. To take the store, give --keep-voters instead".into());
         }
-        match remote.inventory(self.say) {
-            Ok(inventory) => {
-                let read =
-                    |segment: &RemoteSegment, positions| remote.read(segment, positions).map_err(of_store);
-                let mut bucket = Bucket::new(&inventory.segments, &read);
-                bucket.is_newer = true;
-                survey.protect_segments(store, Clock::start().now(), &mut self.rng, &bucket, &mut plan)?;
-            }
-            Err(failure) => plan.losses.push(format!(
-                "The segments that this node's retention deletes, even if it is outdated. The store's segments are not compared: {failure}."
-            )),
-        }
+        let inventory = remote.inventory(self.say).map_err(of_store)?;
+        let read = |segment: &RemoteSegment, positions| remote.read(segment, positions).map_err(of_store);
+        let mut bucket = Bucket::new(&inventory.segments, &read);
+        bucket.is_newer = true;
+        survey.protect_segments(store, Clock::start().now(), &mut self.rng, &bucket, &mut plan)?;
         Ok(plan)
     }
 

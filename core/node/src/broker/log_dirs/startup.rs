@@ -159,7 +159,6 @@ impl<S: LogStore> LogDirs<S> {
             held: None,
             node_id: config.node_id,
             shards: shard_count(config),
-            /// The size of the file that each directory holds, to release it when the disk is full.
             reserve_bytes: u64::try_from(config.ottla_log_reserve_bytes).unwrap_or(0),
             metadata_log_dir: config.metadata_log_dir.clone(),
         };
